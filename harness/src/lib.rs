@@ -2,7 +2,7 @@
 //! records every invocation and completion, has the history checked, and reports.
 //!
 //! # Layout
-//! * [`cli`]: the command line; [`exit`]: what each exit code means
+//! * [`cli`]: the command line; [`args`]: the flags of a run; [`exit`]: what each exit code means
 //! * [`run`]: one run from start to verdict; [`schedule_file`]: its faults as TOML
 //! * [`workload`]: what is sent and read, and when; [`value`]: what is inside a message;
 //!   [`seed`]: where all randomness comes from
@@ -23,6 +23,7 @@
 #[macro_use]
 pub mod output;
 
+pub mod args;
 pub mod artifacts;
 pub mod bench;
 pub mod called;

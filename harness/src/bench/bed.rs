@@ -9,8 +9,9 @@ use nemesis::Journal;
 use nemesis::journal::Owner;
 use tokio::time::Instant;
 
+use super::args::BenchArgs;
 use super::plan::Case;
-use crate::cli::{BenchArgs, DurabilityName, Target};
+use crate::args::{DurabilityName, Target};
 use crate::clients::{ClientSettings, Library, Manners, Who};
 use crate::kafka::{CreateTopic, RequestError, newest};
 use crate::run::folder::Folder;

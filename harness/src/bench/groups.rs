@@ -12,9 +12,8 @@ use kafka_protocol::ResponseError;
 use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::WARM_UP;
 use super::bed::Bed;
-use super::plan::GroupCase;
+use super::plan::{GroupCase, WARM_UP};
 use crate::kafka::{Coordinator, GroupError, Membership};
 
 const PARTITIONS: i32 = 6;

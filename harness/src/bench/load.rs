@@ -25,9 +25,8 @@ use rdkafka::producer::{
 use rdkafka::{Offset, TopicPartitionList};
 use serde::Serialize;
 
-use super::WARM_UP;
 use super::bed::Bed;
-use super::plan::{Case, Load};
+use super::plan::{Case, Load, WARM_UP};
 use super::usage;
 use crate::clients::ClientSettings;
 use crate::run::threads::on_thread;

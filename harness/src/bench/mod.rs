@@ -7,43 +7,25 @@
 //! The same client, the same cases and the same clock serve our own broker and any other one
 //! (`--bootstrap`), so that numbers of the same minute can be compared. Nothing is judged here.
 
+mod args;
 mod bed;
 mod failover;
 mod groups;
 mod load;
 mod plan;
+mod results;
 mod table;
 mod usage;
 
-use std::time::Duration;
-
 use anyhow::Context as _;
 
-use crate::cli::{BenchArgs, DurabilityName, Target};
+use crate::args::{DurabilityName, Target};
 use crate::exit::Exit;
 use bed::Bed;
-use load::Measured;
 use plan::{Case, Load};
 
-/// Everything that was measured of one kind of cluster; of our own, each case has a new one.
-#[derive(Debug, serde::Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub struct Results {
-    /// When it was begun, UTC.
-    pub started: String,
-    /// `fsync`, `replicated`, or nothing known.
-    pub durability: Option<String>,
-    /// The runtime, or the address of somebody else's cluster.
-    pub cluster: String,
-    /// The machine.
-    pub machine: serde_json::Value,
-    /// Each case with what came of it.
-    pub cases: Vec<Measured>,
-    /// Each case for a coordinator of groups.
-    pub groups: Vec<groups::Timed>,
-    /// Each death with how long it was felt.
-    pub failovers: Vec<failover::Failover>,
-}
+pub use args::BenchArgs;
+pub use results::Results;
 
 /// `harness bench`.
 #[must_use]
@@ -217,6 +199,3 @@ fn with_rate(mut case: Case, base: Option<f64>) -> Option<Case> {
     }
     Some(case)
 }
-
-/// How long a warm-up lasts: connections, first segments, the client's own ramp.
-const WARM_UP: Duration = Duration::from_secs(2);

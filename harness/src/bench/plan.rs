@@ -1,9 +1,14 @@
 //! The cases of a bench: one base case, and from it one thing changed at a time.
 
+use std::time::Duration;
+
 use serde::Serialize;
 
-use crate::cli::BenchArgs;
+use super::args::BenchArgs;
 use crate::clients::Acks;
+
+/// How long a warm-up lasts: connections, first segments, the client's own ramp.
+pub const WARM_UP: Duration = Duration::from_secs(2);
 
 /// How hard producers push.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]

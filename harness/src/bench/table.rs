@@ -2,9 +2,9 @@
 
 use std::fmt::Write as _;
 
-use super::Results;
 use super::groups::Timed;
 use super::load::Measured;
+use super::results::Results;
 
 const BASE: &str = "Base case: acks=all, 1,000 bytes, 6 partitions, replication factor 3, 4 \
                     producers, as fast as the client's queue allows. Every other case changes one \

@@ -4,8 +4,7 @@ use std::path::Path;
 
 use checker::{CheckError, Options, Verdict};
 
-use crate::exit::Exit;
-use crate::run::exit_of;
+use crate::exit::{Exit, exit_of};
 
 /// Checks a run's folder or a history file.
 pub fn check(path: &Path, profile: Option<&str>, json: bool) -> Exit {

@@ -1,11 +1,11 @@
 //! The command line: exit codes, defaults, typos.
 
 use clap::CommandFactory as _;
+use clap::Parser as _;
 use nemesis::FaultKind;
 
 use super::*;
-use crate::cli::run_args::{NemesisList, RuntimeName};
-use crate::cli::workloads::Workload;
+use crate::args::NemesisList;
 use crate::clients::Acks;
 
 fn parse(arguments: &[&str]) -> Result<RunArgs, clap::Error> {

@@ -1,11 +1,28 @@
 //! `harness diff`: writes the page of two runs, and prints what differs.
 
+use std::path::PathBuf;
+
 use checker::report::diff;
 use checker::report::text::visible;
+use clap::Args;
 use serde_json::json;
 
-use super::DiffArgs;
 use crate::exit::Exit;
+
+/// Flags of `harness diff`.
+#[derive(Clone, Debug, Args)]
+pub struct DiffArgs {
+    /// A run's folder.
+    pub a: PathBuf,
+    /// Another run's folder.
+    pub b: PathBuf,
+    /// Where the page is written [default: diff.html in B].
+    #[arg(short, long, value_name = "FILE")]
+    pub output: Option<PathBuf>,
+    /// One JSON object on standard output.
+    #[arg(long)]
+    pub json: bool,
+}
 
 /// Ends with 0 whatever the verdicts are: it judges nothing.
 pub fn diff(args: &DiffArgs) -> Exit {

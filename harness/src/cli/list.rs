@@ -3,12 +3,28 @@
 use broker::chaos::catalogue;
 use broker::chaos::seeded_bug::SeededBug;
 use checker::report::glossary;
+use clap::ValueEnum;
 use nemesis::FaultKind;
 use serde_json::json;
 
-use super::{Listing, Workload};
+use crate::args::Workload;
 use crate::exit::Exit;
 use crate::wire::odd::Oddity;
+
+/// What can be listed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Listing {
+    /// Faults for `--nemesis`.
+    Nemeses,
+    /// Names for `--workload`.
+    Workloads,
+    /// What the checker finds.
+    Anomalies,
+    /// Names for `--seeded-bug`.
+    SeededBugs,
+    /// Names for `--odd`.
+    Oddities,
+}
 
 /// Prints one list.
 pub fn list(what: Listing, json: bool) -> Exit {

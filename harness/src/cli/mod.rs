@@ -3,179 +3,31 @@
 //! Results go to standard output, everything else to standard error. A usage error is exit 64:
 //! clap's own 2 would read as "unknown verdict".
 
-mod bench_args;
 mod check;
-mod ci_args;
+mod command;
 mod diff;
-mod limits;
 mod list;
-mod matrix_args;
-mod names;
-mod odd_list;
 mod pages;
-mod power_args;
-mod power_loss_args;
-mod replay_args;
-mod run_args;
-pub mod settings;
-mod sim_args;
-mod target_args;
-mod validate;
-mod workloads;
 
 use std::ffi::OsString;
-use std::path::PathBuf;
 
 use clap::error::ErrorKind;
-use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
+use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _};
 
-pub use bench_args::BenchArgs;
-pub use ci_args::{CiArgs, DiffArgs, IndexArgs};
-pub use matrix_args::MatrixArgs;
-pub use odd_list::OddList;
-pub use power_args::PowerArgs;
-pub use power_loss_args::PowerLossArgs;
-pub use sim_args::SimArgs;
-pub use target_args::{Setting, Target, TargetArgs};
+pub use crate::args::{
+    Choice, CiArgs, DurabilityName, Form, OddList, RunArgs, RuntimeName, Setting, SimArgs, SubVia,
+    Target, TargetArgs, Workload, settings,
+};
+pub use crate::bench::BenchArgs;
+pub use crate::index::IndexArgs;
+pub use crate::matrix::MatrixArgs;
+pub use crate::power::PowerArgs;
+pub use crate::run::{PowerLossArgs, ReplayArgs, ReplayTargets, ReplayTimes};
+pub use command::{Cli, Command};
+pub use diff::DiffArgs;
+pub use list::Listing;
 
-pub use replay_args::{ReplayArgs, ReplayTargets, ReplayTimes};
-pub use run_args::{Choice, DurabilityName, Form, RunArgs, RuntimeName, SubVia};
-pub use workloads::Workload;
-
-use crate::exit::{self, Exit};
-
-/// Drives a Kafka-compatible cluster while the nemesis is at work, checks everything that clients
-/// saw, and reports. Without a command it does `run`.
-#[derive(Debug, Parser)]
-#[command(
-    name = "harness",
-    version,
-    args_conflicts_with_subcommands = true,
-    after_help = exit::table(),
-    after_long_help = exit::table()
-)]
-pub struct Cli {
-    /// What to do (default: run).
-    #[command(subcommand)]
-    pub command: Option<Command>,
-    /// Flags of `run`.
-    #[command(flatten)]
-    pub run: RunArgs,
-}
-
-/// What the harness can do.
-#[derive(Debug, Subcommand)]
-pub enum Command {
-    /// Start a cluster, drive it, disturb it, check it, report (the default command).
-    #[command(after_help = exit::table(), after_long_help = exit::table())]
-    Run(Box<RunArgs>),
-    /// Carry the schedule of a stored run out again: same settings, same seed, same faults.
-    #[command(after_help = exit::table(), after_long_help = exit::table())]
-    Replay(ReplayArgs),
-    /// Measure how fast a cluster is, and how long it is gone when a leader dies.
-    Bench(Box<BenchArgs>),
-    /// Run every seeded bug many times, and say how often its alarm rings.
-    Matrix(Box<MatrixArgs>),
-    /// What survives when one, two or all brokers lose power at once, in both durability modes:
-    /// simulated, as a table.
-    PowerLoss(PowerLossArgs),
-    /// What the stored runs support: how many of each sort were clean, and below which probability
-    /// a failure lies then.
-    Power(PowerArgs),
-    /// Put all runs in a folder on one page, with trends and failures in groups, and into one
-    /// junit.xml and summary.md.
-    Index(IndexArgs),
-    /// Lay two runs on one time axis, and say what differs.
-    Diff(DiffArgs),
-    /// Remove what a killed harness left: rules, containers, networks, namespaces.
-    Heal {
-        /// Folder of the runs, with the journals of their faults.
-        #[arg(long, default_value = "results", value_name = "DIR")]
-        out: PathBuf,
-        /// One JSON object on standard output.
-        #[arg(long)]
-        json: bool,
-    },
-    /// Say what this machine can do, what it cannot, and how to get the rest.
-    Doctor {
-        /// One JSON object on standard output.
-        #[arg(long)]
-        json: bool,
-    },
-    /// Check a run's folder or a history again, with the exit code of its verdict.
-    Check {
-        /// A run's folder, or a history file.
-        #[arg(value_name = "DIR")]
-        path: PathBuf,
-        /// One JSON object on standard output.
-        #[arg(long)]
-        json: bool,
-        /// Which anomalies are allowed (`checker profiles` lists them) [default: as the run was
-        /// judged, or what fits the history's settings].
-        #[arg(long, value_name = "NAME")]
-        profile: Option<String>,
-    },
-    /// Draw the report of a run again from what is stored.
-    Report {
-        /// A run's folder (`results/latest`).
-        #[arg(value_name = "DIR")]
-        dir: PathBuf,
-        /// One JSON object on standard output.
-        #[arg(long)]
-        json: bool,
-    },
-    /// Show every setting, and whether it is a default or comes from a file, the environment or
-    /// the command line.
-    ///
-    /// Settings are the flags of `run`, also as HARNESS_MESSAGES=5 in the environment, or as
-    /// messages = 5 in ./harness.toml or ~/.config/harness/config.toml, where tables [bench],
-    /// [matrix] and [power-loss] hold the flags of those commands. A flag wins over the
-    /// environment, that over ./harness.toml, that over the user's own file; --overlap=false turns
-    /// a switch off again.
-    Config(Box<RunArgs>),
-    /// Print a completion script: source it from your shell's start-up file.
-    Completions {
-        /// Which shell.
-        shell: clap_complete::Shell,
-    },
-    /// Print the manual page of the harness, or of one of its commands.
-    Man {
-        /// Which command.
-        command: Option<String>,
-    },
-    /// Write the manual pages and completion scripts of all programs into a folder.
-    #[command(hide = true)]
-    Pages {
-        /// Which folder.
-        dir: PathBuf,
-    },
-    /// Be one client of the workload, as the harness tells it on standard input.
-    #[command(hide = true)]
-    Client,
-    /// List what can be asked for.
-    List {
-        /// Which list.
-        what: Listing,
-        /// One JSON object on standard output.
-        #[arg(long)]
-        json: bool,
-    },
-}
-
-/// What can be listed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Listing {
-    /// Faults for `--nemesis`.
-    Nemeses,
-    /// Names for `--workload`.
-    Workloads,
-    /// What the checker finds.
-    Anomalies,
-    /// Names for `--seeded-bug`.
-    SeededBugs,
-    /// Names for `--odd`.
-    Oddities,
-}
+use crate::exit::Exit;
 
 /// Does what the command line says.
 #[must_use]
@@ -215,7 +67,7 @@ fn understand(arguments: Vec<OsString>, around: &settings::Surroundings) -> Resu
     let clap = Cli::command();
     let (arguments, off) = settings::without_switches(&clap, arguments);
     let matches = clap.clone().try_get_matches_from(&arguments);
-    let matches = matches.map_err(|error| told(&error))?;
+    let matches = matches.map_err(|error| print_usage(&error))?;
     let (name, own) = match matches.subcommand() {
         Some((name, own)) => (name, own),
         None => (settings::RUN, &matches),
@@ -269,7 +121,7 @@ fn understand(arguments: Vec<OsString>, around: &settings::Surroundings) -> Resu
             .collect()
     };
     let matches = clap.clone().try_get_matches_from(line);
-    let matches = matches.map_err(|error| told(&error))?;
+    let matches = matches.map_err(|error| print_usage(&error))?;
     let mut command = command_of(&matches)?;
     if let (Command::Run(args), Some((_, own))) = (&mut command, matches.subcommand()) {
         args.given = settings::given(&clap, settings::RUN, own);
@@ -278,7 +130,7 @@ fn understand(arguments: Vec<OsString>, around: &settings::Surroundings) -> Resu
 }
 
 /// Tells what clap has to say; help is no error.
-fn told(error: &clap::Error) -> Exit {
+fn print_usage(error: &clap::Error) -> Exit {
     // Nothing can be done where even standard error is closed.
     let _ = error.print();
     match error.kind() {
@@ -288,7 +140,7 @@ fn told(error: &clap::Error) -> Exit {
 }
 
 fn command_of(matches: &ArgMatches) -> Result<Command, Exit> {
-    let cli = Cli::from_arg_matches(matches).map_err(|error| told(&error))?;
+    let cli = Cli::from_arg_matches(matches).map_err(|error| print_usage(&error))?;
     Ok(cli.command.unwrap_or(Command::Run(Box::new(cli.run))))
 }
 
@@ -308,8 +160,8 @@ fn carry_out(command: Command) -> Exit {
         Command::Power(args) => crate::power::main(&args),
         Command::Index(args) => crate::index::main(&args),
         Command::Diff(args) => diff::diff(&args),
-        Command::Completions { shell } => names::completions(shell),
-        Command::Man { command } => names::manual(command.as_deref()),
+        Command::Completions { shell } => pages::completions(shell),
+        Command::Man { command } => pages::manual(command.as_deref()),
         Command::Pages { dir } => pages::pages(&dir),
         Command::Heal { out, json } => crate::run::heal(&out, json),
         Command::Doctor { json } => crate::run::doctor(json),

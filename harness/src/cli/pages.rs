@@ -1,14 +1,49 @@
-//! `harness pages DIR`: the manual pages and completion scripts that packages hold, of all three
-//! programs (`packaging/build`).
+//! Manual pages and completion scripts: one printed, or those of all three programs written for a
+//! package (`packaging/build`).
 
 use std::io;
 use std::path::Path;
 
-use clap::CommandFactory as _;
+use clap::{Command, CommandFactory as _};
 use clap_complete::Shell;
 
-use super::Cli;
+use super::command::Cli;
 use crate::exit::Exit;
+
+/// `harness completions`.
+pub fn completions(shell: Shell) -> Exit {
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut Cli::command(), "harness", &mut script);
+    tell_raw!("{}", String::from_utf8_lossy(&script));
+    Exit::Valid
+}
+
+/// `harness man`.
+pub fn manual(command: Option<&str>) -> Exit {
+    let mut whole = Cli::command();
+    whole.build();
+    let page = match command {
+        None => whole,
+        Some(name) => match whole.find_subcommand(name) {
+            Some(command) => command.clone(),
+            None => {
+                let names: Vec<&str> = whole.get_subcommands().map(Command::get_name).collect();
+                say!(
+                    "error: {}",
+                    checker::suggest::unknown("command", name, &names)
+                );
+                return Exit::Usage;
+            }
+        },
+    };
+    let mut text = Vec::new();
+    if let Err(error) = clap_mangen::Man::new(page).render(&mut text) {
+        say!("error: the page cannot be made: {error}");
+        return Exit::Internal;
+    }
+    tell_raw!("{}", String::from_utf8_lossy(&text));
+    Exit::Valid
+}
 
 /// Fills `DIR/man1` and `DIR/completions`.
 pub fn pages(dir: &Path) -> Exit {

@@ -3,6 +3,7 @@
 //! [`overview`] sorts what [`crate::stored`] found, with [`failures`], [`missing`] and [`trends`];
 //! [`page`] (with [`charts`]) and [`summary`] tell it.
 
+mod args;
 mod charts;
 mod failures;
 mod missing;
@@ -22,11 +23,12 @@ use checker::report::text::visible;
 use serde_json::json;
 
 use crate::ci::github;
-use crate::cli::IndexArgs;
 use crate::exit::Exit;
 use crate::stored::{self, Run, Sorts};
 use missing::Expected;
 use overview::Overview;
+
+pub use args::IndexArgs;
 
 const PAGE: &str = "index.html";
 /// Levels of folders between the one that is named and a run: night, job, shard, `results`.

@@ -8,6 +8,7 @@
 //! Results are kept for each runtime (`results/matrix/RUNTIME.json`); the table
 //! (`results/matrix/matrix.md`) is drawn from all that are there.
 
+mod args;
 mod plan;
 mod table;
 mod trial;
@@ -21,11 +22,13 @@ use anyhow::Context as _;
 use broker::chaos::catalogue::{self, Entry};
 use clap::ValueEnum as _;
 
-use crate::cli::{MatrixArgs, RuntimeName};
+use crate::args::RuntimeName;
 use crate::exit::Exit;
 use plan::Experiment;
 use table::{Matrix, Row};
 use trial::{Tally, Trial};
+
+pub use args::MatrixArgs;
 
 /// `harness matrix`.
 #[must_use]

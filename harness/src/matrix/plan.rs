@@ -6,7 +6,7 @@ use broker::chaos::catalogue::{Entry, Needs};
 use broker::chaos::seeded_bug::SeededBug;
 use nemesis::{FaultKind, Platform, Schedule, ScheduleSpec};
 
-use crate::cli::{RunArgs, RuntimeName};
+use crate::args::{RunArgs, RuntimeName};
 use crate::wire::odd::Oddity;
 
 /// Runs that differ in their seed alone.

@@ -11,7 +11,7 @@ use checker::Verdict;
 use checker::verdict::Conclusion;
 
 use super::plan::Experiment;
-use crate::cli::RuntimeName;
+use crate::args::RuntimeName;
 use crate::run::simulated;
 
 /// What one run came to.
@@ -76,7 +76,7 @@ fn as_command(
         .args(one.arguments(runtime, seed))
         .args(["--json", "--out"])
         .arg(dir)
-        .env(crate::cli::settings::NONE, "1")
+        .env(crate::args::settings::NONE, "1")
         .stdin(Stdio::null())
         .stderr(Stdio::null())
         .output()

@@ -5,6 +5,7 @@
 //! demand on what it had to exercise met), or it failed (invalid or stalled). Vacuous, unknown,
 //! broken and interrupted runs say nothing. Each seed counts once: a replay is no new draw.
 
+mod args;
 pub mod bound;
 pub mod sort;
 
@@ -14,9 +15,10 @@ use std::path::Path;
 use checker::verdict::Conclusion;
 use serde_json::{Value as Json, json};
 
-use crate::cli::PowerArgs;
 use crate::exit::Exit;
 use crate::stored::{self, Run, Sorts};
+
+pub use args::PowerArgs;
 
 /// What a run adds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,8 +8,7 @@ use std::path::Path;
 use nemesis::Schedule;
 use serde_json::{Map, Value as Json, json};
 
-use crate::cli::RunArgs;
-use crate::run::schedule_spec;
+use crate::args::{RunArgs, schedule_spec};
 use crate::stored::DRAWN;
 
 /// The sort of a run, for `run.json`; `config` is what its history begins with.

@@ -112,13 +112,13 @@ fn record(recorder: &Recorder, read: anyhow::Result<String>) -> anyhow::Result<(
 /// The value of one `audit` operation: each key with the records of this replica.
 fn read(job: &Job) -> anyhow::Result<String> {
     let topics = &job.topics;
-    told(job.broker, topics, job.run, |found| {
+    encode(job.broker, topics, job.run, |found| {
         Ok(scan_log(&job.dir, found)?)
     })
 }
 
 /// The value of one `audit` operation, of whatever `scan` tells.
-pub fn told(
+pub fn encode(
     broker: u32,
     topics: &Topics,
     run: u64,
@@ -204,7 +204,7 @@ mod tests {
     fn an_audit_says_nothing_of_what_could_not_be_read() {
         let topic = Uuid::from_u128(7);
         let topics = Topics::from([(topic, "orders".to_owned())]);
-        let told = told(2, &topics, 1, |found| {
+        let told = encode(2, &topics, 1, |found| {
             found(Found::Partition {
                 tp: TopicPartition {
                     topic: TopicId(topic),

@@ -2,8 +2,8 @@
 
 use serde_json::{Value as Json, json};
 
-use super::Place;
-use crate::cli::{RunArgs, Setting};
+use super::place::Place;
+use crate::args::{RunArgs, Setting};
 use crate::history::{Event, Kind, Process, Recorder, Value};
 
 /// Every setting.

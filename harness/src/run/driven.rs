@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use nemesis::FaultKind;
 
-use super::block_on;
-use crate::cli::RunArgs;
+use super::threads::block_on;
+use crate::args::RunArgs;
 use crate::exit::Exit;
 use crate::runtime::docker::ComposeDriver;
 use crate::runtime::driver::file::Verb;

@@ -13,7 +13,7 @@ use super::interrupt::Patience;
 use super::phases::{DRAIN_PATIENCE, Run};
 use super::site::Site;
 use super::threads::on_thread;
-use crate::cli::{RunArgs, Workload};
+use crate::args::{RunArgs, Workload};
 use crate::clients::{ClientSettings, Library, Manners, Places, Who, finished};
 use crate::workload::large_batch;
 use crate::workload::pace::Pace;

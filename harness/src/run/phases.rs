@@ -19,13 +19,15 @@ use tokio::time::Instant;
 
 use super::config::{config, record_config};
 use super::folder::Folder;
+use super::housekeeping::journal_dir;
 use super::interrupt::{Interrupts, Patience};
+use super::place::Place;
 use super::progress::Board;
 use super::site::Site;
 use super::threads::on_thread;
-use super::{Place, audit, environment, journal_dir, repeat, verdict};
+use super::{audit, environment, repeat, verdict};
+use crate::args::{RunArgs, Target, Workload};
 use crate::artifacts::Artifacts;
-use crate::cli::{RunArgs, Target, Workload};
 use crate::exit::Exit;
 use crate::history::{self, Event, Kind, Process, Recorder, Value, Violation};
 use crate::power;

@@ -206,7 +206,7 @@ impl Board {
             tokio::spawn(async move {
                 let shown = on_thread("tui", {
                     let (board, stop) = (board.clone(), stop.clone());
-                    move || tui::show(&board, &stop)
+                    move || tui::show(|| board.view(), &stop)
                 });
                 if let Err(error) = shown.await {
                     say!("--tui is not possible here ({error}); progress is told in lines");

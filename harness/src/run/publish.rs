@@ -9,10 +9,10 @@ use checker::report::digest::Digest;
 use checker::verdict::Conclusion;
 
 use super::repeat;
+use crate::args::{RunArgs, RuntimeName, settings};
 use crate::called::called;
 use crate::ci::Shard;
 use crate::ci::github::{self, Annotation};
-use crate::cli::{RunArgs, RuntimeName, settings};
 use crate::exit::Exit;
 use crate::index;
 use crate::stored::series::{self, Plan, Writer};

@@ -1,7 +1,8 @@
 //! What a run is made of, without any cluster.
 
 use super::*;
-use crate::cli::Workload;
+use crate::args::Workload;
+use crate::run::{config, main_phase, replay_command};
 
 fn args(arguments: &[&str]) -> RunArgs {
     let words = arguments.iter().map(ToString::to_string);
@@ -106,7 +107,7 @@ fn a_schedule_with_its_settings_is_the_same_run_again() {
     let file = dir.path().join("s.toml");
     std::fs::write(&file, shown(&drawn, &schedule, Form::Toml)).expect("written");
     let clap = <crate::cli::Cli as clap::CommandFactory>::command();
-    let layer = crate::cli::settings::schedule_layer(&clap, file.to_str().expect("a path"));
+    let layer = crate::args::settings::schedule_layer(&clap, file.to_str().expect("a path"));
     let layer = layer.expect("its settings are understood");
     let words = layer
         .iter()

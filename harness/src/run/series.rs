@@ -16,10 +16,11 @@ use tokio::process::Command;
 use super::folder::Folder;
 use super::interrupt::{Interrupts, Patience};
 use super::publish::Series;
+use super::threads::block_on;
 use super::{repeat, unstarted};
+use crate::args::{RunArgs, settings};
 use crate::called::{CALLED, called};
 use crate::ci::Shard;
-use crate::cli::{RunArgs, settings};
 use crate::exit::Exit;
 use crate::stored::{Run, Sorts};
 
@@ -29,7 +30,7 @@ use crate::stored::{Run, Sorts};
 /// # Errors
 /// Where a run cannot be started.
 pub fn main(args: &RunArgs, first: u64, shard: Shard) -> anyhow::Result<Exit> {
-    super::block_on(all(args, first, shard))?
+    block_on(all(args, first, shard))?
 }
 
 async fn all(args: &RunArgs, first: u64, shard: Shard) -> anyhow::Result<Exit> {

@@ -8,8 +8,8 @@ use anyhow::{Context as _, bail};
 use nemesis::{Journal, NodeId, NodeState};
 use tokio::time::Instant;
 
+use crate::args::{DurabilityName, RunArgs, Target};
 use crate::artifacts::Artifacts;
-use crate::cli::{DurabilityName, RunArgs, Target};
 use crate::kafka::{Brokers, ClusterView, CreateTopic, RequestError, newest};
 use crate::run::folder::Folder;
 use crate::runtime::driver::{self, Driven, Driver};

@@ -1,5 +1,6 @@
 //! Blocking work (librdkafka, the checker) beside asynchronous work: on a thread of its own.
 
+use anyhow::Context as _;
 use tokio::sync::oneshot;
 
 /// Runs `work` on a new thread and waits for its result without blocking the runtime.
@@ -19,4 +20,13 @@ pub async fn on_thread<T: Send + 'static>(
         })
         .expect("the system gives a thread");
     result.await.expect("the work does not panic")
+}
+
+/// Runs a future on a runtime of its own, which leaves no thread behind.
+pub(super) fn block_on<T>(future: impl Future<Output = T>) -> anyhow::Result<T> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .context("no asynchronous runtime")?;
+    Ok(runtime.block_on(future))
 }

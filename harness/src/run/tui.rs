@@ -21,7 +21,6 @@ use ratatui::text::{Line, Span};
 use ratatui::widgets::{Block, Cell, Gauge, Paragraph, Row, Table};
 use tokio::sync::watch;
 
-use super::progress::Board;
 use crate::output;
 
 const DRAW_EVERY: Duration = Duration::from_millis(200);
@@ -85,16 +84,16 @@ pub struct View {
     pub lines: Vec<String>,
 }
 
-/// Shows the board until `stop` turns true. Blocks; gives the terminal back however it ends.
+/// Shows the view until `stop` turns true. Blocks; gives the terminal back however it ends.
 ///
 /// # Errors
 /// Where the terminal does not do as it is told.
-pub fn show(board: &Board, stop: &watch::Receiver<bool>) -> io::Result<()> {
+pub fn show(current: impl Fn() -> View, stop: &watch::Receiver<bool>) -> io::Result<()> {
     let said = output::divert();
     let mut screen = Screen::take(said)?;
     while !*stop.borrow() {
         screen.listen()?;
-        let mut view = board.view();
+        let mut view = current();
         view.lines.clone_from(&screen.kept);
         screen.terminal.draw(|frame| draw(frame, &view))?;
     }

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::config::config;
 use super::repeat;
-use crate::cli::RunArgs;
+use crate::args::RunArgs;
 
 /// Gives the folder the verdict `infrastructure`, with the reason.
 pub fn store(dir: &Path, args: &RunArgs, seed: u64, why: &str) -> anyhow::Result<()> {

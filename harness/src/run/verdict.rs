@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::folder::Folder;
 use super::publish;
-use crate::cli::{DurabilityName, RunArgs};
+use crate::args::{DurabilityName, RunArgs};
 use crate::exit::{Exit, exit_of};
 use crate::history::Sentry;
 use crate::power;

@@ -6,6 +6,7 @@
 
 mod ambush;
 mod churn;
+mod judgement;
 mod lateness;
 mod one;
 pub mod power_loss;
@@ -14,22 +15,23 @@ mod zombies;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use checker::Verdict;
 use checker::report::digest::{self, Digest};
 use checker::verdict::Conclusion;
-use checker::{History, Options, Verdict};
 use serde_json::{Value as Json, json};
 
 use super::publish::{self, Series};
-use super::{repeat, schedule_of, verdict};
+use super::repeat;
+use crate::args::{RunArgs, schedule_of};
 use crate::ci::Shard;
-use crate::cli::RunArgs;
-use crate::clients::Breach;
 use crate::exit::{Exit, exit_of};
 use crate::power::{self, bound};
 use crate::run::folder::Folder;
 use crate::stored::{Run, Sort};
+use judgement::{is_bad, judged};
 
-pub use ambush::Ambush;
+pub use crate::args::Ambush;
+pub use judgement::judge;
 pub use one::{Simulated, simulate};
 
 /// What all seeds together came to.
@@ -129,55 +131,6 @@ pub fn of_seed(args: &RunArgs, seed: u64) -> anyhow::Result<(Simulated, Verdict)
     let simulated = simulate(args, seed, schedule)?;
     let verdict = judge(args, &simulated)?;
     Ok((simulated, verdict))
-}
-
-fn is_bad(simulated: &Simulated, verdict: &Verdict) -> bool {
-    !simulated.panics.is_empty()
-        || !simulated.broken.is_empty()
-        || !simulated.breaches.is_empty()
-        || !matches!(verdict.verdict, Conclusion::Valid | Conclusion::Vacuous)
-}
-
-/// The checker's verdict on a seed's history.
-///
-/// # Errors
-/// Where our own history cannot be read: a defect of ours.
-pub fn judge(args: &RunArgs, simulated: &Simulated) -> anyhow::Result<Verdict> {
-    judged(args, simulated).map(|(_, verdict)| verdict)
-}
-
-fn judged(args: &RunArgs, simulated: &Simulated) -> anyhow::Result<(History, Verdict)> {
-    let options = Options {
-        profile: verdict::profile(args).to_owned(),
-        recovery_limit: Some(args.recovery_limit),
-        ..Options::default()
-    };
-    let history = checker::history::read::read_from(&simulated.history[..], "history")
-        .context("our own history is bad")?;
-    let mut verdict = checker::check(&history, &options)?;
-    let broken = simulated.panics.iter().chain(&simulated.broken);
-    verdict.notes.extend(broken.cloned());
-    if let Some(first) = simulated.panics.first().or(simulated.broken.first())
-        && Conclusion::Infrastructure < verdict.verdict
-    {
-        verdict.verdict = Conclusion::Infrastructure;
-        verdict.sentence = format!("Infrastructure: {first}");
-    }
-    convict(simulated, &mut verdict);
-    Ok((history, verdict))
-}
-
-/// What no correct broker does, and no anomaly tells.
-fn convict(simulated: &Simulated, verdict: &mut Verdict) {
-    for Breach { name, what } in &simulated.breaches {
-        verdict.notes.push(format!("{name}: {what}"));
-    }
-    if let Some(Breach { name, what }) = simulated.breaches.first()
-        && Conclusion::Invalid < verdict.verdict
-    {
-        verdict.verdict = Conclusion::Invalid;
-        verdict.sentence = format!("Invalid: {name}: {what}");
-    }
 }
 
 fn store(

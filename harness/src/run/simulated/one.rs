@@ -22,7 +22,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use crate::cli::{DurabilityName, RunArgs};
+use crate::args::{Ambush, DurabilityName, RunArgs};
 use crate::clients::{Acks, Breach, ClientSettings, Library, Who};
 use crate::history::{self, Event, Kind, Memory, Process, Recorder, Value};
 use crate::kafka::{Brokers, newest};
@@ -44,7 +44,7 @@ use crate::workload::drain::drain;
 use crate::workload::plan::{Plan, PlanSpec};
 use crate::workload::{Clients, committed, consumers, members, producers, topics};
 
-use super::ambush::{Ambush, Field};
+use super::ambush::Field;
 use super::{churn, lateness, zombies};
 
 /// The main phase ends this long after its time, however few messages were acknowledged.
@@ -411,7 +411,7 @@ impl<'a> Stage<'a> {
             self.recorder
                 .record(event(Kind::Invoke, Value::Json(json!(null))));
             let disk: Arc<dyn Storage> = Arc::new(self.cluster.disk_of(node)?);
-            let text = audit::told(node.0, &topics, identity, |found| {
+            let text = audit::encode(node.0, &topics, identity, |found| {
                 Ok(scan_log_on(&disk, LOG_DIR.as_ref(), found)?)
             })?;
             self.recorder.record(event(Kind::Ok, Value::Text(text)));

@@ -15,11 +15,12 @@ use nemesis::{Action, NodeId, Schedule};
 use rand::seq::SliceRandom;
 use serde_json::json;
 
-use super::{Simulated, is_bad, judge, simulate};
+use super::judgement::{is_bad, judge};
+use super::one::{Simulated, simulate};
+use crate::args::{DurabilityName, RunArgs, schedule_spec};
 use crate::called::called;
-use crate::cli::{DurabilityName, PowerLossArgs, RunArgs};
 use crate::exit::Exit;
-use crate::run::schedule_spec;
+use crate::run::power_loss_args::PowerLossArgs;
 use crate::seed::{self, Use};
 
 const BROKERS: u32 = 3;

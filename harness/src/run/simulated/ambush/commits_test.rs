@@ -12,7 +12,7 @@ use rand::Rng as _;
 use tokio::time::{Instant, sleep};
 
 use super::Field;
-use crate::cli::RunArgs;
+use crate::args::RunArgs;
 use crate::history;
 use crate::kafka::{Brokers, CreateTopic};
 use crate::run::simulated::one::{self, common};

@@ -26,7 +26,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 
 pub use show::show;
 
-use super::Workload;
+use super::workloads::Workload;
 use crate::located::Mistake;
 use crate::schedule_file::ScheduleFile;
 

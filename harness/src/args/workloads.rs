@@ -99,7 +99,7 @@ impl Workload {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::RunArgs;
+    use crate::args::RunArgs;
 
     #[test]
     fn a_workload_has_the_name_that_the_command_line_knows() {

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 
-use super::{Form, RuntimeName};
+use crate::args::{Form, RuntimeName};
 use crate::ci::FailOn;
 
 /// Whom the faults of a replay hit.

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser as _};
 
-use super::{DurabilityName, RunArgs, RuntimeName};
+use crate::args::{DurabilityName, RunArgs, RuntimeName};
 
 /// How much is simulated for each row of the table.
 #[derive(Clone, Debug, Args)]

@@ -8,6 +8,7 @@ use broker::chaos::seeded_bug::SeededBug;
 use clap::{Args, ValueEnum};
 use nemesis::{Fault, FaultKind, Platform};
 
+use super::ci_args::CiArgs;
 use super::names::Names;
 use super::odd_list::{ODDITIES, OddList};
 use super::settings;
@@ -79,7 +80,7 @@ const NEMESES: Names<NemesisList> = Names {
 };
 
 /// Names of seeded bugs.
-pub(super) const BUGS: Names<SeededBug> = Names {
+pub(crate) const BUGS: Names<SeededBug> = Names {
     parse: parse_bug,
     all: || SeededBug::ALL.iter().map(|bug| bug.name()).collect(),
 };
@@ -269,7 +270,7 @@ pub struct RunArgs {
     pub compose: Option<PathBuf>,
     /// What is about the job on a build server.
     #[command(flatten)]
-    pub ci: super::CiArgs,
+    pub ci: CiArgs,
     /// What only simulations have.
     #[command(flatten)]
     pub sim: SimArgs,
@@ -611,7 +612,7 @@ fn parse_bug(text: &str) -> Result<SeededBug, String> {
     })
 }
 
-pub(super) fn parse_seconds(text: &str) -> Result<Duration, String> {
+pub(crate) fn parse_seconds(text: &str) -> Result<Duration, String> {
     let number = text.strip_suffix('s').unwrap_or(text);
     match number.parse::<f64>() {
         Ok(seconds) if (1.0..=86_400.0).contains(&seconds) => Ok(Duration::from_secs_f64(seconds)),

@@ -129,7 +129,7 @@ pub(super) fn setting_flags(flag: &str, settings: &[Setting]) -> Vec<String> {
 }
 
 /// Reads `KEY=VALUE`.
-pub(super) fn parse_setting(text: &str) -> Result<Setting, String> {
+pub(crate) fn parse_setting(text: &str) -> Result<Setting, String> {
     match text.split_once('=') {
         Some((key, _)) if key.is_empty() || key.contains(char::is_whitespace) => {
             Err(format!("`{text}` has no name before its `=`"))

@@ -2,7 +2,8 @@
 
 use nemesis::Target;
 
-use super::{RunArgs, SubVia, Workload};
+use super::run_args::{RunArgs, SubVia};
+use super::workloads::Workload;
 use crate::schedule_file::Limits;
 
 impl RunArgs {

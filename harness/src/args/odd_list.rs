@@ -12,7 +12,7 @@ pub struct OddList(pub Vec<Oddity>);
 const ALL: &str = "all";
 
 /// Names of oddities.
-pub(super) const ODDITIES: Names<OddList> = Names {
+pub(crate) const ODDITIES: Names<OddList> = Names {
     parse,
     all: || {
         Oddity::ALL

@@ -5,9 +5,7 @@ use std::path::PathBuf;
 use broker::chaos::seeded_bug::SeededBug;
 use clap::{Args, ValueEnum as _};
 
-use super::RuntimeName;
-use super::odd_list::{ODDITIES, OddList};
-use super::run_args::BUGS;
+use crate::args::{BUGS, ODDITIES, OddList, RuntimeName};
 use crate::wire::odd::Oddity;
 
 /// Which bugs, where, how often.

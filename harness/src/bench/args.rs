@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::run_args::parse_seconds;
-use super::target_args::parse_setting;
-use super::{DurabilityName, RunArgs, RuntimeName, Setting, Target, TargetArgs};
+use crate::args::{
+    DurabilityName, RunArgs, RuntimeName, Setting, Target, TargetArgs, parse_seconds, parse_setting,
+};
 
 /// What is measured, and where.
 #[derive(Clone, Debug, Args)]

@@ -1,0 +1,27 @@
+//! What a run is to be: its flags, where else they may be set, and the faults that they come to.
+//!
+//! Every command that makes runs or counts them speaks of a run in these terms. The flags that
+//! only one command has stand with that command.
+
+mod ci_args;
+mod limits;
+mod names;
+mod odd_list;
+mod run_args;
+mod schedule;
+pub mod settings;
+mod sim_args;
+mod target_args;
+mod validate;
+mod workloads;
+
+pub use ci_args::CiArgs;
+pub(crate) use odd_list::ODDITIES;
+pub use odd_list::OddList;
+pub(crate) use run_args::{BUGS, parse_seconds};
+pub use run_args::{Choice, DurabilityName, Form, NemesisList, RunArgs, RuntimeName, SubVia};
+pub use schedule::{schedule_of, schedule_spec};
+pub use sim_args::{Ambush, SimArgs};
+pub(crate) use target_args::parse_setting;
+pub use target_args::{Setting, Target, TargetArgs};
+pub use workloads::Workload;

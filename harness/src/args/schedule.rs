@@ -1,0 +1,37 @@
+//! The schedule of faults that the flags of a run and a seed come to.
+
+use nemesis::schedule::SpecError;
+use nemesis::{Schedule, ScheduleSpec};
+
+use super::run_args::{Choice, RunArgs};
+
+/// What the schedule of faults is drawn for: nothing of the broker under test goes in.
+#[must_use]
+pub fn schedule_spec(args: &RunArgs) -> ScheduleSpec {
+    ScheduleSpec {
+        kinds: args.nemesis().0,
+        nodes: args.brokers,
+        partitions: u32::try_from(args.partitions()).unwrap_or(1),
+        main_ms: u64::try_from(args.time.as_millis()).unwrap_or(u64::MAX),
+        clients: args.cut_clients,
+        overlap: args.overlap,
+        random: args.nemesis().1 == Choice::Random,
+        coordinators: args.coordinators(),
+    }
+}
+
+/// The faults of a run: those that it was given, or those of its seed.
+///
+/// # Errors
+/// Where there is no schedule for these flags.
+pub fn schedule_of(args: &RunArgs, seed: u64) -> Result<Schedule, SpecError> {
+    let spec = schedule_spec(args);
+    match &args.faults {
+        None => Schedule::generate(seed, &spec),
+        Some(faults) => Ok(Schedule {
+            seed,
+            spec,
+            faults: faults.clone(),
+        }),
+    }
+}
