@@ -10,6 +10,13 @@ fn main() -> io::Result<()> {
     // Outside the workspace there is no lock file of ours.
     files.retain(|file| file.exists());
     collect(Path::new("src"), &mut files)?;
+    for entry in std::fs::read_dir(".")? {
+        let floor = entry?.path();
+        if floor.join("Cargo.toml").exists() && !floor.ends_with("model") {
+            files.push(floor.join("Cargo.toml"));
+            collect(&floor.join("src"), &mut files)?;
+        }
+    }
     files.sort();
     let mut sum = DefaultHasher::new();
     for file in &files {

@@ -5,27 +5,15 @@
 //! (`kip-101` ..). Says how many states there are, and how long it took; exits with 1 when a
 //! property breaks. With `--seconds` it stops after that time and says that it has not seen all.
 
-#[path = "../tests/model/controller.rs"]
-mod controller;
-#[path = "../tests/model/ghost.rs"]
-mod ghost;
-#[path = "../tests/model/kips.rs"]
-mod kips;
-#[path = "../tests/model/properties.rs"]
-mod properties;
-#[path = "../tests/model/replica.rs"]
-mod replica;
-#[path = "../tests/model/system.rs"]
-mod system;
-
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use broker::chaos::seeded_bug::BugSet;
 use broker::types::Durability;
-use properties::SAFETY;
+use broker_model::kips;
+use broker_model::properties::SAFETY;
+use broker_model::system::{Bounds, System};
 use stateright::{Checker, HasDiscoveries, Model};
-use system::{Bounds, System};
 
 fn bounds(name: &str) -> Option<Bounds> {
     let small = Bounds::SMALL;
@@ -84,7 +72,7 @@ fn main() -> ExitCode {
     let old = case.map(|case| case.old_rule.name());
     println!("{name}: {bounds:?}");
     if let Some(old) = old {
-        println!("(the rule before it: `cargo test -p broker --test model kip_`, {old})");
+        println!("(the rule before it: `cargo test -p broker-model --test model kip_`, {old})");
     }
     let begun = Instant::now();
     let mut system = System::new(bounds, BugSet::NONE);

@@ -1,40 +1,71 @@
 //! A reference Kafka-compatible broker whose job is to lose nothing that it acknowledged.
 //!
-//! # Layout
-//! * [`types`], [`config`]: the field's quantities, and every setting.
-//! * [`replica`]: pure cores of ISR replication (`leader`, `follower`, `isr`, `watermark`) and the
-//!   shell that runs them (`partition`, `fetcher`, `view`, `waiters`).
-//! * [`group`]: consumer groups and their offsets, pure rules and their coordinator.
-//! * [`meta`]: cluster metadata through one Raft group.
-//! * [`log`], [`storage`]: the WAL and the partitions' logs in it; only they touch files.
-//! * [`net`], [`wire`], [`api`]: listeners, frames, and one file per Kafka API.
-//! * `sim` (feature `simulation`): machines, processes and a network in one thread.
-//! * [`producer`]: idempotence. [`chaos`]: seeded bugs. [`invariants`]: what must hold, by name.
-//!   [`exec`]: where tasks are started. [`moments`]: where a simulation may strike.
-//!   [`locks`]: every lock, in order. [`process`]: all this as a program; [`build`]: what it was
-//!   built from.
+//! Each floor is a crate in a folder beside `src` (ARCHITECTURE.md has the map). This one puts them
+//! together as a [`node`] and a [`process`], and offers them to other programs under one name.
 
 pub mod admin;
-pub mod api;
 pub mod build;
 pub mod chaos;
-pub mod clock;
 pub mod config;
-pub mod exec;
-pub mod group;
 pub mod invariants;
-pub mod locks;
-pub mod log;
-pub mod meta;
-pub mod metrics;
-pub mod moments;
-pub mod net;
+mod logging;
 pub mod node;
 pub mod process;
-pub mod producer;
-pub mod replica;
+
+pub use broker_api::{self as api, metrics};
+pub use broker_base::types;
 #[cfg(feature = "simulation")]
-pub mod sim;
-pub mod storage;
-pub mod types;
-pub mod wire;
+pub use broker_runtime::sim;
+pub use broker_runtime::{clock, exec, locks, moments};
+pub use broker_storage as storage;
+
+/// Consumer groups and their committed offsets.
+pub mod group {
+    pub use broker_coordinator::*;
+    pub use broker_group::*;
+}
+
+/// Record batches, the WAL, and the partitions' logs in it.
+pub mod log {
+    pub use broker_log::*;
+    pub use broker_records::*;
+}
+
+/// Cluster metadata: the controller, and the Raft group that runs it.
+pub mod meta {
+    pub use broker_controller::*;
+    pub use broker_meta::*;
+
+    // Released names.
+    #[doc(hidden)]
+    pub use broker_meta::voter_recovery as youth;
+    #[doc(hidden)]
+    pub mod told {
+        pub use broker_meta::latest::{Latest as Told, Publisher as Teller, channel};
+    }
+}
+
+/// Listeners and connections.
+pub mod net {
+    pub use broker_net::*;
+    pub use broker_runtime::contain;
+}
+
+/// Idempotent producers (KIP-98).
+pub mod producer {
+    pub use broker_api::producer_ids as ids;
+    pub use broker_replication::producers as state;
+}
+
+/// ISR replication: its rules, and the actors that run them.
+pub mod replica {
+    pub use broker_replica::*;
+    pub use broker_replication::*;
+}
+
+/// From a frame to its handler.
+pub mod wire {
+    pub use broker_api::dispatch;
+    pub use broker_net::frame;
+    pub use broker_wire::*;
+}

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tracing_subscriber::EnvFilter;
 
 use crate::admin::elect::{self, Order};
 use crate::config::BrokerConfig;
@@ -83,7 +82,7 @@ fn elect_unclean(admin: &Endpoint, order: &Order) -> ExitCode {
 }
 
 fn serve(mut settings: Serve) -> ExitCode {
-    if let Err(error) = start_logging(&settings.log_filter) {
+    if let Err(error) = crate::logging::start(&settings.log_filter) {
         return fail(&error, cli::EXIT_CONFIG);
     }
     contain::abort_on_other_panics(EXIT_INTERNAL);
@@ -130,18 +129,6 @@ fn raise_open_files_limit() -> Option<usize> {
         _ => limit.rlim_cur,
     };
     Some(usize::try_from(in_force).unwrap_or(usize::MAX))
-}
-
-fn start_logging(filter: &str) -> Result<(), String> {
-    let filter = EnvFilter::try_new(filter).map_err(|error| {
-        format!("--log: {filter:?} is not a filter such as info or broker::replica=debug: {error}")
-    })?;
-    tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(std::io::stderr)
-        .with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr()))
-        .init();
-    Ok(())
 }
 
 async fn run(settings: Serve) -> ExitCode {

@@ -46,7 +46,7 @@ pub struct Entry {
     pub bug: Option<SeededBug>,
     /// What holds without the bug.
     pub rule: &'static str,
-    /// File of this crate where the rule is decided.
+    /// File under `broker/` where the rule is decided.
     pub decided: &'static str,
     /// Invariants (I1 ..) and liveness properties (L1 ..) that it breaks.
     pub breaks: &'static [&'static str],
@@ -182,9 +182,11 @@ mod tests {
         for entry in entries() {
             let Some(bug) = entry.bug else { continue };
             let switch = format!("has(SeededBug::{bug:?})");
-            let mut decided: Vec<_> = links::sources("src")
+            let mut decided: Vec<_> = links::sources()
                 .into_iter()
-                .filter(|(path, text)| !path.contains("test") && text.contains(&switch))
+                .filter(|(path, text)| {
+                    !path.contains("test") && !path.starts_with("model/") && text.contains(&switch)
+                })
                 .map(|(path, text)| (path, production(&text, &switch)))
                 .filter(|(_, times)| *times > 0)
                 .collect();

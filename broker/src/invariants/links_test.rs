@@ -6,11 +6,11 @@ use std::path::Path;
 use super::{Entry, Invariant, LATER, Link, TABLE};
 use crate::chaos::catalogue::{self, Fate};
 
-/// Every Rust file under a directory of this crate: its path from there, and its text.
-pub fn sources(under: &str) -> Vec<(String, String)> {
+/// Every Rust file of all floors, from `broker/`: its path from there, and its text.
+pub fn sources() -> Vec<(String, String)> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut found = Vec::new();
-    let mut left = vec![root.join(under)];
+    let mut left = vec![root.to_owned()];
     while let Some(dir) = left.pop() {
         for entry in std::fs::read_dir(dir).expect("a directory of the sources") {
             let path = entry.expect("readable").path();
@@ -76,7 +76,7 @@ fn every_invariant_is_asserted_checked_and_tripped() {
 /// A bug that is said to break an invariant has to be seen doing it.
 #[test]
 fn every_invariant_is_seen_tripped() {
-    let tests = [sources("src"), sources("tests")].concat();
+    let tests = sources();
     let somewhere = |text: &str| tests.iter().any(|(_, source)| source.contains(text));
     for entry in TABLE {
         let by_name = entry
@@ -116,5 +116,49 @@ fn what_trips_an_invariant_is_found_and_says_so() {
         for id in known.breaks {
             assert!(ids().contains(id), "{}: there is no {id}", known.id());
         }
+    }
+}
+
+#[test]
+fn every_rule_is_cited_where_it_is_decided_and_every_switch_there_has_one_rule() {
+    use broker_replication::rules::RULES;
+    let sources = sources();
+    for rule in RULES {
+        let (file, function) = rule.decided;
+        let path = format!("replication/src/{file}");
+        let (_, text) = sources.iter().find(|(name, _)| *name == path).expect(file);
+        let cited = text
+            .split(|c: char| !c.is_alphanumeric())
+            .any(|word| word == rule.id);
+        assert!(
+            cited && text.contains(&format!("fn {function}(")),
+            "{}",
+            rule.id
+        );
+    }
+    for entry in catalogue::entries() {
+        let file = entry.decided.strip_prefix("replication/src/");
+        if let Some(bug) = entry.bug
+            && file.is_some_and(|file| file != "producers.rs")
+        {
+            let broken = RULES.iter().filter(|rule| rule.switches.contains(&bug));
+            assert_eq!(broken.count(), 1, "{}", bug.name());
+        }
+    }
+}
+
+#[test]
+fn every_lock_is_made_where_the_registry_says_and_nowhere_else() {
+    use crate::locks::REGISTRY;
+    let sources = sources();
+    for entry in REGISTRY {
+        let name = format!("Lock::{:?},", entry.lock);
+        let made: Vec<_> = sources
+            .iter()
+            .filter(|(path, _)| path.contains("src/") && !path.starts_with("runtime/src/locks"))
+            .filter(|(_, text)| text.contains(&name))
+            .map(|(path, _)| path.as_str())
+            .collect();
+        assert_eq!(made, [entry.file], "{}", entry.name);
     }
 }

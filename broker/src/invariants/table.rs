@@ -45,7 +45,7 @@ pub struct Entry {
     /// Models, random walks and tests that look for a breach.
     pub checked: &'static [Link],
     /// Removed rules that break it. At least one of them is shown to: by a test that asks for the
-    /// assertion by name, or by the walks (`TRIPS` in `tests/walk/main.rs`).
+    /// assertion by name, or by the walks (`TRIPS` in `model/tests/walk/main.rs`).
     pub tripped_by: &'static [SeededBug],
 }
 
@@ -99,13 +99,13 @@ pub const TABLE: &[Entry] = &[
         statement: "Within an epoch the leader's high watermark never decreases, and what is \
                 told of it never goes back.",
         asserted: &[
-            link("src/replica/actor.rs", "Invariant::HwMonotone"),
-            link("src/replica/watermark.rs", "pub fn raise"),
+            link("replica/src/actor.rs", "Invariant::HwMonotone"),
+            link("replication/src/watermark.rs", "pub fn raise"),
         ],
         checked: &[
-            link("tests/model/ghost.rs", "I1: a leader"),
+            link("model/src/ghost.rs", "I1: a leader"),
             link(
-                "src/replica/watermark.rs",
+                "replication/src/watermark.rs",
                 "fn a_leaders_watermark_only_rises",
             ),
         ],
@@ -117,13 +117,16 @@ pub const TABLE: &[Entry] = &[
         statement: "A raised high watermark is at most the fetch offset of every member of \
                 the maximal ISR.",
         asserted: &[link(
-            "src/replica/leader.rs",
+            "replication/src/leader.rs",
             "Invariant::HwWithinMaximalIsr",
         )],
         checked: &[
-            link("tests/model/main.rs", "fn m04_hw_at_local_fsync_is_found"),
             link(
-                "src/replica/leader_seeded_test.rs",
+                "model/tests/model/main.rs",
+                "fn m04_hw_at_local_fsync_is_found",
+            ),
+            link(
+                "replication/src/leader_seeded_test.rs",
                 "fn m04_commits_what_nobody_else_has",
             ),
         ],
@@ -134,18 +137,21 @@ pub const TABLE: &[Entry] = &[
         invariant: Some(Invariant::HwNeedsMinIsr),
         statement: "The high watermark rises only while the ISR has min.insync.replicas \
                 members.",
-        asserted: &[link("src/replica/leader.rs", "Invariant::HwNeedsMinIsr")],
+        asserted: &[link(
+            "replication/src/leader.rs",
+            "Invariant::HwNeedsMinIsr",
+        )],
         checked: &[
             link(
-                "src/replica/leader_seeded_test.rs",
+                "replication/src/leader_seeded_test.rs",
                 "fn m17_acknowledges_what_one_replica_holds",
             ),
             link(
-                "tests/model/main.rs",
+                "model/tests/model/main.rs",
                 "fn kip_966_the_watermark_needs_the_minimum_isr",
             ),
             link(
-                "tests/walk/main.rs",
+                "model/tests/walk/main.rs",
                 "fn a_clean_cluster_breaks_no_invariant",
             ),
         ],
@@ -160,14 +166,14 @@ pub const TABLE: &[Entry] = &[
         invariant: Some(Invariant::ViewOrdered),
         statement: "Log start <= last stable offset <= high watermark <= own end <= log end, \
                 and between them a position is within the log.",
-        asserted: &[link("src/replica/view.rs", "Invariant::ViewOrdered")],
+        asserted: &[link("replica/src/view.rs", "Invariant::ViewOrdered")],
         checked: &[
             link(
-                "src/replica/view_test.rs",
+                "replica/src/view_test.rs",
                 "fn a_view_whose_watermark_is_beyond_what_is_held_is_never_published",
             ),
             link(
-                "tests/model/ghost.rs",
+                "model/src/ghost.rs",
                 "I4: a high watermark above the log end",
             ),
         ],
@@ -178,13 +184,13 @@ pub const TABLE: &[Entry] = &[
         invariant: Some(Invariant::ReadWithinBound),
         statement: "No byte above the high watermark (read_committed: above the last stable \
                 offset) reaches a consumer.",
-        asserted: &[link("src/replica/view.rs", "Invariant::ReadWithinBound")],
+        asserted: &[link("replica/src/view.rs", "Invariant::ReadWithinBound")],
         checked: &[
             link(
-                "src/replica/view_test.rs",
+                "replica/src/view_test.rs",
                 "fn consumers_read_below_the_watermark_and_followers_to_the_end",
             ),
-            link("tests/model/ghost.rs", "I5, I8: two values"),
+            link("model/src/ghost.rs", "I5, I8: two values"),
         ],
         tripped_by: &[SeededBug::HwIsLeo],
     },
@@ -192,10 +198,13 @@ pub const TABLE: &[Entry] = &[
         id: "I6",
         invariant: Some(Invariant::LeaderComplete),
         statement: "A leader's log holds every committed offset.",
-        asserted: &[link("src/replica/leader.rs", "Invariant::LeaderComplete")],
+        asserted: &[link(
+            "replication/src/leader.rs",
+            "Invariant::LeaderComplete",
+        )],
         checked: &[
-            link("tests/model/properties.rs", "fn leader_is_complete"),
-            link("tests/walk/oracle.rs", "fn leader_is_complete"),
+            link("model/src/properties.rs", "fn leader_is_complete"),
+            link("model/tests/walk/oracle.rs", "fn leader_is_complete"),
         ],
         tripped_by: &[SeededBug::HwFromMetadata, SeededBug::UncleanElection],
     },
@@ -204,16 +213,16 @@ pub const TABLE: &[Entry] = &[
         invariant: Some(Invariant::CandidatesComplete),
         statement: "So does the log of every member of the ISR and of the ELR.",
         asserted: &[link(
-            "tests/walk/oracle.rs",
+            "model/tests/walk/oracle.rs",
             "Invariant::CandidatesComplete",
         )],
         checked: &[
-            link("tests/model/properties.rs", "fn members_are_complete"),
+            link("model/src/properties.rs", "fn members_are_complete"),
             link(
-                "tests/model/main.rs",
+                "model/tests/model/main.rs",
                 "fn kip_966_the_last_replica_standing_is_not_elected_without_its_log",
             ),
-            link("tests/walk/oracle.rs", "fn candidates_are_complete"),
+            link("model/tests/walk/oracle.rs", "fn candidates_are_complete"),
         ],
         tripped_by: &[SeededBug::ExpandWithoutLeso, SeededBug::LastReplicaStanding],
     },
@@ -222,12 +231,12 @@ pub const TABLE: &[Entry] = &[
         invariant: Some(Invariant::LogsMatch),
         statement: "Two logs are equal below the lesser of their watermarks.",
         asserted: &[
-            link("src/log/partition_state.rs", "batches leave no gap"),
-            link("tests/walk/oracle.rs", "Invariant::LogsMatch"),
+            link("log/src/partition_state.rs", "batches leave no gap"),
+            link("model/tests/walk/oracle.rs", "Invariant::LogsMatch"),
         ],
         checked: &[
-            link("tests/model/ghost.rs", "I5, I8: two values"),
-            link("tests/walk/oracle.rs", "fn logs_match"),
+            link("model/src/ghost.rs", "I5, I8: two values"),
+            link("model/tests/walk/oracle.rs", "fn logs_match"),
         ],
         tripped_by: &[SeededBug::NoTruncate, SeededBug::SameEpochResume],
     },
@@ -235,10 +244,16 @@ pub const TABLE: &[Entry] = &[
         id: "I9",
         invariant: Some(Invariant::QuorumsOverlap),
         statement: "Whoever may be elected counts for the high watermark.",
-        asserted: &[link("src/replica/leader.rs", "Invariant::QuorumsOverlap")],
+        asserted: &[link(
+            "replication/src/leader.rs",
+            "Invariant::QuorumsOverlap",
+        )],
         checked: &[
-            link("tests/model/properties.rs", "fn quorums_overlap"),
-            link("tests/model/main.rs", "fn m14_expand_after_commit_is_found"),
+            link("model/src/properties.rs", "fn quorums_overlap"),
+            link(
+                "model/tests/model/main.rs",
+                "fn m14_expand_after_commit_is_found",
+            ),
         ],
         tripped_by: &[SeededBug::ExpandAfterCommit, SeededBug::RollbackOnUnknown],
     },
@@ -246,15 +261,18 @@ pub const TABLE: &[Entry] = &[
         id: "I10",
         invariant: Some(Invariant::EpochFenced),
         statement: "A message of another leader epoch changes nothing.",
-        asserted: &[link("src/replica/leader.rs", "Invariant::EpochFenced")],
+        asserted: &[link("replication/src/leader.rs", "Invariant::EpochFenced")],
         checked: &[
-            link("tests/model/main.rs", "fn m11_no_epoch_fence_is_found"),
             link(
-                "tests/model/main.rs",
+                "model/tests/model/main.rs",
+                "fn m11_no_epoch_fence_is_found",
+            ),
+            link(
+                "model/tests/model/main.rs",
                 "fn kip_320_fetches_of_other_epochs_are_fenced",
             ),
             link(
-                "src/replica/leader_test.rs",
+                "replication/src/leader_test.rs",
                 "fn fetches_of_other_epochs_incarnations_and_strangers_change_nothing",
             ),
         ],
@@ -265,15 +283,21 @@ pub const TABLE: &[Entry] = &[
         invariant: Some(Invariant::TruncateFirst),
         statement: "A follower truncates before its first append in an epoch, and never \
                 below what is committed.",
-        asserted: &[link("src/replica/follower.rs", "Invariant::TruncateFirst")],
+        asserted: &[link(
+            "replication/src/follower.rs",
+            "Invariant::TruncateFirst",
+        )],
         checked: &[
-            link("tests/model/main.rs", "fn m08_truncate_to_hw_is_found"),
             link(
-                "tests/model/main.rs",
+                "model/tests/model/main.rs",
+                "fn m08_truncate_to_hw_is_found",
+            ),
+            link(
+                "model/tests/model/main.rs",
                 "fn kip_279_the_followers_own_end_of_an_epoch_counts_too",
             ),
             link(
-                "src/replica/core_test.rs",
+                "replication/src/core_test.rs",
                 "fn kip_101_a_restarted_follower_keeps_what_is_committed",
             ),
         ],
@@ -286,17 +310,20 @@ pub const TABLE: &[Entry] = &[
                 watermark and the epoch's start, as the incarnation that is registered \
                 and not fenced.",
         asserted: &[
-            link("src/replica/leader.rs", "Invariant::JoinerComplete"),
-            link("src/meta/controller.rs", "Invariant::JoinerComplete"),
+            link("replication/src/leader.rs", "Invariant::JoinerComplete"),
+            link("controller/src/controller.rs", "Invariant::JoinerComplete"),
         ],
         checked: &[
-            link("tests/model/main.rs", "fn m15_expand_without_leso_is_found"),
             link(
-                "tests/model/main.rs",
+                "model/tests/model/main.rs",
+                "fn m15_expand_without_leso_is_found",
+            ),
+            link(
+                "model/tests/model/main.rs",
                 "fn kip_903_a_fetch_of_an_earlier_process_lets_nobody_in",
             ),
             link(
-                "src/meta/state_seeded_test.rs",
+                "controller/src/state_seeded_test.rs",
                 "fn m16_lets_an_incarnation_join_that_has_been_replaced",
             ),
         ],
@@ -307,13 +334,13 @@ pub const TABLE: &[Entry] = &[
         invariant: Some(Invariant::MaximalIsr),
         statement: "A shrink counts once the controller has committed it, an expansion at \
                 once.",
-        asserted: &[link("src/replica/leader.rs", "Invariant::MaximalIsr")],
+        asserted: &[link("replication/src/leader.rs", "Invariant::MaximalIsr")],
         checked: &[
             link(
-                "tests/model/main.rs",
+                "model/tests/model/main.rs",
                 "fn m13_shrink_before_commit_is_found",
             ),
-            link("tests/model/properties.rs", "fn quorums_overlap"),
+            link("model/src/properties.rs", "fn quorums_overlap"),
         ],
         tripped_by: &[
             SeededBug::ShrinkBeforeCommit,
@@ -327,13 +354,13 @@ pub const TABLE: &[Entry] = &[
         statement: "Leader, partition and broker epochs grow with every committed change, \
                 and with every new incarnation of a leader.",
         asserted: &[
-            link("src/meta/controller.rs", "Invariant::EpochsGrow"),
-            link("src/meta/state.rs", "Invariant::EpochsGrow"),
+            link("controller/src/controller.rs", "Invariant::EpochsGrow"),
+            link("controller/src/state.rs", "Invariant::EpochsGrow"),
         ],
         checked: &[
-            link("src/meta/state_proptest.rs", "proptest!"),
+            link("controller/src/state_proptest.rs", "proptest!"),
             link(
-                "src/meta/state_seeded_test.rs",
+                "controller/src/state_seeded_test.rs",
                 "fn m55_leaves_the_leadership_with_an_incarnation_that_is_gone",
             ),
         ],
@@ -343,13 +370,16 @@ pub const TABLE: &[Entry] = &[
         id: "I15",
         invariant: Some(Invariant::CleanElection),
         statement: "A leader is elected from the ISR, else from the ELR, else there is none.",
-        asserted: &[link("src/meta/controller.rs", "Invariant::CleanElection")],
+        asserted: &[link(
+            "controller/src/controller.rs",
+            "Invariant::CleanElection",
+        )],
         checked: &[
             link(
-                "src/meta/state_seeded_test.rs",
+                "controller/src/state_seeded_test.rs",
                 "fn m19_trips_the_rule_of_clean_elections",
             ),
-            link("src/meta/state_proptest.rs", "proptest!"),
+            link("controller/src/state_proptest.rs", "proptest!"),
         ],
         tripped_by: &[SeededBug::UncleanElection],
     },
@@ -359,16 +389,16 @@ pub const TABLE: &[Entry] = &[
         statement: "A broker whose log may lack acknowledged records leaves every ISR and \
                 ELR, and leads in a new epoch only.",
         asserted: &[
-            link("src/meta/controller.rs", "Invariant::LostLogsLeave"),
-            link("src/meta/state.rs", "Invariant::LostLogsLeave"),
+            link("controller/src/controller.rs", "Invariant::LostLogsLeave"),
+            link("controller/src/state.rs", "Invariant::LostLogsLeave"),
         ],
         checked: &[
             link(
-                "src/meta/state_test.rs",
+                "controller/src/state_test.rs",
                 "fn an_unclean_start_loses_every_claim",
             ),
             link(
-                "tests/walk/main.rs",
+                "model/tests/walk/main.rs",
                 "fn a_clean_cluster_breaks_no_invariant",
             ),
         ],
@@ -378,14 +408,14 @@ pub const TABLE: &[Entry] = &[
         id: "I17",
         invariant: Some(Invariant::AckedIsHeld),
         statement: "acks=all succeeds below the high watermark, acks=1 below the own end.",
-        asserted: &[link("src/replica/leader.rs", "Invariant::AckedIsHeld")],
+        asserted: &[link("replication/src/leader.rs", "Invariant::AckedIsHeld")],
         checked: &[
             link(
-                "tests/model/ghost.rs",
+                "model/src/ghost.rs",
                 "I17: acknowledged before it was committed",
             ),
             link(
-                "src/replica/leader_seeded_test.rs",
+                "replication/src/leader_seeded_test.rs",
                 "fn m21_acknowledges_acks_1_before_the_record_is_held",
             ),
         ],
@@ -400,13 +430,13 @@ pub const TABLE: &[Entry] = &[
         id: "I18",
         invariant: Some(Invariant::SyncedBeforeDurable),
         statement: "What counts as durable was synced; a failed fdatasync is fatal.",
-        asserted: &[link("src/log/wal.rs", "Invariant::SyncedBeforeDurable")],
+        asserted: &[link("log/src/wal.rs", "Invariant::SyncedBeforeDurable")],
         checked: &[
             link(
-                "src/log/tests/seeded.rs",
+                "log/src/tests/seeded.rs",
                 "fn m23_takes_a_failed_fdatasync_for_a_success",
             ),
-            link("src/log/tests/crashes.rs", "proptest!"),
+            link("log/src/tests/crashes.rs", "proptest!"),
         ],
         tripped_by: &[SeededBug::FsyncErrorIgnored, SeededBug::AckBeforeFsync],
     },
@@ -416,15 +446,15 @@ pub const TABLE: &[Entry] = &[
         statement: "Producer state and epoch cache are folds over the log: rebuilt by \
                 recovery, equal where logs are equal.",
         asserted: &[link(
-            "src/replica/actor/remembering.rs",
+            "replica/src/actor/remembering.rs",
             "Invariant::ProducersAreFolded",
         )],
         checked: &[
             link(
-                "src/replica/actor_test.rs",
+                "replica/src/actor_test.rs",
                 "fn m26_a_new_leader_appends_what_it_has_already",
             ),
-            link("src/producer/state_test.rs", "proptest!"),
+            link("replication/src/producers_test.rs", "proptest!"),
         ],
         tripped_by: &[SeededBug::ProducerStateNotRebuilt],
     },
@@ -434,15 +464,15 @@ pub const TABLE: &[Entry] = &[
         statement: "Sequence numbers of a producer epoch are contiguous, a duplicate keeps \
                 its first offset, a lower epoch is refused.",
         asserted: &[link(
-            "src/producer/state.rs",
+            "replication/src/producers.rs",
             "Invariant::SequencesContiguous",
         )],
         checked: &[
             link(
-                "src/replica/actor_test.rs",
+                "replica/src/actor_test.rs",
                 "fn m27_appends_two_copies_that_come_together",
             ),
-            link("src/producer/state_test.rs", "proptest!"),
+            link("replication/src/producers_test.rs", "proptest!"),
         ],
         tripped_by: &[
             SeededBug::CheckThenActSequences,
@@ -456,7 +486,7 @@ pub const TABLE: &[Entry] = &[
         invariant: Some(Invariant::CoordinatorLoaded),
         statement: "A coordinator serves once it has replayed its log to the epoch's end.",
         asserted: &[link(
-            "src/group/coordinator.rs",
+            "coordinator/src/coordinator.rs",
             "Invariant::CoordinatorLoaded",
         )],
         checked: &[link(
@@ -470,8 +500,11 @@ pub const TABLE: &[Entry] = &[
         invariant: Some(Invariant::OffsetsCommitted),
         statement: "A committed group offset is committed in the log, by a current member.",
         asserted: &[
-            link("src/group/coordinator.rs", "Invariant::OffsetsCommitted"),
-            link("src/group/groups.rs", "Invariant::OffsetsCommitted"),
+            link(
+                "coordinator/src/coordinator.rs",
+                "Invariant::OffsetsCommitted",
+            ),
+            link("group/src/groups.rs", "Invariant::OffsetsCommitted"),
         ],
         checked: &[
             link(
@@ -479,7 +512,7 @@ pub const TABLE: &[Entry] = &[
                 "fn m38_answers_what_no_follower_has",
             ),
             link(
-                "tests/model/groups/mod.rs",
+                "model/tests/model/groups/mod.rs",
                 "fn random_walks_keep_every_promise_and_settle",
             ),
         ],
@@ -492,14 +525,14 @@ pub const TABLE: &[Entry] = &[
         id: "I24",
         invariant: Some(Invariant::OneOwner),
         statement: "Within one generation a partition has at most one owner.",
-        asserted: &[link("src/group/classic.rs", "Invariant::OneOwner")],
+        asserted: &[link("group/src/classic.rs", "Invariant::OneOwner")],
         checked: &[
             link(
-                "tests/model/groups/mod.rs",
+                "model/tests/model/groups/mod.rs",
                 "fn two_members_keep_every_promise_in_every_order",
             ),
             link(
-                "tests/model/groups/mod.rs",
+                "model/tests/model/groups/mod.rs",
                 "fn random_walks_keep_every_promise_and_settle",
             ),
         ],
@@ -509,14 +542,14 @@ pub const TABLE: &[Entry] = &[
         id: "I25",
         invariant: Some(Invariant::AnswersInOrder),
         statement: "Answers leave a connection in the order of their requests.",
-        asserted: &[link("src/net/connection.rs", "Invariant::AnswersInOrder")],
+        asserted: &[link("net/src/connection.rs", "Invariant::AnswersInOrder")],
         checked: &[
             link(
-                "src/net/connection_test.rs",
+                "net/src/connection_test.rs",
                 "fn answers_leave_in_the_order_of_requests_while_later_ones_are_begun",
             ),
             link(
-                "src/net/connection_test.rs",
+                "net/src/connection_test.rs",
                 "fn m46_answers_overtake_each_other",
             ),
         ],
@@ -528,17 +561,17 @@ pub const TABLE: &[Entry] = &[
         statement: "A stored batch is what was admitted, but for base offset and leader \
                 epoch.",
         asserted: &[
-            link("src/log/partition_log.rs", "Invariant::BatchesUntouched"),
-            link("src/log/recovery.rs", "Invariant::BatchesUntouched"),
-            link("src/log/snapshot.rs", "fn check_stored"),
+            link("log/src/partition_log.rs", "Invariant::BatchesUntouched"),
+            link("log/src/recovery.rs", "Invariant::BatchesUntouched"),
+            link("log/src/snapshot.rs", "fn check_stored"),
         ],
         checked: &[
             link(
-                "src/log/tests/damage.rs",
+                "log/src/tests/damage.rs",
                 "fn a_flipped_bit_is_mended_refused_or_cut_off",
             ),
             link(
-                "src/log/tests/seeded.rs",
+                "log/src/tests/seeded.rs",
                 "fn m24_takes_a_torn_batch_for_a_record",
             ),
         ],
@@ -549,9 +582,9 @@ pub const TABLE: &[Entry] = &[
         invariant: Some(Invariant::DecisionsLast),
         statement: "A deleted topic stays deleted and an altered setting altered, also after a \
                 restart.",
-        asserted: &[link("src/meta/state.rs", "Invariant::DecisionsLast")],
+        asserted: &[link("controller/src/state.rs", "Invariant::DecisionsLast")],
         checked: &[link(
-            "src/meta/state_admin_test.rs",
+            "controller/src/state_admin_test.rs",
             "fn m57_and_m58_trip_the_rule_that_decisions_last",
         )],
         tripped_by: &[SeededBug::DeletedTopicReturns, SeededBug::SettingsForgotten],
@@ -561,12 +594,12 @@ pub const TABLE: &[Entry] = &[
         invariant: None,
         statement: "After healing every partition has one leader.",
         asserted: &[
-            link("tests/walk/oracle.rs", "fn one_leader"),
-            link("tests/walk/oracle.rs", "fn without_one"),
+            link("model/tests/walk/oracle.rs", "fn one_leader"),
+            link("model/tests/walk/oracle.rs", "fn without_one"),
         ],
         checked: &[
             link(
-                "tests/walk/main.rs",
+                "model/tests/walk/main.rs",
                 "fn a_clean_cluster_recovers_once_it_is_healed",
             ),
             link(
@@ -583,10 +616,10 @@ pub const TABLE: &[Entry] = &[
         id: "L2",
         invariant: None,
         statement: "After healing every live replica is in sync.",
-        asserted: &[link("tests/walk/oracle.rs", "fn all_in_sync")],
+        asserted: &[link("model/tests/walk/oracle.rs", "fn all_in_sync")],
         checked: &[
             link(
-                "tests/walk/main.rs",
+                "model/tests/walk/main.rs",
                 "fn a_clean_cluster_recovers_once_it_is_healed",
             ),
             link(
@@ -600,10 +633,10 @@ pub const TABLE: &[Entry] = &[
         id: "L3",
         invariant: None,
         statement: "After healing acks=all succeeds.",
-        asserted: &[link("tests/walk/oracle.rs", "fn acks_all_succeeds")],
+        asserted: &[link("model/tests/walk/oracle.rs", "fn acks_all_succeeds")],
         checked: &[
             link(
-                "tests/walk/main.rs",
+                "model/tests/walk/main.rs",
                 "fn a_clean_cluster_recovers_once_it_is_healed",
             ),
             link(

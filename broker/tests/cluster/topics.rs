@@ -1,6 +1,6 @@
 //! Topics are placed, grow and go; leaders return; and what is told of all that.
 
-#[path = "../../src/wire/shape/admin_test.rs"]
+#[path = "../../wire/src/shape/admin_test.rs"]
 mod samples;
 
 use std::time::Duration;

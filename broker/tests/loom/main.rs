@@ -1,9 +1,9 @@
 //! Every interleaving of publishing and waiting, by loom: no wake-up is lost.
 //!
-//! What is checked is the shipped file, `src/replica/publication.rs`, compiled a second time over
+//! What is checked is the shipped file, `replica/src/publication.rs`, compiled a second time over
 //! the primitives of [`sync`].
 
-#[path = "../../src/replica/publication.rs"]
+#[path = "../../replica/src/publication.rs"]
 mod publication;
 mod sync;
 

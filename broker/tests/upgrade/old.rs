@@ -39,7 +39,7 @@ pub fn build() -> PathBuf {
         .current_dir(root)
         .args(["archive", "-o"])
         .arg(&archive)
-        .args([COMMIT, "broker/src"]));
+        .args([COMMIT, "broker/src", "broker/Cargo.toml"]));
     run(Command::new("tar")
         .current_dir(&dir)
         .arg("xf")
@@ -53,10 +53,13 @@ pub fn build() -> PathBuf {
         .as_table_mut()
         .expect("a table")
         .retain(|key, _| !key.ends_with("members"));
-    let today = read(&root.join("broker/Cargo.toml"));
+    let old = read(&dir.join("broker/Cargo.toml"));
     for part in ["package", "features", "dependencies"] {
-        manifest.insert(part.to_owned(), today[part].clone());
+        manifest.insert(part.to_owned(), old[part].clone());
     }
+    let hack = manifest["workspace"]["dependencies"]["workspace-hack"].clone();
+    let dependencies = manifest["dependencies"].as_table_mut().expect("a table");
+    dependencies.insert("workspace-hack".to_owned(), hack);
     manifest["package"]["name"] = NAME.into();
     let targets = format!(
         "[lib]\nname = 'broker'\npath = 'broker/src/lib.rs'\n\

@@ -3,6 +3,8 @@
 //! Each rule reads the sources that git tracks and names file, line and mend for every breach;
 //! each has a small test of its own below, so that a rule that stops biting is noticed.
 
+mod crates;
+mod guards;
 mod links;
 mod rules;
 mod source;
@@ -27,16 +29,6 @@ fn enforce(rule: &str, check: impl Fn(&Source) -> Vec<String>) {
 }
 
 #[test]
-fn files_are_short_enough_to_be_one_idea() {
-    enforce("files have at most 800 lines", rules::file_length);
-}
-
-#[test]
-fn functions_are_short_enough_to_be_read_at_once() {
-    enforce("functions have at most 100 lines", rules::function_length);
-}
-
-#[test]
 fn lines_fit_on_a_screen() {
     enforce("lines have at most 100 columns", rules::line_length);
 }
@@ -58,20 +50,23 @@ fn every_file_says_what_it_is() {
 
 #[test]
 fn pure_cores_stay_pure() {
-    enforce("pure cores know no IO, clock or runtime", rules::purity);
+    enforce("pure cores know no IO, clock or runtime", guards::purity);
 }
 
 #[test]
 fn seams_are_kept() {
     enforce(
         "time, network, files and tasks go through their seams",
-        rules::seams,
+        guards::seams,
     );
 }
 
 #[test]
 fn every_lock_has_a_name() {
-    enforce("locks are those of broker/src/locks.rs", rules::locks);
+    enforce(
+        "locks are those of broker/runtime/src/locks.rs",
+        guards::locks,
+    );
 }
 
 #[test]

@@ -23,7 +23,9 @@ impl Source {
             || path.ends_with("_test.rs")
             || path.ends_with("/tests.rs");
         let inline = lines.windows(2).position(|pair| {
-            pair[0].trim() == "#[cfg(test)]" && pair[1].trim_start().starts_with("mod ")
+            pair[0].trim() == "#[cfg(test)]"
+                && pair[1].trim_start().starts_with("mod ")
+                && pair[1].ends_with('{')
         });
         let tests_from = if is_test {
             0

@@ -1,0 +1,166 @@
+//! IncrementalAlterConfigs (44) changes some settings of a resource; AlterConfigs (33) replaces
+//! all. Each resource is altered as a whole or not at all, and the change is in force on the broker
+//! that answers when it does.
+//!
+//! Version notes: v1 of the first and v2 of the second are flexible.
+
+use std::sync::Arc;
+
+use broker_config::dynamic;
+use broker_config::dynamic::{Change, Unalterable};
+use broker_config::topic::shown;
+use broker_controller::command::{Command, Rejected};
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
+use kafka_protocol::messages::{
+    AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResponse, alter_configs_response,
+};
+
+use crate::deciding::{Refusal, refuse};
+use crate::{Context, Pending, deciding, encode, resource};
+
+const SET: i8 = 0;
+const DELETE: i8 = 1;
+const APPEND: i8 = 2;
+const SUBTRACT: i8 = 3;
+
+/// These requests name no time of their own.
+const TIMEOUT_MS: i32 = 25_000;
+
+/// What becomes of the settings that a request does not name.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Others {
+    Kept,
+    Deleted,
+}
+
+/// Answers IncrementalAlterConfigs.
+#[must_use]
+pub fn handle_incremental(
+    ctx: &Arc<Context>,
+    version: i16,
+    request: IncrementalAlterConfigsRequest,
+) -> Pending {
+    let ctx = Arc::clone(ctx);
+    Box::pin(async move {
+        let results = alter(&ctx, request.resources, Others::Kept, request.validate_only).await;
+        let response = IncrementalAlterConfigsResponse::default().with_responses(results);
+        encode(&response, version)
+    })
+}
+
+/// Answers AlterConfigs.
+#[must_use]
+pub fn handle(ctx: &Arc<Context>, version: i16, request: AlterConfigsRequest) -> Pending {
+    let resources = request.resources.into_iter().map(|resource| {
+        let configs = resource.configs.into_iter().map(|config| {
+            AlterableConfig::default()
+                .with_name(config.name)
+                .with_config_operation(SET)
+                .with_value(config.value)
+        });
+        AlterConfigsResource::default()
+            .with_resource_type(resource.resource_type)
+            .with_resource_name(resource.resource_name)
+            .with_configs(configs.collect())
+    });
+    let (ctx, resources) = (Arc::clone(ctx), resources.collect());
+    Box::pin(async move {
+        let results = alter(&ctx, resources, Others::Deleted, request.validate_only).await;
+        let results = results.into_iter().map(|result| {
+            alter_configs_response::AlterConfigsResourceResponse::default()
+                .with_resource_type(result.resource_type)
+                .with_resource_name(result.resource_name)
+                .with_error_code(result.error_code)
+                .with_error_message(result.error_message)
+        });
+        let response = AlterConfigsResponse::default().with_responses(results.collect());
+        encode(&response, version)
+    })
+}
+
+async fn alter(
+    ctx: &Context,
+    resources: Vec<AlterConfigsResource>,
+    others: Others,
+    validate_only: bool,
+) -> Vec<AlterConfigsResourceResponse> {
+    let deadline = deciding::deadline(TIMEOUT_MS);
+    let current = deciding::catch_up(ctx, deadline).await;
+    let name = |asked: &AlterConfigsResource| (asked.resource_type, asked.resource_name.clone());
+    let mut results = Vec::new();
+    for (asked, once) in deciding::once_each(resources, name) {
+        tokio::task::consume_budget().await;
+        let outcome = async {
+            once.and(current.clone())?;
+            loop {
+                let command = command(ctx, &asked, others)?;
+                if validate_only {
+                    return deciding::rehearse(ctx, command).await;
+                }
+                match deciding::decision(ctx, command, deadline).await? {
+                    Err(Rejected::ConfigsChanged) => {}
+                    decided => return decided.map_err(deciding::translate),
+                }
+            }
+        };
+        let (code, message) = deciding::code_and_message(outcome.await);
+        results.push(
+            AlterConfigsResourceResponse::default()
+                .with_resource_type(asked.resource_type)
+                .with_resource_name(asked.resource_name)
+                .with_error_code(code)
+                .with_error_message(message),
+        );
+    }
+    results
+}
+
+fn command(
+    ctx: &Context,
+    asked: &AlterConfigsResource,
+    others: Others,
+) -> Result<Command, Refusal> {
+    let image = ctx.meta.image();
+    let resource = resource::named(&image, asked.resource_type, &asked.resource_name)?;
+    if asked.resource_type == resource::TOPIC {
+        deciding::not_internal(&asked.resource_name)?;
+    }
+    let changes: Vec<_> = asked.configs.iter().map(change).collect::<Result<_, _>>()?;
+    let own = image.configs(&resource).filter(|_| others == Others::Kept);
+    let own = own.cloned().unwrap_or_default();
+    match dynamic::altered(&ctx.config, &image, &resource, own, &changes) {
+        Ok(configs) => Ok(Command::SetConfigs {
+            resource,
+            seen: image.index,
+            configs,
+        }),
+        Err(Unalterable::Request(text)) => Err(refuse(ResponseError::InvalidRequest, text)),
+        Err(Unalterable::Config(text)) => Err(refuse(ResponseError::InvalidConfig, text)),
+    }
+}
+
+fn change(asked: &AlterableConfig) -> Result<(&str, Change<'_>), Refusal> {
+    let invalid = |what: &str| {
+        let text = format!("{}: {what}", shown(&asked.name));
+        refuse(ResponseError::InvalidRequest, text)
+    };
+    let value = || {
+        asked
+            .value
+            .as_deref()
+            .ok_or_else(|| invalid("a value is needed"))
+    };
+    let change = match asked.config_operation {
+        SET => Change::Set(value()?),
+        DELETE => Change::Delete,
+        APPEND => Change::Append(value()?),
+        SUBTRACT => Change::Subtract(value()?),
+        other => return Err(invalid(&format!("operation {other} is unknown"))),
+    };
+    Ok((&asked.name, change))
+}

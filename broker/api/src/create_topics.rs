@@ -1,0 +1,341 @@
+//! CreateTopics (19): topics come into being by a command in the metadata log.
+//!
+//! Version notes: v4 allows -1 for the brokers' default of partitions and replicas, v5 answers
+//! with the numbers and settings in force and is flexible, v7 with the topic's id.
+//!
+//! A topic is answered when it exists, with a leader for each partition. If the time is up before
+//! the controller has decided, the answer is REQUEST_TIMED_OUT, and the topic may yet come into
+//! being. On a full disk nothing is proposed: KAFKA_STORAGE_ERROR.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_base::types::{BrokerId, TopicId};
+use broker_config::in_force::InForce;
+use broker_config::topic;
+use broker_config::topic::TOPIC_SETTINGS;
+use broker_controller::command::{Command, Rejected};
+use broker_controller::image::MetadataImage;
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_protocol::messages::create_topics_response::{
+    CreatableTopicConfigs, CreatableTopicResult,
+};
+use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
+use kafka_protocol::protocol::StrBytes;
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use crate::deciding::{Refusal, refuse};
+use crate::{Context, Pending, deciding, encode};
+
+/// For learning whether a name is still taken.
+const CATCH_UP: Duration = Duration::from_secs(1);
+/// Largest number of partitions of one topic, and of all topics of one request (as Kafka).
+const PARTITIONS_MAX: i32 = 10_000;
+/// Longest topic name, in characters, as in Kafka.
+const NAME_MAX: usize = 249;
+
+/// A topic's name and what is to become of it.
+type Planned = (TopicName, Result<Plan, Refusal>);
+
+/// A topic that passed every check that can be made before the controller decides.
+#[derive(Debug)]
+struct Plan {
+    name: String,
+    partitions: i32,
+    replication_factor: i16,
+    placed: Option<Vec<Vec<BrokerId>>>,
+    configs: BTreeMap<String, String>,
+}
+
+impl Plan {
+    fn command(&self, id: Uuid) -> Command {
+        let (name, id, configs) = (self.name.clone(), TopicId(id), self.configs.clone());
+        match self.placed.clone() {
+            Some(replicas) => Command::CreatePlacedTopic {
+                name,
+                id,
+                replicas,
+                configs,
+            },
+            None => Command::CreateTopic {
+                name,
+                id,
+                partitions: self.partitions,
+                replication_factor: self.replication_factor,
+                configs,
+            },
+        }
+    }
+}
+
+/// Makes what is asked for.
+#[must_use]
+pub fn handle(ctx: &Arc<Context>, version: i16, request: CreateTopicsRequest) -> Pending {
+    let ctx = ctx.clone();
+    Box::pin(async move {
+        let deadline = deciding::deadline(request.timeout_ms);
+        let image = ctx.meta.image();
+        let taken = |topic: &CreatableTopic| image.topic_by_name(&topic.name).is_some();
+        if image.all_upgraded() && request.topics.iter().any(taken) {
+            // Another broker may have just deleted it. Without a controller, what is known stands.
+            let _ = deciding::catch_up(&ctx, deadline.min(Instant::now() + CATCH_UP)).await;
+        }
+        let mut plans = Vec::new();
+        for (topic, once) in deciding::once_each(request.topics, |topic| topic.name.clone()) {
+            tokio::task::consume_budget().await;
+            plans.push((
+                topic.name.clone(),
+                once.and_then(|()| plan(&ctx, version, topic)),
+            ));
+        }
+        let plans = refuse_excess(plans);
+        let validate_only = request.validate_only;
+        let made = plans.into_iter().map(|(name, planned)| {
+            let ctx = ctx.clone();
+            async move {
+                let outcome = match planned {
+                    Ok(plan) if validate_only => rehearse(&ctx, plan).await,
+                    Ok(plan) => make(&ctx, plan, deadline).await,
+                    Err(refusal) => Err(refusal),
+                };
+                answer(&ctx, version, name, outcome)
+            }
+        });
+        let topics = deciding::few_at_a_time(made.collect()).await;
+        encode(
+            &CreateTopicsResponse::default().with_topics(topics),
+            version,
+        )
+    })
+}
+
+/// Makes topics with the brokers' defaults because somebody asked for them; what cannot be made
+/// is left out, and the answer to who asked shows it.
+pub async fn create_with_defaults(ctx: &Arc<Context>, mut names: Vec<String>, patience: Duration) {
+    let deadline = Instant::now() + patience;
+    names.truncate(usize::try_from(PARTITIONS_MAX / ctx.config.num_partitions.max(1)).unwrap_or(0));
+    let one = |name: String| async move {
+        let defaults = CreatableTopic::default()
+            .with_name(StrBytes::from_string(name.clone()).into())
+            .with_num_partitions(-1)
+            .with_replication_factor(-1);
+        let made = match plan(ctx, 7, defaults) {
+            Ok(plan) => make(ctx, plan, deadline).await.map(|_| ()),
+            Err(refusal) => Err(refusal),
+        };
+        if let Err((error, message)) = made {
+            tracing::debug!(name, ?error, message, "a topic was not made on request");
+        }
+    };
+    deciding::few_at_a_time(names.into_iter().map(one).collect()).await;
+}
+
+/// Kafka's rules for topic names.
+///
+/// # Errors
+/// What is wrong with it.
+pub fn check_name(name: &str) -> Result<(), String> {
+    let legal = |c: char| c.is_ascii_alphanumeric() || c == '.' || c == '_' || c == '-';
+    match name {
+        "" => Err("a topic name cannot be empty".to_owned()),
+        "." | ".." => Err(format!("{name:?} cannot be a topic name")),
+        _ if name.len() > NAME_MAX => {
+            let length = name.len();
+            Err(format!(
+                "{length} characters: a topic name has at most {NAME_MAX}"
+            ))
+        }
+        _ if !name.chars().all(legal) => {
+            Err("a topic name has only ASCII letters, digits, '.', '_' and '-'".to_owned())
+        }
+        _ => Ok(()),
+    }
+}
+
+/// A request that would make more partitions than one may makes none.
+fn refuse_excess(mut plans: Vec<Planned>) -> Vec<Planned> {
+    let planned = plans.iter().filter_map(|(_, plan)| plan.as_ref().ok());
+    let all: i64 = planned.map(|plan| i64::from(plan.partitions)).sum();
+    if all > i64::from(PARTITIONS_MAX) {
+        for (_, plan) in plans.iter_mut().filter(|(_, plan)| plan.is_ok()) {
+            let text = format!("{all} partitions in one request: {PARTITIONS_MAX} are allowed");
+            *plan = Err(refuse(ResponseError::PolicyViolation, text));
+        }
+    }
+    plans
+}
+
+/// The replicas of each partition, where the client has placed them.
+fn placed(topic: &CreatableTopic) -> Result<Option<Vec<Vec<BrokerId>>>, Refusal> {
+    if topic.assignments.is_empty() {
+        return Ok(None);
+    }
+    if (topic.num_partitions, topic.replication_factor) != (-1, -1) {
+        let text = "where replicas are placed by hand, partitions and replication factor are -1";
+        return Err(refuse(ResponseError::InvalidRequest, text));
+    }
+    let mut placed: Vec<_> = topic.assignments.iter().collect();
+    placed.sort_by_key(|one| one.partition_index);
+    if placed
+        .iter()
+        .zip(0..)
+        .any(|(one, index)| one.partition_index != index)
+    {
+        let text = "place each partition once, numbered from 0 without a gap";
+        return Err(refuse(ResponseError::InvalidReplicaAssignment, text));
+    }
+    Ok(Some(
+        placed
+            .iter()
+            .map(|one| deciding::broker_ids(&one.broker_ids))
+            .collect(),
+    ))
+}
+
+fn plan(ctx: &Context, version: i16, topic: CreatableTopic) -> Result<Plan, Refusal> {
+    let name = topic.name.to_string();
+    check_name(&name).map_err(|text| refuse(ResponseError::InvalidTopicException, text))?;
+    deciding::not_internal(&name)?;
+    let image = ctx.meta.image();
+    check_collision(&image, &name)?;
+    let placed = placed(&topic)?;
+    let config = &ctx.config;
+    // Before v4 a number had to be given; -1 is accepted there too, as nothing else makes sense.
+    let partitions = match topic.num_partitions {
+        -1 => config.num_partitions,
+        given if (1..=PARTITIONS_MAX).contains(&given) => given,
+        given => {
+            let text = format!("{given} partitions: 1 to {PARTITIONS_MAX} are allowed");
+            return Err(refuse(ResponseError::InvalidPartitions, text));
+        }
+    };
+    let voters = i16::try_from(config.voters.len()).unwrap_or(i16::MAX);
+    let replication_factor = match topic.replication_factor {
+        -1 => config.default_replication_factor.min(voters),
+        given if (1..=voters).contains(&given) => given,
+        given => {
+            let text = format!("replication factor {given}: this cluster has {voters} brokers");
+            return Err(refuse(ResponseError::InvalidReplicationFactor, text));
+        }
+    };
+    let wanted = topic.configs.iter();
+    let wanted = wanted.map(|setting| (&*setting.name, setting.value.as_deref()));
+    let configs =
+        topic::check(config, wanted).map_err(|text| refuse(ResponseError::InvalidConfig, text))?;
+    tracing::trace!(
+        version,
+        name,
+        partitions,
+        replication_factor,
+        "topic planned"
+    );
+    InForce::new(config, &image, &configs)
+        .check()
+        .map_err(|text| refuse(ResponseError::InvalidConfig, text))?;
+    if !image.all_upgraded() && !topic::is_of_format_1(config, &configs) {
+        return Err(deciding::translate(Rejected::NotUpgraded));
+    }
+    let (partitions, replication_factor) = match &placed {
+        Some(placed) => (
+            i32::try_from(placed.len()).unwrap_or(i32::MAX),
+            i16::try_from(placed[0].len()).unwrap_or(i16::MAX),
+        ),
+        None => (partitions, replication_factor),
+    };
+    Ok(Plan {
+        placed,
+        name,
+        partitions,
+        replication_factor,
+        configs,
+    })
+}
+
+/// '.' and '_' are one character in names of metrics, so Kafka allows no two topics that differ
+/// in nothing else.
+fn check_collision(image: &MetadataImage, name: &str) -> Result<(), Refusal> {
+    if image.topic_ids.contains_key(name) {
+        let text = format!("topic {name} exists already");
+        return Err(refuse(ResponseError::TopicAlreadyExists, text));
+    }
+    if !name.contains(['.', '_']) {
+        return Ok(());
+    }
+    let folded = name.replace('.', "_");
+    let mut others = image.topic_ids.keys();
+    match others.find(|other| other.replace('.', "_") == folded) {
+        Some(other) => {
+            let text = format!("{name} differs from the topic {other} only in '.' and '_'");
+            Err(refuse(ResponseError::InvalidTopicException, text))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Proposes and waits for the decision.
+async fn make(ctx: &Context, plan: Plan, deadline: Instant) -> Result<(Plan, Uuid), Refusal> {
+    if ctx.replicas.disk_is_full() {
+        // Nothing could be decided, or held, before there is room again: better now than in time.
+        let text = format!(
+            "the disk of broker {} is full: free some space, then ask again",
+            ctx.config.id
+        );
+        return Err(refuse(ResponseError::KafkaStorageError, text));
+    }
+    let id = ctx.draw_uuid();
+    deciding::decide(ctx, plan.command(id), deadline).await?;
+    Ok((plan, id))
+}
+
+/// `validate_only`. Only the controller's rules know whether replicas can be where they are wanted.
+async fn rehearse(ctx: &Context, plan: Plan) -> Result<(Plan, Uuid), Refusal> {
+    if plan.placed.is_some() {
+        deciding::rehearse(ctx, plan.command(Uuid::nil())).await?;
+    }
+    Ok((plan, Uuid::nil()))
+}
+
+fn answer(
+    ctx: &Context,
+    version: i16,
+    name: TopicName,
+    outcome: Result<(Plan, Uuid), Refusal>,
+) -> CreatableTopicResult {
+    let answer = CreatableTopicResult::default().with_name(name);
+    match outcome {
+        Ok((plan, id)) => {
+            let image = ctx.meta.image();
+            let settings = InForce::new(&ctx.config, &image, &plan.configs);
+            let settings = TOPIC_SETTINGS.iter().map(|setting| {
+                let counts = settings.layers(setting).swap_remove(0);
+                CreatableTopicConfigs::default()
+                    .with_name(StrBytes::from_static_str(setting.name))
+                    .with_value(Some(StrBytes::from_string(counts.value)))
+                    .with_config_source(counts.source as i8)
+            });
+            let settings = (version >= 5).then(|| settings.collect());
+            let answer = answer
+                .with_error_message(None)
+                .with_num_partitions(if version >= 5 { plan.partitions } else { -1 })
+                .with_replication_factor(if version >= 5 {
+                    plan.replication_factor
+                } else {
+                    -1
+                })
+                .with_configs(settings);
+            let id = if version >= 7 { id } else { Uuid::nil() };
+            answer.with_topic_id(id)
+        }
+        Err((error, message)) => answer
+            .with_error_code(error.code())
+            .with_error_message(Some(StrBytes::from_string(message)))
+            .with_configs((version >= 5).then(Vec::new)),
+    }
+}
+
+#[cfg(test)]
+#[path = "create_topics_test.rs"]
+mod tests;

@@ -1,0 +1,199 @@
+//! What the APIs that change metadata have in common: having the controller decide within a
+//! client's patience, and saying a refusal in Kafka's codes. Any broker takes such requests.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_base::types::{BrokerId, TopicPartition};
+use broker_controller::command::{Command, Rejected};
+use broker_controller::image::{MetadataImage, PartitionImage, TopicImage, is_internal};
+use broker_controller::state::MetadataState;
+use broker_meta::handle::ProposeError;
+use futures_util::{StreamExt, stream};
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::protocol::StrBytes;
+use tokio::time::{Instant, timeout_at};
+
+use crate::Context;
+
+/// No client waits longer than this, whatever it asks for.
+const PATIENCE_MAX: Duration = Duration::from_secs(60);
+/// For a request that names no time. Clients send 0 by default, and expect the thing to be done.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// Why something is not done: the code and the sentence of the answer.
+pub(super) type Refusal = (ResponseError, String);
+
+pub(super) fn refuse(error: ResponseError, message: impl Into<String>) -> Refusal {
+    (error, message.into())
+}
+
+/// Error code and message of an answer.
+pub(super) fn code_and_message(outcome: Result<(), Refusal>) -> (i16, Option<StrBytes>) {
+    match outcome {
+        Ok(()) => (0, None),
+        Err((error, message)) => (error.code(), Some(StrBytes::from_string(message))),
+    }
+}
+
+/// When a request that came now has to be answered.
+pub(super) fn deadline(timeout_ms: i32) -> Instant {
+    Instant::now()
+        + match u64::try_from(timeout_ms) {
+            Ok(0) | Err(_) => PATIENCE,
+            Ok(millis) => Duration::from_millis(millis).min(PATIENCE_MAX),
+        }
+}
+
+/// The first item of each key; with a refusal where the key comes again.
+pub(super) fn once_each<T, K: Ord>(
+    items: Vec<T>,
+    key: impl Fn(&T) -> K,
+) -> Vec<(T, Result<(), Refusal>)> {
+    let mut places: BTreeMap<K, usize> = BTreeMap::new();
+    let mut firsts: Vec<(T, Result<(), Refusal>)> = Vec::new();
+    for item in items {
+        let place = *places.entry(key(&item)).or_insert(firsts.len());
+        match firsts.get_mut(place) {
+            Some((_, once)) => {
+                *once = Err(refuse(
+                    ResponseError::InvalidRequest,
+                    "the request names it more than once",
+                ))
+            }
+            None => firsts.push((item, Ok(()))),
+        }
+    }
+    firsts
+}
+
+/// The outcomes of `decisions`, in order. Hundreds at once would each wait so long for the
+/// controller that they are proposed again, and be in the way of changes of leaders.
+pub(super) async fn few_at_a_time<F: Future>(decisions: Vec<F>) -> Vec<F::Output> {
+    const AT_A_TIME: usize = 8;
+    stream::iter(decisions).buffered(AT_A_TIME).collect().await
+}
+
+pub(super) fn broker_ids(ids: &[kafka_protocol::messages::BrokerId]) -> Vec<BrokerId> {
+    ids.iter().map(|id| BrokerId(id.0)).collect()
+}
+
+pub(super) fn topic<'i>(
+    image: &'i MetadataImage,
+    name: &str,
+) -> Result<&'i Arc<TopicImage>, Refusal> {
+    let unknown = || {
+        refuse(
+            ResponseError::UnknownTopicOrPartition,
+            "there is no such topic",
+        )
+    };
+    image.topic_by_name(name).ok_or_else(unknown)
+}
+
+pub(super) fn partition<'i>(
+    image: &'i MetadataImage,
+    name: &str,
+    partition: i32,
+) -> Result<(TopicPartition, &'i Arc<PartitionImage>), Refusal> {
+    let topic = topic(image, name)?.id;
+    let at = TopicPartition { topic, partition };
+    let unknown = || translate(Rejected::UnknownPartition);
+    Ok((at, image.partition(at).ok_or_else(unknown)?))
+}
+
+pub(super) fn not_internal(name: &str) -> Result<(), Refusal> {
+    if is_internal(name) {
+        let text = format!("{name} is the brokers' own topic: clients may only read it");
+        return Err(refuse(ResponseError::InvalidTopicException, text));
+    }
+    Ok(())
+}
+
+/// Waits until this broker knows all that any broker has acknowledged so far.
+pub(super) async fn catch_up(ctx: &Context, deadline: Instant) -> Result<(), Refusal> {
+    decide(ctx, Command::Barrier, deadline).await
+}
+
+/// Has `command` decided, and waits until this broker's partitions act on it.
+pub(super) async fn decide(
+    ctx: &Context,
+    command: Command,
+    deadline: Instant,
+) -> Result<(), Refusal> {
+    decision(ctx, command, deadline).await?.map_err(translate)
+}
+
+/// As [`decide`], for a caller that has an answer to some of the controller's refusals.
+pub(super) async fn decision(
+    ctx: &Context,
+    command: Command,
+    deadline: Instant,
+) -> Result<Result<(), Rejected>, Refusal> {
+    if Instant::now() >= deadline {
+        let text = "the request's time was up before it was its turn";
+        return Err(refuse(ResponseError::RequestTimedOut, text));
+    }
+    // One proposal gives up after a few seconds; the client may have more. Copies are harmless.
+    let proposed = async {
+        loop {
+            match ctx.meta.propose(command.clone()).await {
+                Err(ProposeError::Unknown(why)) => tracing::debug!(why, "proposing again"),
+                outcome => return outcome,
+            }
+        }
+    };
+    match timeout_at(deadline, proposed).await {
+        Ok(Ok(_)) => {
+            // It is decided, also if the partitions take longer.
+            let _ = timeout_at(deadline, ctx.replicas.has_applied(ctx.meta.image().index)).await;
+            Ok(Ok(()))
+        }
+        Ok(Err(ProposeError::Rejected(rejected))) => Ok(Err(rejected)),
+        Ok(Err(error @ (ProposeError::Unknown(_) | ProposeError::Stopping))) => {
+            Err(refuse(ResponseError::RequestTimedOut, error.to_string()))
+        }
+        Err(_) => {
+            let text = "the controller has not decided in time: it may yet be done";
+            Err(refuse(ResponseError::RequestTimedOut, text))
+        }
+    }
+}
+
+/// What the controller would say to `command` now (`validate_only`).
+pub(super) async fn rehearse(ctx: &Context, command: Command) -> Result<(), Refusal> {
+    // It copies the image, and a request may ask for thousands.
+    tokio::task::consume_budget().await;
+    command.check_size().map_err(translate)?;
+    let image = ctx.meta.image();
+    let next = image.index + 1;
+    MetadataState::from_image(image)
+        .apply(next, command)
+        .map(drop)
+        .map_err(translate)
+}
+
+pub(super) fn translate(rejected: Rejected) -> Refusal {
+    let error = match rejected {
+        Rejected::TopicExists(_) => ResponseError::TopicAlreadyExists,
+        Rejected::UnknownPartition => ResponseError::UnknownTopicOrPartition,
+        Rejected::InvalidTopicName(_) => ResponseError::InvalidTopicException,
+        Rejected::InvalidPartitions(_) | Rejected::HasPartitions(_) => {
+            ResponseError::InvalidPartitions
+        }
+        Rejected::InvalidReplicationFactor { .. } => ResponseError::InvalidReplicationFactor,
+        Rejected::InvalidAssignment(_) => ResponseError::InvalidReplicaAssignment,
+        Rejected::InvalidConfig(_) => ResponseError::InvalidConfig,
+        Rejected::TooManyPartitions { .. } => ResponseError::PolicyViolation,
+        Rejected::NotUpgraded => ResponseError::UnsupportedVersion,
+        Rejected::UnknownBroker(_)
+        | Rejected::StaleBrokerEpoch { .. }
+        | Rejected::FencedLeaderEpoch { .. }
+        | Rejected::InvalidUpdateVersion { .. }
+        | Rejected::IneligibleReplica(_)
+        | Rejected::ConfigsChanged
+        | Rejected::InvalidRequest(_) => ResponseError::InvalidRequest,
+    };
+    (error, rejected.to_string())
+}

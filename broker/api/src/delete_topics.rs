@@ -1,0 +1,76 @@
+//! DeleteTopics (20): a topic is gone with one entry of the metadata log. Each broker gives its
+//! records up when it applies that entry, one that was away when it is back.
+//!
+//! Version notes: v4 is flexible, v5 has error messages, v6 deletes by id, too.
+
+use std::sync::Arc;
+
+use broker_base::types::TopicId;
+use broker_controller::command::Command;
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
+use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
+use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
+use kafka_protocol::protocol::StrBytes;
+use tokio::time::Instant;
+
+use crate::deciding::{Refusal, refuse};
+use crate::{Context, Pending, deciding, encode};
+
+/// Deletes what is asked for.
+#[must_use]
+pub fn handle(ctx: &Arc<Context>, version: i16, request: DeleteTopicsRequest) -> Pending {
+    let ctx = Arc::clone(ctx);
+    Box::pin(async move {
+        let deadline = deciding::deadline(request.timeout_ms);
+        let by_name = |name| DeleteTopicState::default().with_name(Some(name));
+        let mut asked = request.topics;
+        asked.extend(request.topic_names.into_iter().map(by_name));
+        let asked = deciding::once_each(asked, |topic| (topic.name.clone(), topic.topic_id));
+        let current = deciding::catch_up(&ctx, deadline).await;
+        let each = asked.into_iter().map(|(mut topic, once)| {
+            let (ctx, allowed) = (&ctx, once.and(current.clone()));
+            async move {
+                let (code, message) = deciding::code_and_message(match allowed {
+                    Ok(()) => delete(ctx, &mut topic, deadline).await,
+                    Err(refusal) => Err(refusal),
+                });
+                DeletableTopicResult::default()
+                    .with_name(topic.name)
+                    .with_topic_id(topic.topic_id)
+                    .with_error_code(code)
+                    .with_error_message(message)
+            }
+        });
+        let results = deciding::few_at_a_time(each.collect()).await;
+        let response = DeleteTopicsResponse::default().with_responses(results);
+        encode(&response, version)
+    })
+}
+
+/// Fills in whichever of name and id was not `asked` by.
+async fn delete(
+    ctx: &Context,
+    asked: &mut DeleteTopicState,
+    deadline: Instant,
+) -> Result<(), Refusal> {
+    let image = ctx.meta.image();
+    let topic = match (&asked.name, asked.topic_id.is_nil()) {
+        (Some(name), true) => deciding::topic(&image, name)?,
+        (None, false) => {
+            let unknown = || refuse(ResponseError::UnknownTopicId, "no topic has this id");
+            image
+                .topics
+                .get(&TopicId(asked.topic_id))
+                .ok_or_else(unknown)?
+        }
+        (Some(_), false) | (None, true) => {
+            let text = "give either the topic's name or its id";
+            return Err(refuse(ResponseError::InvalidRequest, text));
+        }
+    };
+    asked.name = Some(StrBytes::from_string(topic.name.clone()).into());
+    asked.topic_id = topic.id.0;
+    deciding::not_internal(&topic.name)?;
+    deciding::decide(ctx, Command::DeleteTopic(topic.id), deadline).await
+}

@@ -1,0 +1,159 @@
+//! ElectLeaders (43): gives partitions to their preferred replica; or, as an operator's order that
+//! may lose records, one that nobody leads to its first replica that runs (KIP-460).
+//!
+//! Without a list all partitions are meant, and those that need no election are not answered.
+//!
+//! Version notes: v1 adds unclean elections, v2 is flexible.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use broker_controller::command::{Command, MAX_ELECTIONS};
+use broker_controller::image::{MetadataImage, PartitionImage};
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
+use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
+use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
+use kafka_protocol::protocol::StrBytes;
+use tokio::time::Instant;
+
+use crate::deciding::{Refusal, refuse};
+use crate::{Context, Pending, deciding, encode};
+
+#[derive(Clone, Copy)]
+enum Election {
+    Preferred,
+    Unclean,
+}
+
+impl Election {
+    fn is_needed(self, partition: &PartitionImage) -> bool {
+        match self {
+            Self::Preferred => partition.leader != Some(partition.replicas[0]),
+            Self::Unclean => partition.leader.is_none(),
+        }
+    }
+
+    fn impossible(self) -> Refusal {
+        match self {
+            Self::Preferred => refuse(
+                ResponseError::PreferredLeaderNotAvailable,
+                "the preferred replica is not in sync",
+            ),
+            Self::Unclean => refuse(
+                ResponseError::EligibleLeadersNotAvailable,
+                "no broker that holds a replica is running",
+            ),
+        }
+    }
+}
+
+/// Elects, and answers by what has become of each partition.
+#[must_use]
+pub fn handle(ctx: &Arc<Context>, version: i16, request: ElectLeadersRequest) -> Pending {
+    let ctx = Arc::clone(ctx);
+    Box::pin(async move {
+        let deadline = deciding::deadline(request.timeout_ms);
+        let mut response = ElectLeadersResponse::default();
+        let election = match request.election_type {
+            0 => Election::Preferred,
+            1 => Election::Unclean,
+            _ => {
+                return encode(
+                    &response.with_error_code(ResponseError::InvalidRequest.code()),
+                    version,
+                );
+            }
+        };
+        let current = deciding::catch_up(&ctx, deadline).await;
+        if let (Err((error, _)), 1..) = (&current, version) {
+            response.error_code = error.code();
+        }
+        let before = ctx.meta.image();
+        let asked = request
+            .topic_partitions
+            .unwrap_or_else(|| all_in_need(&before, election));
+        let decided = match current {
+            Ok(()) => elect(&ctx, &before, election, &asked, deadline).await,
+            Err(refusal) => Err(refusal),
+        };
+        let after = ctx.meta.image();
+        let outcome = |topic: &str, index| {
+            if !election.is_needed(deciding::partition(&before, topic, index)?.1) {
+                return Err(refuse(
+                    ResponseError::ElectionNotNeeded,
+                    "it has such a leader",
+                ));
+            }
+            match election.is_needed(deciding::partition(&after, topic, index)?.1) {
+                true => decided.clone().and(Err(election.impossible())),
+                false => Ok(()),
+            }
+        };
+        for topic in asked {
+            let results = topic.partitions.iter().map(|index| {
+                let (code, message) = deciding::code_and_message(outcome(&topic.topic, *index));
+                PartitionResult::default()
+                    .with_partition_id(*index)
+                    .with_error_code(code)
+                    .with_error_message(message)
+            });
+            let result = ReplicaElectionResult::default().with_partition_result(results.collect());
+            response
+                .replica_election_results
+                .push(result.with_topic(topic.topic));
+        }
+        encode(&response, version)
+    })
+}
+
+fn all_in_need(image: &MetadataImage, election: Election) -> Vec<TopicPartitions> {
+    let topics = image.topics.values().map(|topic| {
+        let needy = topic
+            .numbered()
+            .filter(|(_, partition)| election.is_needed(partition));
+        TopicPartitions::default()
+            .with_topic(StrBytes::from_string(topic.name.clone()).into())
+            .with_partitions(needy.map(|(at, _)| at.partition).collect())
+    });
+    topics.collect()
+}
+
+async fn elect(
+    ctx: &Context,
+    image: &MetadataImage,
+    election: Election,
+    asked: &[TopicPartitions],
+    deadline: Instant,
+) -> Result<(), Refusal> {
+    let mut needy = BTreeMap::new();
+    for topic in asked {
+        let known = topic
+            .partitions
+            .iter()
+            .filter_map(|index| deciding::partition(image, &topic.topic, *index).ok());
+        needy.extend(known.filter(|(_, partition)| election.is_needed(partition)));
+    }
+    match election {
+        Election::Preferred => {
+            let all: Vec<_> = needy
+                .iter()
+                .map(|(at, known)| (*at, known.leader_epoch))
+                .collect();
+            for some in all.chunks(MAX_ELECTIONS) {
+                deciding::decide(ctx, Command::ElectPreferred(some.to_vec()), deadline).await?;
+            }
+        }
+        Election::Unclean => {
+            for (partition, known) in needy {
+                let Some(&leader) = known.replicas.iter().find(|id| image.is_active(**id)) else {
+                    continue;
+                };
+                let command = Command::ElectUnclean { partition, leader };
+                let decision = deciding::decision(ctx, command, deadline).await?;
+                tracing::warn!(%partition, %leader, ?decision, "an unclean election was ordered");
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,145 @@
+//! What operators ask of groups: DescribeGroups (15), ListGroups (16), DeleteGroups (42) and
+//! ConsumerGroupDescribe (69).
+
+use std::sync::Arc;
+
+use broker_group::groups::{Groups, Outcome};
+use broker_group::turn::{Turn, text};
+use futures_util::future::try_join_all;
+use futures_util::{StreamExt, stream};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
+use kafka_protocol::messages::{
+    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DeleteGroupsRequest,
+    DeleteGroupsResponse, DescribeGroupsRequest, DescribeGroupsResponse, GroupId,
+    ListGroupsRequest, ListGroupsResponse,
+};
+use kafka_protocol::protocol::StrBytes;
+
+use super::{AT_ONCE, code, distinct};
+use crate::{Context, Pending, encode, operations};
+
+/// Asks the coordinator of each group.
+async fn each<T: Send + 'static>(
+    ctx: Arc<Context>,
+    ids: Vec<GroupId>,
+    decide: fn(&mut Groups, &str, &mut Turn) -> Outcome<T>,
+) -> Vec<(GroupId, Outcome<T>)> {
+    let one = |id: GroupId| {
+        let asked = id.clone();
+        let outcome = ctx.groups.ask(ctx.groups.place(&id), move |groups, turn| {
+            decide(groups, &asked, turn)
+        });
+        async { (id, outcome.await.flatten()) }
+    };
+    stream::iter(distinct(ids))
+        .map(one)
+        .buffered(AT_ONCE)
+        .collect()
+        .await
+}
+
+/// ListGroups: those of this broker. v4 chooses by state, v5 by type.
+#[must_use]
+pub fn list(ctx: &Arc<Context>, version: i16, request: ListGroupsRequest) -> Pending {
+    let ctx = ctx.clone();
+    Box::pin(async move {
+        let of_partition = |place| {
+            ctx.groups
+                .ask(place, |groups, _| groups.list().collect::<Vec<_>>())
+        };
+        let listed = try_join_all(ctx.groups.led().into_iter().map(of_partition)).await;
+        // A list that lacks groups would pass for the whole; after this error clients ask again.
+        let listed = listed.map_err(|_| ResponseError::CoordinatorLoadInProgress);
+        let filter = |wanted: &[StrBytes]| {
+            let wanted: std::collections::BTreeSet<_> = wanted
+                .iter()
+                .map(|word| word.trim().to_lowercase())
+                .collect();
+            move |word: &str| wanted.is_empty() || wanted.contains(&word.to_lowercase())
+        };
+        let (state, kind) = (
+            filter(&request.states_filter),
+            filter(&request.types_filter),
+        );
+        let response = ListGroupsResponse::default().with_error_code(code(&listed));
+        let groups = listed.into_iter().flatten().flatten();
+        let groups = groups.filter(|group| state(&group.group_state) && kind(&group.group_type));
+        encode(&response.with_groups(groups.collect()), version)
+    })
+}
+
+/// DescribeGroups: classic groups. Any other is `Dead`, which is an error from v6 (KIP-1043).
+#[must_use]
+pub fn describe(ctx: &Arc<Context>, version: i16, request: DescribeGroupsRequest) -> Pending {
+    let found = each(ctx.clone(), request.groups, |groups, id, _| {
+        groups.describe_classic(id)
+    });
+    Box::pin(async move {
+        let groups = found.await.into_iter().map(|(id, outcome)| {
+            let error_code = code(&outcome);
+            let mut group = outcome.unwrap_or_default().with_error_code(error_code);
+            if error_code == ResponseError::GroupIdNotFound.code() {
+                group.group_state = text("Dead");
+                match version {
+                    ..6 => group.error_code = 0,
+                    6.. => group.error_message = Some(format!("Group {} not found.", *id).into()),
+                }
+            }
+            if request.include_authorized_operations && group.error_code == 0 {
+                group.authorized_operations = operations::GROUP;
+            }
+            group.with_group_id(id)
+        });
+        encode(
+            &DescribeGroupsResponse::default().with_groups(groups.collect()),
+            version,
+        )
+    })
+}
+
+/// ConsumerGroupDescribe: groups of the consumer protocol. v1 tells which members are classic.
+#[must_use]
+pub fn describe_consumer(
+    ctx: &Arc<Context>,
+    version: i16,
+    request: ConsumerGroupDescribeRequest,
+) -> Pending {
+    let found = each(ctx.clone(), request.group_ids, |groups, id, turn| {
+        groups.describe_consumer(id, turn)
+    });
+    Box::pin(async move {
+        let groups = found.await.into_iter().map(|(id, outcome)| {
+            let error_code = code(&outcome);
+            let mut group = outcome.unwrap_or_default().with_error_code(error_code);
+            if error_code == ResponseError::GroupIdNotFound.code() {
+                group.error_message = Some(format!("Group {} not found.", *id).into());
+            }
+            if request.include_authorized_operations && error_code == 0 {
+                group.authorized_operations = operations::GROUP;
+            }
+            group.with_group_id(id)
+        });
+        encode(
+            &ConsumerGroupDescribeResponse::default().with_groups(groups.collect()),
+            version,
+        )
+    })
+}
+
+/// DeleteGroups: groups without members, and their offsets.
+#[must_use]
+pub fn delete(ctx: &Arc<Context>, version: i16, request: DeleteGroupsRequest) -> Pending {
+    let deleted = each(ctx.clone(), request.groups_names, Groups::delete);
+    Box::pin(async move {
+        let results = deleted.await.into_iter().map(|(id, outcome)| {
+            DeletableGroupResult::default()
+                .with_group_id(id)
+                .with_error_code(code(&outcome))
+        });
+        encode(
+            &DeleteGroupsResponse::default().with_results(results.collect()),
+            version,
+        )
+    })
+}

@@ -1,0 +1,28 @@
+//! Authorized operations (KIP-430). There are no ACLs, so everybody may do all that can be done to
+//! a kind of resource, as in Kafka without an authorizer.
+
+const READ: i32 = 1 << 3;
+const WRITE: i32 = 1 << 4;
+const CREATE: i32 = 1 << 5;
+const DELETE: i32 = 1 << 6;
+const ALTER: i32 = 1 << 7;
+const DESCRIBE: i32 = 1 << 8;
+const CLUSTER_ACTION: i32 = 1 << 9;
+const DESCRIBE_CONFIGS: i32 = 1 << 10;
+const ALTER_CONFIGS: i32 = 1 << 11;
+const IDEMPOTENT_WRITE: i32 = 1 << 12;
+
+const ANY: i32 = DESCRIBE | DESCRIBE_CONFIGS | ALTER_CONFIGS;
+
+/// What can be done to a topic.
+pub const TOPIC: i32 = ANY | READ | WRITE | CREATE | DELETE | ALTER;
+/// What can be done to the cluster.
+pub const CLUSTER: i32 = ANY | CREATE | ALTER | CLUSTER_ACTION | IDEMPOTENT_WRITE;
+/// What can be done to a group.
+pub const GROUP: i32 = ANY | READ | DELETE;
+
+/// The field of an answer: `operations` if they were `asked` for.
+#[must_use]
+pub const fn if_asked(asked: bool, operations: i32) -> i32 {
+    if asked { operations } else { i32::MIN }
+}

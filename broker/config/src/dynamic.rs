@@ -1,0 +1,200 @@
+//! What can be altered while brokers run, and what a change makes of a resource's settings.
+
+use std::collections::BTreeSet;
+
+use broker_controller::image::{Configs, MIN_INSYNC_REPLICAS, MetadataImage, Resource};
+
+use crate::in_force::InForce;
+use crate::settings::Kind;
+use crate::topic::{Allowed, TOPIC_SETTINGS, TopicSetting, items, shown};
+use crate::{BrokerConfig, settings, topic};
+
+/// The settings of a consumer group (KIP-848), within the bounds that Kafka has by default.
+pub static GROUP_SETTINGS: &[TopicSetting] = &[
+    TopicSetting {
+        name: "consumer.heartbeat.interval.ms",
+        broker_name: Some("group.consumer.heartbeat.interval.ms"),
+        kind: Kind::Int,
+        kafka_default: "5000",
+        help: "Time between two heartbeats of a member",
+        allowed: Allowed::Whole(5_000, 15_000),
+    },
+    TopicSetting {
+        name: "consumer.session.timeout.ms",
+        broker_name: Some("group.consumer.session.timeout.ms"),
+        kind: Kind::Int,
+        kafka_default: "45000",
+        help: "A member whose heartbeats stop for this long is removed",
+        allowed: Allowed::Whole(45_000, 60_000),
+    },
+];
+
+/// Numbers that tune parts of Kafka which do not exist here, and promise clients nothing. Tools set
+/// them as a matter of course, so they are kept and shown.
+const TUNING_NAMES: &[&str] = &[
+    "background.threads",
+    "log.cleaner.backoff.ms",
+    "log.cleaner.dedupe.buffer.size",
+    "log.cleaner.io.buffer.size",
+    "log.cleaner.threads",
+    "num.io.threads",
+    "num.network.threads",
+    "num.recovery.threads.per.data.dir",
+    "num.replica.fetchers",
+    "sasl.kerberos.min.time.before.relogin",
+    "sasl.login.refresh.buffer.seconds",
+    "sasl.login.refresh.min.period.seconds",
+];
+
+static TUNING: TopicSetting = TopicSetting {
+    name: "",
+    broker_name: None,
+    kind: Kind::Long,
+    kafka_default: "",
+    help: "Without effect: it tunes a part of Apache Kafka that this broker does not have",
+    allowed: Allowed::Whole(0, i64::MAX),
+};
+
+/// How Kafka's own settings of a broker begin. Whoever alters one expects an effect.
+const KAFKA_PREFIXES: &str = "advertised authorizer auto broker compression connection connections \
+    controller default delegation delete fetch follower group inter leader listener listeners log \
+    max message metadata metric min node num offset offsets principal producer queued quota remote \
+    replica sasl security socket ssl transaction unclean";
+
+/// Whether Kafka would keep a broker's setting of that name for its plug-ins, and never show its
+/// value. There are none here, and the value may be a secret: only the name is kept.
+#[must_use]
+pub fn is_for_plugins(name: &str) -> bool {
+    let prefix = name.split('.').next().unwrap_or_default();
+    (1..=255).contains(&name.len())
+        && of_brokers(name).is_none()
+        && settings::find(name).is_none()
+        && !KAFKA_PREFIXES.split(' ').any(|known| known == prefix)
+}
+
+/// What is done to one setting.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Change<'a> {
+    /// It gets this value.
+    Set(&'a str),
+    /// It has no value of its own any more.
+    Delete,
+    /// A list gets these items, too.
+    Append(&'a str),
+    /// A list loses these items.
+    Subtract(&'a str),
+}
+
+/// Why settings stay as they are.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Unalterable {
+    /// INVALID_REQUEST.
+    Request(String),
+    /// INVALID_CONFIG.
+    Config(String),
+}
+
+/// The broker's setting of that name, if it can be altered.
+#[must_use]
+pub fn of_brokers(name: &str) -> Option<&'static TopicSetting> {
+    let default = TOPIC_SETTINGS
+        .iter()
+        .find(|setting| setting.broker_name == Some(name));
+    default.or(TUNING_NAMES.contains(&name).then_some(&TUNING))
+}
+
+fn find(resource: &Resource, name: &str) -> Result<&'static TopicSetting, Unalterable> {
+    match resource {
+        Resource::Topic(_) => topic::find(TOPIC_SETTINGS, name).map_err(Unalterable::Config),
+        Resource::Group(_) => topic::find(GROUP_SETTINGS, name).map_err(Unalterable::Config),
+        Resource::Broker(_) if name == MIN_INSYNC_REPLICAS => Err(Unalterable::Config(format!(
+            "{name} has to be the same on all brokers: alter their default instead"
+        ))),
+        Resource::Broker(_) | Resource::Cluster => {
+            of_brokers(name).ok_or_else(|| match settings::find(name) {
+                Some(flag) => Unalterable::Request(format!(
+                    "{name} cannot be altered while a broker runs: restart it with --{}",
+                    flag.name
+                )),
+                None => {
+                    Unalterable::Config(format!("{:?} is no setting of this broker", shown(name)))
+                }
+            })
+        }
+    }
+}
+
+/// What `changes` make of the settings `own` of `resource`.
+///
+/// # Errors
+/// [`Unalterable`].
+pub fn altered(
+    config: &BrokerConfig,
+    image: &MetadataImage,
+    resource: &Resource,
+    mut own: Configs,
+    changes: &[(&str, Change<'_>)],
+) -> Result<Configs, Unalterable> {
+    let of_broker = matches!(resource, Resource::Broker(_) | Resource::Cluster);
+    let mut named = BTreeSet::new();
+    for (name, change) in changes {
+        if !named.insert(name) {
+            return Err(Unalterable::Request(format!(
+                "{} is given twice",
+                shown(name)
+            )));
+        }
+        let value = match change {
+            Change::Delete => {
+                own.remove(*name);
+                continue;
+            }
+            Change::Set(_) if of_broker && is_for_plugins(name) => {
+                tracing::warn!(name, "this is no setting of a broker: it has no effect");
+                own.insert((*name).to_owned(), String::new());
+                continue;
+            }
+            Change::Set(value) => (*value).to_owned(),
+            Change::Append(more) => {
+                format!("{},{more}", list(config, image, resource, &own, name)?)
+            }
+            Change::Subtract(less) => {
+                let list = list(config, image, resource, &own, name)?;
+                let left = items(&list).filter(|item| items(less).all(|gone| gone != *item));
+                left.collect::<Vec<_>>().join(",")
+            }
+        };
+        let read = find(resource, name)?.read(config, &value);
+        let wrong = |allowed| Unalterable::Config(format!("{name}={}: {allowed}", shown(&value)));
+        own.insert((*name).to_owned(), read.map_err(wrong)?);
+    }
+    if let Resource::Topic(_) = resource {
+        InForce::new(config, image, &own)
+            .check()
+            .map_err(Unalterable::Config)?;
+    }
+    Ok(own)
+}
+
+/// The list that is in force.
+fn list(
+    config: &BrokerConfig,
+    image: &MetadataImage,
+    resource: &Resource,
+    own: &Configs,
+    name: &str,
+) -> Result<String, Unalterable> {
+    let setting = find(resource, name)?;
+    if setting.kind != Kind::List {
+        return Err(Unalterable::Config(format!(
+            "{name} is no list: set it instead"
+        )));
+    }
+    let inherited = || {
+        InForce::new(config, image, own)
+            .layers(setting)
+            .swap_remove(0)
+            .value
+    };
+    Ok(own.get(name).cloned().unwrap_or_else(inherited))
+}

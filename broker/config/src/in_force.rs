@@ -1,0 +1,206 @@
+//! Which value of a topic's setting counts. As in Kafka: the topic's own, else what was altered for
+//! this broker, else for all brokers, else what the broker was started with, else the default.
+
+use std::sync::LazyLock;
+
+use broker_base::types::Retention;
+use broker_controller::image::{Configs, MIN_INSYNC_REPLICAS, MetadataImage, is_internal};
+use broker_records::admission::Admission;
+use broker_records::codec::Codec;
+
+use crate::topic::{TOPIC_SETTINGS, TopicSetting};
+use crate::{BrokerConfig, settings, topic};
+
+/// Where a value comes from, as the protocol counts it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Source {
+    /// The topic's own.
+    Topic = 1,
+    /// Altered for this broker.
+    Broker = 2,
+    /// Altered for all brokers.
+    Cluster = 3,
+    /// Given to the broker when it was started.
+    Static = 4,
+    /// Nobody gave it.
+    Default = 5,
+    /// The group's own.
+    Group = 8,
+}
+
+/// A value, with the name under which it was given.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Layer {
+    /// The topic's name for it, or the broker's.
+    pub name: String,
+    /// The value.
+    pub value: String,
+    /// Who gave it.
+    pub source: Source,
+}
+
+impl Layer {
+    /// What `source` says of `name`.
+    #[must_use]
+    pub fn new(name: &str, value: &str, source: Source) -> Self {
+        Self {
+            name: name.to_owned(),
+            value: value.to_owned(),
+            source,
+        }
+    }
+
+    /// What `configs` say of `name`, if anything.
+    #[must_use]
+    pub fn of(configs: Option<&Configs>, name: &str, source: Source) -> Option<Self> {
+        Some(Self::new(name, configs?.get(name)?, source))
+    }
+
+    /// What a broker was started with, where that is not the default; then the default.
+    pub fn at_start(name: &str, value: &str, default: &str) -> impl Iterator<Item = Self> + use<> {
+        let given = (value != default).then(|| Self::new(name, value, Source::Static));
+        given
+            .into_iter()
+            .chain([Self::new(name, default, Source::Default)])
+    }
+}
+
+/// The defaults that `config` was begun from.
+#[must_use]
+pub fn defaults_of(config: &BrokerConfig) -> &'static BrokerConfig {
+    static BOTH: LazyLock<[BrokerConfig; 2]> =
+        LazyLock::new(|| [false, true].map(settings::defaults));
+    &BOTH[usize::from(config.kafka_defaults)]
+}
+
+/// The settings of one topic on this broker.
+pub struct InForce<'a> {
+    config: &'a BrokerConfig,
+    image: &'a MetadataImage,
+    own: &'a Configs,
+}
+
+impl<'a> InForce<'a> {
+    /// Of a topic that has these settings of its `own`.
+    #[must_use]
+    pub const fn new(config: &'a BrokerConfig, image: &'a MetadataImage, own: &'a Configs) -> Self {
+        Self { config, image, own }
+    }
+
+    /// What was altered of the broker's setting `name`, the value that counts first.
+    pub fn altered(&self, name: &str) -> impl Iterator<Item = Layer> + use<> {
+        let here = Layer::of(
+            self.image.broker_configs.get(&self.config.id),
+            name,
+            Source::Broker,
+        );
+        let everywhere = Layer::of(Some(&self.image.cluster_configs), name, Source::Cluster);
+        here.into_iter().chain(everywhere)
+    }
+
+    /// Every value that a setting is given, the one that counts first. Never empty.
+    #[must_use]
+    pub fn layers(&self, setting: &TopicSetting) -> Vec<Layer> {
+        let name = setting.broker_name.unwrap_or(setting.name);
+        let agreed = self
+            .image
+            .static_min_isr()
+            .filter(|_| name == MIN_INSYNC_REPLICAS);
+        let started = agreed.map_or_else(|| setting.default(self.config), |min| min.to_string());
+        let default = setting.default(defaults_of(self.config));
+        Layer::of(Some(self.own), setting.name, Source::Topic)
+            .into_iter()
+            .chain(self.altered(name))
+            .chain(Layer::at_start(name, &started, &default))
+            .collect()
+    }
+
+    fn value(&self, name: &str) -> String {
+        let setting = topic::find(TOPIC_SETTINGS, name).expect("a setting of the table");
+        self.layers(setting).swap_remove(0).value
+    }
+
+    /// Values are checked before they are stored. One that is no number sets no limit.
+    fn limit(&self, name: &str) -> i64 {
+        self.value(name).parse().unwrap_or(i64::MAX)
+    }
+
+    /// Whether `cleanup.policy` lists `policy`.
+    #[must_use]
+    pub fn has_policy(&self, policy: &str) -> bool {
+        topic::items(&self.value("cleanup.policy")).any(|item| item == policy)
+    }
+
+    /// What the topic of that name deletes, and when.
+    #[must_use]
+    pub fn retention_of(&self, name: &str) -> Retention {
+        let names = [
+            "segment.bytes",
+            "segment.ms",
+            "retention.bytes",
+            "retention.ms",
+        ];
+        let values = names.map(|name| (name.to_owned(), self.value(name)));
+        let retention = topic::retention(self.config, &values.into());
+        match self.has_policy("delete") && !is_internal(name) {
+            true => retention,
+            false => Retention {
+                retention_bytes: -1,
+                retention_ms: -1,
+                ..retention
+            },
+        }
+    }
+
+    /// What the topic asks of records.
+    #[must_use]
+    pub fn admission(&self) -> Admission {
+        let codec = self.value("compression.type");
+        let codec = Codec::NAMED.iter().find(|(name, _)| *name == codec);
+        Admission {
+            max_message_bytes: usize::try_from(self.limit("max.message.bytes")).unwrap_or(0),
+            codec: codec.map(|(_, codec)| *codec),
+            needs_keys: self.has_policy("compact"),
+            append_time: self.value("message.timestamp.type") == "LogAppendTime",
+            before_max_ms: self.limit("message.timestamp.before.max.ms"),
+            after_max_ms: self.limit("message.timestamp.after.max.ms"),
+        }
+    }
+
+    /// Values that are right one by one may be wrong together.
+    ///
+    /// # Errors
+    /// Which, and why.
+    pub fn check(&self) -> Result<(), String> {
+        let deadline = self.limit("max.compaction.lag.ms");
+        if self.has_policy("compact") && deadline < i64::MAX {
+            return Err(format!(
+                "max.compaction.lag.ms={deadline} cannot be kept: this broker does not remove the \
+                 older records of a key; use cleanup.policy=compact,delete and retention.ms"
+            ));
+        }
+        if self.limit("min.compaction.lag.ms") > deadline {
+            return Err("min.compaction.lag.ms is above max.compaction.lag.ms".to_owned());
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use broker_controller::image::OFFSETS_TOPIC;
+
+    use super::*;
+
+    #[test]
+    fn no_default_of_the_brokers_deletes_committed_offsets() {
+        let (config, image, own) = (
+            settings::defaults(true),
+            MetadataImage::default(),
+            Configs::new(),
+        );
+        let settings = InForce::new(&config, &image, &own);
+        assert!(settings.retention_of("t").deletes());
+        assert!(!settings.retention_of(OFFSETS_TOPIC).deletes());
+    }
+}

@@ -1,0 +1,543 @@
+//! THE table of a topic's settings: all that Apache Kafka 4 has, and which values each takes.
+//!
+//! A setting of something that this broker lacks is taken at Kafka's default: a client that asks
+//! for anything else is told why not, instead of being lied to.
+
+use std::collections::BTreeMap;
+
+use broker_base::types::{Durability, Retention};
+
+use crate::settings::Kind;
+use crate::{BrokerConfig, settings};
+
+const RETENTION_BYTES: &str = "retention.bytes";
+const RETENTION_MS: &str = "retention.ms";
+const SEGMENT_BYTES: &str = "segment.bytes";
+const SEGMENT_MS: &str = "segment.ms";
+
+const INT_MAX: i64 = i32::MAX as i64;
+const NEVER: &str = "9223372036854775807";
+
+const ONE_LEVEL: &str = "The broker has one level for each codec; producers may use any";
+const NO_QUOTAS: &str = "Replication is not throttled";
+const NO_FILES: &str = "Segments and their indexes are no files here: partitions share one log";
+const NO_TIERS: &str = "There is no tiered storage";
+const ONLY_CLEAN: &str = "A replica that may lack records leads only by an operator's order";
+
+/// One setting of a topic.
+pub struct TopicSetting {
+    /// Kafka's name.
+    pub name: &'static str,
+    /// The broker's setting that a topic without a value of its own follows.
+    pub broker_name: Option<&'static str>,
+    /// What its values are.
+    pub kind: Kind,
+    /// Ours, too, unless the broker has a flag for it.
+    pub kafka_default: &'static str,
+    /// What it means.
+    pub help: &'static str,
+    /// What is allowed.
+    pub allowed: Allowed,
+}
+
+/// The values that a setting may have.
+pub enum Allowed {
+    /// A whole number between these, both included.
+    Whole(i64, i64),
+    /// In fsync durability a whole number from this one on; else the default.
+    WhenSynced(i64),
+    /// A number from 0 to 1.
+    Ratio,
+    /// One of these.
+    OneOf(&'static [&'static str]),
+    /// A list of these.
+    SomeOf(&'static [&'static str]),
+    /// Kafka's default; the help says why nothing else.
+    Default,
+}
+
+impl TopicSetting {
+    /// The value where a topic sets none, and nothing was altered since the broker started.
+    #[must_use]
+    pub fn default(&self, config: &BrokerConfig) -> String {
+        let flag = self.broker_name.and_then(settings::find);
+        flag.map_or_else(|| self.kafka_default.to_owned(), |flag| (flag.get)(config))
+    }
+
+    /// `value` as it is stored.
+    ///
+    /// # Errors
+    /// What would be allowed.
+    pub fn read(&self, config: &BrokerConfig, value: &str) -> Result<String, String> {
+        let (value, default) = (value.trim(), self.kafka_default);
+        let whole = |least: i64, most: i64| match value.parse::<i64>() {
+            Ok(number) if (least..=most).contains(&number) => Ok(number.to_string()),
+            _ if most == i64::MAX => Err(format!("a whole number from {least} on is needed")),
+            _ => Err(format!("a whole number from {least} to {most} is needed")),
+        };
+        match self.allowed {
+            Allowed::Whole(least, most) => whole(least, most),
+            Allowed::WhenSynced(least) if config.durability == Durability::Fsync => {
+                whole(least, i64::MAX)
+            }
+            Allowed::WhenSynced(_) | Allowed::Default if value.eq_ignore_ascii_case(default) => {
+                Ok(default.to_owned())
+            }
+            Allowed::WhenSynced(_) => {
+                Err("all topics share one log: --durability fsync syncs it".to_owned())
+            }
+            Allowed::Default => Err(format!("only {default:?} is supported. {}", self.help)),
+            Allowed::Ratio => match value.parse::<f64>() {
+                Ok(ratio) if (0.0..=1.0).contains(&ratio) => Ok(format!("{ratio:?}")),
+                _ => Err("a number from 0 to 1 is needed".to_owned()),
+            },
+            Allowed::OneOf(known) if known.contains(&value) => Ok(value.to_owned()),
+            Allowed::OneOf(known) => Err(format!("one of {} is needed", known.join(", "))),
+            Allowed::SomeOf(known) => {
+                let mut list = Vec::new();
+                for item in items(value) {
+                    if !known.contains(&item) {
+                        return Err(format!("a list of {} is needed", known.join(", ")));
+                    }
+                    if !list.contains(&item) {
+                        list.push(item);
+                    }
+                }
+                Ok(list.join(","))
+            }
+        }
+    }
+}
+
+/// What a value of [`Kind::List`] lists.
+pub fn items(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',')
+        .map(str::trim)
+        .filter(|item| !item.is_empty())
+}
+
+/// As much of a client's text as a message repeats.
+#[must_use]
+pub fn shown(text: &str) -> String {
+    text.chars().take(100).collect()
+}
+
+/// The setting of that name in `table`.
+///
+/// # Errors
+/// There is none; which is most like it.
+pub fn find(table: &'static [TopicSetting], name: &str) -> Result<&'static TopicSetting, String> {
+    table
+        .iter()
+        .find(|setting| setting.name == name)
+        .ok_or_else(|| {
+            let name = shown(name);
+            let names = table.iter().map(|setting| setting.name);
+            let near = names.min_by_key(|known| settings::edit_distance(known, &name));
+            format!(
+                "{name:?} is no setting (did you mean {}?)",
+                near.unwrap_or_default()
+            )
+        })
+}
+
+const fn only(
+    name: &'static str,
+    broker_name: Option<&'static str>,
+    kind: Kind,
+    kafka_default: &'static str,
+    help: &'static str,
+) -> TopicSetting {
+    TopicSetting {
+        name,
+        broker_name,
+        kind,
+        kafka_default,
+        help,
+        allowed: Allowed::Default,
+    }
+}
+
+/// Every setting that a topic can have.
+pub static TOPIC_SETTINGS: &[TopicSetting] = &[
+    TopicSetting {
+        name: "cleanup.policy",
+        broker_name: Some("log.cleanup.policy"),
+        kind: Kind::List,
+        kafka_default: "delete",
+        help: "delete: retention applies. compact: records need keys; older ones of a key are not removed",
+        allowed: Allowed::SomeOf(&["compact", "delete"]),
+    },
+    only(
+        "compression.gzip.level",
+        Some("compression.gzip.level"),
+        Kind::Int,
+        "-1",
+        ONE_LEVEL,
+    ),
+    only(
+        "compression.lz4.level",
+        Some("compression.lz4.level"),
+        Kind::Int,
+        "9",
+        ONE_LEVEL,
+    ),
+    TopicSetting {
+        name: "compression.type",
+        broker_name: Some("compression.type"),
+        kind: Kind::Text,
+        kafka_default: "producer",
+        help: "The codec in which batches are stored; producer: as they came",
+        allowed: Allowed::OneOf(&["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"]),
+    },
+    only(
+        "compression.zstd.level",
+        Some("compression.zstd.level"),
+        Kind::Int,
+        "3",
+        ONE_LEVEL,
+    ),
+    TopicSetting {
+        name: "delete.retention.ms",
+        broker_name: Some("log.cleaner.delete.retention.ms"),
+        kind: Kind::Long,
+        kafka_default: "86400000",
+        help: "Tombstones are kept at least this long: compaction removes none",
+        allowed: Allowed::Whole(0, i64::MAX),
+    },
+    TopicSetting {
+        name: "file.delete.delay.ms",
+        broker_name: Some("log.segment.delete.delay.ms"),
+        kind: Kind::Long,
+        kafka_default: "60000",
+        help: "Without effect: no reader needs a file to stay after its records were deleted",
+        allowed: Allowed::Whole(0, i64::MAX),
+    },
+    TopicSetting {
+        name: "flush.messages",
+        broker_name: Some("log.flush.interval.messages"),
+        kind: Kind::Long,
+        kafka_default: NEVER,
+        help: "Every record is synced before it is acknowledged, so any limit holds",
+        allowed: Allowed::WhenSynced(1),
+    },
+    TopicSetting {
+        name: "flush.ms",
+        broker_name: Some("log.flush.interval.ms"),
+        kind: Kind::Long,
+        kafka_default: NEVER,
+        help: "Every record is synced before it is acknowledged, so any limit holds",
+        allowed: Allowed::WhenSynced(0),
+    },
+    only(
+        "follower.replication.throttled.replicas",
+        None,
+        Kind::List,
+        "",
+        NO_QUOTAS,
+    ),
+    only(
+        "index.interval.bytes",
+        Some("log.index.interval.bytes"),
+        Kind::Int,
+        "4096",
+        NO_FILES,
+    ),
+    only(
+        "leader.replication.throttled.replicas",
+        None,
+        Kind::List,
+        "",
+        NO_QUOTAS,
+    ),
+    only(
+        "local.retention.bytes",
+        Some("log.local.retention.bytes"),
+        Kind::Long,
+        "-2",
+        NO_TIERS,
+    ),
+    only(
+        "local.retention.ms",
+        Some("log.local.retention.ms"),
+        Kind::Long,
+        "-2",
+        NO_TIERS,
+    ),
+    TopicSetting {
+        name: "max.compaction.lag.ms",
+        broker_name: None,
+        kind: Kind::Long,
+        kafka_default: NEVER,
+        help: "Refused with cleanup.policy=compact, which would not keep it",
+        allowed: Allowed::Whole(1, i64::MAX),
+    },
+    TopicSetting {
+        name: "max.message.bytes",
+        broker_name: Some("message.max.bytes"),
+        kind: Kind::Int,
+        kafka_default: "1048588",
+        help: "Largest record batch",
+        allowed: Allowed::Whole(0, INT_MAX),
+    },
+    TopicSetting {
+        name: "message.timestamp.after.max.ms",
+        broker_name: Some("log.message.timestamp.after.max.ms"),
+        kind: Kind::Long,
+        kafka_default: "3600000",
+        help: "A record further ahead of the leader's clock is refused",
+        allowed: Allowed::Whole(0, i64::MAX),
+    },
+    TopicSetting {
+        name: "message.timestamp.before.max.ms",
+        broker_name: Some("log.message.timestamp.before.max.ms"),
+        kind: Kind::Long,
+        kafka_default: NEVER,
+        help: "A record further behind the leader's clock is refused",
+        allowed: Allowed::Whole(0, i64::MAX),
+    },
+    TopicSetting {
+        name: "message.timestamp.type",
+        broker_name: Some("log.message.timestamp.type"),
+        kind: Kind::Text,
+        kafka_default: "CreateTime",
+        help: "Whether a record has its producer's time or its leader's",
+        allowed: Allowed::OneOf(&["CreateTime", "LogAppendTime"]),
+    },
+    TopicSetting {
+        name: "min.cleanable.dirty.ratio",
+        broker_name: Some("log.cleaner.min.cleanable.ratio"),
+        kind: Kind::Double,
+        kafka_default: "0.5",
+        help: "Nothing is compacted below this ratio: compaction removes nothing",
+        allowed: Allowed::Ratio,
+    },
+    TopicSetting {
+        name: "min.compaction.lag.ms",
+        broker_name: Some("log.cleaner.min.compaction.lag.ms"),
+        kind: Kind::Long,
+        kafka_default: "0",
+        help: "Records stay uncompacted at least this long: compaction removes none",
+        allowed: Allowed::Whole(0, i64::MAX),
+    },
+    TopicSetting {
+        name: "min.insync.replicas",
+        broker_name: Some("min.insync.replicas"),
+        kind: Kind::Int,
+        kafka_default: "1",
+        help: "Replicas that must hold a record before acks=all is answered",
+        allowed: Allowed::Whole(1, INT_MAX),
+    },
+    only(
+        "preallocate",
+        Some("log.preallocate"),
+        Kind::Boolean,
+        "false",
+        NO_FILES,
+    ),
+    only(
+        "remote.log.copy.disable",
+        None,
+        Kind::Boolean,
+        "false",
+        NO_TIERS,
+    ),
+    only(
+        "remote.log.delete.on.disable",
+        None,
+        Kind::Boolean,
+        "false",
+        NO_TIERS,
+    ),
+    only(
+        "remote.storage.enable",
+        None,
+        Kind::Boolean,
+        "false",
+        NO_TIERS,
+    ),
+    TopicSetting {
+        name: "retention.bytes",
+        broker_name: Some("log.retention.bytes"),
+        kind: Kind::Long,
+        kafka_default: "-1",
+        help: "The oldest segments are deleted while this much of a partition is left; -1: none is",
+        allowed: Allowed::Whole(-1, i64::MAX),
+    },
+    TopicSetting {
+        name: "retention.ms",
+        broker_name: Some("log.retention.ms"),
+        kind: Kind::Long,
+        kafka_default: "604800000",
+        help: "Segments are deleted when their youngest record is older; -1: none is",
+        allowed: Allowed::Whole(-1, i64::MAX),
+    },
+    TopicSetting {
+        name: "segment.bytes",
+        broker_name: Some("log.segment.bytes"),
+        kind: Kind::Long,
+        kafka_default: "1073741824",
+        help: "Records are deleted in segments of at most this size",
+        allowed: Allowed::Whole(14, i64::MAX),
+    },
+    only(
+        "segment.index.bytes",
+        Some("log.index.size.max.bytes"),
+        Kind::Int,
+        "10485760",
+        NO_FILES,
+    ),
+    only(
+        "segment.jitter.ms",
+        Some("log.roll.jitter.ms"),
+        Kind::Long,
+        "0",
+        NO_FILES,
+    ),
+    TopicSetting {
+        name: "segment.ms",
+        broker_name: Some("log.roll.ms"),
+        kind: Kind::Long,
+        kafka_default: "604800000",
+        help: "Records of one segment are at most this far apart",
+        allowed: Allowed::Whole(1, i64::MAX),
+    },
+    only(
+        "unclean.leader.election.enable",
+        Some("unclean.leader.election.enable"),
+        Kind::Boolean,
+        "false",
+        ONLY_CLEAN,
+    ),
+];
+
+/// Whether a broker of metadata format 1 would lead a topic with these settings as they say.
+#[must_use]
+pub fn is_of_format_1(config: &BrokerConfig, given: &BTreeMap<String, String>) -> bool {
+    const SERVED: [&str; 5] = [
+        "min.insync.replicas",
+        RETENTION_BYTES,
+        RETENTION_MS,
+        SEGMENT_BYTES,
+        SEGMENT_MS,
+    ];
+    let mut others = TOPIC_SETTINGS
+        .iter()
+        .filter(|setting| !SERVED.contains(&setting.name));
+    others.all(|setting| {
+        given
+            .get(setting.name)
+            .is_none_or(|value| *value == setting.default(config))
+    })
+}
+
+/// What a topic that was made with these settings deletes, and when.
+#[must_use]
+pub fn retention(config: &BrokerConfig, given: &BTreeMap<String, String>) -> Retention {
+    let of = |name, default| {
+        let given = given.get(name).and_then(|value| value.parse().ok());
+        given.unwrap_or(default)
+    };
+    Retention {
+        segment_bytes: of(SEGMENT_BYTES, config.log_segment_bytes),
+        segment_ms: of(SEGMENT_MS, config.log_segment_ms),
+        retention_bytes: of(RETENTION_BYTES, config.log_retention_bytes),
+        retention_ms: of(RETENTION_MS, config.log_retention_ms),
+    }
+}
+
+/// Checks what a client wants to set.
+///
+/// # Errors
+/// For INVALID_CONFIG: which setting, and what would be allowed.
+pub fn check<'a>(
+    config: &BrokerConfig,
+    wanted: impl IntoIterator<Item = (&'a str, Option<&'a str>)>,
+) -> Result<BTreeMap<String, String>, String> {
+    let mut checked = BTreeMap::new();
+    for (name, value) in wanted {
+        let setting = find(TOPIC_SETTINGS, name)?;
+        let value = value.ok_or_else(|| format!("{name}: a value is needed"))?;
+        let read = setting.read(config, value);
+        let read = read.map_err(|allowed| format!("{name}={}: {allowed}", shown(value)))?;
+        if checked.insert(name.to_owned(), read).is_some() {
+            return Err(format!("{name} is given twice"));
+        }
+    }
+    Ok(checked)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn checked(name: &str, value: Option<&str>) -> Result<BTreeMap<String, String>, String> {
+        check(&BrokerConfig::default(), [(name, value)])
+    }
+
+    #[test]
+    fn the_manual_has_every_setting_and_every_default_that_differs() {
+        let manual = include_str!("../../../docs/broker.md");
+        for TopicSetting { name, .. } in TOPIC_SETTINGS {
+            assert!(manual.contains(&format!("`{name}`")), "{name}");
+        }
+        for (name, kafkas) in settings::KAFKA_DEFAULTS {
+            let ours = (settings::find(name).unwrap().get)(&BrokerConfig::default());
+            let row = format!("| `--{name}` | {ours} | {kafkas} |");
+            assert!(manual.contains(&row), "{row}");
+        }
+    }
+
+    #[test]
+    fn every_default_of_kafka_is_taken_in_both_modes_and_is_what_the_switch_gives() {
+        for durability in [Durability::Fsync, Durability::Replicated] {
+            let config = BrokerConfig {
+                durability,
+                ..settings::defaults(true)
+            };
+            for setting in TOPIC_SETTINGS {
+                let read = setting.read(&config, setting.kafka_default);
+                assert_eq!(read, Ok(setting.default(&config)), "{}", setting.name);
+            }
+            let flushed = check(&config, [("flush.ms", Some("10"))]);
+            assert_eq!(flushed.is_ok(), durability == Durability::Fsync);
+        }
+    }
+
+    #[test]
+    fn supported_values_pass_and_everything_else_is_refused_by_name() {
+        assert_eq!(
+            checked("min.insync.replicas", Some("3")).unwrap()["min.insync.replicas"],
+            "3"
+        );
+        for (name, value) in [
+            ("retention.ms", "-1"),
+            ("retention.ms", "1000"),
+            ("retention.bytes", "0"),
+            ("segment.bytes", "1048576"),
+            ("segment.ms", "1"),
+        ] {
+            assert_eq!(checked(name, Some(value)).unwrap()[name], value);
+        }
+        assert!(checked("max.message.bytes", Some("1048588")).is_ok());
+        for (name, value) in [
+            ("min.insync.replicas", Some("0")),
+            ("min.insync.replicas", Some("two")),
+            ("min.insync.replicas", None),
+            ("retention.ms", Some("-2")),
+            ("retention.bytes", Some("much")),
+            ("segment.bytes", Some("0")),
+            ("segment.ms", Some("0")),
+            ("max.message.bytes", Some("-1")),
+            ("cleanup.policy", Some("shred")),
+            ("preallocate", Some("true")),
+            ("min.cleanable.dirty.ratio", Some("NaN")),
+            ("no.such.setting", Some("1")),
+        ] {
+            let message = checked(name, value).unwrap_err();
+            assert!(message.contains(name), "{message}");
+        }
+        let twice = [("retention.ms", Some("-1")), ("retention.ms", Some("-1"))];
+        assert!(check(&BrokerConfig::default(), twice).is_err());
+    }
+}

@@ -1,0 +1,10 @@
+//! The controller as a state machine: a [`command`] is applied to the [`state`], which elects
+//! leaders ([`controller`]) and shows brokers an immutable [`image`]. Pure: `broker-meta` runs it
+//! under Raft, and the model runs it under every order of events.
+
+pub mod codec;
+pub mod command;
+pub mod controller;
+pub mod image;
+pub mod placement;
+pub mod state;

@@ -1,0 +1,454 @@
+//! PURE: the metadata state machine. `apply` decides every command in log order; nothing is
+//! decided before. Equal on every broker, because it depends on nothing but the log.
+//!
+//! Every command may be applied twice (a proposer that heard no answer tries again), and a copy
+//! may come late. What makes that harmless, command by command:
+//! * `RegisterBroker`: the same incarnation gets the epoch that it has;
+//! * `Unfence`, `Fence`, `BeginControlledShutdown`: bound to one registration, and idempotent;
+//! * `CreateTopic`, `CreatePlacedTopic`: the same topic id is the same topic, also once deleted;
+//! * `DeleteTopic`: by id, which is never used again;
+//! * `CreatePartitions`: names how many there are to be in all;
+//! * `SetProfiles`, `ElectPreferred`: bound to registrations, and to leaderships;
+//! * `SetConfigs`, `ReorderReplicas`: compare-and-swap;
+//! * `AlterPartition`: compare-and-swap on the partition epoch, which also grows when a proposal
+//!   is refused in a way that lets the leader take it back;
+//! * `ElectUnclean`: only where nobody leads;
+//! * `AllocateProducerIds`: a copy burns a block.
+
+use std::sync::Arc;
+
+use broker_base::invariants::{Invariant, uphold_that};
+use broker_base::seeded_bug::{BugSet, SeededBug};
+use broker_base::types::{BrokerEpoch, BrokerId, LeaderEpoch, ProducerId, TopicPartition};
+
+use crate::codec::{CodecError, Format};
+use crate::command::{AlterPartition, Applied, Command, LogClaim, Rejected};
+use crate::controller;
+use crate::controller::Rules;
+use crate::image::{BrokerImage, MetadataImage, PartitionImage};
+
+mod configs;
+mod topics;
+
+use topics::Layout;
+
+/// Most partitions of one topic.
+pub const MAX_PARTITIONS: i32 = 10_000;
+/// Most partitions of all topics together: each costs its brokers a task, a log and a mailbox.
+pub const MAX_CLUSTER_PARTITIONS: usize = 20_000;
+/// Most producer ids in one block.
+pub const MAX_PRODUCER_IDS: i32 = 100_000;
+
+/// How a snapshot of the state is written down.
+pub const SNAPSHOT_FORMAT: Format = Format {
+    what: "metadata snapshot",
+    version: 1,
+};
+
+/// The same once all brokers are upgraded: an older one must refuse it, not read half of it.
+const UPGRADED_SNAPSHOT_FORMAT: Format = Format {
+    version: 2,
+    ..SNAPSHOT_FORMAT
+};
+
+/// Everything that the commands up to `image().index` made.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct MetadataState {
+    /// Published as it is; copied, and only along the changed paths, when it changes next.
+    image: Arc<MetadataImage>,
+    /// Rules that are switched off.
+    bugs: BugSet,
+}
+
+impl MetadataState {
+    /// The state that `image` describes.
+    #[must_use]
+    pub fn from_image(image: Arc<MetadataImage>) -> Self {
+        let bugs = BugSet::NONE;
+        Self { image, bugs }
+    }
+
+    /// The same state, from here on without the rules that `bugs` switches off.
+    #[must_use]
+    pub fn with_bugs(self, bugs: BugSet) -> Self {
+        Self { bugs, ..self }
+    }
+
+    /// What brokers act on. Costs one reference count.
+    #[must_use]
+    pub fn image(&self) -> Arc<MetadataImage> {
+        self.image.clone()
+    }
+
+    /// As written down in a snapshot.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        match self.image.all_upgraded() {
+            true => UPGRADED_SNAPSHOT_FORMAT.encode(&*self.image),
+            false => SNAPSHOT_FORMAT.encode(&*self.image),
+        }
+    }
+
+    /// The state that a snapshot holds.
+    ///
+    /// # Errors
+    /// [`CodecError`].
+    pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
+        let image = match bytes.first() == Some(&SNAPSHOT_FORMAT.version) {
+            true => SNAPSHOT_FORMAT.decode(bytes)?,
+            false => UPGRADED_SNAPSHOT_FORMAT.decode(bytes)?,
+        };
+        Ok(Self::from_image(Arc::new(image)))
+    }
+
+    /// Notes that the log went on to `index` without a command (a new Raft leader's blank entry).
+    pub fn skip(&mut self, index: u64) {
+        self.advance(index);
+    }
+
+    /// Decides `command`, which stands at `index` in the log.
+    ///
+    /// # Errors
+    /// [`Rejected`]; see there for what a refusal leaves behind.
+    pub fn apply(&mut self, index: u64, command: Command) -> Result<Applied, Rejected> {
+        self.advance(index);
+        match command {
+            Command::RegisterBroker {
+                id,
+                incarnation,
+                cluster_id,
+                client,
+                replication,
+                log,
+            } => {
+                let broker = BrokerImage {
+                    id,
+                    epoch: BrokerEpoch(i64::try_from(index).expect("a log of 2^63 entries")),
+                    incarnation,
+                    fenced: true,
+                    in_controlled_shutdown: false,
+                    client,
+                    replication,
+                };
+                Ok(self.register(broker, cluster_id, log))
+            }
+            Command::UnfenceBroker { id, epoch } => self.unfence(id, epoch),
+            Command::FenceBroker { id, epoch } => {
+                self.registered(id, epoch)?;
+                self.retire(id, |broker| broker.fenced = true);
+                Ok(Applied::Done)
+            }
+            Command::BeginControlledShutdown { id, epoch } => {
+                self.registered(id, epoch)?;
+                self.retire(id, |broker| broker.in_controlled_shutdown = true);
+                Ok(Applied::Done)
+            }
+            Command::CreateTopic {
+                name,
+                id,
+                partitions,
+                replication_factor,
+                configs,
+            } => self.create_topic(
+                name,
+                id,
+                Layout::Dealt(partitions, replication_factor),
+                configs,
+            ),
+            Command::CreatePlacedTopic {
+                name,
+                id,
+                replicas,
+                configs,
+            } => self.create_topic(name, id, Layout::Placed(replicas), configs),
+            Command::DeleteTopic(id) => self.delete_topic(id),
+            Command::CreatePartitions {
+                topic,
+                count,
+                replicas,
+            } => self.create_partitions(topic, count, replicas),
+            Command::SetConfigs {
+                resource,
+                seen,
+                configs,
+            } => self.set_configs(resource, seen, configs),
+            Command::SetProfiles(profiles) => self.set_profiles(profiles),
+            Command::Barrier => Ok(Applied::Done),
+            Command::ElectPreferred(leaderships) => Ok(self.elect_preferred(&leaderships)),
+            Command::ReorderReplicas {
+                partition,
+                partition_epoch,
+                replicas,
+            } => self.alter(partition, |old, _| {
+                controller::reorder(old, partition_epoch, &replicas)
+            }),
+            Command::AlterPartition(proposal) => self.alter_partition(&proposal),
+            Command::Resign {
+                partition,
+                leader,
+                leader_broker_epoch,
+                leader_epoch,
+            } => {
+                self.registered(leader, leader_broker_epoch)?;
+                self.alter(partition, |old, rules| {
+                    controller::resign(old, (leader, leader_epoch), rules)
+                })
+            }
+            Command::ElectUnclean { partition, leader } => self.elect_unclean(partition, leader),
+            Command::AllocateProducerIds { id, epoch, count } => {
+                self.registered(id, epoch)?;
+                self.allocate_producer_ids(count)
+            }
+        }
+    }
+
+    /// [`Self::apply`] for an entry that was in the log when this process started.
+    ///
+    /// # Errors
+    /// The same as the first time.
+    pub fn replay(&mut self, index: u64, command: Command) -> Result<Applied, Rejected> {
+        let forgotten = matches!(command, Command::DeleteTopic(_))
+            && self.bugs.has(SeededBug::DeletedTopicReturns)
+            || matches!(command, Command::SetConfigs { .. })
+                && self.bugs.has(SeededBug::SettingsForgotten);
+        let applied = match forgotten {
+            true => self.apply(index, Command::Barrier)?,
+            false => self.apply(index, command.clone())?,
+        };
+        let lasts = if let Command::DeleteTopic(id) = &command {
+            !self.image.topics.contains_key(id)
+        } else if let Command::SetConfigs {
+            resource, configs, ..
+        } = &command
+        {
+            self.image
+                .configs(resource)
+                .into_iter()
+                .flatten()
+                .eq(configs)
+        } else {
+            true
+        };
+        uphold_that(Invariant::DecisionsLast, self.bugs, lasts, || {
+            format!("entry {index}: {command:?}")
+        });
+        Ok(applied)
+    }
+
+    fn advance(&mut self, index: u64) {
+        assert!(
+            index > self.image.index || *self.image == MetadataImage::default(),
+            "entry {index} was applied after entry {}",
+            self.image.index
+        );
+        Arc::make_mut(&mut self.image).index = index;
+    }
+
+    /// The broker under that epoch; a newer registration or none is a refusal.
+    fn registered(&self, id: BrokerId, epoch: BrokerEpoch) -> Result<&BrokerImage, Rejected> {
+        let broker = self.image.brokers.get(&id);
+        let broker = broker.ok_or(Rejected::UnknownBroker(id))?;
+        if broker.epoch != epoch {
+            let current = broker.epoch;
+            return Err(Rejected::StaleBrokerEpoch { current });
+        }
+        Ok(broker)
+    }
+
+    /// A new incarnation is fenced at first, so it leaves every ISR and each partition that it
+    /// led gets another leader, or none until it is unfenced, in a higher leader epoch: it may
+    /// have lost an un-fsynced tail and must not go on in the epoch that it had (KAFKA-18106).
+    fn register(&mut self, new: BrokerImage, cluster_id: String, log: LogClaim) -> Applied {
+        let id = new.id;
+        let current = self.image.brokers.get(&id);
+        if let Some(current) = current
+            && current.incarnation == new.incarnation
+        {
+            let epoch = current.epoch;
+            return Applied::Registered { epoch };
+        }
+        let lost = match log {
+            LogClaim::Recovered => false,
+            LogClaim::CleanShutdown(marker) => current.is_some_and(|last| last.epoch != marker),
+            LogClaim::Unclean | LogClaim::Lost => true,
+        };
+        let grows = current.is_none_or(|last| last.epoch < new.epoch);
+        uphold_that(Invariant::EpochsGrow, self.bugs, grows, || {
+            format!("{current:?} -> {new:?}")
+        });
+        let epoch = new.epoch;
+        let image = Arc::make_mut(&mut self.image);
+        if image.cluster_id.is_empty() {
+            image.cluster_id = cluster_id;
+        }
+        image.brokers.insert(id, Arc::new(new));
+        let before = self.image();
+        if !self.bugs.has(SeededBug::SameEpochResume) {
+            self.update_partitions(|partition, rules| match log {
+                LogClaim::Lost => controller::lose(partition, id, rules),
+                _ => controller::leave(partition, id, lost, rules),
+            });
+        }
+        self.uphold_new_incarnation(&before, id, lost);
+        Applied::Registered { epoch }
+    }
+
+    /// I14 and I16: what a new incarnation led has another leader epoch, and where its log may
+    /// lack something it has no claim left.
+    fn uphold_new_incarnation(&self, before: &MetadataImage, id: BrokerId, lost: bool) {
+        for (old, new) in before.topics.values().zip(self.image.topics.values()) {
+            for (old, new) in old.partitions.iter().zip(&new.partitions) {
+                let change = || format!("broker {id} is new: {old:?} -> {new:?}");
+                let grew = old.leader != Some(id) || new.leader_epoch > old.leader_epoch;
+                uphold_that(Invariant::EpochsGrow, self.bugs, grew, change);
+                let claims = lost && (new.isr.contains(&id) || new.elr.contains(&id));
+                uphold_that(Invariant::LostLogsLeave, self.bugs, !claims, change);
+            }
+        }
+    }
+
+    fn unfence(&mut self, id: BrokerId, epoch: BrokerEpoch) -> Result<Applied, Rejected> {
+        let broker = self.registered(id, epoch)?;
+        if broker.in_controlled_shutdown {
+            return Err(Rejected::InvalidRequest(format!("broker {id} is stopping")));
+        }
+        if broker.fenced {
+            self.update_broker(id, |broker| broker.fenced = false);
+            self.update_partitions(|partition, rules| controller::arrive(partition, id, rules));
+        }
+        Ok(Applied::Done)
+    }
+
+    /// The broker may no longer lead or be in sync: it leaves every ISR (into the ELR where that
+    /// falls below its minimum), and leadership moves.
+    fn retire(&mut self, id: BrokerId, mark: impl Fn(&mut BrokerImage)) {
+        self.update_broker(id, mark);
+        self.update_partitions(|partition, rules| controller::leave(partition, id, false, rules));
+    }
+
+    fn alter_partition(&mut self, proposal: &AlterPartition) -> Result<Applied, Rejected> {
+        self.registered(proposal.leader, proposal.leader_broker_epoch)?;
+        self.alter(proposal.partition, |old, rules| {
+            controller::alter(old, proposal, rules)
+        })
+    }
+
+    /// Changes one partition as `decide` says.
+    fn alter(
+        &mut self,
+        at: TopicPartition,
+        decide: impl Fn(&PartitionImage, Rules<'_>) -> Result<PartitionImage, Rejected>,
+    ) -> Result<Applied, Rejected> {
+        let topic = self.image.topics.get(&at.topic);
+        let topic = topic.ok_or(Rejected::UnknownPartition)?;
+        let old = self.image.partition(at).ok_or(Rejected::UnknownPartition)?;
+        let rules = Rules {
+            brokers: &self.image.brokers,
+            min_isr: topic.min_isr(old),
+            bugs: self.bugs,
+        };
+        let decision = decide(old, rules);
+        let new = match &decision {
+            Ok(new) => new.clone(),
+            Err(Rejected::IneligibleReplica(_)) => controller::supersede(old),
+            Err(refusal) => return Err(refusal.clone()),
+        };
+        self.put(at, new);
+        decision.map(|new| Applied::PartitionAltered {
+            partition_epoch: new.partition_epoch,
+            isr: new.isr,
+        })
+    }
+
+    fn elect_unclean(&mut self, at: TopicPartition, leader: BrokerId) -> Result<Applied, Rejected> {
+        let old = self.image.partition(at).ok_or(Rejected::UnknownPartition)?;
+        let active = self.image.is_active(leader);
+        let new = controller::elect_unclean(old, leader, active)?;
+        let applied = Applied::PartitionAltered {
+            partition_epoch: new.partition_epoch,
+            isr: new.isr.clone(),
+        };
+        self.put(at, new);
+        Ok(applied)
+    }
+
+    fn elect_preferred(&mut self, leaderships: &[(TopicPartition, LeaderEpoch)]) -> Applied {
+        for (at, epoch) in leaderships {
+            let old = self.image.partition(*at);
+            let Some(old) = old.filter(|old| old.leader_epoch == *epoch) else {
+                continue;
+            };
+            let rules = Rules {
+                brokers: &self.image.brokers,
+                min_isr: self.image.topics[&at.topic].min_isr(old),
+                bugs: self.bugs,
+            };
+            if let Some(new) = controller::elect_preferred(old, rules) {
+                self.put(*at, new);
+            }
+        }
+        Applied::Done
+    }
+
+    fn put(&mut self, at: TopicPartition, new: PartitionImage) {
+        let image = Arc::make_mut(&mut self.image);
+        let topic = image.topics.get_mut(&at.topic).expect("it was found");
+        let number = usize::try_from(at.partition).expect("it was found");
+        Arc::make_mut(topic).partitions[number] = Arc::new(new);
+    }
+
+    fn allocate_producer_ids(&mut self, count: i32) -> Result<Applied, Rejected> {
+        if !(1..=MAX_PRODUCER_IDS).contains(&count) {
+            let reason = format!("{count} producer ids: 1 to {MAX_PRODUCER_IDS} are allowed");
+            return Err(Rejected::InvalidRequest(reason));
+        }
+        let first = self.image.next_producer_id;
+        let Some(next) = first.checked_add(i64::from(count)) else {
+            let reason = "there are no producer ids left".to_owned();
+            return Err(Rejected::InvalidRequest(reason));
+        };
+        Arc::make_mut(&mut self.image).next_producer_id = next;
+        Ok(Applied::ProducerIds {
+            first: ProducerId(first),
+            count,
+        })
+    }
+
+    fn update_broker(&mut self, id: BrokerId, update: impl Fn(&mut BrokerImage)) {
+        let image = Arc::make_mut(&mut self.image);
+        if let Some(broker) = image.brokers.get_mut(&id) {
+            update(Arc::make_mut(broker));
+        }
+    }
+
+    /// Lets `decide` change every partition of the cluster, in order.
+    fn update_partitions(
+        &mut self,
+        decide: impl Fn(&PartitionImage, Rules<'_>) -> Option<PartitionImage>,
+    ) {
+        let MetadataImage {
+            brokers, topics, ..
+        } = Arc::make_mut(&mut self.image);
+        for topic in topics.values_mut() {
+            for number in 0..topic.partitions.len() {
+                let old = &topic.partitions[number];
+                let rules = Rules {
+                    brokers,
+                    min_isr: topic.min_isr(old),
+                    bugs: self.bugs,
+                };
+                if let Some(new) = decide(old, rules) {
+                    Arc::make_mut(topic).partitions[number] = Arc::new(new);
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+#[path = "state_test.rs"]
+mod tests;
+
+#[cfg(test)]
+#[path = "state_proptest.rs"]
+mod invariants;

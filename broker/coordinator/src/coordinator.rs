@@ -1,0 +1,331 @@
+//! The task that serves the groups of one partition of the offsets topic while this broker leads
+//! it.
+//!
+//! It works in turns: decide all that waits, append the records, wait until they are committed,
+//! answer. When anything of that fails, it forgets its groups and every answer that it owes, and
+//! reads the log again: its memory is never ahead of the log for anybody to see.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_base::invariants::{Invariant, uphold};
+use broker_base::seeded_bug::SeededBug;
+use broker_base::types::{Acks, TopicPartition};
+use broker_config::BrokerConfig;
+use broker_controller::image::MetadataImage;
+use broker_group::groups::Groups;
+use broker_group::record::{Key, Record, Subject};
+use broker_group::turn::{Answer, Effects, Ticket, Turn};
+use broker_log::ReadError;
+use broker_meta::handle::MetadataHandle;
+use broker_replica::manager::ReplicaManager;
+use broker_replica::partition::Partition;
+use broker_replica::routing::Found;
+use broker_replica::view::{Isolation, PartitionView};
+use broker_runtime::clock;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tracing::{error, info, warn};
+
+use crate::journal::Journal;
+
+/// How exact sessions and rebalance timeouts are.
+const TICK: Duration = Duration::from_millis(100);
+/// For records to be committed; Kafka's `offsets.commit.timeout.ms`.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Requests wait so long for a new leader's followers, before their clients are sent to ask again.
+const TAKE_OVER: Duration = Duration::from_secs(1);
+/// How often it is looked whether they have come.
+const TAKE_OVER_POLL: Duration = Duration::from_millis(10);
+/// After a log could not be read or written.
+const BACK_OFF: Duration = Duration::from_secs(1);
+const JOBS_PER_TURN: usize = 1024;
+/// A record of more bytes is committed before the next request is decided.
+const LARGE_RECORD: usize = 16 << 10;
+/// Read at a time; other tasks run in between.
+const READ_BYTES: usize = 1 << 20;
+/// The seeded bug serve-while-loading takes as long over its log as over a large one.
+const SLOW_LOAD: Duration = Duration::from_secs(3);
+
+/// Sends an answer.
+pub(super) type Reply = Box<dyn FnOnce() + Send>;
+type Decide<T> = Box<dyn FnOnce(&mut Groups, Ticket, &mut Turn) -> T + Send>;
+
+/// A request. One that cannot be served is dropped, which its sender notices.
+pub(super) enum Job {
+    /// Answered at the end of its turn.
+    Direct(Decide<Reply>),
+    /// Answered when its ticket is.
+    Waiting(Decide<()>, oneshot::Sender<Answer>),
+}
+
+/// This broker's leadership of the partition, at one moment.
+struct Office {
+    partition: Arc<Partition>,
+    view: Arc<PartitionView>,
+    /// Of this very leadership: so every topic that an offset is committed for is known to all
+    /// later coordinators, which may take an unknown topic for a deleted one.
+    image: Arc<MetadataImage>,
+}
+
+struct Loaded {
+    groups: Groups,
+    journal: Journal,
+    waiting: BTreeMap<Ticket, oneshot::Sender<Answer>>,
+    tickets: u64,
+    /// Only with the seeded bug serve-while-loading.
+    loading_until: Option<Instant>,
+}
+
+pub(super) struct Coordinator {
+    pub tp: TopicPartition,
+    /// Bytes that its groups may take.
+    pub max_size: usize,
+    pub config: Arc<BrokerConfig>,
+    pub meta: MetadataHandle,
+    pub replicas: Arc<ReplicaManager>,
+    pub started: Instant,
+}
+
+impl Coordinator {
+    /// Until nobody can send jobs any more.
+    pub async fn run(self, mut mailbox: mpsc::Receiver<Job>) {
+        let partition = self.tp.partition;
+        let mut loaded = None;
+        let (mut next_tick, mut resting_until) = (Instant::now(), Instant::now());
+        loop {
+            let mut jobs = Vec::new();
+            if timeout_at(next_tick, mailbox.recv_many(&mut jobs, JOBS_PER_TURN)).await == Ok(0) {
+                return;
+            }
+            // Heartbeats that have waited for a slow commit are heard before sessions end.
+            let tick = Instant::now() >= next_tick
+                && (mailbox.is_empty() || next_tick.elapsed() > COMMIT_TIMEOUT);
+            if tick {
+                next_tick = Instant::now() + TICK;
+            }
+            if Instant::now() < resting_until {
+                continue;
+            }
+            let Some(office) = self.await_office(loaded.as_ref(), !jobs.is_empty()).await else {
+                if loaded.take().is_some() {
+                    info!(partition, "no longer the coordinator");
+                }
+                continue;
+            };
+            match self.load(loaded.take(), &office).await {
+                Ok(mut state) => match self.serve(&mut state, &office, jobs, tick).await {
+                    Ok(()) => loaded = Some(state),
+                    Err(why) => warn!(partition, why, "records of groups were not committed"),
+                },
+                Err(why) => error!(
+                    partition,
+                    why, "groups are not served: __consumer_offsets cannot be read"
+                ),
+            }
+            if loaded.is_none() {
+                resting_until = Instant::now() + BACK_OFF;
+            }
+        }
+    }
+
+    /// The leadership, once all of its log is committed or known to `loaded`.
+    async fn await_office(&self, loaded: Option<&Loaded>, asked: bool) -> Option<Office> {
+        let deadline = Instant::now() + TAKE_OVER;
+        loop {
+            let image = self.meta.image();
+            let known = image
+                .partition(self.tp)
+                .filter(|known| known.leader == Some(self.config.id))?;
+            if let Found::Here(partition) = self
+                .replicas
+                .routing()
+                .by_id(self.tp.topic, self.tp.partition)
+            {
+                let view = partition.view();
+                let settled = view.hw == view.end()
+                    || loaded.is_some_and(|loaded| loaded.journal.end() == view.end());
+                let can_commit = view
+                    .leadership
+                    .as_ref()
+                    .is_some_and(|led| led.isr.len() >= led.min_isr);
+                if can_commit && settled && view.epoch == known.leader_epoch {
+                    return Some(Office {
+                        partition: partition.clone(),
+                        view,
+                        image,
+                    });
+                }
+            }
+            if Instant::now() >= deadline || !asked && loaded.is_none() {
+                return None;
+            }
+            sleep(TAKE_OVER_POLL).await;
+        }
+    }
+
+    /// What is in memory is good while the log ends where it does, in whichever leader epoch.
+    async fn load(&self, before: Option<Loaded>, office: &Office) -> Result<Loaded, String> {
+        let view = &office.view;
+        let hasty = self.config.bugs.has(SeededBug::ServeWhileLoading)
+            && before.is_none()
+            && view.log_start() < view.end();
+        if let Some(before) = before
+            && before.journal.end() == view.end()
+            && before
+                .loading_until
+                .is_none_or(|until| Instant::now() < until)
+        {
+            return Ok(before);
+        }
+        let from = if hasty { view.end() } else { view.log_start() };
+        let mut journal = Journal::new(from);
+        while journal.end() < view.end() {
+            let at = journal.end();
+            let read = view.bound(Isolation::Replica).read(at, READ_BYTES, true);
+            if let Err(ReadError::Corrupt { .. } | ReadError::Io { .. }) = read {
+                office.partition.damaged_at(at);
+            }
+            journal.replay(read.map_err(|error| error.to_string())?.into_bytes())?;
+            if journal.end() <= at {
+                return Err(format!("nothing is at offset {at}"));
+            }
+            tokio::task::yield_now().await;
+        }
+        uphold(
+            Invariant::CoordinatorLoaded,
+            self.config.bugs,
+            (from, journal.end()) == (view.log_start(), view.hw),
+        );
+        let groups = Groups::restore(journal.live(), self.max_size, &mut self.turn(office));
+        let groups =
+            groups.map_err(|key| format!("the value of {key:?} is of an unknown format"))?;
+        info!(
+            partition = self.tp.partition,
+            records = journal.live().len(),
+            "coordinating groups"
+        );
+        Ok(Loaded {
+            groups,
+            journal,
+            waiting: BTreeMap::new(),
+            tickets: 0,
+            loading_until: hasty.then(|| Instant::now() + SLOW_LOAD),
+        })
+    }
+
+    fn turn<'a>(&'a self, office: &'a Office) -> Turn<'a> {
+        Turn {
+            now: self.started.elapsed(),
+            unix_millis: clock::unix_millis(),
+            image: &office.image,
+            config: &self.config.groups,
+            bugs: self.config.bugs,
+            effects: Effects::default(),
+        }
+    }
+
+    async fn serve(
+        &self,
+        state: &mut Loaded,
+        office: &Office,
+        jobs: Vec<Job>,
+        tick: bool,
+    ) -> Result<(), String> {
+        let mut turn = self.turn(office);
+        turn.effects.records = state.journal.copies();
+        let mut replies = Vec::new();
+        for job in jobs {
+            state.tickets += 1;
+            let ticket = Ticket(state.tickets);
+            match job {
+                Job::Direct(decide) => replies.push(decide(&mut state.groups, ticket, &mut turn)),
+                Job::Waiting(decide, reply) => {
+                    state.waiting.insert(ticket, reply);
+                    decide(&mut state.groups, ticket, &mut turn);
+                }
+            }
+            // A large group is written whole for each change: such records must not pile up.
+            let last = turn
+                .effects
+                .records
+                .last()
+                .and_then(|(_, value)| value.as_ref());
+            if last.is_some_and(|value| value.len() > LARGE_RECORD)
+                || turn.effects.records.len() > 16 * JOBS_PER_TURN
+            {
+                self.commit(
+                    &mut state.journal,
+                    office,
+                    std::mem::take(&mut turn.effects.records),
+                )
+                .await?;
+            }
+        }
+        if tick {
+            state.groups.tick(&mut turn);
+        }
+        let Effects {
+            mut records,
+            answers,
+            told_offsets,
+        } = turn.effects;
+        let alone = office
+            .view
+            .leadership
+            .as_ref()
+            .is_some_and(|led| led.followers.is_empty());
+        if told_offsets && records.is_empty() && !alone {
+            // A deposed leader may not know it, but it can commit nothing: so a record that says
+            // nothing proves that no newer offset is committed elsewhere.
+            let subject = Subject::Offset(String::new(), -1);
+            records.push((
+                Key {
+                    group: String::new(),
+                    subject,
+                },
+                None,
+            ));
+        }
+        self.commit(&mut state.journal, office, records).await?;
+        replies.into_iter().for_each(|reply| reply());
+        for (ticket, answer) in answers {
+            if let Some(reply) = state.waiting.remove(&ticket) {
+                // Who has gone needs no answer.
+                let _ = reply.send(answer);
+            }
+        }
+        if let Some(start) = state.journal.compacted() {
+            // If this fails, the next compaction deletes these records, too.
+            drop(office.partition.delete_records(Some(start)));
+        }
+        Ok(())
+    }
+
+    async fn commit(
+        &self,
+        journal: &mut Journal,
+        office: &Office,
+        records: Vec<Record>,
+    ) -> Result<(), String> {
+        let acks = match self.config.bugs.has(SeededBug::OffsetCommitUnreplicated) {
+            true => Acks::One,
+            false => Acks::All,
+        };
+        for (at, batch) in journal.write(records, clock::unix_millis()) {
+            let outcome =
+                timeout(COMMIT_TIMEOUT, office.partition.append_at(at, batch, acks)).await;
+            let produced = outcome
+                .map_err(|_| format!("followers have not fetched them within {COMMIT_TIMEOUT:?}"))?
+                .map_err(|_| "this broker gave the partition up".to_owned())?
+                .map_err(|failure| failure.message)?;
+            uphold(
+                Invariant::OffsetsCommitted,
+                self.config.bugs,
+                produced.base_offset == at,
+            );
+        }
+        Ok(())
+    }
+}

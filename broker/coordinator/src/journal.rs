@@ -1,0 +1,240 @@
+//! A partition of the offsets topic as its coordinator knows it: the newest record of each key, and
+//! the compaction that leaves no others.
+//!
+//! Compaction appends the live records again, a part in each turn, and then moves the log's start
+//! to where it began. Nothing is rewritten in place, so replication and recovery know nothing of
+//! it, and one that is cut short leaves only copies.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+use broker_base::types::Offset;
+use broker_group::record::{Key, Record, Subject};
+use broker_records::batch::{HEADER_LEN, ProducedBatch};
+use bytes::{Bytes, BytesMut};
+use kafka_protocol::records::{
+    self, Compression, RecordBatchDecoder, RecordBatchEncoder, RecordEncodeOptions, TimestampType,
+};
+
+/// The log may be twice what lives in it, and this much more.
+const SLACK_BYTES: usize = 256 << 10;
+/// A batch ends at the first place after this many bytes where it may.
+const BATCH_BYTES: usize = 512 << 10;
+
+struct Compaction {
+    /// The log's end when it began, and its bytes then.
+    from: Offset,
+    superseded_bytes: usize,
+    /// Which keys are still to be copied; `None`: none.
+    next: Option<Bound<Key>>,
+}
+
+pub struct Journal {
+    live: BTreeMap<Key, Bytes>,
+    live_bytes: usize,
+    log_bytes: usize,
+    end: Offset,
+    compaction: Option<Compaction>,
+}
+
+fn size((key, value): &Record) -> usize {
+    key.size() + value.as_ref().map_or(0, Bytes::len)
+}
+
+impl Journal {
+    /// Of a log that begins at `start`.
+    pub fn new(start: Offset) -> Self {
+        Self {
+            live: BTreeMap::new(),
+            live_bytes: 0,
+            log_bytes: 0,
+            end: start,
+            compaction: None,
+        }
+    }
+
+    pub fn live(&self) -> &BTreeMap<Key, Bytes> {
+        &self.live
+    }
+
+    /// The offset after all that it knows.
+    pub fn end(&self) -> Offset {
+        self.end
+    }
+
+    /// Takes in the next batches of the log. What is not understood is an error: compaction would
+    /// delete it.
+    pub fn replay(&mut self, mut batches: Bytes) -> Result<(), String> {
+        for batch in
+            RecordBatchDecoder::decode_all(&mut batches).map_err(|error| error.to_string())?
+        {
+            self.log_bytes += HEADER_LEN;
+            for record in batch.records {
+                let key = record.key.as_deref().and_then(Key::decode);
+                let key = key.ok_or_else(|| {
+                    format!("the record at offset {} is not of a group", record.offset)
+                })?;
+                // A copy: a part of what was read would keep all of it.
+                self.note((key, record.value.as_deref().map(Bytes::copy_from_slice)));
+                self.end = Offset(record.offset + 1);
+            }
+        }
+        Ok(())
+    }
+
+    fn note(&mut self, record: Record) {
+        self.log_bytes += size(&record);
+        let (key, value) = record;
+        self.live_bytes -= self
+            .live
+            .remove(&key)
+            .map_or(0, |old| key.size() + old.len());
+        if let Some(value) = value {
+            self.live_bytes += key.size() + value.len();
+            self.live.insert(key, value);
+        }
+    }
+
+    /// Takes in records that are about to be appended, and gives their batches, each with the
+    /// offset that it must get. What one request does to a group's members is never split.
+    pub fn write(
+        &mut self,
+        records: Vec<Record>,
+        unix_millis: i64,
+    ) -> Vec<(Offset, ProducedBatch)> {
+        let mut bytes = 0;
+        let together = |last: &Record, (next, _): &Record| {
+            bytes += size(last);
+            let bound = last.0.group == next.group && !matches!(next.subject, Subject::Offset(..));
+            let together = bound || bytes < BATCH_BYTES;
+            if !together {
+                bytes = 0;
+            }
+            together
+        };
+        let mut batches = Vec::new();
+        for records in records.chunk_by(together) {
+            let batch = encode(records, unix_millis);
+            let at = self.end;
+            self.end = at.plus(batch.header().record_count.into());
+            self.log_bytes += HEADER_LEN;
+            batches.push((at, batch));
+        }
+        records.into_iter().for_each(|record| self.note(record));
+        batches
+    }
+
+    /// The next live records to be written again, if a compaction is due or under way. They go
+    /// before whatever else is written.
+    pub fn copies(&mut self) -> Vec<Record> {
+        if self.compaction.is_none() && self.log_bytes > 2 * self.live_bytes + SLACK_BYTES {
+            self.compaction = Some(Compaction {
+                from: self.end,
+                superseded_bytes: self.log_bytes,
+                next: Some(Bound::Unbounded),
+            });
+        }
+        let mut copies = Vec::new();
+        if let Some(compaction) = &mut self.compaction
+            && let Some(next) = compaction.next.take()
+        {
+            let mut bytes = 0;
+            for (key, value) in self.live.range((next, Bound::Unbounded)) {
+                if bytes >= BATCH_BYTES {
+                    compaction.next = Some(Bound::Included(key.clone()));
+                    break;
+                }
+                bytes += key.size() + value.len();
+                copies.push((key.clone(), Some(value.clone())));
+            }
+        }
+        copies
+    }
+
+    /// Where the log may begin, if the last copies were among what is committed now.
+    pub fn compacted(&mut self) -> Option<Offset> {
+        let done = self
+            .compaction
+            .take_if(|compaction| compaction.next.is_none())?;
+        self.log_bytes -= done.superseded_bytes;
+        Some(done.from)
+    }
+}
+
+fn encode(records: &[Record], timestamp: i64) -> ProducedBatch {
+    let one = |((key, value), at): (&Record, i32)| records::Record {
+        transactional: false,
+        control: false,
+        delete_horizon: false,
+        partition_leader_epoch: records::NO_PARTITION_LEADER_EPOCH,
+        producer_id: records::NO_PRODUCER_ID,
+        producer_epoch: records::NO_PRODUCER_EPOCH,
+        timestamp_type: TimestampType::Creation,
+        offset: at.into(),
+        // The encoder begins another batch unless sequences count along with offsets.
+        sequence: records::NO_SEQUENCE + at,
+        timestamp,
+        key: Some(key.encode()),
+        value: value.clone(),
+        headers: Default::default(),
+    };
+    let records: Vec<_> = records.iter().zip(0..).map(one).collect();
+    let options = RecordEncodeOptions {
+        version: 2,
+        compression: Compression::None,
+    };
+    let mut bytes = BytesMut::new();
+    RecordBatchEncoder::encode(&mut bytes, &records, &options).expect("groups are bounded");
+    ProducedBatch::validate(bytes.freeze(), usize::MAX).expect("one whole batch was encoded")
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::{Rng, SeedableRng};
+
+    use super::*;
+
+    #[test]
+    fn the_log_stays_small_and_says_the_same_wherever_a_compaction_is_cut_short() {
+        let mut random = rand_chacha::ChaCha8Rng::seed_from_u64(1);
+        let mut journal = Journal::new(Offset::ZERO);
+        let (mut log, mut newest) = (BTreeMap::new(), BTreeMap::new());
+        let (mut compactions, mut cut_short) = (0, 0);
+        for turn in 0..250_u8 {
+            let mut records = journal.copies();
+            for _ in 0..20 {
+                let key = Key {
+                    group: "g".to_owned(),
+                    subject: Subject::Offset("t".to_owned(), random.random_range(0..400)),
+                };
+                let value = random
+                    .random_bool(0.9)
+                    .then(|| Bytes::from(vec![turn; 4000]));
+                match &value {
+                    Some(value) => newest.insert(key.clone(), value.clone()),
+                    None => newest.remove(&key),
+                };
+                records.push((key, value));
+            }
+            log.extend(journal.write(records, 0));
+            if let Some(start) = journal.compacted() {
+                log = log.split_off(&start);
+                compactions += 1;
+            }
+            if random.random_bool(0.2) {
+                cut_short += usize::from(journal.compaction.is_some());
+                journal = Journal::new(Offset::ZERO);
+                for (at, batch) in &log {
+                    let stored = [&at.get().to_be_bytes(), &batch.bytes()[8..]].concat();
+                    journal.replay(stored.into()).unwrap();
+                }
+                assert!(journal.live == newest, "turn {turn}");
+            }
+            assert!(log.values().map(ProducedBatch::size).sum::<usize>() < 9 << 20);
+        }
+        assert!(
+            compactions > 5 && cut_short > 0,
+            "{compactions}, {cut_short}"
+        );
+    }
+}

@@ -1,0 +1,192 @@
+//! From a group's id to its coordinator: which partition of the offsets topic, and the way to that
+//! partition's task on this broker.
+
+use std::sync::{Arc, OnceLock, Weak};
+
+use broker_base::types::{BrokerId, TopicPartition};
+use broker_config::BrokerConfig;
+use broker_controller::image::MetadataImage;
+pub use broker_controller::image::OFFSETS_TOPIC;
+use broker_group::groups::{Groups, Outcome};
+use broker_group::turn::{Answer, Ticket, Turn};
+use broker_meta::handle::MetadataHandle;
+use broker_replica::manager::ReplicaManager;
+use broker_runtime::exec;
+use kafka_protocol::ResponseError;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
+
+use crate::coordinator::{Coordinator, Job};
+/// Requests that may wait for one coordinator; more are told to come again.
+const MAILBOX: usize = 16 << 10;
+
+/// The partition of a group, as Kafka finds it: by Java's hash of the id.
+#[must_use]
+pub fn partition_of(group: &str, partitions: usize) -> usize {
+    let hash = group.encode_utf16().fold(0_i32, |hash, unit| {
+        hash.wrapping_mul(31).wrapping_add(unit.into())
+    });
+    hash.checked_abs().unwrap_or(0).unsigned_abs() as usize % partitions.max(1)
+}
+
+/// Who coordinates a group, if anybody does.
+#[must_use]
+pub fn coordinator_of(group: &str, image: &MetadataImage) -> Option<BrokerId> {
+    let partitions = &image.topic_by_name(OFFSETS_TOPIC)?.partitions;
+    partitions[partition_of(group, partitions.len())].leader
+}
+
+/// This broker's coordinators. They begin when the offsets topic is there, and end with this.
+pub struct Router {
+    config: Arc<BrokerConfig>,
+    meta: MetadataHandle,
+    replicas: Arc<ReplicaManager>,
+    mailboxes: OnceLock<Vec<mpsc::Sender<Job>>>,
+}
+
+impl Router {
+    /// Starts nothing yet.
+    #[must_use]
+    pub fn new(
+        config: Arc<BrokerConfig>,
+        meta: MetadataHandle,
+        replicas: Arc<ReplicaManager>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            config,
+            meta,
+            replicas,
+            mailboxes: OnceLock::new(),
+        })
+    }
+
+    /// Starts the coordinators without a request, so that sessions end also where nobody asks.
+    pub async fn start_when_needed(router: Weak<Self>) {
+        let Some(mut images) = router.upgrade().map(|router| router.meta.watch_image()) else {
+            return;
+        };
+        while router
+            .upgrade()
+            .is_some_and(|router| router.mailboxes().is_empty())
+            && images.changed().await.is_ok()
+        {}
+    }
+
+    fn mailboxes(&self) -> &[mpsc::Sender<Job>] {
+        let image = self.meta.image();
+        let Some(topic) = image.topic_by_name(OFFSETS_TOPIC) else {
+            return &[];
+        };
+        let start = |partition| {
+            let (mailbox, jobs) = mpsc::channel(MAILBOX);
+            let coordinator = Coordinator {
+                tp: TopicPartition {
+                    topic: topic.id,
+                    partition,
+                },
+                // Everything is in memory twice: as state, and as the records that compaction
+                // copies.
+                max_size: self.config.groups.max_bytes / 2 / topic.partitions.len(),
+                config: self.config.clone(),
+                meta: self.meta.clone(),
+                replicas: self.replicas.clone(),
+                started: Instant::now(),
+            };
+            exec::spawn("group-coordinator", coordinator.run(jobs));
+            mailbox
+        };
+        self.mailboxes
+            .get_or_init(|| (0..).take(topic.partitions.len()).map(start).collect())
+    }
+
+    /// The partition of a group; while the offsets topic is unknown here, one that there never is.
+    #[must_use]
+    pub fn place(&self, group: &str) -> usize {
+        match self.mailboxes().len() {
+            0 => usize::MAX,
+            partitions => partition_of(group, partitions),
+        }
+    }
+
+    /// The partitions that this broker leads.
+    #[must_use]
+    pub fn led(&self) -> Vec<usize> {
+        (0..self.mailboxes().len())
+            .filter(|place| leads(&self.meta, self.config.id, *place))
+            .collect()
+    }
+
+    /// Has the coordinator of a partition decide something. It is handed over at once, so requests
+    /// of one connection keep their order. After an error it may yet take effect.
+    pub fn ask<T, F>(&self, place: usize, decide: F) -> impl Future<Output = Outcome<T>> + use<T, F>
+    where
+        T: Send + 'static,
+        F: FnOnce(&mut Groups, &mut Turn) -> T + Send + 'static,
+    {
+        let (reply, answer) = oneshot::channel();
+        let job = Job::Direct(Box::new(move |groups, _, turn| {
+            // Its client has given up, and may have sent something newer on another connection.
+            if reply.is_closed() {
+                return Box::new(|| ());
+            }
+            let decided = decide(groups, turn);
+            Box::new(move || drop(reply.send(decided)))
+        }));
+        self.send(place, job, answer)
+    }
+
+    /// As [`Router::ask`], for a request that may have to wait for other members.
+    pub fn wait<F>(&self, place: usize, decide: F) -> impl Future<Output = Answer> + use<F>
+    where
+        F: FnOnce(&mut Groups, Ticket, &mut Turn) + Send + 'static,
+    {
+        let (reply, answer) = oneshot::channel();
+        let answer = self.send(place, Job::Waiting(Box::new(decide), reply), answer);
+        async { answer.await.unwrap_or_else(Answer::Refused) }
+    }
+
+    fn send<T>(
+        &self,
+        place: usize,
+        job: Job,
+        answer: oneshot::Receiver<T>,
+    ) -> impl Future<Output = Outcome<T>> + use<T> {
+        let sent = self
+            .mailboxes()
+            .get(place)
+            .map(|mailbox| mailbox.try_send(job).is_ok());
+        let (meta, me) = (self.meta.clone(), self.config.id);
+        async move {
+            answer.await.map_err(|_| match sent {
+                Some(false) => ResponseError::CoordinatorLoadInProgress,
+                Some(true) if leads(&meta, me, place) => ResponseError::CoordinatorNotAvailable,
+                Some(true) | None => ResponseError::NotCoordinator,
+            })
+        }
+    }
+}
+
+fn leads(meta: &MetadataHandle, me: BrokerId, place: usize) -> bool {
+    let image = meta.image();
+    let partition = image
+        .topic_by_name(OFFSETS_TOPIC)
+        .and_then(|topic| topic.partitions.get(place));
+    partition.is_some_and(|partition| partition.leader == Some(me))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::partition_of;
+
+    #[test]
+    fn a_group_is_where_kafka_has_it() {
+        // Java's hashes are 99162322, -1880044555 and the one without an absolute value.
+        for (group, partition) in [
+            ("hello", 22),
+            ("Hello, world!", 5),
+            ("polygenelubricants", 0),
+        ] {
+            assert_eq!(partition_of(group, 50), partition, "{group}");
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! A classic group as Kafka's `GroupMetadataValue`. One that has members and no leader was in a
+//! rebalance, which the next coordinator begins again.
+
+use super::{ClassicGroup, Member, Phase};
+use crate::codec::{Reader, Writer};
+use crate::member::{Client, Protocols};
+use crate::record::Subject;
+use crate::turn::Turn;
+
+const VERSION: i16 = 3;
+
+impl ClassicGroup {
+    pub fn store(&mut self, turn: &mut Turn) {
+        self.changed = turn.unix_millis;
+        let value = Writer::plain(VERSION)
+            .text(&self.protocol_type)
+            .int32(self.generation)
+            .nullable(self.protocol.as_deref())
+            .nullable(
+                self.leader
+                    .as_deref()
+                    .filter(|_| self.phase == Phase::Stable),
+            )
+            .int64(self.changed)
+            .array(&self.members, |writer, (id, member)| {
+                writer
+                    .text(id)
+                    .nullable(member.instance.as_deref())
+                    .text(&member.client.id)
+                    .text(&member.client.host)
+                    .millis(member.rebalance_timeout)
+                    .millis(member.session_timeout)
+                    .blob(&self.metadata(&member.protocols))
+                    .blob(&member.assignment)
+            })
+            .finish();
+        turn.write(&self.id, Subject::Classic, Some(value));
+    }
+
+    /// Every member begins a whole session.
+    pub fn restore(id: &str, value: &[u8], turn: &mut Turn) -> Option<Self> {
+        let (_, mut reader) = Reader::plain(value).filter(|(version, _)| *version == VERSION)?;
+        let mut group = Self {
+            protocol_type: reader.text()?,
+            generation: reader.int32()?,
+            protocol: reader.nullable()?,
+            leader: reader.nullable()?,
+            changed: reader.int64()?,
+            ..Self::new(id, turn)
+        };
+        group.members = reader.array(|reader| {
+            let id = reader.text()?;
+            let member = Member {
+                instance: reader.nullable()?,
+                client: Client {
+                    id: reader.text()?,
+                    host: reader.text()?,
+                },
+                rebalance_timeout: reader.millis()?,
+                session_timeout: reader.millis()?,
+                protocols: Protocols(vec![(group.protocol.clone()?, reader.blob()?)]),
+                assignment: reader.blob()?,
+                heard: turn.now,
+                waiting: None,
+                sync_by: None,
+            };
+            Some((id, member))
+        })?;
+        if !group.members.is_empty() {
+            group.phase = Phase::Stable;
+            if group.leader.is_none() {
+                group.prepare(turn);
+            }
+        }
+        Some(group)
+    }
+}

@@ -1,0 +1,133 @@
+//! Members of the classic protocol in a group of the consumer protocol, while an application moves
+//! from one to the other. None of them leads. A JoinGroup says what the member owns, a SyncGroup
+//! fetches its assignment, and a Heartbeat is told to rebalance whenever there is a step to take.
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse, SyncGroupResponse};
+use kafka_protocol::protocol::StrBytes;
+
+use super::{ConsumerGroup, Profile, Subscription};
+use crate::codec::millis;
+use crate::embedded::CONSUMER;
+use crate::member::{Identity, Joiner, Protocols};
+use crate::turn::{Answer, Turn, text};
+use crate::{embedded, member};
+
+impl ConsumerGroup {
+    pub fn classic_join(
+        &mut self,
+        request: &JoinGroupRequest,
+        joiner: &Joiner,
+        turn: &mut Turn,
+    ) -> Result<Answer, ResponseError> {
+        let (id, instance) = (
+            joiner.classic_id(request),
+            request.group_instance_id.as_deref(),
+        );
+        if instance.is_some() && !request.member_id.is_empty() {
+            member::identify(&self.members, &id, instance)?;
+        }
+        let former = member::holder(&self.members, instance).unwrap_or_else(|| id.clone());
+        // Classic members need a protocol in common, for the day that they are among themselves.
+        let protocols = Protocols::of(request);
+        let others = self.members.iter().filter(|(other, _)| **other != former);
+        let offers = others.filter_map(|(_, other)| Some(&other.profile.classic.as_ref()?.1));
+        let fits = &*request.protocol_type == CONSUMER && !protocols.shared_with(offers).is_empty();
+        let first = protocols.0.first().filter(|_| fits);
+        let said = first.and_then(|(_, metadata)| embedded::subscription(metadata, turn.image));
+        let said = said.ok_or(ResponseError::InconsistentGroupProtocol)?;
+        if let Some(answer) = joiner.id_required(request) {
+            return Ok(answer);
+        }
+        if former != id {
+            self.rename(&former, &id, turn);
+        } else if !self.members.contains_key(&id)
+            && !request.member_id.is_empty()
+            && !said.owned.is_empty()
+        {
+            // It was expelled and does not know: what it thinks it owns is somebody else's.
+            return Err(ResponseError::UnknownMemberId);
+        }
+        let (session_timeout, rebalance_timeout) = (
+            millis(request.session_timeout_ms),
+            millis(request.rebalance_timeout_ms),
+        );
+        let protocol = protocols.names().next().map(text);
+        let profile = Profile {
+            instance: instance.map(str::to_owned),
+            rack: None,
+            client: joiner.client.clone(),
+            subscription: Subscription {
+                topics: said.topics,
+                ..Subscription::default()
+            },
+            rebalance_timeout,
+            classic: Some((session_timeout, protocols)),
+        };
+        self.update(&id, profile, Some(&said.owned), turn);
+        let member = self.member(&id);
+        member.act_by = Some(turn.now + rebalance_timeout.max(session_timeout));
+        let response = JoinGroupResponse::default()
+            .with_generation_id(member.current.epoch)
+            .with_protocol_type(Some(text(CONSUMER)))
+            .with_protocol_name(protocol)
+            .with_member_id(text(&id));
+        Ok(Answer::Joined(response))
+    }
+
+    pub fn classic_sync(&mut self, who: Identity, turn: &Turn) -> Result<Answer, ResponseError> {
+        let protocol = self.hear_classic(who, turn)?;
+        let epoch = self.epoch;
+        let member = self.member(who.member);
+        if member.current.epoch != epoch && member.current.revoking.is_empty() {
+            return Err(ResponseError::RebalanceInProgress);
+        }
+        member.act_by = None;
+        let response = SyncGroupResponse::default()
+            .with_protocol_type(Some(text(CONSUMER)))
+            .with_protocol_name(protocol)
+            .with_assignment(embedded::write_assignment(
+                &member.current.assigned,
+                turn.image,
+            ));
+        Ok(Answer::Synced(response))
+    }
+
+    pub fn classic_heartbeat(
+        &mut self,
+        who: Identity,
+        turn: &mut Turn,
+    ) -> Result<(), ResponseError> {
+        self.hear_classic(who, turn)?;
+        self.follow_topics(turn);
+        let member = &self.members[who.member];
+        let waits =
+            || member.current.epoch == self.epoch && self.released_to(who.member) != member.target;
+        if member.has_reached(self.epoch) || waits() {
+            return Ok(());
+        }
+        let member = self.member(who.member);
+        member
+            .act_by
+            .get_or_insert(turn.now + member.profile.rebalance_timeout);
+        Err(ResponseError::RebalanceInProgress)
+    }
+
+    /// Gives the protocol that the member was told.
+    fn hear_classic(
+        &mut self,
+        who: Identity,
+        turn: &Turn,
+    ) -> Result<Option<StrBytes>, ResponseError> {
+        let member = member::identify(&self.members, who.member, who.instance)?;
+        let (_, offer) = member
+            .profile
+            .classic
+            .as_ref()
+            .ok_or(ResponseError::UnknownMemberId)?;
+        let protocol = offer.names().next().map(text);
+        self.current_member(who)?;
+        self.member(who.member).heard = turn.now;
+        Ok(protocol)
+    }
+}

@@ -1,0 +1,197 @@
+//! A group of the consumer protocol as Kafka's records: two for the group, three for each member.
+
+use broker_base::types::TopicId;
+
+use super::{ConsumerGroup, Current, Member, Profile, Subscription};
+use crate::assignor::Assignor;
+use crate::codec::{Reader, Writer};
+use crate::member::{Client, Partitions, Protocols, by_topic, flatten};
+use crate::record::Subject;
+use crate::turn::Turn;
+
+const VERSION: i16 = 0;
+/// Kafka's states of a member. They follow from its partitions, and are written for tools.
+const STABLE: i8 = 0;
+const UNREVOKED_PARTITIONS: i8 = 1;
+const UNRELEASED_PARTITIONS: i8 = 2;
+/// Stands before a nullable struct that is there.
+const PRESENT: i8 = 1;
+
+impl ConsumerGroup {
+    pub fn store_epoch(&self, turn: &mut Turn) {
+        let value = Writer::flexible(VERSION)
+            .int32(self.epoch)
+            .no_tags()
+            .finish();
+        turn.write(&self.id, Subject::Epoch, Some(value.clone()));
+        turn.write(&self.id, Subject::TargetEpoch, Some(value));
+    }
+
+    pub fn store_member(&self, id: &str, turn: &mut Turn) {
+        let profile = &self.members[id].profile;
+        let mut writer = Writer::flexible(VERSION);
+        writer
+            .nullable(profile.instance.as_deref())
+            .nullable(profile.rack.as_deref())
+            .text(&profile.client.id)
+            .text(&profile.client.host)
+            .array(&profile.subscription.topics, |writer, name| {
+                writer.text(name)
+            })
+            .nullable(profile.subscription.regex.as_deref())
+            .millis(profile.rebalance_timeout)
+            .nullable(profile.subscription.assignor.map(Assignor::name));
+        match &profile.classic {
+            None => writer.no_tags(),
+            Some((session_timeout, offer)) => writer.first_tag(|writer| {
+                writer
+                    .int8(PRESENT)
+                    .millis(*session_timeout)
+                    .array(&offer.0, |writer, (name, metadata)| {
+                        writer.text(name).blob(metadata).no_tags()
+                    })
+                    .no_tags()
+            }),
+        };
+        turn.write(
+            &self.id,
+            Subject::Member(id.to_owned()),
+            Some(writer.finish()),
+        );
+        self.store_target(id, turn);
+        self.store_current(id, turn);
+    }
+
+    pub(super) fn store_target(&self, id: &str, turn: &mut Turn) {
+        let mut writer = Writer::flexible(VERSION);
+        write_partitions(&mut writer, &self.members[id].target);
+        turn.write(
+            &self.id,
+            Subject::Target(id.to_owned()),
+            Some(writer.no_tags().finish()),
+        );
+    }
+
+    pub(super) fn store_current(&self, id: &str, turn: &mut Turn) {
+        let Member {
+            current, target, ..
+        } = &self.members[id];
+        let state = match (
+            current.revoking.is_empty(),
+            target.is_subset(&current.assigned),
+        ) {
+            (false, _) => UNREVOKED_PARTITIONS,
+            (true, false) => UNRELEASED_PARTITIONS,
+            (true, true) => STABLE,
+        };
+        let mut writer = Writer::flexible(VERSION);
+        writer
+            .int32(current.epoch)
+            .int32(current.previous_epoch)
+            .int8(state);
+        write_partitions(&mut writer, &current.assigned);
+        write_partitions(&mut writer, &current.revoking);
+        turn.write(
+            &self.id,
+            Subject::Current(id.to_owned()),
+            Some(writer.no_tags().finish()),
+        );
+    }
+
+    pub(super) fn erase_member(&self, id: &str, turn: &mut Turn) {
+        for subject in [Subject::Current, Subject::Target, Subject::Member] {
+            turn.write(&self.id, subject(id.to_owned()), None);
+        }
+    }
+
+    pub fn erase(&self, turn: &mut Turn) {
+        for id in self.members.keys() {
+            self.erase_member(id, turn);
+        }
+        turn.write(&self.id, Subject::TargetEpoch, None);
+        turn.write(&self.id, Subject::Epoch, None);
+    }
+
+    /// Takes in one of its records, in the order of their keys. Every member begins a whole
+    /// session.
+    pub fn restore(&mut self, subject: &Subject, value: &[u8], turn: &Turn) -> Option<()> {
+        let reader = &mut Reader::flexible(value, VERSION)?;
+        match subject {
+            Subject::Epoch | Subject::TargetEpoch => self.epoch = reader.int32()?,
+            Subject::Member(id) => {
+                let member = Member {
+                    profile: read_profile(reader)?,
+                    heard: turn.now,
+                    ..Member::default()
+                };
+                self.members.insert(id.clone(), member);
+            }
+            Subject::Target(id) => self.members.get_mut(id)?.target = read_partitions(reader)?,
+            Subject::Current(id) => {
+                let (epoch, previous_epoch, _state) =
+                    (reader.int32()?, reader.int32()?, reader.int8()?);
+                let (assigned, revoking) = (read_partitions(reader)?, read_partitions(reader)?);
+                let member = self.members.get_mut(id)?;
+                member.act_by =
+                    (!revoking.is_empty()).then(|| turn.now + member.profile.rebalance_timeout);
+                member.current = Current {
+                    epoch,
+                    previous_epoch,
+                    assigned,
+                    revoking,
+                };
+            }
+            Subject::Offset(..) | Subject::Classic => return None,
+        }
+        Some(())
+    }
+}
+
+fn read_profile(reader: &mut Reader) -> Option<Profile> {
+    let (instance, rack) = (reader.nullable()?, reader.nullable()?);
+    let client = Client {
+        id: reader.text()?,
+        host: reader.text()?,
+    };
+    let (topics, regex) = (reader.array(Reader::text)?, reader.nullable()?);
+    let rebalance_timeout = reader.millis()?;
+    let assignor = reader.nullable()?.and_then(|name| Assignor::by_name(&name));
+    let mut classic = None;
+    if let Some(mut tagged) = reader.tags()?
+        && tagged.int8()? == PRESENT
+    {
+        let session_timeout = tagged.millis()?;
+        let offer = tagged.array(|reader| {
+            let protocol = (reader.text()?, reader.blob()?);
+            reader.tags().map(|_| protocol)
+        })?;
+        classic = Some((session_timeout, Protocols(offer)));
+    }
+    let subscription = Subscription {
+        topics,
+        regex,
+        assignor,
+    };
+    Some(Profile {
+        instance,
+        rack,
+        client,
+        subscription,
+        rebalance_timeout,
+        classic,
+    })
+}
+
+fn write_partitions(writer: &mut Writer, partitions: &Partitions) {
+    writer.array(by_topic(partitions), |writer, (topic, numbers)| {
+        writer.uuid(topic.0).array(numbers, Writer::int32).no_tags()
+    });
+}
+
+fn read_partitions(reader: &mut Reader) -> Option<Partitions> {
+    let topics: Vec<_> = reader.array(|reader| {
+        let topic = (TopicId(reader.uuid()?), reader.array(Reader::int32)?);
+        reader.tags().map(|_| topic)
+    })?;
+    Some(flatten(topics))
+}

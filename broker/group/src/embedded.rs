@@ -1,0 +1,60 @@
+//! What consumers put into the opaque bytes of the classic protocol: subscriptions and assignments.
+//! Later versions only add fields, so every version is read as far as it is known.
+
+use std::collections::BTreeSet;
+
+use broker_controller::image::MetadataImage;
+use bytes::Bytes;
+
+use crate::codec::{Reader, Writer};
+use crate::member::{Partitions, by_topic, flatten};
+
+/// The protocol type whose bytes these are.
+pub const CONSUMER: &str = "consumer";
+
+/// `ConsumerProtocolSubscription`.
+pub struct Subscription {
+    pub topics: BTreeSet<String>,
+    /// What a cooperative member keeps while it joins (KIP-429).
+    pub owned: Partitions,
+}
+
+pub fn subscription(bytes: &[u8], image: &MetadataImage) -> Option<Subscription> {
+    let (version, mut reader) = Reader::plain(bytes)?;
+    let topics = reader.array(Reader::text)?;
+    reader.blob()?;
+    // Some clients name version 1 and write version 0.
+    let owned = (version >= 1).then(|| partitions(&mut reader, image));
+    let owned = owned.flatten().unwrap_or_default();
+    Some(Subscription { topics, owned })
+}
+
+/// `ConsumerProtocolAssignment`: the partitions, and the assignor's own data.
+pub fn assignment(bytes: &[u8], image: &MetadataImage) -> Option<(Partitions, Bytes)> {
+    if bytes.is_empty() {
+        return Some(Default::default());
+    }
+    let (_, mut reader) = Reader::plain(bytes)?;
+    Some((partitions(&mut reader, image)?, reader.blob()?))
+}
+
+pub fn write_assignment(assigned: &Partitions, image: &MetadataImage) -> Bytes {
+    let named = |(id, numbers)| Some((&image.topics.get(&id)?.name, numbers));
+    let topics: Vec<_> = by_topic(assigned).into_iter().filter_map(named).collect();
+    Writer::plain(0)
+        .array(topics, |writer, (name, numbers)| {
+            writer.text(name).array(numbers, Writer::int32)
+        })
+        .blob(&[])
+        .finish()
+}
+
+/// Without those of topics that are gone.
+fn partitions(reader: &mut Reader, image: &MetadataImage) -> Option<Partitions> {
+    let topics: Vec<_> =
+        reader.array(|reader| Some((reader.text()?, reader.array(Reader::int32)?)))?;
+    let known = |(name, numbers): (String, _)| Some((*image.topic_ids.get(&name)?, numbers));
+    let mut partitions = flatten(topics.into_iter().filter_map(known));
+    partitions.retain(|tp| image.partition(*tp).is_some());
+    Some(partitions)
+}

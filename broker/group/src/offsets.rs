@@ -1,0 +1,143 @@
+//! The committed offsets of one group, each stored as Kafka's `OffsetCommitValue`.
+
+use std::collections::BTreeMap;
+
+use broker_base::types::TopicId;
+use broker_controller::image::MetadataImage;
+
+use crate::codec::{Reader, Writer};
+use crate::member::OVERHEAD;
+use crate::record::Subject;
+use crate::turn::Turn;
+
+const VERSION: i16 = 4;
+
+/// A partition by its topic's name.
+pub type Named = (String, i32);
+
+/// What a client commits for a partition. It is kept as it is, also beyond the log's end: what to
+/// do about that is the reader's choice (`auto.offset.reset`).
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Position {
+    /// Where to read next.
+    pub offset: i64,
+    /// Of the record before it; -1 if unknown.
+    pub leader_epoch: i32,
+    /// The client's own.
+    pub metadata: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Committed {
+    position: Position,
+    /// Milliseconds since 1970.
+    at: i64,
+    /// An offset says nothing of a later topic of the same name.
+    topic: TopicId,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Offsets {
+    committed: BTreeMap<Named, Committed>,
+    size: usize,
+}
+
+/// About how many bytes one offset takes.
+pub(super) fn size(group: &str, named: &Named, position: &Position) -> usize {
+    OVERHEAD + group.len() + named.0.len() + position.metadata.len()
+}
+
+impl Offsets {
+    pub fn size(&self) -> usize {
+        self.size
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.committed.is_empty()
+    }
+
+    pub fn get(&self, named: &Named, image: &MetadataImage) -> Option<&Position> {
+        let committed = self.committed.get(named)?;
+        image
+            .topics
+            .contains_key(&committed.topic)
+            .then_some(&committed.position)
+    }
+
+    pub fn partitions(&self) -> impl Iterator<Item = &Named> {
+        self.committed.keys()
+    }
+
+    pub fn commit(
+        &mut self,
+        group: &str,
+        named: Named,
+        topic: TopicId,
+        position: Position,
+        turn: &mut Turn,
+    ) {
+        let at = turn.unix_millis;
+        let value = Writer::flexible(VERSION)
+            .int64(position.offset)
+            .int32(position.leader_epoch)
+            .text(&position.metadata)
+            .int64(at)
+            .first_tag(|writer| writer.uuid(topic.0))
+            .finish();
+        turn.write(
+            group,
+            Subject::Offset(named.0.clone(), named.1),
+            Some(value),
+        );
+        self.insert(
+            group,
+            named,
+            Committed {
+                position,
+                at,
+                topic,
+            },
+        );
+    }
+
+    pub fn restore(&mut self, group: &str, named: Named, value: &[u8]) -> Option<()> {
+        let mut reader = Reader::flexible(value, VERSION)?;
+        let committed = Committed {
+            position: Position {
+                offset: reader.int64()?,
+                leader_epoch: reader.int32()?,
+                metadata: reader.text()?,
+            },
+            at: reader.int64()?,
+            topic: TopicId(reader.tags()??.uuid()?),
+        };
+        self.insert(group, named, committed);
+        Some(())
+    }
+
+    fn insert(&mut self, group: &str, named: Named, committed: Committed) {
+        self.size += size(group, &named, &committed.position);
+        self.size -= self
+            .committed
+            .get(&named)
+            .map_or(0, |old| size(group, &named, &old.position));
+        self.committed.insert(named, committed);
+    }
+
+    pub fn delete(&mut self, group: &str, named: &Named, turn: &mut Turn) {
+        if let Some(old) = self.committed.remove(named) {
+            self.size -= size(group, named, &old.position);
+            turn.write(group, Subject::Offset(named.0.clone(), named.1), None);
+        }
+    }
+
+    /// Deletes those of topics that are gone, and those committed before a time.
+    pub fn expire(&mut self, group: &str, before: i64, turn: &mut Turn) {
+        let all = self.committed.iter();
+        let old =
+            all.filter(|(_, one)| one.at < before || !turn.image.topics.contains_key(&one.topic));
+        for named in old.map(|(named, _)| named.clone()).collect::<Vec<_>>() {
+            self.delete(group, &named, turn);
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! Search by time. The index says in which extent to look, the batches' headers in which batch,
+//! and only that one is decompressed.
+
+use broker_base::seeded_bug::SeededBug;
+use broker_base::types::Offset;
+use broker_records::batch::BatchHeader;
+use broker_records::records;
+use broker_records::records::UNPACKED_MAX;
+
+use crate::error::ReadError;
+use crate::snapshot::{LogSnapshot, TimestampOffset};
+
+impl LogSnapshot {
+    /// The first record of `timestamp` or later (KIP-79), of the batches that end below or at
+    /// `up_to`.
+    ///
+    /// # Errors
+    /// A batch cannot be read from disk.
+    pub fn find_timestamp(
+        &self,
+        timestamp: i64,
+        up_to: Offset,
+    ) -> Result<Option<TimestampOffset>, ReadError> {
+        let strict = self.bugs.has(SeededBug::TimeIndexStrict);
+        self.first_reaching(timestamp.saturating_add(i64::from(strict)), up_to)
+    }
+
+    /// The first record with the largest timestamp (KIP-734), of the batches that end below or at
+    /// `up_to`.
+    ///
+    /// # Errors
+    /// A batch cannot be read from disk.
+    pub fn max_timestamp(&self, up_to: Offset) -> Result<Option<TimestampOffset>, ReadError> {
+        let (mut from, mut largest) = (0, 0);
+        while let Some((at, extent)) = self.state.index.next_reaching(from, largest) {
+            if extent.base >= up_to {
+                break;
+            }
+            from = at + 1;
+            for header in self.headers_of(extent) {
+                let header = header?;
+                if !self.is_readable(&header, up_to) {
+                    continue;
+                }
+                if header.base_offset >= self.log_start() {
+                    largest = largest.max(header.max_timestamp);
+                } else {
+                    // What the header tells of may be a record that was deleted.
+                    self.times_of(&header, |record| largest = largest.max(record.timestamp))?;
+                }
+            }
+        }
+        self.first_reaching(largest, up_to)
+    }
+
+    fn first_reaching(
+        &self,
+        timestamp: i64,
+        up_to: Offset,
+    ) -> Result<Option<TimestampOffset>, ReadError> {
+        let (mut from, mut found) = (0, None);
+        while let Some((at, extent)) = self.state.index.next_reaching(from, timestamp) {
+            if extent.base >= up_to {
+                break;
+            }
+            from = at + 1;
+            for header in self.headers_of(extent) {
+                let header = header?;
+                if self.is_readable(&header, up_to) && header.max_timestamp >= timestamp {
+                    self.times_of(&header, |record| {
+                        if record.timestamp >= timestamp {
+                            found.get_or_insert(record);
+                        }
+                    })?;
+                }
+                if found.is_some() {
+                    return Ok(found);
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    fn is_readable(&self, header: &BatchHeader, up_to: Offset) -> bool {
+        self.log_start() < header.next_offset() && header.next_offset() <= up_to
+    }
+
+    /// Shows `visit` the records of one batch that are still in the log. A batch that was stored
+    /// unread and cannot be decoded counts as one record at its beginning: nothing is skipped.
+    fn times_of(
+        &self,
+        header: &BatchHeader,
+        mut visit: impl FnMut(TimestampOffset),
+    ) -> Result<(), ReadError> {
+        let first = header.base_offset.max(self.log_start());
+        let batch = self
+            .read(first, header.next_offset(), 0, true)?
+            .into_bytes();
+        let leader_epoch = header.leader_epoch;
+        let mut show = |timestamp, offset| {
+            if offset >= first {
+                visit(TimestampOffset {
+                    timestamp,
+                    offset,
+                    leader_epoch,
+                });
+            }
+        };
+        let mut room = UNPACKED_MAX;
+        let decoded = batch.len() == header.size
+            && records::unpack(header, &batch, &mut room).is_ok_and(|plain| {
+                records::walk(header, &plain, |record| {
+                    show(record.timestamp, record.offset)
+                })
+                .is_ok()
+            });
+        if !decoded {
+            show(header.max_timestamp, first);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,129 @@
+//! What the WAL's records say of all partitions: the fold that recovery, the committer and
+//! `dump` share.
+//!
+//! The running broker has two folds of the same records: each partition's own, in the hands of its
+//! writer, which is ahead by what is not held yet; and this one, in the hands of the committer,
+//! which at any time is what recovery would find. Checkpoints are made from it, and it says which
+//! WAL files hold nothing that lives.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use broker_base::types::{Lsn, TopicId, TopicPartition};
+use bytes::Bytes;
+
+use crate::frame::{Record, batches_at};
+use crate::partition_state::{PartitionState, Relocation};
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct Ledger {
+    pub partitions: BTreeMap<TopicPartition, PartitionState>,
+    /// Topics that are gone for good: their records are passed over.
+    pub deleted: BTreeSet<TopicId>,
+    /// The last deletion among the records that were folded. It is in no checkpoint.
+    pub last_deleted: Option<TopicId>,
+}
+
+impl Ledger {
+    pub const fn of(
+        partitions: BTreeMap<TopicPartition, PartitionState>,
+        deleted: BTreeSet<TopicId>,
+    ) -> Self {
+        Self {
+            partitions,
+            deleted,
+            last_deleted: None,
+        }
+    }
+
+    /// The same for another writer.
+    pub fn fork(&self) -> Self {
+        let fork = |(tp, state): (&TopicPartition, &PartitionState)| (*tp, state.fork());
+        Self {
+            partitions: self.partitions.iter().map(fork).collect(),
+            deleted: self.deleted.clone(),
+            last_deleted: self.last_deleted,
+        }
+    }
+
+    /// Bytes of all batches that are in a log.
+    pub fn live_bytes(&self) -> u64 {
+        self.partitions.values().map(|s| s.index.bytes()).sum()
+    }
+
+    /// The lowest LSN of a batch that is in a log.
+    pub fn lowest(&self) -> Option<Lsn> {
+        self.partitions
+            .values()
+            .flat_map(|state| state.index.iter_from(0).map(|extent| extent.lsn))
+            .min()
+    }
+
+    /// Takes in the record at `lsn`. What contradicts the records before it is said in words.
+    /// Returns what was moved.
+    pub fn fold(&mut self, lsn: Lsn, record: Record<'_>) -> Result<Vec<Relocation>, String> {
+        let Self {
+            partitions,
+            deleted,
+            last_deleted,
+        } = self;
+        match record {
+            Record::Append { tp, batches } if !deleted.contains(&tp.topic) => {
+                let state = partitions.entry(tp).or_default();
+                state
+                    .check(batches)
+                    .map_err(|broken| format!("{tp}: {}", state.explain(&broken)))?;
+                state.append(batches_at(lsn), batches, None);
+            }
+            Record::Moved { tp, batches } => {
+                if let Some(state) = partitions.get_mut(&tp) {
+                    return Ok(state.moved(batches_at(lsn), batches, None));
+                }
+            }
+            Record::Truncate { tp, to, kept } if !deleted.contains(&tp.topic) => {
+                let state = partitions.entry(tp).or_default();
+                state
+                    .truncate(to, kept)
+                    .map_err(|reason| format!("{tp}: {reason}"))?;
+            }
+            Record::Restart { tp, at } if !deleted.contains(&tp.topic) => {
+                partitions.entry(tp).or_default().restart(at);
+            }
+            Record::LogStart { tp, to, producers } if !deleted.contains(&tp.topic) => {
+                let producers = Bytes::copy_from_slice(producers);
+                let state = partitions.entry(tp).or_default();
+                state.advance_log_start(to, producers);
+            }
+            Record::Producers { tp, as_of, known } => {
+                if let Some(state) = partitions.get_mut(&tp) {
+                    state.note_producers(as_of, Bytes::copy_from_slice(known));
+                }
+            }
+            Record::Replaced { tp, batches } if !deleted.contains(&tp.topic) => {
+                let state = partitions.entry(tp).or_default();
+                state
+                    .replace_from(batches_at(lsn), batches, None)
+                    .map_err(|reason| format!("{tp}: {reason}"))?;
+            }
+            Record::DeleteTopic { topic } => {
+                partitions.retain(|tp, _| tp.topic != topic);
+                deleted.insert(topic);
+                *last_deleted = Some(topic);
+            }
+            Record::HighWatermarks(all) => {
+                for (tp, high_watermark) in all {
+                    if let Some(state) = partitions.get_mut(&tp) {
+                        state.high_watermark = high_watermark.max(state.log_start).min(state.end);
+                    }
+                }
+            }
+            Record::Append { .. }
+            | Record::Truncate { .. }
+            | Record::Restart { .. }
+            | Record::LogStart { .. }
+            | Record::Replaced { .. }
+            | Record::Checkpoint(_) => {}
+        }
+        Ok(Vec::new())
+    }
+}

@@ -1,0 +1,460 @@
+//! One partition's log as its owner sees it: the single writer.
+//!
+//! Two ends are told apart:
+//! * `written_end` (the LEO): appended, readable, what followers may fetch;
+//! * `held_end`: what counts as held by this replica in the store's durability mode, that is what
+//!   was fdatasynced in fsync mode, and in replicated mode what was handed to the operating
+//!   system. It feeds the high watermark and a follower's fetch offset, in both modes.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use broker_base::invariants::{Invariant, uphold};
+use broker_base::log_facts::LogFacts;
+use broker_base::seeded_bug::SeededBug;
+use broker_base::types::{EpochEnd, LeaderEpoch, Lsn, Offset, TopicPartition};
+use broker_records::batch;
+use broker_records::batch::{BatchError, ProducedBatch};
+use bytes::{Bytes, BytesMut};
+
+use crate::error::AppendError;
+use crate::extent::Cached;
+use crate::frame::{BATCHES_MAX, Kept, Payload, batches_at};
+use crate::parked::{Parked, Pending};
+use crate::partition_state::{Break, PartitionState};
+use crate::receipt::{Owner, Receipt};
+use crate::shared::StoreInner;
+use crate::snapshot::LogSnapshot;
+
+/// Where an append landed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Appended {
+    /// Offset of the first record.
+    pub base_offset: Offset,
+    /// The log's new written end: offset of the last record + 1.
+    pub end: Offset,
+}
+
+/// Batches on their way into the WAL.
+pub(super) struct Queued {
+    /// Where they will lie.
+    pub at: Lsn,
+    /// Where their frame ends.
+    pub end: Lsn,
+    pub batches: Bytes,
+    pub cached: Arc<Cached>,
+}
+
+/// The single writer of one partition. Dropping it gives the log back to the store.
+pub struct PartitionLog {
+    pub(super) store: Arc<StoreInner>,
+    pub(super) tp: TopicPartition,
+    pub(super) owner: Arc<Owner>,
+    pub(super) state: PartitionState,
+    pending: Pending,
+    /// The log's start moved with a frame that ends here; until that is held, it is the old one.
+    moved_start: Option<(Lsn, Offset)>,
+    /// Extents that are not what was written, by their first offset (`damage`).
+    pub(super) damaged: BTreeSet<Offset>,
+}
+
+impl std::fmt::Debug for PartitionLog {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let (start, end) = (self.log_start(), self.written_end());
+        write!(f, "PartitionLog({} from {start} to {end})", self.tp)
+    }
+}
+
+impl PartitionLog {
+    pub(super) fn new(
+        store: Arc<StoreInner>,
+        tp: TopicPartition,
+        owner: Arc<Owner>,
+        parked: Parked,
+    ) -> Self {
+        Self {
+            store,
+            tp,
+            owner,
+            state: parked.state,
+            pending: parked.pending,
+            moved_start: None,
+            damaged: BTreeSet::new(),
+        }
+    }
+
+    /// Which partition this is.
+    #[must_use]
+    pub const fn topic_partition(&self) -> TopicPartition {
+        self.tp
+    }
+
+    /// First offset that may be read.
+    #[must_use]
+    pub const fn log_start(&self) -> Offset {
+        self.state.log_start
+    }
+
+    /// The log's start as far as it is held: what is below stays deleted whatever happens here.
+    #[must_use]
+    pub fn held_log_start(&self) -> Offset {
+        let held = self.store.committer.held();
+        match self.moved_start {
+            Some((moved, before)) if held < moved => before,
+            _ => self.state.log_start,
+        }
+    }
+
+    /// Offset of the next record to be appended (the LEO).
+    #[must_use]
+    pub const fn written_end(&self) -> Offset {
+        self.state.end
+    }
+
+    /// End of what this replica counts as held, by the durability mode.
+    #[must_use]
+    pub fn held_end(&self) -> Offset {
+        if self.store.bugs.has(SeededBug::AckBeforeFsync) {
+            return self.state.end;
+        }
+        self.pending.end_at(self.store.committer.held())
+    }
+
+    /// Whether everything done to this log so far, truncations included, is held.
+    #[must_use]
+    pub fn is_settled(&self) -> bool {
+        self.pending.is_settled_at(self.store.committer.held())
+    }
+
+    /// Epoch of the last batch, if there is or was one.
+    #[must_use]
+    pub fn last_epoch(&self) -> Option<LeaderEpoch> {
+        self.state.epochs.last()
+    }
+
+    /// Whether the epoch of the record before the log's start is known.
+    #[must_use]
+    pub fn knows_before_start(&self) -> bool {
+        self.state.epochs.knows_before(self.log_start())
+    }
+
+    /// Where `epoch` ends in this log.
+    #[must_use]
+    pub fn end_offset_for(&self, epoch: LeaderEpoch) -> EpochEnd {
+        self.state.epochs.end_offset_for(epoch, self.state.end)
+    }
+
+    /// Appends a producer's batch as the leader of `epoch`: assigns offsets, stamps the epoch.
+    ///
+    /// # Errors
+    /// See [`AppendError`].
+    ///
+    /// # Panics
+    /// If `epoch` is older than the log's last one: a leader never goes back.
+    pub fn append(
+        &mut self,
+        epoch: LeaderEpoch,
+        batch: &ProducedBatch,
+    ) -> Result<Appended, AppendError> {
+        let last = self.last_epoch();
+        assert!(
+            epoch.get() >= 0 && last.is_none_or(|last| last <= epoch),
+            "leader of epoch {epoch} appends to {self:?}, whose last epoch is {last:?}"
+        );
+        let (base, bugs) = (self.state.end, self.store.bugs);
+        self.write(batch.size(), |out| {
+            out.extend_from_slice(batch.bytes());
+            batch::patch(out, base, epoch);
+            let untouched = batch::is_untouched(out, batch.bytes());
+            uphold(Invariant::BatchesUntouched, bugs, untouched);
+        })
+    }
+
+    /// Appends what a leader sent: whole batches, CRC right, contiguous with this log, epochs
+    /// not going back (rule R12). All of it or nothing.
+    ///
+    /// # Errors
+    /// See [`AppendError`].
+    pub fn append_as_follower(&mut self, records: &Bytes) -> Result<Appended, AppendError> {
+        if records.is_empty() {
+            return Err(BatchError::Empty.into());
+        }
+        let mut at = 0;
+        while at < records.len() {
+            at += batch::check(&records[at..])?.size;
+        }
+        let end = self.state.end;
+        self.state.check(records).map_err(|broken| match broken {
+            Break::Batch(error) => AppendError::Batch(error),
+            Break::Gap(found) => AppendError::NotContiguous { end, found },
+            Break::EpochGoesBack(found) => AppendError::EpochGoesBack {
+                last: self.last_epoch().unwrap_or_default(),
+                found,
+            },
+        })?;
+        self.write(records.len(), |out| out.extend_from_slice(records))
+    }
+
+    /// Ends the log with `records` of the leader: they stand in the place of everything from their
+    /// first on. All of it or nothing, also after a crash.
+    ///
+    /// # Errors
+    /// See [`AppendError`].
+    pub fn end_with(&mut self, records: &Bytes) -> Result<(), AppendError> {
+        let end = self.state.end;
+        let found = batch::check(records)?.base_offset;
+        let tried = self.state.fork().replace_from(Lsn(0), records, None);
+        let from = tried.map_err(|_| AppendError::NotContiguous { end, found })?;
+        let queued = self.enqueue_batches(Payload::replaced(self.tp, records))?;
+        let Queued { at, batches, .. } = &queued;
+        let replaced = self.state.replace_from(*at, batches, Some(&queued.cached));
+        replaced.expect("it was tried before");
+        self.pending.truncate(from);
+        self.forget_damage();
+        let noted = &self.owner.high_watermark;
+        noted.fetch_min(self.state.end.get(), Ordering::Relaxed);
+        self.wait_for(queued.end);
+        Ok(())
+    }
+
+    /// Puts a record with batches into the WAL. They may be read before they are written.
+    pub(super) fn enqueue_batches(&self, payload: Payload) -> Result<Queued, AppendError> {
+        let (batches, frame_len) = (payload.batches(), payload.frame_len());
+        let cached = Cached::new(batches.clone());
+        let receipt = Receipt {
+            owner: Some(self.owner.clone()),
+            cached: Some(cached.clone()),
+        };
+        let lsn = self.store.enqueue(payload, receipt)?;
+        Ok(Queued {
+            at: batches_at(lsn),
+            end: Lsn(lsn.get() + frame_len),
+            batches,
+            cached,
+        })
+    }
+
+    /// Enqueues one append frame and indexes it. The one copy that a record costs is made here:
+    /// what is kept in memory then pins no request buffer.
+    fn write(
+        &mut self,
+        size: usize,
+        fill: impl FnOnce(&mut BytesMut),
+    ) -> Result<Appended, AppendError> {
+        if size > BATCHES_MAX {
+            return Err(AppendError::Batch(BatchError::TooLarge {
+                size,
+                limit: BATCHES_MAX,
+            }));
+        }
+        let queued = self.enqueue_batches(Payload::append(self.tp, size, fill))?;
+        let base_offset = self.state.end;
+        self.state
+            .append(queued.at, &queued.batches, Some(&queued.cached));
+        self.wait_for(queued.end);
+        Ok(Appended {
+            base_offset,
+            end: self.state.end,
+        })
+    }
+
+    /// Removes every batch that ends above `to` (rule R11); nothing happens at or above the end.
+    /// Returns the log's end, which is below `to` if that is not a batch boundary. Whether it is
+    /// on disk is told by [`Self::is_settled`].
+    ///
+    /// # Errors
+    /// The WAL is closed, or the extent to be cut cannot be read. A full disk does not refuse a
+    /// truncation.
+    ///
+    /// # Panics
+    /// If `to` is below the log's start.
+    pub fn truncate(&mut self, to: Offset) -> Result<Offset, AppendError> {
+        assert!(to >= self.log_start(), "truncation of {self:?} to {to}");
+        if to >= self.state.end {
+            return Ok(self.state.end);
+        }
+        let (to, kept) = self.cut_at(to)?;
+        let payload = Payload::truncate(self.tp, to, kept);
+        let end = self.enqueue(payload)?;
+        let truncated = self.state.truncate(to, kept);
+        truncated.expect("the cut was computed from this very log");
+        self.forget_damage();
+        self.pending.truncate(to);
+        let noted = &self.owner.high_watermark;
+        noted.fetch_min(to.get(), Ordering::Relaxed);
+        self.wait_for(end);
+        Ok(to)
+    }
+
+    /// The batch boundary at or below `to`, and what is left of the extent that it lies in.
+    fn cut_at(&self, to: Offset) -> Result<(Offset, Kept), AppendError> {
+        let extent = self.state.cut_by(to);
+        let Some(extent) = extent.filter(|_| to > self.log_start()) else {
+            return Ok((to, Kept::default()));
+        };
+        let mut kept = Kept {
+            max_timestamp: i64::MIN,
+            ..Kept::default()
+        };
+        let mut end = extent.base;
+        for header in self.snapshot().headers_of(extent) {
+            let header = header?;
+            if header.next_offset() > to {
+                break;
+            }
+            end = header.next_offset();
+            kept.len += u32::try_from(header.size).expect("inside an extent");
+            kept.batches += 1;
+            kept.max_timestamp = kept.max_timestamp.max(header.max_timestamp);
+        }
+        // The log's start may lie inside the batch that goes: the log is then empty.
+        match end <= self.log_start() {
+            true => Ok((self.log_start(), Kept::default())),
+            false => Ok((end, kept)),
+        }
+    }
+
+    /// Forgets everything and begins again, empty, at `at` (a follower below its leader's start).
+    ///
+    /// # Errors
+    /// The WAL is closed.
+    pub fn restart_at(&mut self, at: Offset) -> Result<(), AppendError> {
+        let end = self.enqueue(Payload::restart(self.tp, at))?;
+        self.state.restart(at);
+        self.damaged.clear();
+        self.pending = Pending {
+            settled: at,
+            waiting: VecDeque::new(),
+        };
+        self.note_high_watermark(at);
+        self.wait_for(end);
+        Ok(())
+    }
+
+    /// Raises the log's start to `to`, at most to the log's end; never lowers it. `producers` is
+    /// what is to be remembered of those whose batches go, in the caller's own form (see
+    /// [`LogSnapshot::producers`]).
+    ///
+    /// # Errors
+    /// The WAL is closed.
+    pub fn advance_log_start(&mut self, to: Offset, producers: Bytes) -> Result<(), AppendError> {
+        if to.min(self.state.end) <= self.state.log_start {
+            return Ok(());
+        }
+        let to = to.min(self.state.end);
+        let before = self.held_log_start();
+        let end = self.enqueue(Payload::log_start(self.tp, to, &producers))?;
+        self.moved_start = Some((end, before));
+        self.state.advance_log_start(to, producers);
+        self.forget_damage();
+        self.wait_for(end);
+        Ok(())
+    }
+
+    /// Notes what is known of producers from the batches before `as_of`, in the caller's own form:
+    /// who reads the log for them may begin there (see [`LogSnapshot::producers`]).
+    ///
+    /// # Errors
+    /// The WAL is closed.
+    pub fn note_producers(&mut self, as_of: Offset, known: Bytes) -> Result<(), AppendError> {
+        let payload = Payload::producers(self.tp, as_of, &known);
+        self.store.enqueue(payload, Receipt::default())?;
+        self.state.note_producers(as_of, known);
+        Ok(())
+    }
+
+    /// Has the owner told when what was begun under another is held.
+    pub(super) fn ask_for_news(&mut self) {
+        if !self.is_settled() {
+            let as_it_is = [(self.tp, self.checkpointed_high_watermark())];
+            // Where the WAL is closed there will be no news.
+            let _ = self.enqueue(Payload::high_watermarks(&as_it_is));
+        }
+    }
+
+    fn enqueue(&self, payload: Payload) -> Result<Lsn, AppendError> {
+        let receipt = Receipt {
+            owner: Some(self.owner.clone()),
+            cached: None,
+        };
+        let frame_len = payload.frame_len();
+        let lsn = self.store.enqueue(payload, receipt)?;
+        Ok(Lsn(lsn.get() + frame_len))
+    }
+
+    /// What the log is now is held once the WAL is good up to `lsn`.
+    pub(super) fn wait_for(&mut self, lsn: Lsn) {
+        let held = self.store.committer.held();
+        self.pending.push(lsn, self.state.end, held);
+    }
+
+    /// The last high watermark that was checkpointed, within the log's bounds (its start if none
+    /// was).
+    #[must_use]
+    pub fn checkpointed_high_watermark(&self) -> Offset {
+        let noted = Offset(self.owner.high_watermark.load(Ordering::Relaxed));
+        noted.max(self.state.log_start).min(self.state.end)
+    }
+
+    /// Notes the high watermark for the next checkpoint (`LogStore::checkpoint`): no IO.
+    pub fn note_high_watermark(&self, high_watermark: Offset) {
+        let noted = &self.owner.high_watermark;
+        noted.store(high_watermark.get(), Ordering::Relaxed);
+    }
+
+    /// What readers see from now on: immutable, cheap to make and to clone.
+    #[must_use]
+    pub fn snapshot(&self) -> LogSnapshot {
+        LogSnapshot {
+            tp: self.tp,
+            state: self.state.clone(),
+            files: self.store.files.clone(),
+            bugs: self.store.bugs,
+        }
+    }
+}
+
+impl Drop for PartitionLog {
+    fn drop(&mut self) {
+        let mut state = std::mem::take(&mut self.state);
+        state.high_watermark = Offset(self.owner.high_watermark.load(Ordering::Relaxed));
+        let pending = std::mem::take(&mut self.pending);
+        self.store
+            .park(self.tp, &self.owner, Parked { state, pending });
+    }
+}
+
+impl LogFacts for PartitionLog {
+    fn log_start(&self) -> Offset {
+        PartitionLog::log_start(self)
+    }
+
+    fn log_end(&self) -> Offset {
+        self.written_end()
+    }
+
+    fn held_end(&self) -> Offset {
+        PartitionLog::held_end(self)
+    }
+
+    fn is_settled(&self) -> bool {
+        PartitionLog::is_settled(self)
+    }
+
+    fn last_epoch(&self) -> Option<LeaderEpoch> {
+        PartitionLog::last_epoch(self)
+    }
+
+    fn fetch_position(&self) -> (Offset, Option<LeaderEpoch>) {
+        PartitionLog::fetch_position(self)
+    }
+
+    fn knows_before_start(&self) -> bool {
+        PartitionLog::knows_before_start(self)
+    }
+
+    fn end_offset_for(&self, epoch: LeaderEpoch) -> EpochEnd {
+        PartitionLog::end_offset_for(self, epoch)
+    }
+}

@@ -1,0 +1,520 @@
+//! Replay: the log is a fold over the WAL's frames, in order.
+//!
+//! A frame is good when its header's CRC holds, its LSN is the one expected there, its payload is
+//! all there and its payload's CRC holds. At the first bad frame, at LSN P, one question decides:
+//! does anything that was written later say that P was durable?
+//! * A later WAL file says in its header that all before it was synced when it was made.
+//! * A later frame, in this file or one after it, has a good header whose durable LSN is above P.
+//! * The clean-shutdown marker says that the WAL ended above P, or the file that names the newest
+//!   checkpoint says that it was durable there.
+//!
+//! Yes: corruption; the store is not opened and nothing is changed. No: a torn tail, and the WAL
+//! ends at P. Un-synced pages, and names of files, may reach the disk in any order, so good frames
+//! after a bad one prove nothing by being good.
+//!
+//! One sort of damage is neither: records of which a single bit was flipped, as the CRC of their
+//! frame tells, and the CRC of each batch confirms. What they are is known for certain, and they
+//! are folded as they were, also where the WAL may end: they may have been acknowledged. What is on
+//! disk is left alone; a follower fetches those batches again from its leader, and a leader writes
+//! them again as they were (`damage`).
+//!
+//! Deliberately absent: writes. Cutting the tail is the store's business, so that `dump` can
+//! read a directory without changing it.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::{fmt, io};
+
+use broker_base::invariants::{Invariant, uphold};
+use broker_base::seeded_bug::{BugSet, SeededBug};
+use broker_base::types::{Lsn, TopicPartition};
+use broker_records::batch;
+use broker_storage::{File, Storage};
+
+use crate::error::OpenError;
+use crate::frame::{
+    FRAME_ALIGN, FRAME_HEADER, FrameHeader, PAYLOAD_MAX, Record, batches_at, decode_record,
+    frame_len, is_checkpoint,
+};
+use crate::wal_files::{FILE_HEADER, parse_name, position_in, proves_durable};
+use crate::{flipped_bit, frame};
+
+/// Bytes read from a file at once.
+const READ_CHUNK: usize = 1 << 20;
+
+/// A tail that was being written when the power went.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TornTail {
+    /// The WAL file in which good frames end.
+    pub file: PathBuf,
+    /// Files after it, newest first: they hold nothing that counts.
+    pub later: Vec<PathBuf>,
+    /// Where its good frames end.
+    pub position: u64,
+    /// Bytes after that, in all files.
+    pub bytes: u64,
+    /// What is wrong with the first of them.
+    pub reason: String,
+}
+
+impl fmt::Display for TornTail {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{} ends in what looks like an unfinished write ({}): {} bytes from byte {} on are cut \
+             off; no later record says that they were synced, but whether some of them were \
+             acknowledged is not known: if neither this broker nor its machine crashed, suspect \
+             the disk",
+            self.file.display(),
+            self.reason,
+            self.bytes,
+            self.position
+        )
+    }
+}
+
+/// What replay found.
+#[derive(Clone, Debug)]
+pub(super) struct Replayed {
+    /// First LSN of each file that counts, in order.
+    pub bases: Vec<Lsn>,
+    /// Where the WAL ends.
+    pub end: Lsn,
+    /// What comes before was durable when something after it was written; of the rest nobody knows.
+    pub proven: Lsn,
+    /// The last file must be cut before anything is appended.
+    pub torn: Option<TornTail>,
+    /// Bytes read.
+    pub bytes: u64,
+    /// Frames in whose records one bit was flipped.
+    pub flipped: Vec<Flipped>,
+}
+
+/// A frame in whose records one bit was flipped.
+#[derive(Clone, Debug)]
+pub(super) struct Flipped {
+    /// Where it begins.
+    pub at: Lsn,
+    /// Its payload as it was.
+    pub payload: Arc<[u8]>,
+}
+
+impl Flipped {
+    /// The `len` bytes that lay at `lsn`, if they are of this frame's records.
+    pub fn bytes(&self, lsn: Lsn, len: u32) -> Option<&[u8]> {
+        let from = lsn.get().checked_sub(batches_at(self.at).get())?;
+        let from = usize::try_from(from).ok()? + frame::APPEND_PREFIX;
+        self.payload.get(from..from + len as usize)
+    }
+}
+
+impl OpenError {
+    pub(super) fn io(path: &Path, source: io::Error) -> Self {
+        Self::Io {
+            dir: path.display().to_string(),
+            source,
+        }
+    }
+
+    pub(super) fn corrupt(path: &Path, position: u64, reason: String) -> Self {
+        Self::Corrupt {
+            file: path.display().to_string(),
+            position,
+            reason,
+        }
+    }
+}
+
+/// Where replay begins, and what is known of where it should end.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Origin {
+    /// Records from this LSN on are folded.
+    pub from: Lsn,
+    /// This many bytes before it are read, too, and checked; in whole files.
+    pub verify: u64,
+    /// Where the WAL ended when it was closed cleanly; and an LSN up to which it was durable.
+    pub claims: (Option<Lsn>, Option<Lsn>),
+}
+
+/// The WAL's files in order: first LSN, path.
+pub(super) fn wal_files(
+    storage: &dyn Storage,
+    dir: &Path,
+) -> Result<Vec<(Lsn, PathBuf)>, OpenError> {
+    let names = storage
+        .list(dir)
+        .map_err(|error| OpenError::io(dir, error))?;
+    let files = names
+        .iter()
+        .filter_map(|name| Some((parse_name(name)?, dir.join(name))));
+    Ok(files.collect())
+}
+
+/// The payload of the checkpoint whose frame is at `lsn`, if it is one and undamaged.
+pub(super) fn read_checkpoint(
+    storage: &dyn Storage,
+    files: &[(Lsn, PathBuf)],
+    lsn: Lsn,
+) -> Result<Option<Vec<u8>>, OpenError> {
+    let after = files.partition_point(|(base, _)| *base <= lsn);
+    let Some((base, path)) = after.checked_sub(1).map(|at| &files[at]) else {
+        return Ok(None);
+    };
+    let mut scan = Scan::open(storage, *base, path, BugSet::NONE)?;
+    let position = position_in(*base, lsn);
+    let head = FrameHeader::decode(scan.bytes(position, FRAME_HEADER)?);
+    let Some(head) = head.filter(|head| head.lsn == lsn && is_checkpoint(head.kind)) else {
+        return Ok(None);
+    };
+    let size = head.payload_len as usize;
+    if size > PAYLOAD_MAX || position + frame_len(size) > scan.len {
+        return Ok(None);
+    }
+    let payload = scan.bytes(position + FRAME_HEADER as u64, size)?;
+    Ok((crc32c::crc32c(payload) == head.payload_crc).then(|| payload.to_vec()))
+}
+
+/// Gives every record of the WAL from the origin on to `fold`, which may refuse one that
+/// contradicts what came before.
+pub(super) fn replay(
+    storage: &dyn Storage,
+    files: &[(Lsn, PathBuf)],
+    (origin, bugs): (Origin, BugSet),
+    mut fold: impl FnMut(Lsn, Record<'_>) -> Result<(), String>,
+) -> Result<Replayed, OpenError> {
+    let (closed_at, durable_to) = origin.claims;
+    let least = Lsn(origin.from.get().saturating_sub(origin.verify));
+    let begins = files.partition_point(|(base, _)| *base <= least);
+    let mut found = Replayed {
+        bases: files.iter().map(|(base, _)| *base).collect(),
+        end: Lsn(0),
+        proven: durable_to.unwrap_or_default(),
+        torn: None,
+        bytes: 0,
+        flipped: Vec::new(),
+    };
+    let claimed = closed_at
+        .max(durable_to)
+        .max(proven_by_files(storage, files)?);
+    for (at, (base, path)) in files.iter().enumerate() {
+        let next_base = files.get(at + 1).map(|(base, _)| *base);
+        let mut scan = Scan::open(storage, *base, path, bugs)?;
+        if let Some(next_base) = next_base.filter(|_| at + 1 < begins) {
+            scan.skip_to(next_base)?;
+            continue;
+        }
+        scan.later = &files[at + 1..];
+        scan.claimed = claimed;
+        let bad = scan.run(&mut |lsn, record| match lsn < origin.from {
+            true => Ok(()),
+            false => fold(lsn, record),
+        })?;
+        found.end = scan.lsn;
+        found.proven = found.proven.max(scan.proven);
+        found.bytes += scan.len;
+        found.flipped.append(&mut scan.flipped);
+        let complete = match next_base {
+            Some(next) => next == found.end,
+            None => claimed.is_none_or(|lsn| lsn <= found.end),
+        };
+        if bad.is_some() || !complete {
+            found.torn = Some(scan.judge(bad)?);
+            found.bases.truncate(at + 1);
+            break;
+        }
+    }
+    if closed_at == Some(found.end) {
+        found.proven = found.end;
+    }
+    Ok(found)
+}
+
+/// The highest LSN below which all was durable, as the files' headers tell.
+fn proven_by_files(
+    storage: &dyn Storage,
+    files: &[(Lsn, PathBuf)],
+) -> Result<Option<Lsn>, OpenError> {
+    for (base, path) in files.iter().rev() {
+        let mut header = [0; FILE_HEADER];
+        let file = storage.open(path, false);
+        let read = file.and_then(|file| file.read_at(0, &mut header));
+        read.map_err(|error| OpenError::io(path, error))?;
+        if proves_durable(&header, *base) == Some(true) {
+            return Ok(Some(*base));
+        }
+    }
+    Ok(None)
+}
+
+/// Reading one file from front to back.
+struct Scan<'a> {
+    storage: &'a dyn Storage,
+    path: &'a Path,
+    file: std::sync::Arc<dyn File>,
+    base: Lsn,
+    /// Bytes of the file.
+    len: u64,
+    header_is_right: bool,
+    /// LSN of the next frame.
+    lsn: Lsn,
+    /// The highest LSN that a frame says was durable when it was written.
+    proven: Lsn,
+    /// What was read, and where in the file it begins.
+    buffer: Vec<u8>,
+    buffer_at: u64,
+    /// The files that follow.
+    later: &'a [(Lsn, PathBuf)],
+    /// An LSN below which all was durable once, as others than frames say.
+    claimed: Option<Lsn>,
+    /// See [`Replayed::flipped`].
+    flipped: Vec<Flipped>,
+    bugs: BugSet,
+}
+
+impl<'a> Scan<'a> {
+    fn open(
+        storage: &'a dyn Storage,
+        base: Lsn,
+        path: &'a Path,
+        bugs: BugSet,
+    ) -> Result<Self, OpenError> {
+        let opened = storage.open(path, false);
+        let file = opened.map_err(|error| OpenError::io(path, error))?;
+        let len = file.size().map_err(|error| OpenError::io(path, error))?;
+        Ok(Self {
+            storage,
+            path,
+            file,
+            base,
+            len,
+            header_is_right: false,
+            lsn: base,
+            proven: Lsn(0),
+            buffer: Vec::new(),
+            buffer_at: 0,
+            later: &[],
+            claimed: None,
+            flipped: Vec::new(),
+            bugs,
+        })
+    }
+
+    /// Where the next frame is, or the file's header while that is not known to be right.
+    fn position(&self) -> u64 {
+        match self.header_is_right {
+            true => position_in(self.base, self.lsn),
+            false => 0,
+        }
+    }
+
+    /// Up to `want` bytes at `position`; fewer at the end of the file.
+    fn bytes(&mut self, position: u64, want: usize) -> Result<&[u8], OpenError> {
+        let within = position >= self.buffer_at
+            && position + want as u64 <= self.buffer_at + self.buffer.len() as u64;
+        if !within {
+            let left = self.len.saturating_sub(position);
+            let size = left.min(want.max(READ_CHUNK) as u64);
+            self.buffer
+                .resize(usize::try_from(size).expect("bounded by a frame"), 0);
+            let read = self.file.read_at(position, &mut self.buffer);
+            let read = read.map_err(|error| OpenError::io(self.path, error))?;
+            self.buffer.truncate(read);
+            self.buffer_at = position;
+        }
+        let from = usize::try_from(position - self.buffer_at).expect("inside the buffer");
+        let to = (from + want).min(self.buffer.len());
+        Ok(&self.buffer[from..to])
+    }
+
+    /// Takes it on trust that the file holds good frames, but not that they reach `next`.
+    fn skip_to(&mut self, next: Lsn) -> Result<(), OpenError> {
+        let end = position_in(self.base, next);
+        if self.len == end {
+            return Ok(());
+        }
+        let (position, base) = (self.len.min(end), self.base);
+        let reason = format!(
+            "it holds {} bytes of records from WAL position {base} on, but the next file begins \
+             at {next}",
+            self.len.saturating_sub(FILE_HEADER as u64)
+        );
+        Err(OpenError::corrupt(self.path, position, reason))
+    }
+
+    /// Folds frames until the end of the file (`None`) or a bad one (what is wrong with it).
+    fn run(
+        &mut self,
+        fold: &mut impl FnMut(Lsn, Record<'_>) -> Result<(), String>,
+    ) -> Result<Option<String>, OpenError> {
+        let base = self.base;
+        match proves_durable(self.bytes(0, FILE_HEADER)?, base) {
+            Some(true) => self.proven = base,
+            Some(false) => {}
+            None => return Ok(Some("the file's header is not right".to_owned())),
+        }
+        self.header_is_right = true;
+        loop {
+            let (lsn, position) = (self.lsn, self.position());
+            if position >= self.len {
+                return Ok(None);
+            }
+            let head = FrameHeader::decode(self.bytes(position, FRAME_HEADER)?);
+            let Some(head) = head.filter(|head| head.lsn == lsn) else {
+                return Ok(Some(self.describe_bad_header()?));
+            };
+            let size = head.payload_len as usize;
+            if size > PAYLOAD_MAX || position + frame_len(size) > self.len {
+                return Ok(Some("the file ends within the frame".to_owned()));
+            }
+            let (bugs, last) = (
+                self.bugs,
+                position + frame_len(size) == self.len && self.later.is_empty(),
+            );
+            let payload = self.bytes(position + FRAME_HEADER as u64, size)?;
+            let unchecked = bugs.has(SeededBug::TornTailAccepted);
+            let undone: Vec<u8>;
+            let sound = crc32c::crc32c(payload) == head.payload_crc;
+            let payload = if sound || unchecked {
+                uphold(Invariant::BatchesUntouched, bugs, sound);
+                payload
+            } else if frame::is_note(head.kind) {
+                // What it says of producers is in the log, too, for who reads it from further back.
+                tracing::warn!(file = %self.path.display(), position, "a damaged note is passed over");
+                self.lsn = Lsn(lsn.get() + frame_len(size));
+                self.proven = self.proven.max(head.durable);
+                continue;
+            } else {
+                let (damaged, whose) = (payload.to_vec(), frame::whose(head.kind, payload));
+                match self.undo_flip(damaged, &head) {
+                    Some(bytes) => {
+                        undone = bytes;
+                        &undone
+                    }
+                    None => return Ok(Some(describe_bad_payload(whose))),
+                }
+            };
+            // The CRC holds, so whatever is wrong from here on is no torn write.
+            let dropped = last && bugs.has(SeededBug::RecoveryDropsLast);
+            let folded = decode_record(head.kind, payload).and_then(|record| match dropped {
+                false => fold(lsn, record),
+                true => Ok(()),
+            });
+            folded.map_err(|reason| OpenError::corrupt(self.path, position, reason))?;
+            self.lsn = Lsn(lsn.get() + frame_len(size));
+            self.proven = self.proven.max(head.durable);
+        }
+    }
+
+    /// The payload as it was, where one bit of a batch is all that is wrong with it. Whether it was
+    /// durable does not matter: a whole frame may be kept in any case.
+    fn undo_flip(&mut self, mut payload: Vec<u8>, head: &FrameHeader) -> Option<Vec<u8>> {
+        frame::whose(head.kind, &payload)?;
+        let flipped = flipped_bit::undo(&mut payload, head.payload_crc);
+        let at = flipped.filter(|at| *at >= frame::APPEND_PREFIX)?;
+        let mut batches = &payload[frame::APPEND_PREFIX..];
+        while !batches.is_empty() {
+            batches = &batches[batch::check(batches).ok()?.size..];
+        }
+        let (file, byte) = (
+            self.path.display(),
+            self.position() + (FRAME_HEADER + at) as u64,
+        );
+        tracing::error!(
+            %file, byte,
+            "one bit of a record batch on disk was flipped: suspect the disk, or the memory; the \
+             batch is fetched again from the partition's leader, and until then it is not served"
+        );
+        self.flipped.push(Flipped {
+            at: self.lsn,
+            payload: payload.as_slice().into(),
+        });
+        Some(payload)
+    }
+
+    fn describe_bad_header(&mut self) -> Result<String, OpenError> {
+        let bytes = self.bytes(self.position(), FRAME_HEADER)?;
+        Ok(match bytes.iter().all(|byte| *byte == 0) {
+            true => "there are zeros where a frame should be".to_owned(),
+            false => "there is no frame".to_owned(),
+        })
+    }
+
+    /// Torn tail or corruption: see the module's documentation. `bad`: what is wrong here; else the
+    /// file ends too early, or too late.
+    fn judge(&mut self, bad: Option<String>) -> Result<TornTail, OpenError> {
+        let (position, lsn) = (self.position(), self.lsn);
+        let reason = bad.unwrap_or_else(|| "the file ends".to_owned());
+        let claim = match self.later.first() {
+            Some((next, _)) if *next < lsn => Some(format!("the next file begins at {next}")),
+            _ => self
+                .claim()?
+                .map(|durable| format!("{durable} was durable")),
+        };
+        if let Some(claim) = claim {
+            let reason = format!("{reason}, at WAL position {lsn}, but {claim}");
+            return Err(OpenError::corrupt(self.path, position, reason));
+        }
+        let mut torn = TornTail {
+            file: self.path.to_owned(),
+            later: Vec::new(),
+            position,
+            bytes: self.len.saturating_sub(position),
+            reason,
+        };
+        for (base, path) in self.later.iter().rev() {
+            torn.bytes += Scan::open(self.storage, *base, path, self.bugs)?.len;
+            torn.later.push(path.clone());
+        }
+        Ok(torn)
+    }
+
+    /// What says that the frame at `self.lsn` was durable: an LSN above it that was.
+    fn claim(&mut self) -> Result<Option<Lsn>, OpenError> {
+        let bad = self.lsn;
+        if let Some(claimed) = self.claimed.filter(|claimed| *claimed > bad) {
+            return Ok(Some(claimed));
+        }
+        if let Some(durable) = self.claim_from(self.position(), bad)? {
+            return Ok(Some(durable));
+        }
+        for (base, path) in self.later {
+            let mut scan = Scan::open(self.storage, *base, path, self.bugs)?;
+            if let Some(durable) = scan.claim_from(0, bad)? {
+                return Ok(Some(durable));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether a frame of this file, from `position` on, says that `bad` was durable.
+    fn claim_from(&mut self, position: u64, bad: Lsn) -> Result<Option<Lsn>, OpenError> {
+        let base = self.base.get();
+        let mut position = position.max(FILE_HEADER as u64);
+        while position + FRAME_HEADER as u64 <= self.len {
+            let bytes = self.bytes(position, READ_CHUNK)?;
+            let mut at = 0;
+            while at + FRAME_HEADER <= bytes.len() {
+                let here = base + (position + at as u64 - FILE_HEADER as u64);
+                let head = FrameHeader::decode(&bytes[at..]);
+                if let Some(head) = head.filter(|head| head.lsn.get() == here)
+                    && head.durable > bad
+                {
+                    return Ok(Some(head.durable));
+                }
+                at += FRAME_ALIGN;
+            }
+            position += at as u64;
+        }
+        Ok(None)
+    }
+}
+
+fn describe_bad_payload(whose: Option<TopicPartition>) -> String {
+    match whose {
+        None => "the frame's payload fails its CRC".to_owned(),
+        Some(tp) => format!(
+            "the frame's payload fails its CRC; as far as it can be read, it holds records of \
+             partition {tp}"
+        ),
+    }
+}

@@ -1,0 +1,129 @@
+//! What the store shares with the logs that it has handed out.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use broker_base::seeded_bug::BugSet;
+use broker_base::types::{BrokerEpoch, Lsn, Offset, TopicId, TopicPartition};
+use broker_runtime::locks::{Mutex, MutexGuard};
+use broker_storage::Storage;
+
+use crate::committer::{Committer, Refusal};
+use crate::erasure::Erasure;
+use crate::error::AppendError;
+use crate::frame::Payload;
+use crate::identity::LogFound;
+use crate::metrics::LogMetrics;
+use crate::parked::Parked;
+use crate::receipt::{Owner, Receipt};
+use crate::recovery::{Flipped, TornTail};
+use crate::replayed::Replica;
+use crate::wal::Lack;
+use crate::wal_files::WalFiles;
+
+/// Who has a partition's log.
+pub(crate) enum Slot {
+    /// The store.
+    Parked(Box<Parked>),
+    /// A [`PartitionLog`].
+    Open(Arc<Owner>),
+}
+
+#[derive(Default)]
+pub(crate) struct Partitions {
+    pub(crate) slots: BTreeMap<TopicPartition, Slot>,
+    pub(crate) deleted: BTreeSet<TopicId>,
+    /// As last checkpointed.
+    pub(crate) high_watermarks: BTreeMap<TopicPartition, Offset>,
+}
+
+impl Partitions {
+    pub(crate) fn forget(&mut self, topic: TopicId) {
+        self.slots.retain(|tp, _| tp.topic != topic);
+        self.high_watermarks.retain(|tp, _| tp.topic != topic);
+        self.deleted.insert(topic);
+    }
+}
+
+impl From<Replica> for Partitions {
+    fn from(replica: Replica) -> Self {
+        let mut partitions = Self {
+            deleted: replica.ledger.deleted,
+            ..Self::default()
+        };
+        for (tp, state) in replica.ledger.partitions {
+            partitions.high_watermarks.insert(tp, state.high_watermark);
+            partitions
+                .slots
+                .insert(tp, Slot::Parked(Box::new(Parked::recovered(state))));
+        }
+        partitions
+    }
+}
+
+pub(super) struct StoreInner {
+    pub committer: Arc<Committer>,
+    pub files: Arc<WalFiles>,
+    pub dir: PathBuf,
+    pub(crate) storage: Arc<dyn Storage>,
+    pub(crate) metrics: Arc<LogMetrics>,
+    pub(crate) partitions: Mutex<Partitions>,
+    pub(crate) erasure: Arc<Erasure>,
+    /// Size of a WAL file, and what has to stay free of the disk.
+    pub(crate) roll_bytes: u64,
+    pub(crate) min_free_bytes: u64,
+    pub(crate) found: LogFound,
+    pub(crate) clean_shutdown: Option<BrokerEpoch>,
+    pub(crate) torn_tail: Option<TornTail>,
+    /// Frames in whose records one bit was flipped when the log was opened.
+    pub flipped: Vec<Flipped>,
+    pub bugs: BugSet,
+    /// Whether a thread of its own commits.
+    pub(crate) threaded: bool,
+    /// Keeps other processes out until the last write is done.
+    pub(crate) _lock: Box<dyn Send + Sync>,
+}
+
+impl StoreInner {
+    pub fn metrics(&self) -> &LogMetrics {
+        &self.metrics
+    }
+
+    pub(crate) fn partitions(&self) -> MutexGuard<'_, Partitions> {
+        self.partitions.lock()
+    }
+
+    /// Puts a record that is no append into the WAL.
+    pub fn enqueue(&self, payload: Payload, receipt: Receipt) -> Result<Lsn, AppendError> {
+        let enqueued = self.committer.enqueue(payload, receipt);
+        enqueued.map_err(|refusal| match refusal {
+            Refusal::Lacks(Lack::Space) => AppendError::DiskFull {
+                dir: self.dir.display().to_string(),
+            },
+            Refusal::Lacks(Lack::Handles) => AppendError::TooManyOpenFiles,
+            Refusal::Closed(reason) => AppendError::Closed { reason },
+            Refusal::Deleted => AppendError::Deleted,
+        })
+    }
+
+    /// An owner gives its log back.
+    pub fn park(&self, tp: TopicPartition, owner: &Arc<Owner>, parked: Parked) {
+        let mut partitions = self.partitions();
+        if let Some(slot) = partitions.slots.get_mut(&tp)
+            && matches!(slot, Slot::Open(open) if Arc::ptr_eq(open, owner))
+        {
+            *slot = Slot::Parked(Box::new(parked));
+        }
+    }
+}
+
+impl Drop for StoreInner {
+    fn drop(&mut self) {
+        self.committer.stop();
+        if self.threaded {
+            // What fails here has been reported, or was never acknowledged.
+            let _ = self.committer.wait_finished();
+        }
+    }
+}

@@ -1,0 +1,471 @@
+//! The log directory: opened once, replayed, and each partition handed to one owner.
+//!
+//! Lock: `partitions`, held for a look-up or a change of who owns what, never during IO. That a
+//! partition is looked up and taken under one hold of it is what keeps two callers from making
+//! the same partition twice.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use broker_base::types::{BrokerEpoch, Lsn, Offset, TopicId, TopicPartition};
+use broker_runtime::exec;
+use broker_runtime::locks::{Lock, Mutex};
+use broker_storage::disk::Disk;
+use broker_storage::{Storage, read_small, rewrite};
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::checkpoint;
+use crate::committer::{Committer, CommitterConfig, OnFatal};
+use crate::config::LogConfig;
+use crate::erasure::Erasure;
+use crate::error::{AppendError, OpenError, PartitionError};
+use crate::frame::Payload;
+use crate::identity::LogFound;
+use crate::keeper::{Keeper, KeeperConfig};
+use crate::ledger::Ledger;
+use crate::metrics::LogMetrics;
+use crate::partition_log::PartitionLog;
+use crate::receipt::{OnHeld, Owner, Receipt};
+use crate::recovery::TornTail;
+use crate::replayed::Replica;
+use crate::shared::{Partitions, Slot, StoreInner};
+use crate::wal::{Wal, cut_tail};
+use crate::wal_files::WalFiles;
+
+/// File that says that the last incarnation stopped cleanly.
+const CLEAN_SHUTDOWN: &str = "clean-shutdown";
+
+/// What the clean-shutdown marker holds.
+#[derive(Debug, Serialize, Deserialize)]
+struct CleanShutdown {
+    broker_epoch: BrokerEpoch,
+    end: Lsn,
+}
+
+/// All logs of one broker. Cheap to clone.
+#[derive(Clone)]
+pub struct LogStore {
+    inner: Arc<StoreInner>,
+}
+
+impl LogStore {
+    /// Opens or makes the store on the real file system, and starts its committer thread. When
+    /// nothing can be written any more (an fsync failed), the process aborts: what it has not
+    /// acknowledged may be lost, what it has is not.
+    ///
+    /// # Errors
+    /// See [`OpenError`].
+    pub fn open(config: LogConfig) -> Result<Self, OpenError> {
+        let store = Self::open_on(config, Arc::new(Disk), Box::new(abort), true)?;
+        let committer = store.inner.committer.clone();
+        let started = committer.start_jobs();
+        match started.and_then(|()| exec::spawn_thread("wal-committer", move || committer.run())) {
+            Ok(_) => Ok(store),
+            Err(source) => {
+                store.inner.committer.finish();
+                let dir = store.inner.dir.display().to_string();
+                Err(OpenError::Io { dir, source })
+            }
+        }
+    }
+
+    /// Opens or makes the store on `storage`, for tests and simulation: nothing is committed but
+    /// by [`Self::commit_pending`] or [`Self::driver`], and `on_fatal` is called in place of an
+    /// abort.
+    ///
+    /// # Errors
+    /// See [`OpenError`].
+    pub fn open_manual(
+        config: LogConfig,
+        storage: Arc<dyn Storage>,
+        on_fatal: Box<dyn Fn(&str) + Send + Sync>,
+    ) -> Result<Self, OpenError> {
+        Self::open_on(config, storage, on_fatal, false)
+    }
+
+    fn open_on(
+        config: LogConfig,
+        storage: Arc<dyn Storage>,
+        on_fatal: OnFatal,
+        threaded: bool,
+    ) -> Result<Self, OpenError> {
+        let dir = config.dir.clone();
+        let lock = take_dir(&*storage, &dir)?;
+        let identity = config.identity.map(|mine| mine.read(&*storage, &dir));
+        let begun = identity.transpose()?.flatten();
+        let marker = read_marker(&*storage, &dir)?;
+        let rules = (config.verify_bytes, config.bugs);
+        let replica = Replica::recover(&*storage, &dir, marker, rules)?;
+        if begun.is_some() && replica.wal.bases.is_empty() {
+            return Err(OpenError::Gone {
+                dir: dir.display().to_string(),
+            });
+        }
+        let fail = |source| OpenError::Io {
+            dir: dir.display().to_string(),
+            source,
+        };
+        // From here on the directory may be changed: it is known to be sound.
+        let bases = make_appendable(&*storage, &replica).map_err(fail)?;
+        storage.remove(&dir.join(CLEAN_SHUTDOWN)).map_err(fail)?;
+        let found = LogFound {
+            id: begun
+                .or(config.identity)
+                .map_or(Uuid::nil(), |known| known.log),
+            empty: replica.ledger.partitions.is_empty(),
+        };
+        let metrics = Arc::new(LogMetrics::default());
+        let files = Arc::new(WalFiles::new(storage.clone(), &dir, &bases));
+        let parts = (storage.clone(), files.clone(), metrics.clone());
+        let erasure = Arc::new(Erasure::default());
+        let committer = committer(&config, parts, erasure.clone(), &replica, on_fatal);
+        if let (None, Some(identity)) = (begun, config.identity) {
+            // The record first: an identity without any says that the log's files are gone.
+            let nothing = checkpoint::encode(&Ledger::default(), Lsn(0));
+            let is_begun = !bases.is_empty() || committer.begin(Payload::checkpoint(nothing));
+            if !is_begun {
+                return Err(fail(io::ErrorKind::StorageFull.into()));
+            }
+            identity.write(&*storage, &dir).map_err(fail)?;
+        }
+        let inner = StoreInner {
+            committer,
+            files,
+            dir,
+            storage,
+            metrics,
+            found,
+            erasure,
+            roll_bytes: config.wal_roll_bytes,
+            min_free_bytes: config.min_free_bytes,
+            clean_shutdown: replica.clean_shutdown,
+            torn_tail: replica.wal.torn.clone(),
+            flipped: replica.wal.flipped.clone(),
+            bugs: config.bugs,
+            partitions: Mutex::new(Lock::LogPartitions, Partitions::from(replica)),
+            threaded,
+            _lock: lock,
+        };
+        let inner = Arc::new(inner);
+        Ok(Self { inner })
+    }
+
+    /// One group commit of everything that waits (stores of [`Self::open_manual`] only). Returns
+    /// whether there is more to commit.
+    ///
+    /// # Panics
+    /// On a store with a committer thread.
+    pub fn commit_pending(&self) -> bool {
+        assert!(!self.inner.threaded, "the committer's thread commits");
+        self.inner.committer.commit_group()
+    }
+
+    /// What commits a store of [`Self::open_manual`] as a task until it is closed or dropped;
+    /// `sync_time` is how long the disk takes for the next group.
+    ///
+    /// # Panics
+    /// On a store with a committer thread.
+    pub fn driver(
+        &self,
+        sync_time: impl FnMut() -> Duration + Send + 'static,
+    ) -> impl Future<Output = ()> + Send + 'static {
+        assert!(!self.inner.threaded, "the committer's thread commits");
+        self.inner.committer.clone().drive(sync_time)
+    }
+
+    /// Takes the log of one partition, made empty if it is new. `on_held` is called from the
+    /// committer's thread until the log is dropped.
+    ///
+    /// # Errors
+    /// It has an owner, or was deleted.
+    pub fn partition(
+        &self,
+        tp: TopicPartition,
+        on_held: OnHeld,
+    ) -> Result<PartitionLog, PartitionError> {
+        let mut partitions = self.inner.partitions();
+        if partitions.deleted.contains(&tp.topic) {
+            return Err(PartitionError::Deleted(tp));
+        }
+        let slot = partitions.slots.entry(tp);
+        let slot = slot.or_insert_with(|| Slot::Parked(Box::default()));
+        let Slot::Parked(parked) = slot else {
+            return Err(PartitionError::AlreadyOpen(tp));
+        };
+        let parked = std::mem::take(&mut **parked);
+        let owner = Owner::new(on_held, parked.high_watermark());
+        *slot = Slot::Open(owner.clone());
+        drop(partitions);
+        let mut log = PartitionLog::new(self.inner.clone(), tp, owner, parked);
+        log.note_flipped();
+        log.ask_for_news();
+        Ok(log)
+    }
+
+    /// Every partition that has a log here, in order.
+    #[must_use]
+    pub fn partitions(&self) -> Vec<TopicPartition> {
+        self.inner.partitions().slots.keys().copied().collect()
+    }
+
+    /// Forgets every partition of a deleted topic; their open logs refuse appends.
+    ///
+    /// # Errors
+    /// The WAL is closed.
+    pub fn delete_topic(&self, topic: TopicId) -> Result<(), AppendError> {
+        let mut partitions = self.inner.partitions();
+        for (_, slot) in partitions.slots.iter().filter(|(tp, _)| tp.topic == topic) {
+            if let Slot::Open(owner) = slot {
+                owner.deleted.store(true, Ordering::Release);
+            }
+        }
+        partitions.forget(topic);
+        drop(partitions);
+        self.inner
+            .enqueue(Payload::delete_topic(topic), Receipt::default())?;
+        Ok(())
+    }
+
+    /// Has the files that hold bytes of deleted topics given up, if that has `waited` long enough
+    /// for what it costs and does not fill the disk. Returns whether it has to wait on.
+    #[must_use]
+    pub fn erase_deleted(&self, waited: Duration) -> bool {
+        /// Copies are ahead of removals by fewer files than this.
+        const FILES_AHEAD: u64 = 3;
+        let inner = &self.inner;
+        let Some((bytes, wait)) = inner.erasure.cost() else {
+            return false;
+        };
+        let needed = inner.min_free_bytes + bytes.min(FILES_AHEAD.saturating_mul(inner.roll_bytes));
+        if waited < wait || bytes > 0 && self.free_space().is_some_and(|free| free < needed) {
+            return true;
+        }
+        inner.erasure.order();
+        // The keeper works after each group. A WAL that is closed is erased after the next start.
+        let _ = inner.enqueue(Payload::high_watermarks(&[]), Receipt::default());
+        false
+    }
+
+    /// Bytes that are free on the log's disk, if the system tells.
+    #[must_use]
+    pub fn free_space(&self) -> Option<u64> {
+        self.inner.storage.free_space(&self.inner.dir).ok()
+    }
+
+    /// Bytes of the log's disk, if the system tells.
+    #[must_use]
+    pub fn total_space(&self) -> Option<u64> {
+        self.inner.storage.total_space(&self.inner.dir)
+    }
+
+    /// Whether the log's disk has too little room for new records, looked at now.
+    #[must_use]
+    pub fn disk_is_full(&self) -> bool {
+        self.inner.committer.disk_is_full()
+    }
+
+    /// Waits until the committer's queue has room: called before taking in more data.
+    pub async fn wait_for_room(&self) {
+        self.inner.committer.wait_for_room().await;
+    }
+
+    /// Writes the high watermarks that changed since the last checkpoint into the WAL.
+    ///
+    /// # Errors
+    /// The WAL is closed.
+    pub fn checkpoint(&self) -> Result<(), AppendError> {
+        let mut changed = Vec::new();
+        let mut partitions = self.inner.partitions();
+        let Partitions {
+            slots,
+            high_watermarks,
+            ..
+        } = &mut *partitions;
+        for (tp, slot) in slots {
+            let now = match slot {
+                Slot::Parked(parked) => parked.high_watermark(),
+                Slot::Open(owner) => Offset(owner.high_watermark.load(Ordering::Relaxed)),
+            };
+            if high_watermarks.insert(*tp, now).unwrap_or_default() != now {
+                changed.push((*tp, now));
+            }
+        }
+        drop(partitions);
+        if !changed.is_empty() {
+            let payload = Payload::high_watermarks(&changed);
+            self.inner.enqueue(payload, Receipt::default())?;
+        }
+        Ok(())
+    }
+
+    /// The broker epoch of the last incarnation if it stopped cleanly. Reading it consumed the
+    /// marker: it is gone from disk since `open`.
+    #[must_use]
+    pub fn clean_shutdown(&self) -> Option<BrokerEpoch> {
+        self.inner.clean_shutdown
+    }
+
+    /// Which log this is, as it was found at `open`.
+    #[must_use]
+    pub fn found(&self) -> LogFound {
+        self.inner.found
+    }
+
+    /// The tail that was cut off at `open`, if the last incarnation died while writing.
+    #[must_use]
+    pub fn torn_tail(&self) -> Option<&TornTail> {
+        self.inner.torn_tail.as_ref()
+    }
+
+    /// What it counts.
+    #[must_use]
+    pub fn metrics(&self) -> &LogMetrics {
+        &self.inner.metrics
+    }
+
+    /// Checkpoints high watermarks, commits what waits, closes the WAL to writes, and leaves the
+    /// clean-shutdown marker. Blocks until all is durable.
+    ///
+    /// # Errors
+    /// The WAL has failed or the disk is full; no marker is left then.
+    pub fn close(&self, broker_epoch: BrokerEpoch) -> Result<(), AppendError> {
+        self.checkpoint()?;
+        let committer = &self.inner.committer;
+        committer.stop();
+        if !self.inner.threaded {
+            while committer.commit_group() {}
+            committer.finish();
+        }
+        let closed = |reason| AppendError::Closed { reason };
+        committer.wait_finished().map_err(closed)?;
+        let marker = CleanShutdown {
+            broker_epoch,
+            end: committer.durable(),
+        };
+        let text = serde_json::to_vec(&marker).expect("two integers");
+        let path = self.inner.dir.join(CLEAN_SHUTDOWN);
+        let left = self.inner.storage.replace(&path, &text);
+        left.map_err(|error| closed(format!("{}: {error}", path.display())))
+    }
+}
+
+/// What writes the log from where replay ended.
+fn committer(
+    config: &LogConfig,
+    (storage, files, metrics): (Arc<dyn Storage>, Arc<WalFiles>, Arc<LogMetrics>),
+    erasure: Arc<Erasure>,
+    replica: &Replica,
+    on_fatal: OnFatal,
+) -> Arc<Committer> {
+    let rules = (config.durability, config.wal_roll_bytes, config.bugs);
+    let end = replica.wal.end;
+    let wal = Wal::new(
+        storage.clone(),
+        &config.dir,
+        files.clone(),
+        rules,
+        metrics.clone(),
+        end,
+    );
+    let keeper = Keeper::new(
+        KeeperConfig {
+            erasure,
+            files: files.clone(),
+            metrics: metrics.clone(),
+            roll_bytes: config.wal_roll_bytes,
+            checkpoint_bytes: config.checkpoint_bytes,
+        },
+        replica.ledger.fork(),
+        end,
+        replica.checkpoint,
+    );
+    Committer::new(
+        CommitterConfig {
+            durability: config.durability,
+            cache_bytes: config.cache_bytes,
+            queue_bytes: config.queue_bytes,
+            disk_is_full: disk_probe(storage.clone(), config),
+            on_fatal,
+            metrics: metrics.clone(),
+        },
+        wal,
+        keeper,
+    )
+}
+
+fn take_dir(storage: &dyn Storage, dir: &Path) -> Result<Box<dyn Send + Sync>, OpenError> {
+    let name = dir.display().to_string();
+    let locked = storage.create_dir_all(dir).and_then(|()| storage.lock(dir));
+    locked.map_err(|source| match source.kind() {
+        io::ErrorKind::WouldBlock => OpenError::InUse { dir: name },
+        _ => OpenError::Io { dir: name, source },
+    })
+}
+
+/// What the clean-shutdown marker says: the broker epoch, and where the WAL ended.
+pub(super) fn read_marker(
+    storage: &dyn Storage,
+    dir: &Path,
+) -> Result<Option<(BrokerEpoch, Lsn)>, OpenError> {
+    let path = dir.join(CLEAN_SHUTDOWN);
+    let text = read_small(storage, &path).map_err(|source| OpenError::Io {
+        dir: path.display().to_string(),
+        source,
+    })?;
+    // A marker that cannot be read proves nothing: the stop then counts as unclean.
+    let marker = text.and_then(|text| serde_json::from_slice::<CleanShutdown>(&text).ok());
+    Ok(marker.map(|marker| (marker.broker_epoch, marker.end)))
+}
+
+/// Cuts a torn tail, removes files without frames that count, and makes the rest durable: a process
+/// that died between a write and its sync, or of a sync that failed, left bytes and names that only
+/// the kernel has. What is left are the WAL's files.
+fn make_appendable(storage: &dyn Storage, replica: &Replica) -> io::Result<Vec<Lsn>> {
+    let mut bases = replica.wal.bases.clone();
+    if let Some(torn) = &replica.wal.torn {
+        tracing::warn!("{torn}");
+        // From the newest on: whatever is left by a crash now is judged as it was before.
+        torn.later
+            .iter()
+            .try_for_each(|path| storage.remove(path))?;
+        cut_tail(storage, &torn.file, torn.position)?;
+    }
+    if bases.last() == Some(&replica.wal.end) {
+        let last = bases.pop().map(super::wal_files::file_name);
+        storage.remove(&replica.dir.join(last.unwrap_or_default()))?;
+    }
+    let (proven, end) = (replica.wal.proven, replica.wal.end);
+    if proven >= end {
+        return Ok(bases);
+    }
+    storage.sync_names(&replica.dir)?;
+    let ends = bases.iter().skip(1).chain([&end]);
+    for (base, _) in bases.iter().zip(ends).filter(|(_, end)| **end > proven) {
+        let path = replica.dir.join(super::wal_files::file_name(*base));
+        let from = match proven > *base {
+            true => super::wal_files::position_in(*base, proven),
+            false => 0,
+        };
+        rewrite(&*storage.open(&path, true)?, from)?;
+    }
+    Ok(bases)
+}
+
+fn disk_probe(
+    storage: Arc<dyn Storage>,
+    config: &LogConfig,
+) -> Box<dyn Fn() -> bool + Send + Sync> {
+    let (dir, least) = (config.dir.clone(), config.min_free_bytes);
+    Box::new(move || storage.free_space(&dir).is_ok_and(|free| free < least))
+}
+
+/// What production does when the WAL has failed.
+fn abort(reason: &str) {
+    tracing::error!("the log has failed and cannot be trusted to hold what comes next: {reason}");
+    eprintln!("broker: the log has failed: {reason}; aborting");
+    std::process::abort();
+}

@@ -1,0 +1,41 @@
+//! The active controller gives leaderships back to their preferred replicas, so that a broker that
+//! was restarted does its share again.
+//!
+//! A partition must have been unchanged from one look to the next: a broker that comes and goes is
+//! not handed leaderships that it would drop.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use broker_controller::command::{Command, MAX_ELECTIONS};
+use broker_controller::controller;
+
+use crate::raft::Core;
+
+/// Looks again and again. Runs until it is dropped.
+pub async fn run(core: Arc<Core>) {
+    if !core.config.auto_leader_rebalance {
+        return;
+    }
+    let mut before = BTreeSet::new();
+    loop {
+        tokio::time::sleep(core.config.leader_imbalance_check_interval).await;
+        let image = core.image();
+        let partitions = image.topics.values().flat_map(|topic| topic.numbered());
+        let now: BTreeSet<_> = partitions
+            .filter(|(_, partition)| controller::can_prefer(partition))
+            .map(|(at, partition)| (at, partition.leader_epoch, partition.partition_epoch))
+            .collect();
+        if core.controller_term().is_some() && image.all_upgraded() {
+            let steady = now.intersection(&before);
+            let steady: Vec<_> = steady.map(|(at, epoch, _)| (*at, *epoch)).collect();
+            for some in steady.chunks(MAX_ELECTIONS) {
+                tracing::info!(partitions = some.len(), "electing preferred leaders");
+                // What is not decided is found again.
+                core.propose_here(Command::ElectPreferred(some.to_vec()))
+                    .await;
+            }
+        }
+        before = now;
+    }
+}

@@ -1,0 +1,38 @@
+//! Cluster metadata: one Raft group, one state machine, one immutable image.
+//!
+//! Three rules (design: metadata through Raft as an actor):
+//! * a command is validated when it is *applied*, in log order, never before it is proposed;
+//! * brokers act only on applied images, in order (`MetadataImage::index` grows);
+//! * heartbeat timing lives on the active controller and is not replicated.
+//!
+//! The state machine is `broker-controller`; `sessions` and [`voter_recovery`] are pure, too.
+//! Around them: `node` (start, watch, stop) and `actor` (the tasks); `raft*` is all
+//! that knows openraft (`raft_store` and `store_writer` on redb, `raft_machine`, `raft_net`),
+//! `rpc` and `rpc_server` the controller port; `election`, `bootstrap` in `actor`, `proposals`,
+//! `fencing` and `balance` (the controller's side) and `lifecycle` (the broker's) are one task
+//! each.
+
+mod actor;
+mod balance;
+mod election;
+mod error;
+mod fencing;
+pub mod handle;
+pub mod latest;
+mod lifecycle;
+mod metrics;
+pub mod node;
+mod options;
+mod proposals;
+mod raft;
+mod raft_machine;
+mod raft_net;
+mod raft_store;
+mod raft_types;
+mod rpc;
+mod rpc_server;
+mod sessions;
+mod store_writer;
+pub mod voter_recovery;
+
+pub use node::{MetaError, MetaMetrics, MetaNode, MetaOptions, start, start_here, start_with};

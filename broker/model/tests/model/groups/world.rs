@@ -1,0 +1,146 @@
+//! Consumers around a coordinator, what can happen to them, and what must hold.
+
+use std::collections::BTreeMap;
+
+use broker_base::seeded_bug::BugSet;
+
+use super::consumer::{Consumer, Next, Protocol};
+use super::coordinator::{Answers, Coordinator, GROUP, PARTITIONS_MAX};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Event {
+    /// A consumer sends its next request, or gets the answer.
+    Step(usize),
+    Commit(usize),
+    LoseAnswer(usize),
+    Crash(usize, Protocol),
+    Restart(usize, Protocol),
+    Pass(u64),
+    FailOver,
+    AddPartition,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct World {
+    pub coordinator: Coordinator,
+    pub consumers: Vec<Consumer>,
+    /// Events other than steps.
+    pub faults: i64,
+    acknowledged: BTreeMap<i32, i64>,
+}
+
+impl World {
+    /// Consumers by their protocol and whether they are static.
+    pub fn new(consumers: &[(Protocol, bool)], bugs: BugSet) -> Self {
+        let consumers = consumers
+            .iter()
+            .zip(1..)
+            .map(|(&(protocol, is_static), at)| Consumer {
+                protocol,
+                instance: is_static.then(|| format!("i{at}")),
+                number: at * 1000,
+                ..Consumer::default()
+            });
+        Self {
+            coordinator: Coordinator::new(2, bugs),
+            consumers: consumers.collect(),
+            faults: 0,
+            acknowledged: BTreeMap::new(),
+        }
+    }
+
+    pub fn happen(&mut self, event: Event) {
+        let Self {
+            coordinator,
+            consumers,
+            ..
+        } = self;
+        self.faults += i64::from(!matches!(event, Event::Step(_)));
+        let mut answers = Answers::new();
+        match event {
+            Event::Step(at) => match consumers[at].inbox.take() {
+                Some(told) => consumers[at].receive(told),
+                None if consumers[at].waits => {}
+                None => answers = consumers[at].send(coordinator),
+            },
+            Event::Commit(at) => {
+                for partition in &consumers[at].owned {
+                    if coordinator
+                        .commit(GROUP, consumers[at].identity(), *partition, self.faults)
+                        .is_ok()
+                    {
+                        self.acknowledged.insert(*partition, self.faults);
+                    }
+                }
+            }
+            Event::LoseAnswer(at) => consumers[at].give_up(),
+            Event::Crash(at, protocol) => consumers[at].restart(protocol),
+            Event::Restart(at, protocol) => {
+                answers = consumers[at].close(coordinator);
+                consumers[at].restart(protocol);
+            }
+            Event::Pass(seconds) => answers = coordinator.pass(seconds),
+            Event::FailOver => {
+                coordinator.fail_over();
+                let unanswered = consumers
+                    .iter_mut()
+                    .filter(|one| one.waits && one.inbox.is_none());
+                unanswered.for_each(Consumer::give_up);
+            }
+            Event::AddPartition => {
+                coordinator.partitions = PARTITIONS_MAX.min(coordinator.partitions + 1)
+            }
+        }
+        for (ticket, answer) in answers {
+            if let Some(consumer) = consumers.iter_mut().find(|one| one.number == ticket.0) {
+                assert!(consumer.waits && consumer.inbox.is_none(), "answered twice");
+                consumer.inbox = Some(answer.into());
+            }
+        }
+    }
+
+    /// The promise that is broken, if one is. A consumer that was expelled may think that it owns a
+    /// partition; what counts is whose commits are taken.
+    pub fn breach(&self) -> Option<&'static str> {
+        let counts = |one: &Consumer| {
+            self.coordinator
+                .clone()
+                .commit(GROUP, one.identity(), 0, 0)
+                .is_ok()
+        };
+        for (at, one) in self.consumers.iter().enumerate() {
+            for other in &self.consumers[..at] {
+                if !one.owned.is_disjoint(&other.owned) && counts(one) && counts(other) {
+                    return Some("two owners of a partition may commit");
+                }
+            }
+        }
+        (self.coordinator.offsets() != self.acknowledged)
+            .then_some("offsets are not as acknowledged")
+    }
+
+    /// Nothing fails any more. Whether all partitions come to be shared evenly.
+    pub fn settles(&mut self) -> bool {
+        for _ in 0..16 {
+            for at in (0..self.consumers.len())
+                .cycle()
+                .take(16 * self.consumers.len())
+            {
+                self.happen(Event::Step(at));
+            }
+            self.happen(Event::Pass(10));
+        }
+        let mut all: Vec<_> = self
+            .consumers
+            .iter()
+            .flat_map(|one| one.owned.clone())
+            .collect();
+        all.sort_unstable();
+        let share = self.coordinator.partitions.div_ceil(self.consumers.len());
+        all.into_iter().eq(0..self.coordinator.partitions as i32)
+            && self
+                .consumers
+                .iter()
+                .all(|one| one.next == Next::Heartbeat && one.owned.len() <= share)
+    }
+}

@@ -1,0 +1,313 @@
+//! Random walks through a cluster of three: the broker's own pure cores, replicas and controller,
+//! under lost, late and reordered messages, fencing, and power losses that take what was not
+//! synced, in both durability modes.
+//!
+//! Where the model (`tests/model`) goes everywhere within narrow bounds, a walk goes far, with the
+//! real controller. A seed is a walk; the seeded bugs show how many seeds an alarm takes.
+
+mod cluster;
+mod controller;
+mod log;
+mod oracle;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use broker_base::invariants::{Invariant, tripped};
+use broker_base::seeded_bug::{BugSet, SeededBug};
+use broker_base::types::{Acks, Durability};
+use cluster::{Cluster, LAG_MAX};
+use rand::seq::IndexedRandom;
+use rand::{Rng, SeedableRng};
+use rand_chacha::ChaCha8Rng;
+
+const STEPS: usize = 400;
+
+/// What became of a walk.
+struct Walked {
+    broken: Option<String>,
+    tripped: BTreeSet<Invariant>,
+    acknowledged: usize,
+    epochs: i32,
+    crashes: usize,
+}
+
+/// What is done beside faults.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Besides {
+    Nothing,
+    /// Leaders have their logs begin later, now and then.
+    Deletions,
+    /// Preferred leaders are elected, and `min.insync.replicas` is altered.
+    Administration,
+}
+
+/// One step; whether it was a crash.
+fn step(cluster: &mut Cluster, rng: &mut ChaCha8Rng) -> bool {
+    cluster.pass(Duration::from_millis(rng.random_range(0..60)));
+    let up = cluster.ids(true);
+    let Some(id) = up.choose(rng).copied() else {
+        cluster.restart(cluster.ids(false)[0]);
+        return false;
+    };
+    match rng.random_range(0..100) {
+        0..14 if cluster.leads(id) => {
+            let acks = if rng.random_bool(0.8) {
+                Acks::All
+            } else {
+                Acks::One
+            };
+            cluster.produce(id, acks);
+        }
+        0..34 => {
+            if !cluster.leads(id) && cluster.ask(id) && rng.random_bool(0.8) {
+                // At once, and the answer too, most of the time.
+                for _ in 0..2 {
+                    let sent = cluster.network.pop();
+                    sent.into_iter().for_each(|sent| cluster.deliver(sent));
+                }
+            }
+        }
+        34..58 => {
+            if !cluster.network.is_empty() {
+                let at = rng.random_range(0..cluster.network.len());
+                let sent = cluster.network.remove(at);
+                if rng.random_bool(0.12) {
+                    cluster.lose(sent, rng.random());
+                } else {
+                    cluster.deliver(sent);
+                }
+            }
+        }
+        58..72 => cluster.adopt(id, rng.random()),
+        72..84 => cluster.sync(id),
+        84..90 => {
+            if rng.random_bool(0.3) {
+                cluster.pass(LAG_MAX);
+            }
+            cluster.tick(id);
+        }
+        90..92 if !cluster.controller.is_fenced(id) => cluster.controller.fence(id),
+        90..95 if cluster.controller.is_fenced(id) => cluster.controller.unfence(id),
+        95..97 if cluster.may_crash(id) => {
+            cluster.crash(id, rng);
+            return true;
+        }
+        _ => {
+            if let Some(down) = cluster.ids(false).choose(rng) {
+                cluster.restart(*down);
+            }
+        }
+    }
+    false
+}
+
+/// Walks, heals everything, and looks whether the cluster recovers.
+fn walk(seed: u64, durability: Durability, bugs: BugSet) -> Walked {
+    walk_and(Besides::Nothing, seed, durability, bugs)
+}
+
+fn walk_and(besides: Besides, seed: u64, durability: Durability, bugs: BugSet) -> Walked {
+    let mut rng = ChaCha8Rng::seed_from_u64(seed);
+    let mut cluster = Cluster::new(durability, bugs);
+    let mut crashes = 0;
+    tripped();
+    let mut sound = true;
+    for _ in 0..STEPS {
+        crashes += usize::from(step(&mut cluster, &mut rng));
+        if besides == Besides::Deletions && rng.random_bool(0.04) {
+            let leaders: Vec<_> = cluster.ids(true);
+            let mut leaders = leaders.into_iter().filter(|id| cluster.leads(*id));
+            if let Some(id) = leaders.next() {
+                cluster.delete(id, &mut rng);
+            }
+        }
+        if besides == Besides::Administration {
+            // One copy that is not synced survives no power loss.
+            let least = 1 + usize::from(durability == Durability::Replicated);
+            match rng.random_range(0..100) {
+                0 => cluster.controller.prefer_next(),
+                1..4 => cluster.controller.set_min_isr(rng.random_range(least..=3)),
+                _ => {}
+            }
+        }
+        sound = cluster.check();
+        if !sound {
+            break;
+        }
+    }
+    if besides == Besides::Administration {
+        // Healing expects writes to go on without one of three.
+        cluster.controller.set_min_isr(2);
+    }
+    if sound {
+        heal(&mut cluster, bugs);
+    }
+    Walked {
+        broken: cluster.oracle.take().and_then(|oracle| oracle.broken),
+        tripped: tripped(),
+        acknowledged: cluster.acknowledged_count,
+        epochs: cluster.controller.partition().leader_epoch.get(),
+        crashes,
+    }
+}
+
+fn heal(cluster: &mut Cluster, bugs: BugSet) {
+    for id in cluster.ids(false) {
+        cluster.restart(id);
+    }
+    for id in cluster.ids(true) {
+        cluster.controller.unfence(id);
+    }
+    cluster.settle_down(30);
+    if cluster.check() {
+        let mut oracle = cluster.oracle.take().expect("put back");
+        cluster.oracle = Some(oracle.successor());
+        oracle.look_at_the_end(cluster, bugs);
+        cluster.oracle = Some(oracle);
+    }
+}
+
+/// Walks over many seeds without a bug; something must happen on them.
+fn clean(besides: Besides, seeds: std::ops::Range<u64>, durability: Durability) {
+    let (mut acknowledged, mut epochs, mut crashes) = (0, 0, 0);
+    let count = seeds.end - seeds.start;
+    for seed in seeds {
+        let walked = walk_and(besides, seed, durability, BugSet::NONE);
+        assert_eq!(walked.broken, None, "seed {seed}, {durability:?}");
+        acknowledged += walked.acknowledged;
+        epochs += walked.epochs;
+        crashes += walked.crashes;
+    }
+    println!(
+        "{durability:?}: {count} walks, {acknowledged} acknowledged, {epochs} elections, \
+         {crashes} power losses"
+    );
+    let count = usize::try_from(count).expect("small");
+    assert!(acknowledged > count * 2 && crashes > count);
+}
+
+#[test]
+fn a_clean_cluster_breaks_no_invariant() {
+    clean(Besides::Nothing, 0..400, Durability::Replicated);
+}
+
+#[test]
+fn a_clean_cluster_recovers_once_it_is_healed() {
+    clean(Besides::Nothing, 10_000..10_400, Durability::Fsync);
+}
+
+/// Deleted records are compared, too: a broker remembers who wrote them.
+#[test]
+fn a_clean_cluster_that_deletes_records_breaks_no_invariant() {
+    clean(Besides::Deletions, 0..600, Durability::Fsync);
+    clean(Besides::Deletions, 0..600, Durability::Replicated);
+}
+
+/// How many walks it takes until one ends badly with `bug`. Prints how, and what tripped.
+fn walks_until_found(bug: SeededBug, durability: Durability, within: u64) -> Option<u64> {
+    let mut all = BTreeSet::new();
+    for seed in 0..within {
+        let walked = walk(seed, durability, BugSet::NONE.with(bug));
+        all.extend(walked.tripped);
+        if let Some(broken) = walked.broken {
+            let (id, name) = (bug.id(), bug.name());
+            println!(
+                "{id} {name}: {broken}; {} seeds, {durability:?}; tripped {all:?}",
+                seed + 1
+            );
+            return Some(seed + 1);
+        }
+    }
+    println!(
+        "{} {}: escapes {within} walks; tripped {all:?}",
+        bug.id(),
+        bug.name()
+    );
+    None
+}
+
+/// Bug, mode in which it shows soonest, and walks that are enough. Not here: M11, which needs a
+/// fetch that is late by two epochs (the model finds it; 4,000 walks do not).
+const FOUND: &[(SeededBug, Durability, u64)] = &[
+    (SeededBug::HwFromMetadata, Durability::Fsync, 400),
+    (SeededBug::HwAtLocalFsync, Durability::Fsync, 400),
+    (SeededBug::AcksAllAs1, Durability::Fsync, 400),
+    (SeededBug::QuorumFallback1, Durability::Fsync, 400),
+    (SeededBug::TruncateToHw, Durability::Fsync, 400),
+    (SeededBug::NoTruncate, Durability::Fsync, 400),
+    (SeededBug::EpochEndOffByOne, Durability::Fsync, 400),
+    (SeededBug::ZombieSelfIsr, Durability::Fsync, 400),
+    (SeededBug::ShrinkBeforeCommit, Durability::Fsync, 400),
+    (SeededBug::ExpandAfterCommit, Durability::Fsync, 400),
+    (SeededBug::ExpandWithoutLeso, Durability::Replicated, 400),
+    (SeededBug::StaleBrokerEpoch, Durability::Replicated, 400),
+    (SeededBug::MinIsrOnlyAtAppend, Durability::Replicated, 400),
+    (SeededBug::HwMovesUnderMinIsr, Durability::Replicated, 400),
+    (SeededBug::UncleanElection, Durability::Fsync, 400),
+    (SeededBug::LastReplicaStanding, Durability::Replicated, 400),
+    (SeededBug::WaitersOutliveEpoch, Durability::Fsync, 400),
+    (SeededBug::SameEpochResume, Durability::Replicated, 400),
+    (SeededBug::RollbackOnUnknown, Durability::Replicated, 1000),
+    (SeededBug::HardcodedAssignment, Durability::Fsync, 400),
+    (SeededBug::IsrNeverShrinks, Durability::Fsync, 400),
+];
+
+#[test]
+fn seeded_bugs_are_found() {
+    let mut escaped = Vec::new();
+    for (bug, durability, within) in FOUND {
+        if walks_until_found(*bug, *durability, *within).is_none() {
+            escaped.push(bug.name());
+        }
+    }
+    assert!(escaped.is_empty(), "{escaped:?} escaped");
+}
+
+/// Which bug breaks which invariant, as an assertion of the broker notices or the oracle does.
+const TRIPS: &[(&str, SeededBug, Durability)] = &[
+    ("I1", SeededBug::SameEpochResume, Durability::Replicated),
+    ("I6", SeededBug::HwFromMetadata, Durability::Fsync),
+    ("I7", SeededBug::LastReplicaStanding, Durability::Replicated),
+    ("I8", SeededBug::NoTruncate, Durability::Fsync),
+    ("I9", SeededBug::ExpandAfterCommit, Durability::Fsync),
+    ("I11", SeededBug::UncleanElection, Durability::Fsync),
+    ("I12", SeededBug::ExpandWithoutLeso, Durability::Replicated),
+    ("I13", SeededBug::ShrinkBeforeCommit, Durability::Fsync),
+    ("I14", SeededBug::SameEpochResume, Durability::Replicated),
+    ("I16", SeededBug::SameEpochResume, Durability::Replicated),
+    ("L1", SeededBug::HardcodedAssignment, Durability::Fsync),
+    ("L2", SeededBug::EpochEndOffByOne, Durability::Fsync),
+    ("L3", SeededBug::IsrNeverShrinks, Durability::Fsync),
+];
+
+#[test]
+fn what_is_said_to_break_an_invariant_does() {
+    let mut quiet = Vec::new();
+    for (id, bug, durability) in TRIPS {
+        let breaks = |seed| {
+            let walked = walk(seed, *durability, BugSet::NONE.with(*bug));
+            let broken = walked.broken.unwrap_or_default();
+            let mut tripped = walked.tripped.iter();
+            broken.starts_with(&format!("{id}:"))
+                || tripped.any(|which| format!("I{}", *which as u8) == *id)
+        };
+        if !(0..400).any(breaks) {
+            quiet.push((id, bug.name()));
+        }
+    }
+    assert!(quiet.is_empty(), "{quiet:?}");
+}
+
+#[test]
+fn nothing_is_lost_while_leaders_are_preferred_and_the_minimum_is_altered() {
+    let mut acknowledged = 0;
+    for seed in 0..1000 {
+        for durability in [Durability::Fsync, Durability::Replicated] {
+            let walked = walk_and(Besides::Administration, seed, durability, BugSet::NONE);
+            assert_eq!(walked.broken, None, "seed {seed}, {durability:?}");
+            acknowledged += walked.acknowledged;
+        }
+    }
+    assert!(acknowledged > 2000, "{acknowledged}");
+}

@@ -1,0 +1,123 @@
+//! The records inside a batch (Kafka's documentation, "Message format"), read where they lie.
+
+use std::borrow::Cow;
+
+use broker_base::types::Offset;
+
+use crate::batch::{BatchHeader, HEADER_LEN};
+use crate::codec::{Codec, UnpackError};
+
+/// Bytes that are decompressed for one request at most, and so for one batch.
+pub const UNPACKED_MAX: usize = 256 << 20;
+
+const SHORT: &str = "its records are cut short";
+
+/// One record, without its headers.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Record<'a> {
+    /// Where it is in the log.
+    pub offset: Offset,
+    /// As a consumer sees it, in milliseconds since 1970; -1: it has none.
+    pub timestamp: i64,
+    /// Its key.
+    pub key: Option<&'a [u8]>,
+    /// Its value.
+    pub value: Option<&'a [u8]>,
+}
+
+/// The records of the whole batch at the front of `batch`, decompressed within `room`.
+///
+/// # Errors
+/// [`UnpackError`].
+pub fn unpack<'a>(
+    header: &BatchHeader,
+    batch: &'a [u8],
+    room: &mut usize,
+) -> Result<Cow<'a, [u8]>, UnpackError> {
+    let unknown = || UnpackError::Malformed("the codec is unknown".to_owned());
+    let codec = Codec::of(header.compression()).ok_or_else(unknown)?;
+    codec.unpack(&batch[HEADER_LEN..header.size], room)
+}
+
+/// Shows `visit` each of the decompressed `records`, in order.
+///
+/// # Errors
+/// They are not exactly what the header counts, each whole, with offsets that follow each other.
+pub fn walk<'a>(
+    header: &BatchHeader,
+    records: &'a [u8],
+    mut visit: impl FnMut(Record<'a>),
+) -> Result<(), &'static str> {
+    let mut all = Cursor(records);
+    for delta in 0..i64::from(header.record_count) {
+        let mut record = Cursor(all.nullable()?.ok_or("a record's length is negative")?);
+        record.take(1)?;
+        let created = header.base_timestamp.wrapping_add(record.varint()?);
+        if record.varint()? != delta {
+            return Err("the offsets of its records do not follow each other");
+        }
+        let (key, value) = (record.nullable()?, record.nullable()?);
+        let headers = record.varint()?;
+        for _ in 0..headers {
+            record.nullable()?.ok_or("a record's header has no key")?;
+            record.nullable()?;
+        }
+        if headers < 0 || !record.0.is_empty() {
+            return Err("a record is not as long as it says");
+        }
+        visit(Record {
+            // A producer may send any base offset.
+            offset: Offset(header.base_offset.get().wrapping_add(delta)),
+            timestamp: if header.is_log_append_time() {
+                header.max_timestamp
+            } else {
+                created
+            },
+            key,
+            value,
+        });
+    }
+    match all.0 {
+        [] => Ok(()),
+        _ => Err("it holds more than the records that it counts"),
+    }
+}
+
+struct Cursor<'a>(&'a [u8]);
+
+impl<'a> Cursor<'a> {
+    #[inline]
+    fn take(&mut self, count: usize) -> Result<&'a [u8], &'static str> {
+        let (taken, rest) = self.0.split_at_checked(count).ok_or(SHORT)?;
+        self.0 = rest;
+        Ok(taken)
+    }
+
+    /// A zigzag-encoded integer of at most ten bytes.
+    #[inline]
+    fn varint(&mut self) -> Result<i64, &'static str> {
+        let (mut value, mut shift) = (0u64, 0);
+        while shift < u64::BITS {
+            let [byte, rest @ ..] = self.0 else {
+                return Err(SHORT);
+            };
+            self.0 = rest;
+            value |= u64::from(byte & 0x7f) << shift;
+            if byte & 0x80 == 0 {
+                return Ok((value >> 1).cast_signed() ^ -((value & 1).cast_signed()));
+            }
+            shift += 7;
+        }
+        Err("an integer of its records is too long")
+    }
+
+    #[inline]
+    fn nullable(&mut self) -> Result<Option<&'a [u8]>, &'static str> {
+        match self.varint()? {
+            -1 => Ok(None),
+            length => self
+                .take(usize::try_from(length).map_err(|_| "a length is negative")?)
+                .map(Some),
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! What a partition's writer does with its memory of producers: reads it from the log, holds a
+//! leadership to it, and writes it down.
+
+use std::time::Duration;
+
+use broker_base::invariants::{Invariant, uphold};
+use broker_base::seeded_bug::SeededBug;
+use broker_base::types::Offset;
+use broker_log::ReadError;
+use broker_replication::producers::ProducerStates;
+use tracing::{debug, warn};
+
+use super::Actor;
+use crate::sequences::Producers;
+
+/// How long a log that could not be read is left alone.
+const AGAIN_AFTER: Duration = Duration::from_millis(200);
+/// How long a disk may refuse to read a place before what is there counts as lost: no longer, for
+/// until then nothing is deleted either, and idempotent producers wait.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+impl Actor {
+    /// What is known of producers, read from the log if it could not be until now.
+    pub(super) fn producers(&mut self) -> Option<&mut Producers> {
+        if self.producers.is_none() && self.now() >= self.read_again_at {
+            self.read_producers();
+        }
+        self.producers.as_mut()
+    }
+
+    /// Forgets what is known, and reads it from the log.
+    pub(super) fn read_producers(&mut self) {
+        let now = self.now();
+        let refused = self.unreadable;
+        let lost = refused.is_some_and(|(_, since)| now.saturating_sub(since) >= PATIENCE);
+        let snapshot = self.log.snapshot();
+        self.producers = match Producers::read(&snapshot, self.core.hw(), self.bugs(), lost) {
+            Ok((producers, damaged)) => {
+                self.unreadable = refused.filter(|(at, _)| damaged.contains(at));
+                // What is damaged is fetched from another replica, or another one leads.
+                damaged.into_iter().for_each(|at| self.note_damage(at));
+                Some(producers)
+            }
+            Err((at, error)) => {
+                warn!(
+                    partition = %self.tp, %error,
+                    "the log does not say now who has written what: until it does, idempotent \
+                     producers are told to try again"
+                );
+                let same = refused.filter(|(place, _)| *place == at);
+                let refused = matches!(error, ReadError::Io { .. });
+                self.unreadable = refused.then(|| same.unwrap_or((at, now)));
+                self.read_again_at = now + AGAIN_AFTER;
+                self.note_damage(at);
+                None
+            }
+        };
+    }
+
+    /// From `at` on, where the log is to begin, nothing is known of anybody.
+    pub(super) fn forget_producers(&mut self, at: Offset) {
+        let nobody = ProducerStates::for_log_starting_at(at).with_bugs(self.bugs());
+        self.producers = Some(Producers::of(nobody));
+    }
+
+    /// Damage that hid who has written what may have been cut off, or deleted.
+    pub(super) fn read_what_is_whole_again(&mut self) {
+        let partial = self.producers.as_ref().is_some_and(Producers::is_partial);
+        if partial && !self.log.is_damaged() {
+            self.read_producers();
+        }
+    }
+
+    /// A leadership judges sequence numbers by what the log says (invariant I19).
+    pub(super) fn remember_producers(&mut self) {
+        if self.core.as_leader().is_none() {
+            return;
+        }
+        let (bugs, hw) = (self.bugs(), self.core.hw());
+        if bugs.has(SeededBug::ProducerStateNotRebuilt) {
+            let nobody = ProducerStates::forgetful().with_bugs(bugs);
+            self.producers = Some(Producers::of(nobody));
+        }
+        let (end, log) = (self.log.written_end(), self.log.snapshot());
+        let Some(producers) = self.producers() else {
+            return;
+        };
+        let mut folded = producers.end() <= end;
+        if cfg!(any(debug_assertions, feature = "simulation"))
+            && let Ok((fold, _)) = Producers::read(&log, hw, bugs, false)
+        {
+            folded &= producers.agrees_with(&fold);
+        }
+        uphold(Invariant::ProducersAreFolded, bugs, folded);
+    }
+
+    /// Takes note of what is committed, and writes it down when there is enough; `at_last`:
+    /// whatever there is.
+    pub(super) fn note_producers(&mut self, at_last: bool) {
+        let hw = self.core.hw();
+        let Some(producers) = &mut self.producers else {
+            return;
+        };
+        producers.commit(hw);
+        // Of damaged batches even the headers may be wrong.
+        if !self.log.is_damaged() && producers.is_worth_writing(hw, at_last) {
+            match self.log.note_producers(hw, producers.store(hw, hw)) {
+                Ok(()) => producers.written(hw),
+                Err(error) => debug!(partition = %self.tp, %error, "producers are not noted"),
+            }
+        }
+    }
+}

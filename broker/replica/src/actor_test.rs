@@ -1,0 +1,632 @@
+//! One partition's writer by itself: broker 1 leads, the test plays broker 2, the controller and
+//! the committer. Seeded bugs of what is decided here: what each one answers wrongly.
+
+use std::sync::atomic::AtomicBool;
+
+use broker_base::invariants::tripped;
+use broker_base::types::{Durability, TopicId};
+use broker_log::{LogConfig, LogStore};
+use broker_meta::handle::MetadataHandle;
+use broker_replication::cluster::{PartitionMeta, Peer};
+use broker_replication::core::Settings;
+use broker_storage::memory::MemoryStorage;
+use bytes::BytesMut;
+use kafka_protocol::records::{
+    Compression, Record, RecordBatchEncoder, RecordEncodeOptions, TimestampType,
+};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::*;
+use crate::partition::Inbox;
+
+#[path = "../../replication/src/fixtures_test.rs"]
+mod fixtures;
+use fixtures::{fetch, meta, settings};
+
+struct Bench {
+    actor: Actor,
+    store: LogStore,
+}
+
+type Answered = oneshot::Receiver<ProduceOutcome>;
+
+/// A bench's process has run for so long.
+const A_MINUTE: Duration = Duration::from_secs(60);
+
+/// Broker 1 after a start, on what `store` holds.
+fn bench_on(store: LogStore, bugs: BugSet) -> Bench {
+    let tp = TopicPartition {
+        topic: TopicId(uuid::Uuid::from_u128(1)),
+        partition: 0,
+    };
+    let settings = Settings {
+        bugs,
+        durability: Durability::Fsync,
+        ..settings(1)
+    };
+    let (proposals, _) = mpsc::channel(1);
+    let (_, image) = broker_meta::latest::channel(Arc::default());
+    let (_, epoch) = broker_meta::latest::channel(None);
+    let (_, controller) = broker_meta::latest::channel(None);
+    let shared = Shared {
+        settings,
+        meta: MetadataHandle::new(proposals, image, epoch, controller),
+        started: Instant::now() - A_MINUTE,
+        following: watch::Sender::new(0),
+        alarm_limits: broker_replication::alarm::Limits {
+            stalled_for: Duration::from_secs(5),
+            behind: 100,
+        },
+        alarms: Arc::default(),
+        inbox: Arc::new(Inbox::new(1 << 20)),
+    };
+    let (own, mailbox) = mpsc::unbounded_channel();
+    let parts = Parts {
+        shared: Arc::new(shared),
+        log: store.partition(tp, Arc::new(|| {})).expect("free"),
+        mailbox,
+        own_mailbox: own.downgrade(),
+        held_pending: Arc::new(AtomicBool::new(false)),
+    };
+    let actor = Actor::new(parts);
+    Bench { actor, store }
+}
+
+/// What a disk holds; nothing of it is kept in memory.
+fn store_on(disk: &MemoryStorage, bugs: BugSet) -> LogStore {
+    let config = LogConfig {
+        bugs,
+        min_free_bytes: 0,
+        cache_bytes: 0,
+        ..LogConfig::new("log".into())
+    };
+    let storage = Arc::new(disk.clone());
+    let store = LogStore::open_manual(config, storage, Box::new(|why| panic!("{why}")));
+    store.expect("a log")
+}
+
+/// Broker 1 after a start, on what a disk holds.
+fn started(disk: &MemoryStorage, bugs: BugSet) -> Bench {
+    bench_on(store_on(disk, bugs), bugs)
+}
+
+/// Broker 1 leads epoch 1, broker 2 is in sync.
+fn leading(bugs: BugSet) -> Bench {
+    let mut bench = started(&MemoryStorage::new(), bugs);
+    bench.image(meta(1, 1, 1, &[1, 2]));
+    bench
+}
+
+/// Broker 1 has led epoch 1 and has three batches, none known to be committed, when it is killed
+/// and one bit of the first one's header is flipped.
+fn damaged() -> Bench {
+    let disk = MemoryStorage::new();
+    let mut bench = started(&disk, BugSet::NONE);
+    bench.image(meta(1, 1, 1, &[1, 2]));
+    bench.produce(Acks::One, &[0, 2, 4]);
+    bench.commit();
+    drop(bench);
+    let file = disk.files().into_iter().map(|(path, _)| path);
+    let mut wal = file.filter(|path| path.extension().is_some_and(|ext| ext == "wal"));
+    disk.tamper(&wal.next().expect("one file"), |bytes| {
+        let value = bytes.windows(10).position(|ten| ten == [b'x'; 10]);
+        // Before the first value stand six bytes of its record and 61 of the batch's header, of
+        // which the 17th is the format's version.
+        bytes[value.expect("it is there") - 67 + 16] ^= 1;
+    });
+    let bench = started(&disk, BugSet::NONE);
+    assert!(bench.actor.log.is_damaged());
+    bench
+}
+
+/// Two records of producer 7 from `sequence` on.
+fn batch(sequence: i32) -> ProducedBatch {
+    let record = |offset: i32| Record {
+        transactional: false,
+        control: false,
+        delete_horizon: false,
+        partition_leader_epoch: -1,
+        producer_id: 7,
+        producer_epoch: 0,
+        timestamp_type: TimestampType::Creation,
+        offset: i64::from(offset),
+        sequence: sequence + offset,
+        timestamp: 1,
+        key: None,
+        value: Some(vec![b'x'; 10].into()),
+        headers: Default::default(),
+    };
+    let mut bytes = BytesMut::new();
+    let options = RecordEncodeOptions {
+        version: 2,
+        compression: Compression::None,
+    };
+    RecordBatchEncoder::encode(&mut bytes, &[record(0), record(1)], &options).expect("encodes");
+    ProducedBatch::validate(bytes.freeze(), 1 << 20).expect("sound")
+}
+
+impl Bench {
+    /// All of this is done in one turn.
+    fn turn(&mut self, messages: Vec<Message>) {
+        for message in messages {
+            self.actor.take(message);
+        }
+        self.actor.end_turn();
+    }
+
+    fn image(&mut self, meta: PartitionMeta) {
+        self.turn(vec![Message::Image(Arc::new(meta))]);
+    }
+
+    fn produce(&mut self, acks: Acks, sequences: &[i32]) -> Vec<Answered> {
+        let (messages, answers) = sequences
+            .iter()
+            .map(|sequence| {
+                let (reply, answer) = oneshot::channel();
+                let batch = batch(*sequence);
+                let share = self.actor.shared.inbox.share(batch.size());
+                let message = Message::Append {
+                    batch,
+                    acks,
+                    reply,
+                    share,
+                };
+                (message, answer)
+            })
+            .unzip();
+        self.turn(messages);
+        answers
+    }
+
+    /// What was appended becomes durable.
+    fn commit(&mut self) {
+        while self.store.commit_pending() {}
+        self.turn(vec![Message::Held]);
+    }
+
+    /// Broker 2 says that it holds everything below `offset`.
+    fn fetched(&mut self, epoch: i32, offset: i64) {
+        let fetch: FollowerFetch = fetch(2, epoch, offset, None);
+        let (reply, _) = oneshot::channel();
+        self.turn(vec![Message::Fetch {
+            fetch,
+            log_start: Offset(0),
+            reply,
+        }]);
+    }
+
+    /// Broker 2, which leads, answers the fetch that is due.
+    fn answered(&mut self, said: LeaderSaid, records: Bytes, log_start: i64) {
+        let asked = self.actor.core.position(&self.actor.log);
+        let (taken, _) = oneshot::channel();
+        self.turn(vec![Message::Fetched {
+            answer: FetchAnswer {
+                asked: asked.expect("it follows, and its log is held"),
+                said,
+            },
+            records,
+            log_start: Offset(log_start),
+            taken,
+        }]);
+        self.commit();
+    }
+
+    fn end(&self) -> i64 {
+        self.actor.log.written_end().get()
+    }
+}
+
+/// The base offset of an acknowledgement, the code of an error, or none yet.
+fn told(answer: &mut Answered) -> Option<Result<i64, ResponseError>> {
+    let outcome = answer.try_recv().ok()?;
+    Some(match outcome {
+        Ok(produced) => Ok(produced.base_offset.get()),
+        Err(failure) => Err(failure.error),
+    })
+}
+
+/// Without and with the bug.
+fn both(bug: SeededBug) -> [BugSet; 2] {
+    [BugSet::NONE, BugSet::NONE.with(bug)]
+}
+
+#[test]
+fn acks_all_is_answered_with_the_first_offset_when_everybody_has_the_last() {
+    let mut bench = leading(BugSet::NONE);
+    let mut answers = bench.produce(Acks::All, &[0, 2]);
+    bench.commit();
+    bench.fetched(1, 2);
+    assert_eq!(told(&mut answers[0]), Some(Ok(0)));
+    assert_eq!(told(&mut answers[1]), None);
+    bench.fetched(1, 4);
+    assert_eq!(told(&mut answers[1]), Some(Ok(2)));
+}
+
+/// A batch is appended, fetched and cut as a whole, so no watermark lies within one: to wait for
+/// its first record or for its last is the same. That is why M06 is not built.
+#[test]
+fn m06_is_no_bug_here_because_a_watermark_never_lies_within_a_batch() {
+    let mut bench = leading(BugSet::NONE);
+    let mut answers = bench.produce(Acks::All, &[0]);
+    bench.commit();
+    assert_eq!(told(&mut answers[0]), None);
+    assert_eq!(bench.actor.published.load().hw, Offset(0));
+    bench.fetched(1, 2);
+    assert_eq!(bench.actor.published.load().hw, Offset(2));
+    assert_eq!(told(&mut answers[0]), Some(Ok(0)));
+    let cut = bench.actor.log.truncate(Offset(1)).expect("open");
+    assert_eq!(cut, Offset(0), "the whole batch goes");
+}
+
+#[test]
+fn m21_answers_acks_1_before_the_wal_is_written() {
+    let answered = both(SeededBug::AckBeforeAppend).map(|bugs| {
+        let mut bench = leading(bugs);
+        told(&mut bench.produce(Acks::One, &[0])[0])
+    });
+    assert_eq!(answered, [None, Some(Ok(0))]);
+}
+
+#[test]
+fn m26_a_new_leader_appends_what_it_has_already() {
+    let ends = both(SeededBug::ProducerStateNotRebuilt).map(|bugs| {
+        let mut bench = leading(bugs);
+        bench.produce(Acks::All, &[0]);
+        bench.commit();
+        // Broker 2 leads for a while; the producer heard no answer and asks again.
+        bench.image(meta(2, 2, 2, &[1, 2]));
+        bench.image(meta(1, 3, 3, &[1, 2]));
+        bench.produce(Acks::All, &[0]);
+        bench.end()
+    });
+    assert_eq!(ends, [2, 4]);
+    assert!(tripped().contains(&Invariant::ProducersAreFolded));
+}
+
+#[test]
+fn m27_appends_two_copies_that_come_together() {
+    let ends = both(SeededBug::CheckThenActSequences).map(|bugs| {
+        let mut bench = leading(bugs);
+        bench.produce(Acks::All, &[0, 0]);
+        bench.end()
+    });
+    assert_eq!(ends, [2, 4]);
+    assert!(tripped().contains(&Invariant::SequencesContiguous));
+}
+
+#[test]
+fn m29_answers_a_duplicate_with_an_offset_where_it_is_not() {
+    let told = both(SeededBug::DuplicateNewOffset).map(|bugs| {
+        let mut bench = leading(bugs);
+        bench.produce(Acks::All, &[0, 2]);
+        bench.commit();
+        bench.fetched(1, 4);
+        told(&mut bench.produce(Acks::All, &[0])[0])
+    });
+    assert_eq!(told, [Some(Ok(0)), Some(Ok(4))]);
+}
+
+#[test]
+fn m53_completes_a_request_of_a_leadership_that_has_ended() {
+    let told = both(SeededBug::WaitersOutliveEpoch).map(|bugs| {
+        let mut bench = leading(bugs);
+        let mut answers = bench.produce(Acks::All, &[0]);
+        bench.commit();
+        bench.image(meta(2, 2, 2, &[1, 2]));
+        // Broker 1 leads again, and what it commits may be anything.
+        bench.image(meta(1, 3, 3, &[1, 2]));
+        bench.fetched(3, 2);
+        told(&mut answers[0])
+    });
+    let failed = Err(ResponseError::NotLeaderOrFollower);
+    assert_eq!(told, [Some(failed), Some(Ok(0))]);
+}
+
+#[test]
+fn m54_acknowledges_a_duplicate_of_what_is_not_committed() {
+    let told = both(SeededBug::DuplicateAckedEarly).map(|bugs| {
+        let mut bench = leading(bugs);
+        bench.produce(Acks::All, &[0]);
+        told(&mut bench.produce(Acks::All, &[0])[0])
+    });
+    assert_eq!(told, [None, Some(Ok(0))]);
+}
+
+/// A batch of a producer that is alone as a leader of `epoch` stores it: at its first sequence
+/// number.
+fn stored(sequence: i32, epoch: i32) -> Bytes {
+    let mut bytes = BytesMut::from(&batch(sequence).bytes()[..]);
+    bytes[..8].copy_from_slice(&i64::from(sequence).to_be_bytes());
+    // After the length.
+    bytes[12..16].copy_from_slice(&epoch.to_be_bytes());
+    bytes.freeze()
+}
+
+fn first_batch(epoch: i32) -> Bytes {
+    stored(0, epoch)
+}
+
+#[test]
+fn what_is_fetched_again_says_nothing_of_the_records_after_it() {
+    let mut bench = damaged();
+    bench.image(meta(2, 2, 2, &[1, 2]));
+    let said = LeaderSaid::Records {
+        first: Some((Offset(0), LeaderEpoch(1))),
+        leader_hw: Offset(300),
+    };
+    bench.answered(said, first_batch(1), 0);
+    assert!(!bench.actor.log.is_damaged());
+    assert_eq!((bench.actor.core.hw(), bench.end()), (Offset(0), 6));
+    // Broker 2 never had the other two, so they can go.
+    let end = broker_base::types::EpochEnd {
+        epoch: LeaderEpoch(1),
+        end: Offset(2),
+    };
+    bench.answered(LeaderSaid::Diverging(end), Bytes::new(), 0);
+    assert_eq!(bench.end(), 2);
+    // Its producer is known again, though it could not be read at first.
+    bench.image(meta(1, 3, 3, &[1, 2]));
+    bench.produce(Acks::All, &[0]);
+    assert_eq!(bench.end(), 2);
+}
+
+#[test]
+fn the_leaders_log_parts_where_the_damage_is() {
+    let mut bench = damaged();
+    bench.image(meta(2, 2, 2, &[1, 2]));
+    let said = LeaderSaid::Records {
+        first: Some((Offset(0), LeaderEpoch(2))),
+        leader_hw: Offset(0),
+    };
+    bench.answered(said, first_batch(2), 0);
+    assert_eq!(bench.end(), 0);
+    assert!(!bench.actor.log.is_damaged());
+}
+
+#[test]
+fn damage_that_the_leader_has_deleted_is_deleted_here() {
+    let mut bench = damaged();
+    bench.image(meta(2, 2, 2, &[1, 2]));
+    let log_start = Offset(4);
+    bench.answered(LeaderSaid::OutOfRange { log_start }, Bytes::new(), 4);
+    assert!(!bench.actor.log.is_damaged());
+    assert_eq!((bench.actor.log.log_start(), bench.end()), (log_start, 6));
+}
+
+#[test]
+fn a_leader_writes_what_was_flipped_again_as_it_was() {
+    let mut bench = damaged();
+    bench.image(meta(1, 2, 2, &[1, 2]));
+    bench.commit();
+    assert!(!bench.actor.log.is_damaged());
+    let read = bench.actor.log.snapshot();
+    let read = read.read(Offset(0), Offset(2), 1 << 20, true);
+    assert_eq!(read.expect("sound").into_bytes(), first_batch(1));
+    bench.produce(Acks::All, &[0]);
+    assert_eq!(bench.end(), 6, "its producer is known");
+}
+
+#[tokio::test]
+async fn while_the_log_cannot_be_read_an_idempotent_producer_is_told_to_try_again() {
+    let disk = MemoryStorage::new();
+    let mut bench = started(&disk, BugSet::NONE);
+    bench.image(meta(1, 1, 1, &[1, 2]));
+    bench.produce(Acks::All, &[0]);
+    bench.commit();
+    drop(bench);
+    let store = store_on(&disk, BugSet::NONE);
+    disk.fail_reads(true);
+    let mut bench = bench_on(store, BugSet::NONE);
+    bench.image(meta(1, 2, 2, &[1, 2]));
+    let mut refused = bench.produce(Acks::All, &[0]);
+    let again = Err(ResponseError::KafkaStorageError);
+    assert_eq!(told(&mut refused[0]), Some(again));
+    disk.fail_reads(false);
+    bench.actor.read_again_at = Duration::ZERO;
+    bench.produce(Acks::All, &[0]);
+    assert_eq!(bench.end(), 2, "the batch is known to be there");
+    assert!(bench.actor.log.is_damaged(), "as far as is known");
+    bench.turn(vec![Message::Tick]);
+    assert!(!bench.actor.log.is_damaged(), "it can be read again");
+}
+
+/// Five batches that are not committed fill what is remembered of a producer. They are cut, and
+/// those before them were deleted.
+#[test]
+fn who_wrote_what_is_deleted_is_known_after_a_truncation_without_reading_the_log() {
+    let disk = MemoryStorage::new();
+    let mut bench = started(&disk, BugSet::NONE);
+    bench.image(meta(1, 1, 1, &[1, 2]));
+    bench.produce(Acks::All, &[0]);
+    bench.commit();
+    bench.fetched(1, 2);
+    bench.produce(Acks::All, &[2, 4, 6, 8, 10]);
+    bench.commit();
+    let (reply, _) = oneshot::channel();
+    let before = None;
+    bench.turn(vec![Message::Delete { before, reply }]);
+    bench.commit();
+    assert_eq!(bench.actor.log.log_start(), Offset(2));
+    bench.image(meta(2, 2, 2, &[1, 2]));
+    disk.fail_reads(true);
+    let end = broker_base::types::EpochEnd {
+        epoch: LeaderEpoch(1),
+        end: Offset(2),
+    };
+    bench.answered(LeaderSaid::Diverging(end), Bytes::new(), 2);
+    assert_eq!(bench.end(), 2);
+    bench.image(meta(1, 3, 3, &[1, 2]));
+    bench.produce(Acks::All, &[2]);
+    assert_eq!(bench.end(), 4, "its next batch is welcome");
+    bench.produce(Acks::All, &[0]);
+    assert_eq!(bench.end(), 4, "its first is a repetition");
+}
+
+/// One answer tells a follower that batches are committed, and that they were deleted.
+#[test]
+fn who_wrote_what_is_committed_and_deleted_at_once_is_known() {
+    let disk = MemoryStorage::new();
+    let mut bench = started(&disk, BugSet::NONE);
+    bench.image(meta(2, 1, 1, &[1, 2]));
+    let said = |first, leader_hw| LeaderSaid::Records {
+        first,
+        leader_hw: Offset(leader_hw),
+    };
+    let both = [stored(0, 1), stored(2, 1)].concat();
+    bench.answered(said(Some((Offset(0), LeaderEpoch(1))), 2), both.into(), 0);
+    bench.answered(said(None, 4), Bytes::new(), 4);
+    assert_eq!(bench.actor.log.log_start(), Offset(4));
+    drop(bench);
+    let mut bench = started(&disk, BugSet::NONE);
+    bench.image(meta(1, 2, 2, &[1, 2]));
+    bench.produce(Acks::All, &[2]);
+    assert_eq!(bench.end(), 4, "it is a repetition");
+    bench.produce(Acks::All, &[4]);
+    assert_eq!(bench.end(), 6, "it is the next one");
+}
+
+#[test]
+fn what_is_known_of_a_damaged_log_is_not_written_down() {
+    let mut bench = damaged();
+    let known = bench.actor.producers.as_mut().expect("the rest was read");
+    known.commit(Offset(6));
+    assert!(!known.is_worth_writing(Offset(6), true));
+}
+
+/// What a leader says to a fetch of broker 2.
+fn judged(bench: &mut Bench, epoch: i32, offset: i64, last: Option<i32>) -> FetchOutcome {
+    let fetch = fetch(2, epoch, offset, last);
+    let Actor { core, log, .. } = &mut bench.actor;
+    core.fetch(&fetch, log, Duration::ZERO).0
+}
+
+/// Broker 2 has records of epoch 1 where others were committed in epoch 2, and deleted since. It
+/// would remember their producer, and acknowledge what is nowhere.
+#[test]
+fn a_log_that_parted_among_deleted_records_is_told_where() {
+    let mut bench = started(&MemoryStorage::new(), BugSet::NONE);
+    bench.image(meta(1, 2, 2, &[1, 2]));
+    bench.produce(Acks::All, &[0]);
+    bench.commit();
+    bench.fetched(2, 2);
+    let (reply, _) = oneshot::channel();
+    let before = None;
+    bench.turn(vec![Message::Delete { before, reply }]);
+    assert_eq!(bench.actor.log.log_start(), Offset(2));
+    let (epoch, end) = (LeaderEpoch(1), Offset(0));
+    let parted = FetchOutcome::Diverging(broker_base::types::EpochEnd { epoch, end });
+    assert_eq!(judged(&mut bench, 2, 2, Some(1)), parted);
+    assert_eq!(judged(&mut bench, 2, 2, Some(2)), FetchOutcome::Recorded);
+}
+
+#[test]
+fn a_log_that_began_anew_takes_nobodys_word_for_what_was_before() {
+    let mut bench = started(&MemoryStorage::new(), BugSet::NONE);
+    bench.image(meta(2, 1, 1, &[1, 2]));
+    let log_start = Offset(1);
+    bench.answered(LeaderSaid::OutOfRange { log_start }, Bytes::new(), 1);
+    bench.image(meta(1, 2, 2, &[1, 2]));
+    let anew = FetchOutcome::OutOfRange { log_start };
+    assert_eq!(judged(&mut bench, 2, 1, Some(1)), anew);
+    assert_eq!(judged(&mut bench, 2, 1, None), FetchOutcome::Recorded);
+}
+
+#[test]
+fn a_log_that_begins_within_a_batch_begins_with_that_batch() {
+    let mut bench = started(&MemoryStorage::new(), BugSet::NONE);
+    bench.image(meta(2, 1, 1, &[1, 2]));
+    let log_start = Offset(1);
+    bench.answered(LeaderSaid::OutOfRange { log_start }, Bytes::new(), 1);
+    let said = LeaderSaid::Records {
+        first: Some((Offset(0), LeaderEpoch(1))),
+        leader_hw: Offset(2),
+    };
+    bench.answered(said, first_batch(1), 1);
+    assert_eq!((bench.end(), bench.actor.log.log_start()), (2, Offset(1)));
+}
+
+#[test]
+fn what_a_follower_has_deleted_is_not_read_from_a_new_leader() {
+    let mut bench = leading(BugSet::NONE);
+    bench.produce(Acks::All, &[0, 2]);
+    bench.commit();
+    let (reply, _) = oneshot::channel();
+    let log_start = Offset(3);
+    let fetch = fetch(2, 1, 4, Some(1));
+    bench.turn(vec![Message::Fetch {
+        fetch,
+        log_start,
+        reply,
+    }]);
+    assert_eq!(bench.actor.log.log_start(), log_start);
+}
+
+/// A start reads the log from the newest note on.
+#[test]
+fn a_log_without_idempotent_producers_is_not_read_from_its_beginning() {
+    let mut bench = leading(BugSet::NONE);
+    let noted = |bench: &Bench| {
+        let log = bench.actor.log.snapshot();
+        log.producers().map(|(as_of, _)| as_of).max()
+    };
+    bench.produce(Acks::All, &[0]);
+    let producers = bench.actor.producers.as_mut().expect("known");
+    (0..2_000).for_each(|_| producers.passed_one());
+    bench.commit();
+    assert_eq!(noted(&bench), Some(Offset(0)), "nothing is committed");
+    bench.fetched(1, 2);
+    assert_eq!(noted(&bench), Some(Offset(2)));
+}
+
+#[test]
+fn what_a_disk_refuses_to_read_for_long_counts_as_lost() {
+    let disk = MemoryStorage::new();
+    let mut bench = started(&disk, BugSet::NONE);
+    bench.image(meta(1, 1, 1, &[1, 2]));
+    bench.produce(Acks::All, &[0]);
+    bench.commit();
+    bench.fetched(1, 2);
+    bench.actor.log.note_high_watermark(Offset(2));
+    bench.store.checkpoint().expect("works");
+    bench.commit();
+    drop(bench);
+    let store = store_on(&disk, BugSet::NONE);
+    disk.fail_reads(true);
+    let mut bench = bench_on(store, BugSet::NONE);
+    bench.image(meta(1, 2, 2, &[1]));
+    bench.produce(Acks::One, &[2]);
+    assert_eq!(bench.end(), 2, "it may be a repetition");
+    let (place, _) = bench.actor.unreadable.expect("noted");
+    bench.actor.unreadable = Some((place, Duration::ZERO));
+    bench.actor.read_again_at = Duration::ZERO;
+    bench.produce(Acks::One, &[2]);
+    assert_eq!(bench.end(), 4, "nobody will ever know");
+    let (reply, mut deleted) = oneshot::channel();
+    let before = Some(Offset(2));
+    bench.turn(vec![Message::Delete { before, reply }]);
+    let deleted = deleted.try_recv();
+    assert!(matches!(deleted, Ok(Ok(Offset(2)))), "{deleted:?}");
+}
+
+/// The disk works again after it was given up: what it has counts again.
+#[test]
+fn what_can_be_read_again_is_remembered_again() {
+    let disk = MemoryStorage::new();
+    let mut bench = started(&disk, BugSet::NONE);
+    bench.image(meta(1, 1, 1, &[1, 2]));
+    bench.produce(Acks::All, &[0]);
+    bench.commit();
+    drop(bench);
+    let store = store_on(&disk, BugSet::NONE);
+    disk.fail_reads(true);
+    let mut bench = bench_on(store, BugSet::NONE);
+    let (place, _) = bench.actor.unreadable.expect("noted");
+    bench.actor.unreadable = Some((place, Duration::ZERO));
+    bench.actor.read_again_at = Duration::ZERO;
+    bench.image(meta(1, 2, 2, &[1]));
+    disk.fail_reads(false);
+    bench.turn(vec![Message::Tick]);
+    bench.produce(Acks::One, &[0]);
+    assert_eq!(bench.end(), 2, "it is a repetition");
+}

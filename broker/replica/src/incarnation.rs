@@ -1,0 +1,439 @@
+//! One registration of this broker: metadata images become actors, fetchers and routing.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use broker_base::types::{BrokerEpoch, BrokerId, TopicPartition};
+use broker_config::in_force::InForce;
+use broker_controller::image::{MetadataImage, TopicImage};
+use broker_replication::alarm::Limits;
+use broker_replication::cluster::PartitionMeta;
+use broker_replication::core::Settings;
+use broker_runtime::{clock, exec};
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::Instant;
+use tracing::{error, info, warn};
+
+use crate::actor::{Actor, Parts};
+use crate::fetcher::FetcherParts;
+use crate::manager::ReplicaManager;
+use crate::partition::{Message, Partition};
+use crate::routing::{Routing, TopicRoute};
+use crate::shared::Shared;
+use crate::{fetcher, scrub};
+
+/// How often leaders look for laggards and send proposals again.
+const TICK: Duration = Duration::from_millis(200);
+
+/// How often high watermarks are checkpointed.
+const CHECKPOINT: Duration = Duration::from_secs(5);
+
+impl ReplicaManager {
+    /// Applies images until [`ReplicaManager::stop`] is called; then every partition's log has
+    /// been given back.
+    pub async fn run(self: Arc<Self>) {
+        let mut stopping = self.stopping.subscribe();
+        let mut epochs = self.meta.watch_broker_epoch();
+        loop {
+            let Some(epoch) = *epochs.borrow_and_update() else {
+                tokio::select! {
+                    biased;
+                    () = turned_true(&mut stopping) => return,
+                    changed = epochs.changed() => match changed {
+                        Ok(()) => continue,
+                        Err(_) => return,
+                    },
+                }
+            };
+            let incarnation = Incarnation::new(Arc::clone(&self), epoch);
+            if incarnation.run(&mut stopping, &mut epochs).await.is_none() {
+                return;
+            }
+            warn!("this broker was registered anew: its replicas start over");
+        }
+    }
+}
+
+/// The partitions under one registration of this broker.
+struct Incarnation {
+    manager: Arc<ReplicaManager>,
+    shared: Arc<Shared>,
+    held: BTreeMap<TopicPartition, Held>,
+    fetchers: BTreeMap<BrokerId, tokio::task::JoinHandle<()>>,
+    ended: watch::Sender<bool>,
+    /// How many deleted topics the store has been cleared of.
+    deletions: usize,
+    /// When there last was nothing to erase.
+    erased: Instant,
+}
+
+impl Incarnation {
+    fn new(manager: Arc<ReplicaManager>, broker_epoch: BrokerEpoch) -> Self {
+        let config = &manager.config;
+        let shared = Arc::new(Shared {
+            settings: Settings {
+                me: config.id,
+                broker_epoch,
+                durability: config.durability,
+                lag_time_max: config.replica_lag_time_max,
+                bugs: config.bugs,
+            },
+            meta: manager.meta.clone(),
+            started: manager.started,
+            following: watch::Sender::new(0),
+            inbox: Arc::clone(&manager.inbox),
+            alarm_limits: Limits {
+                stalled_for: config.watermark_alarm,
+                behind: config.follower_lag_alarm,
+            },
+            alarms: Arc::clone(&manager.alarms),
+        });
+        Self {
+            manager,
+            shared,
+            held: BTreeMap::new(),
+            fetchers: BTreeMap::new(),
+            ended: watch::Sender::new(false),
+            deletions: 0,
+            erased: Instant::now(),
+        }
+    }
+
+    /// Until the broker stops (`None`) or is registered anew.
+    async fn run(
+        mut self,
+        stopping: &mut watch::Receiver<bool>,
+        epochs: &mut watch::Receiver<Option<BrokerEpoch>>,
+    ) -> Option<()> {
+        let mut images = self.manager.meta.watch_image();
+        let mut ticks = tokio::time::interval(TICK);
+        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut checkpoints = tokio::time::interval(CHECKPOINT);
+        let mut retentions =
+            tokio::time::interval(self.manager.config.log_retention_check_interval);
+        retentions.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        images.mark_changed();
+        let scrub = scrub::run(
+            Arc::clone(&self.manager),
+            self.manager.config.log_scrub_bytes_per_second,
+            self.ended.subscribe(),
+        );
+        let scrub = exec::spawn("scrub", scrub);
+        let again = loop {
+            let event = tokio::select! {
+                biased;
+                () = turned_true(stopping) => Event::Stop,
+                changed = epochs.changed() => changed.map_or(Event::Stop, |()| Event::Registered),
+                changed = images.changed() => changed.map_or(Event::Stop, |()| Event::Image),
+                _ = ticks.tick() => Event::Tick,
+                _ = checkpoints.tick() => Event::Checkpoint,
+                _ = retentions.tick() => Event::Retain,
+            };
+            match event {
+                Event::Stop => break None,
+                Event::Registered => break Some(()),
+                Event::Image => {
+                    let image = images.borrow_and_update().clone();
+                    self.apply(&image).await;
+                }
+                Event::Tick => {
+                    self.tick();
+                    self.erase_deleted();
+                }
+                Event::Checkpoint => self.checkpoint(),
+                Event::Retain => self.retain(),
+            }
+        };
+        self.end().await;
+        // It ended, or it panicked and has said so.
+        let _ = scrub.await;
+        again
+    }
+
+    fn checkpoint(&self) {
+        if let Err(error) = self.manager.store.checkpoint() {
+            warn!(%error, "high watermarks are not checkpointed");
+        }
+    }
+
+    /// Time matters to who leads others. A leader without followers has nobody to watch and
+    /// nothing to propose: of those there may be thousands.
+    fn tick(&self) {
+        for held in self.held.values() {
+            let has_followers = held
+                .told
+                .as_ref()
+                .is_some_and(|told| told.replicas.len() > 1);
+            if has_followers && held.partition.view().is_leader() {
+                held.partition.send(Message::Tick);
+            }
+        }
+    }
+
+    /// Has leaders delete what is old, or too much. Followers follow their leader's log start.
+    fn retain(&self) {
+        let now = clock::unix_millis();
+        let routing = self.manager.routing();
+        for topic in routing
+            .by_id
+            .values()
+            .filter(|topic| topic.retention.deletes())
+        {
+            let retention = topic.retention;
+            let held = topic.partitions.iter().flatten();
+            for partition in held.filter(|partition| partition.view().is_leader()) {
+                partition.send(Message::Retain { retention, now });
+            }
+        }
+    }
+
+    fn erase_deleted(&mut self) {
+        if !self.manager.store.erase_deleted(self.erased.elapsed()) {
+            self.erased = Instant::now();
+        }
+    }
+
+    async fn apply(&mut self, image: &MetadataImage) {
+        let me = self.shared.settings.me;
+        let broker_epoch = self.shared.settings.broker_epoch;
+        let knows_me = image.brokers.get(&me);
+        if knows_me.is_none_or(|broker| broker.epoch != broker_epoch) {
+            return;
+        }
+        self.remove_deleted(image).await;
+        let mut topics_changed = self.routing_differs(image);
+        for topic in image.topics.values() {
+            for (index, partition) in topic.partitions.iter().enumerate() {
+                if !partition.replicas.contains(&me) {
+                    continue;
+                }
+                let index = i32::try_from(index).expect("partition numbers fit in 32 bits");
+                let tp = TopicPartition {
+                    topic: topic.id,
+                    partition: index,
+                };
+                if !self.held.contains_key(&tp) {
+                    topics_changed |= self.open(tp, &topic.name);
+                }
+                self.tell(tp, image);
+            }
+        }
+        if topics_changed {
+            self.publish(image);
+        }
+        self.start_fetchers(image);
+        self.manager.applied.send_replace(image.index);
+    }
+
+    fn routing_differs(&self, image: &MetadataImage) -> bool {
+        let routing = self.manager.routing.load();
+        routing.by_id.len() != image.topics.len()
+            || image.topics.iter().any(|(id, topic)| {
+                let known = routing.by_id.get(id);
+                known.is_none_or(|route| {
+                    route.partitions.len() != topic.partitions.len()
+                        || route.configs_index != configs_index(image, topic)
+                })
+            })
+    }
+
+    /// Opens the log of a partition that this broker is to hold, and starts its writer.
+    fn open(&mut self, tp: TopicPartition, topic: &str) -> bool {
+        let (mailbox, receiver) = mpsc::unbounded_channel();
+        let held_pending = Arc::new(AtomicBool::new(false));
+        let on_held = {
+            let mailbox = mailbox.downgrade();
+            let pending = Arc::clone(&held_pending);
+            Arc::new(move || {
+                if !pending.swap(true, Ordering::AcqRel)
+                    && let Some(mailbox) = mailbox.upgrade()
+                {
+                    // A partition that has ended wants to know no more.
+                    let _ = mailbox.send(Message::Held);
+                }
+            })
+        };
+        let log = match self.manager.store.partition(tp, on_held) {
+            Ok(log) => log,
+            Err(error) => {
+                error!(partition = %tp, %error, "this replica stays closed");
+                return false;
+            }
+        };
+        let actor = Actor::new(Parts {
+            shared: Arc::clone(&self.shared),
+            log,
+            mailbox: receiver,
+            own_mailbox: mailbox.downgrade(),
+            held_pending,
+        });
+        let partition = Arc::new(Partition::new(
+            tp,
+            Arc::from(topic),
+            mailbox,
+            actor.published(),
+            Arc::clone(&self.shared.inbox),
+        ));
+        exec::spawn("partition", actor.run());
+        let told = None;
+        self.held.insert(tp, Held { partition, told });
+        true
+    }
+
+    /// Tells a partition what the image says of it, if that is news.
+    fn tell(&mut self, tp: TopicPartition, image: &MetadataImage) {
+        let (Some(held), Some(meta)) = (self.held.get_mut(&tp), PartitionMeta::of(image, tp))
+        else {
+            return;
+        };
+        if held.told.as_deref() != Some(&meta) {
+            let meta = Arc::new(meta);
+            held.told = Some(Arc::clone(&meta));
+            held.partition.send(Message::Image(meta));
+        }
+    }
+
+    async fn remove_deleted(&mut self, image: &MetadataImage) {
+        let gone: Vec<_> = self
+            .held
+            .keys()
+            .filter(|tp| !image.topics.contains_key(&tp.topic))
+            .copied()
+            .collect();
+        for tp in &gone {
+            if let Some(held) = self.held.remove(tp) {
+                info!(partition = %tp, topic = held.partition.topic(), "the topic was deleted");
+                stop(&held.partition).await;
+            }
+        }
+        let deleted = &image.deleted_topics;
+        if std::mem::replace(&mut self.deletions, deleted.len()) == deleted.len() {
+            return;
+        }
+        // The store is asked: it also has what was deleted while this broker was away.
+        let stored = self
+            .manager
+            .store
+            .partitions()
+            .into_iter()
+            .map(|tp| tp.topic);
+        let mut topics: Vec<_> = stored.filter(|topic| deleted.contains(topic)).collect();
+        topics.dedup();
+        for topic in topics {
+            if let Err(error) = self.manager.store.delete_topic(topic) {
+                warn!(%topic, %error, "the deleted topic's records stay on disk");
+            }
+        }
+    }
+
+    fn publish(&self, image: &MetadataImage) {
+        let mut routing = Routing::default();
+        let before = self.manager.routing();
+        for topic in image.topics.values() {
+            let partitions = (0..topic.partitions.len()).map(|index| {
+                let partition = i32::try_from(index).ok()?;
+                let topic = topic.id;
+                let held = self.held.get(&TopicPartition { topic, partition })?;
+                Some(Arc::clone(&held.partition))
+            });
+            let configs_index = configs_index(image, topic);
+            let (admission, retention) = match before.by_id.get(&topic.id) {
+                Some(known) if known.configs_index == configs_index => {
+                    (known.admission, known.retention)
+                }
+                Some(_) | None => {
+                    let settings = InForce::new(&self.manager.config, image, &topic.configs);
+                    (settings.admission(), settings.retention_of(&topic.name))
+                }
+            };
+            let route = Arc::new(TopicRoute {
+                admission,
+                retention,
+                configs_index,
+                id: topic.id,
+                name: Arc::from(topic.name.as_str()),
+                partitions: partitions.collect(),
+            });
+            routing.by_id.insert(topic.id, Arc::clone(&route));
+            routing.by_name.insert(topic.name.clone(), route);
+        }
+        self.manager.routing.store(Arc::new(routing));
+        // Fetchers find their partitions by the routing.
+        self.shared.following.send_modify(|version| *version += 1);
+    }
+
+    /// One fetcher for each other broker; it sleeps while it has nothing to follow there.
+    fn start_fetchers(&mut self, image: &MetadataImage) {
+        for id in image
+            .brokers
+            .keys()
+            .filter(|id| **id != self.shared.settings.me)
+        {
+            if self.fetchers.contains_key(id) {
+                continue;
+            }
+            let parts = FetcherParts {
+                leader: *id,
+                manager: Arc::clone(&self.manager),
+                settings: self.shared.settings.clone(),
+                config: Arc::clone(&self.manager.config),
+                meta: self.manager.meta.clone(),
+                store: self.manager.store.clone(),
+                following: self.shared.following.subscribe(),
+                ended: self.ended.subscribe(),
+            };
+            let task = exec::spawn("fetcher", fetcher::run(parts));
+            self.fetchers.insert(*id, task);
+        }
+    }
+
+    /// Stops fetching, then every partition.
+    async fn end(self) {
+        self.ended.send_replace(true);
+        for fetcher in self.fetchers.into_values() {
+            // It ended, or it panicked and has said so.
+            let _ = fetcher.await;
+        }
+        self.manager.routing.store(Arc::default());
+        for held in self.held.values() {
+            stop(&held.partition).await;
+        }
+        if let Err(error) = self.manager.store.checkpoint() {
+            warn!(%error, "high watermarks are not checkpointed");
+        }
+    }
+}
+
+/// What an incarnation reacts to.
+enum Event {
+    Stop,
+    Registered,
+    Image,
+    Tick,
+    Checkpoint,
+    Retain,
+}
+
+/// Until the flag is set, or nobody can set it any more.
+async fn turned_true(flag: &mut watch::Receiver<bool>) {
+    // An error says that nobody can.
+    let _ = flag.wait_for(|set| *set).await;
+}
+
+struct Held {
+    partition: Arc<Partition>,
+    told: Option<Arc<PartitionMeta>>,
+}
+
+fn configs_index(image: &MetadataImage, topic: &TopicImage) -> u64 {
+    image.configs_index.max(topic.configs_index)
+}
+
+async fn stop(partition: &Partition) {
+    let (done, ended) = oneshot::channel();
+    partition.send(Message::Stop { done });
+    // An error means that it has ended already.
+    let _ = ended.await;
+}

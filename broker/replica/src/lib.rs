@@ -1,0 +1,20 @@
+//! Runs the rules of `broker-replication` over logs and the network.
+//!
+//! Each [`partition`] is a handle on one task, its actor, which is the only writer of its log and
+//! publishes an immutable [`view`] for readers. The [`manager`] starts actors and fetchers as the
+//! metadata says.
+
+mod actor;
+mod fetcher;
+mod incarnation;
+pub mod manager;
+pub mod partition;
+pub mod publication;
+mod publish;
+pub mod routing;
+mod scrub;
+mod sequences;
+mod shared;
+mod sync;
+pub mod view;
+pub mod waiters;

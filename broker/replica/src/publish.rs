@@ -1,0 +1,72 @@
+//! From what a partition's writer owns to what readers see.
+
+use std::collections::BTreeMap;
+
+use broker_base::types::{BrokerId, Offset};
+use broker_log::PartitionLog;
+use broker_replication::alarm::{AlarmWatch, Facts};
+use broker_replication::core::{ReplicaCore, Role};
+use broker_replication::log_facts::LogFacts;
+use broker_replication::progress::Progress;
+
+use crate::shared::Shared;
+use crate::view::{FollowerView, LeadershipView, PartitionView, ViewParts, VisibleHw};
+
+/// The view of this moment.
+pub(super) fn view_of(
+    shared: &Shared,
+    core: &ReplicaCore,
+    log: &PartitionLog,
+    starts: &BTreeMap<BrokerId, Offset>,
+    alarms: &AlarmWatch,
+    visible_hw: &mut VisibleHw,
+) -> PartitionView {
+    let bugs = shared.settings.bugs;
+    let snapshot = log.snapshot();
+    let visible = visible_hw.see(core.hw(), &snapshot, shared.started.elapsed(), bugs);
+    let leadership = match core.role() {
+        Role::Follower(_) => None,
+        Role::Leader(leader) => Some(LeadershipView {
+            epoch_start: leader.epoch_start(),
+            isr: leader.isr().committed().iter().copied().collect(),
+            min_isr: leader.min_isr(),
+            log_start: log.held_log_start(),
+            followers: leader
+                .progress()
+                .iter()
+                .map(|(id, progress)| FollowerView {
+                    id: *id,
+                    offset: progress.offset(),
+                    log_start: starts.get(id).copied(),
+                })
+                .collect(),
+            is_stalled: alarms.is_stalled(),
+            behind: alarms.behind(),
+        }),
+    };
+    let parts = ViewParts {
+        leader: core.leader_id(),
+        epoch: core.epoch(),
+        partition_epoch: core.partition_epoch(),
+        leadership,
+        position: core.position(log),
+        hw: core.hw(),
+        visible_hw: visible,
+        held_end: log.held_end(),
+        log: visible_hw.beside(snapshot, bugs),
+    };
+    PartitionView::new(parts, bugs)
+}
+
+/// What alarms are about, when this replica leads.
+pub(super) fn facts_of(core: &ReplicaCore, log: &PartitionLog) -> Option<Facts> {
+    let leader = core.as_leader()?;
+    let (end, log_start) = (log.written_end(), PartitionLog::log_start(log));
+    let lag = |progress: &Progress| end.get() - progress.offset().unwrap_or(log_start).get();
+    let followers = leader.progress().iter();
+    Some(Facts {
+        hw: leader.hw().get(),
+        end,
+        lags: followers.map(|(id, known)| (*id, lag(known))).collect(),
+    })
+}

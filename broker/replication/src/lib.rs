@@ -1,0 +1,20 @@
+//! ISR replication of one partition. Begin with [`rules`]; [`core`] is the whole replica, which is
+//! a [`leader`] or a [`follower`]. Pure: `broker-replica` runs it, and the model checks this code.
+
+pub mod alarm;
+pub mod cluster;
+pub mod core;
+mod effect;
+pub mod follower;
+pub mod isr;
+pub mod leader;
+pub mod producers;
+pub mod progress;
+pub mod rules;
+mod settings;
+pub mod watermark;
+
+pub use broker_base::log_facts;
+
+#[cfg(test)]
+mod test_support;

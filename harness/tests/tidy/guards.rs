@@ -1,0 +1,171 @@
+//! Purity, seams and locks: what lets the shipped broker run in a model and in a simulation.
+
+use crate::crates;
+use crate::source::Source;
+
+/// Files that decide, in crates that also act.
+const PURE_FILES: &[&str] = &[
+    "broker/meta/src/sessions.rs",
+    "broker/meta/src/voter_recovery.rs",
+    "nemesis/src/schedule.rs",
+];
+
+/// Whether it is code of a running broker.
+fn is_broker(source: &Source) -> bool {
+    crates::of(&source.path)
+        .is_some_and(|known| known.part() == "broker" && known.dir != "broker/model")
+}
+
+const IMPURE: &[&str] = &[
+    "tokio::",
+    "Instant",
+    "SystemTime",
+    "std::fs",
+    "TcpStream",
+    "TcpListener",
+    "UdpSocket",
+    "ToSocketAddrs",
+    "rand::rng",
+    "redb::",
+    "broker_storage",
+    "broker_runtime",
+    "broker_net",
+    "std::thread",
+];
+
+pub fn purity(source: &Source) -> Vec<String> {
+    let pure_crate = crates::of(&source.path).is_some_and(|known| known.pure);
+    if !pure_crate && !PURE_FILES.contains(&source.path.as_str()) {
+        return Vec::new();
+    }
+    let mut breaches = Vec::new();
+    for (at, line) in source.production() {
+        for import in IMPURE.iter().filter(|import| line.contains(**import)) {
+            breaches.push(source.breach(at, &format!("a pure core uses `{import}`")));
+        }
+    }
+    breaches
+}
+
+/// What only some files of the broker may use: (text, where it is allowed, mend).
+const SEAMS: &[(&str, &[&str], &str)] = &[
+    (
+        "tokio::spawn(",
+        &["broker/runtime/src/exec.rs", "broker/runtime/src/sim/"],
+        "start tasks through `exec`",
+    ),
+    (
+        "thread::spawn(",
+        &["broker/runtime/src/exec.rs"],
+        "start threads through `exec`",
+    ),
+    (
+        "thread::Builder",
+        &["broker/runtime/src/exec.rs"],
+        "start threads through `exec`",
+    ),
+    (
+        "spawn_blocking(",
+        &[],
+        "blocking work has threads of its own (`exec`)",
+    ),
+    ("tokio::net::", &["broker/net/src/"], "sockets are in `net`"),
+    (
+        "std::net::Tcp",
+        &["broker/net/src/"],
+        "sockets are in `net`",
+    ),
+    (
+        "std::fs::",
+        &["broker/storage/src/"],
+        "files are in `storage`",
+    ),
+    ("tokio::fs", &[], "files are in `storage`"),
+    (
+        ".datasync(",
+        &["broker/log/src/wal", "broker/storage/src/"],
+        "only the WAL syncs",
+    ),
+    (
+        "std::time::Instant",
+        &["broker/runtime/src/exec.rs", "broker/runtime/src/locks"],
+        "time is tokio's, or passed in",
+    ),
+    ("rand::rng()", &[], "randomness comes from the seed"),
+    ("futures::select!", &[], "its order is not seeded"),
+];
+
+pub fn seams(source: &Source) -> Vec<String> {
+    if !is_broker(source) {
+        return Vec::new();
+    }
+    let mut breaches = Vec::new();
+    for (at, line) in source.production() {
+        for (text, allowed, mend) in SEAMS {
+            let excused = allowed.iter().any(|path| source.path.starts_with(path));
+            if line.contains(text) && !excused {
+                breaches.push(source.breach(at, &format!("`{text}`: {mend}")));
+            }
+        }
+    }
+    breaches
+}
+
+/// A lock that is not the broker's own has no name, no place in the order and no figures. What
+/// stands for a disk or a machine in simulations is no part of the broker.
+pub fn locks(source: &Source) -> Vec<String> {
+    const EXCUSED: &[&str] = &[
+        "broker/runtime/src/locks",
+        "broker/runtime/src/sim/",
+        "broker/storage/src/memory.rs",
+    ];
+    let excused = EXCUSED.iter().any(|path| source.path.starts_with(path));
+    if !is_broker(source) || excused {
+        return Vec::new();
+    }
+    let mut breaches = Vec::new();
+    let mut statement = String::new();
+    for (at, line) in source.production() {
+        statement.push_str(line);
+        let foreign = ["std::sync", "tokio::sync", "parking_lot"]
+            .iter()
+            .any(|home| statement.contains(home));
+        let lock = ["Mutex", "RwLock", "Condvar"]
+            .iter()
+            .any(|name| statement.contains(name));
+        if foreign && lock {
+            breaches.push(source.breach(at, "a lock that is not of `broker_runtime::locks`"));
+        }
+        if line.contains([';', '{', '}']) && !line.contains("::{") || foreign && lock {
+            statement.clear();
+        }
+    }
+    breaches
+}
+
+#[test]
+fn a_planted_breach_is_found_in_each_crate() {
+    for known in crates::CRATES {
+        let planted = |text| Source::new(&format!("{}/src/planted.rs", known.dir), text);
+        let impure = purity(&planted("use tokio::time;"));
+        assert_eq!(impure.len(), usize::from(known.pure), "{}", known.dir);
+        if known.part() == "broker" && known.dir != "broker/model" {
+            assert_eq!(seams(&planted("tokio::spawn(async {});")).len(), 1);
+            assert_eq!(locks(&planted("a: tokio::sync::Mutex<u8>,")).len(), 1);
+            assert_eq!(
+                locks(&planted("use std::sync::{\n    Arc,\n    Mutex,\n};")).len(),
+                1
+            );
+            assert!(locks(&planted("use broker_runtime::locks::{Lock, Mutex};")).is_empty());
+        }
+    }
+}
+
+#[test]
+fn no_guard_names_a_file_that_is_gone() {
+    let files = crate::source::files();
+    let seams = SEAMS.iter().flat_map(|(_, allowed, _)| *allowed);
+    for path in PURE_FILES.iter().chain(seams) {
+        assert!(files.iter().any(|file| file.starts_with(path)), "{path}");
+    }
+}
