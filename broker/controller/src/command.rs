@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::{CodecError, Format};
 use crate::image::{Configs, Profile, Resource};
+use crate::users::Credentials;
 
 /// One entry of the metadata log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -144,6 +145,15 @@ pub enum Command {
         partition_epoch: PartitionEpoch,
         /// The same replicas.
         replicas: Vec<BrokerId>,
+    },
+    /// Replace all credentials of one user. Of metadata format 3.
+    SetUser {
+        /// Whose.
+        name: String,
+        /// The user's index as the proposer saw it, 0 for a new one: compare-and-swap.
+        seen: u64,
+        /// None: the user is deleted.
+        credentials: Credentials,
     },
 }
 
@@ -329,6 +339,7 @@ impl Command {
             | Self::DeleteTopic(_)
             | Self::CreatePartitions { .. }
             | Self::SetConfigs { .. }
+            | Self::SetUser { .. }
             | Self::ElectPreferred(_)
             | Self::ReorderReplicas { .. } => true,
         }

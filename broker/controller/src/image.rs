@@ -9,6 +9,8 @@ use broker_base::types::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::users::Users;
+
 /// One broker as the controller knows it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct BrokerImage {
@@ -168,6 +170,9 @@ pub struct MetadataImage {
     /// The entry that last altered one of these three.
     #[serde(default)]
     pub configs_index: u64,
+    /// Who may log in. The first one begins metadata format 3.
+    #[serde(default, skip_serializing_if = "Users::is_empty")]
+    pub users: Arc<Users>,
 }
 
 impl MetadataImage {

@@ -8,3 +8,4 @@ pub mod controller;
 pub mod image;
 pub mod placement;
 pub mod state;
+pub mod users;

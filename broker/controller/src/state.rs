@@ -9,7 +9,7 @@
 //! * `DeleteTopic`: by id, which is never used again;
 //! * `CreatePartitions`: names how many there are to be in all;
 //! * `SetProfiles`, `ElectPreferred`: bound to registrations, and to leaderships;
-//! * `SetConfigs`, `ReorderReplicas`: compare-and-swap;
+//! * `SetConfigs`, `SetUser`, `ReorderReplicas`: compare-and-swap;
 //! * `AlterPartition`: compare-and-swap on the partition epoch, which also grows when a proposal
 //!   is refused in a way that lets the leader take it back;
 //! * `ElectUnclean`: only where nobody leads;
@@ -29,6 +29,7 @@ use crate::image::{BrokerImage, MetadataImage, PartitionImage};
 
 mod configs;
 mod topics;
+mod users;
 
 use topics::Layout;
 
@@ -48,6 +49,12 @@ pub const SNAPSHOT_FORMAT: Format = Format {
 /// The same once all brokers are upgraded: an older one must refuse it, not read half of it.
 const UPGRADED_SNAPSHOT_FORMAT: Format = Format {
     version: 2,
+    ..SNAPSHOT_FORMAT
+};
+
+/// The same once there are users.
+const USERS_SNAPSHOT_FORMAT: Format = Format {
+    version: 3,
     ..SNAPSHOT_FORMAT
 };
 
@@ -83,6 +90,9 @@ impl MetadataState {
     /// As written down in a snapshot.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
+        if !self.image.users.is_empty() {
+            return USERS_SNAPSHOT_FORMAT.encode(&*self.image);
+        }
         match self.image.all_upgraded() {
             true => UPGRADED_SNAPSHOT_FORMAT.encode(&*self.image),
             false => SNAPSHOT_FORMAT.encode(&*self.image),
@@ -94,10 +104,9 @@ impl MetadataState {
     /// # Errors
     /// [`CodecError`].
     pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
-        let image = match bytes.first() == Some(&SNAPSHOT_FORMAT.version) {
-            true => SNAPSHOT_FORMAT.decode(bytes)?,
-            false => UPGRADED_SNAPSHOT_FORMAT.decode(bytes)?,
-        };
+        let mut older = [SNAPSHOT_FORMAT, UPGRADED_SNAPSHOT_FORMAT].into_iter();
+        let format = older.find(|format| bytes.first() == Some(&format.version));
+        let image = format.unwrap_or(USERS_SNAPSHOT_FORMAT).decode(bytes)?;
         Ok(Self::from_image(Arc::new(image)))
     }
 
@@ -173,6 +182,11 @@ impl MetadataState {
                 configs,
             } => self.set_configs(resource, seen, configs),
             Command::SetProfiles(profiles) => self.set_profiles(profiles),
+            Command::SetUser {
+                name,
+                seen,
+                credentials,
+            } => self.set_user(name, seen, credentials),
             Command::Barrier => Ok(Applied::Done),
             Command::ElectPreferred(leaderships) => Ok(self.elect_preferred(&leaderships)),
             Command::ReorderReplicas {

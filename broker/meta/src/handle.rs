@@ -43,6 +43,9 @@ pub struct Quorum {
     pub committed: u64,
     /// Entries that each voter holds, where that is known.
     pub voters: Vec<(BrokerId, Option<u64>)>,
+    /// Every voter has told the leader that it reads metadata format 3.
+    #[serde(default)]
+    pub all_read_users: bool,
 }
 
 /// Cheap to clone; every part of the broker has one.

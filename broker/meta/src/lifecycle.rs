@@ -188,6 +188,7 @@ async fn send_heartbeat(core: &Core, epoch: BrokerEpoch) -> Option<HeartbeatAnsw
         id: core.config.id,
         epoch,
         applied: core.image().index,
+        reads_users: true,
         profile: Some(Profile {
             rack: core.config.rack.clone(),
             min_insync_replicas: usize::try_from(core.config.min_insync_replicas).unwrap_or(1),

@@ -65,6 +65,9 @@ impl Core {
         if command.needs_upgrade() {
             self.upgraded().await?;
         }
+        if matches!(command, Command::SetUser { .. }) {
+            self.all_read_users().await?;
+        }
         self.complete(&mut command);
         command.check_size()?;
         let deadline = tokio::time::Instant::now() + self.propose_deadline();
@@ -95,6 +98,24 @@ impl Core {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(Rejected::NotUpgraded),
         }
+    }
+
+    /// The first user begins format 3, so a cluster without users can go back to an older broker.
+    /// Waits a little: a new controller may not have heard everybody yet.
+    async fn all_read_users(&self) -> Result<(), ProposeError> {
+        let deadline = Instant::now() + self.lease();
+        while self.image().users.is_empty() {
+            let why_not = match self.quorum().await {
+                Some(quorum) if quorum.all_read_users => break,
+                Some(_) => Rejected::NotUpgraded.into(),
+                None => ProposeError::Unknown("no leader answers".to_owned()),
+            };
+            if Instant::now() >= deadline {
+                return Err(why_not);
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+        Ok(())
     }
 
     /// Brokers have to agree on what decides safety. Until all are upgraded the image has no

@@ -250,7 +250,8 @@ impl Core {
         }
     }
 
-    async fn quorum(&self) -> Option<Quorum> {
+    /// As the leader sees it.
+    pub async fn quorum(&self) -> Option<Quorum> {
         let leader = self.peers.get(self.leader()?);
         let Some(leader) = leader.filter(|_| self.image().all_upgraded()) else {
             return self.quorum_here();
@@ -262,10 +263,13 @@ impl Core {
     }
 
     fn quorum_here(&self) -> Option<Quorum> {
+        let voters = self.config.voters.len();
+        let all_read_users = self.sessions().all_read_users(voters, &self.image());
         let metrics = self.metrics.borrow();
         let held = metrics.replication.as_ref()?.iter();
         let held = held.map(|(node, last)| (broker_id(*node), last.map(|id| id.index + 1)));
         Some(Quorum {
+            all_read_users,
             leader: self.config.id,
             term: metrics.current_term,
             committed: metrics.last_applied?.index + 1,

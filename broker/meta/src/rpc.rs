@@ -82,6 +82,9 @@ pub struct Heartbeat {
     /// controller of format 1 drops what it does not know, and logs must not differ.
     #[serde(default)]
     pub profile: Option<Profile>,
+    /// Says that it reads metadata format 3.
+    #[serde(default)]
+    pub reads_users: bool,
 }
 
 /// The answer to a call of the same kind.

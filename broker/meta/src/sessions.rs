@@ -36,6 +36,8 @@ pub struct Sessions {
     brokers: BTreeMap<BrokerId, Session>,
     /// What each has told of itself, and in which registration.
     profiles: BTreeMap<BrokerId, (BrokerEpoch, Profile)>,
+    /// The registrations that have said that they read metadata format 3.
+    read_users: BTreeMap<BrokerId, BrokerEpoch>,
     /// Rules that are switched off.
     bugs: BugSet,
 }
@@ -59,6 +61,7 @@ impl Sessions {
             last_review: Duration::ZERO,
             brokers: BTreeMap::new(),
             profiles: BTreeMap::new(),
+            read_users: BTreeMap::new(),
             bugs: BugSet::NONE,
         }
     }
@@ -144,6 +147,15 @@ impl Sessions {
         }
     }
 
+    /// Whether each of the `voters`, as it is registered now, reads metadata format 3.
+    #[must_use]
+    pub fn all_read_users(&self, voters: usize, image: &MetadataImage) -> bool {
+        let said = self.read_users.iter();
+        said.filter(|(id, epoch)| is_registered(image, **id, **epoch))
+            .count()
+            == voters
+    }
+
     /// One session for every registration in `image`, and no other.
     fn follow(&mut self, now: Duration, image: &MetadataImage) {
         self.brokers.retain(|id, _| image.brokers.contains_key(id));
@@ -188,6 +200,9 @@ impl Sessions {
             && is_registered(image, id, heartbeat.epoch)
         {
             self.profiles.insert(id, (heartbeat.epoch, profile));
+            if heartbeat.reads_users {
+                self.read_users.insert(id, heartbeat.epoch);
+            }
         }
         match self.brokers.get_mut(&id) {
             Some(Session::Open { epoch, deadline }) if *epoch == heartbeat.epoch => {
@@ -258,6 +273,7 @@ mod tests {
             epoch: BrokerEpoch(epoch),
             applied,
             profile: None,
+            reads_users: false,
         }
     }
 
@@ -291,6 +307,7 @@ mod tests {
             at(2),
             Heartbeat {
                 profile,
+                reads_users: false,
                 ..beat(7, 7)
             },
             &first,
