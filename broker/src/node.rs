@@ -11,6 +11,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_security::tls::Tls;
+use broker_security::users_file::{self, Passwords};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -18,7 +20,7 @@ use uuid::Uuid;
 
 use crate::admin;
 use crate::admin::exposition::{ListenerSources, Sources};
-use crate::api::Context;
+use crate::api::{Context, first_users, login};
 use crate::config::BrokerConfig;
 use crate::config::cli::{EXIT_CONFIG, EXIT_INTERNAL, EXIT_IO};
 use crate::exec;
@@ -89,6 +91,9 @@ pub enum NodeError {
     /// The metadata actor cannot go on.
     #[error(transparent)]
     Meta(#[from] MetaError),
+    /// A certificate, a key or the file of users cannot be used.
+    #[error("{0}")]
+    Security(String),
 }
 
 impl NodeError {
@@ -96,7 +101,7 @@ impl NodeError {
     #[must_use]
     pub const fn exit_code(&self) -> i32 {
         match self {
-            NodeError::Log(OpenError::Foreign { .. }) => EXIT_CONFIG,
+            NodeError::Log(OpenError::Foreign { .. }) | NodeError::Security(_) => EXIT_CONFIG,
             NodeError::Log(_) | NodeError::Listen { .. } => EXIT_IO,
             NodeError::Meta(MetaError::Listen { .. } | MetaError::Store { .. }) => EXIT_IO,
             NodeError::Meta(MetaError::Config(_) | MetaError::Superseded(_)) => EXIT_CONFIG,
@@ -139,6 +144,25 @@ struct Sockets {
     admin: TcpListener,
 }
 
+/// What the files of TLS and SASL hold.
+struct Secrets {
+    tls: Option<Tls>,
+    first_users: Passwords,
+}
+
+impl Secrets {
+    fn read(config: &BrokerConfig) -> Result<Self, NodeError> {
+        let users = config.security.users_file.as_deref().map(users_file::read);
+        Ok(Self {
+            first_users: users
+                .transpose()
+                .map_err(NodeError::Security)?
+                .unwrap_or_default(),
+            tls: Tls::start(&config.security).map_err(NodeError::Security)?,
+        })
+    }
+}
+
 impl Node {
     /// Starts a broker. A port of 0 becomes one that is free, in the listeners' addresses and in
     /// what is advertised.
@@ -146,6 +170,7 @@ impl Node {
     /// # Errors
     /// [`NodeError`]; nothing is left running then.
     pub async fn start(mut config: BrokerConfig) -> Result<Self, NodeError> {
+        let secrets = Secrets::read(&config)?;
         // From the operating system's entropy: a log that is begun now is told from all others.
         let store = LogStore::open(log_config(&config, Uuid::new_v4()))?;
         let sockets = listen(&mut config, &store).await?;
@@ -155,7 +180,7 @@ impl Node {
             ..MetaOptions::new(config.clone(), true)
         };
         let meta = meta_node::start_with(options).await?;
-        Ok(Self::assemble(config, store, meta, sockets))
+        Ok(Self::assemble(config, store, meta, sockets, secrets))
     }
 
     /// Starts a broker without a thread of its own, on a disk that is handed to it: everything
@@ -171,6 +196,7 @@ impl Node {
             sync_time,
             snapshot_every,
         } = ground;
+        let secrets = Secrets::read(&config)?;
         let store =
             LogStore::open_manual(log_config(&config, incarnation), storage.clone(), on_fatal)?;
         exec::spawn("wal-committer", store.driver(sync_time));
@@ -185,7 +211,7 @@ impl Node {
             snapshot_every,
         };
         let meta = meta_node::start_here(options).await?;
-        Ok(Self::assemble(config, store, meta, sockets))
+        Ok(Self::assemble(config, store, meta, sockets, secrets))
     }
 
     fn assemble(
@@ -193,6 +219,7 @@ impl Node {
         store: LogStore,
         meta: MetaNode,
         sockets: Sockets,
+        secrets: Secrets,
     ) -> Self {
         let handle = meta.handle();
         let replicas = ReplicaManager::new(config.clone(), handle.clone(), store.clone());
@@ -211,14 +238,20 @@ impl Node {
         let mut listeners = Vec::new();
         let replication_budget = Budget::new(REPLICATION_REQUEST_BYTES);
         let doors = [
-            (ListenerKind::Client, sockets.client, budget.clone()),
+            (
+                ListenerKind::Client,
+                sockets.client,
+                budget.clone(),
+                Some(secrets),
+            ),
             (
                 ListenerKind::Replication,
                 sockets.replication,
                 replication_budget,
+                None,
             ),
         ];
-        for (kind, socket, budget) in doors {
+        for (kind, socket, budget, secrets) in doors {
             let counts = Arc::new(ListenerCounts::default());
             let requests = Arc::new(RequestMetrics::new(kind));
             let listener = Listener {
@@ -230,7 +263,15 @@ impl Node {
             };
             sources.insert(kind, ListenerSources { counts, requests });
             let stop = stop_listeners.subscribe();
-            let known = is_in_cluster(config.clone(), context.meta.clone());
+            let (gate, users) = secrets
+                .map(|Secrets { tls, first_users }| {
+                    (
+                        login::gate(context.clone(), listener.service.clone(), tls),
+                        first_users,
+                    )
+                })
+                .unzip();
+            let known = may_serve(context.clone(), users);
             listeners.push(exec::spawn("listener", async move {
                 let mut stop_early = stop.clone();
                 tokio::select! {
@@ -238,7 +279,7 @@ impl Node {
                     () = net::stopped(&mut stop_early) => return,
                     () = known => {}
                 }
-                listener.run(socket, stop).await;
+                listener.run_behind(gate.flatten(), socket, stop).await;
             }));
         }
         let sources = Arc::new(Sources {
@@ -398,6 +439,28 @@ async fn bind(config: &mut BrokerConfig) -> Result<Sockets, NodeError> {
         replication,
         admin,
     })
+}
+
+/// A port that asks for a login opens once the first users are there: a client that is told that
+/// its password is wrong gives up.
+async fn may_serve(context: Arc<Context>, users: Option<Passwords>) {
+    let Context { config, meta, .. } = &*context;
+    is_in_cluster(config.clone(), meta.clone()).await;
+    let Some(users) = users else { return };
+    if !config.security.mechanisms.is_empty() {
+        first_users::add(meta.clone(), users).await;
+        if meta
+            .image()
+            .users
+            .values()
+            .all(|user| user.credentials.is_empty())
+        {
+            tracing::warn!("the cluster has no users, so nobody can log in: see --sasl-users-file");
+        }
+    } else if !users.is_empty() {
+        tracing::warn!("sasl-users-file: nobody is asked to log in without --sasl-mechanisms");
+        exec::spawn("first-users", first_users::add(meta.clone(), users));
+    }
 }
 
 /// Ends when this process is registered and was unfenced, which the controller does when it has

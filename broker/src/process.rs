@@ -88,7 +88,8 @@ fn serve(mut settings: Serve) -> ExitCode {
     contain::abort_on_other_panics(EXIT_INTERNAL);
     let open_files = raise_open_files_limit();
     let fitted = open_files.and_then(|limit| node::fit_connections(&mut settings.config, limit));
-    for warning in settings.warnings.iter().chain(&fitted) {
+    let open = crate::config::check::exposure(&settings.config);
+    for warning in settings.warnings.iter().chain(&fitted).chain(&open) {
         tracing::warn!("{warning}");
     }
     // Two workers: the data path is not made faster by more on the machines that this is for,

@@ -180,6 +180,18 @@ impl Dispatcher {
             ApiKey::DescribeTopicPartitions => {
                 crate::describe_topic_partitions::handle(ctx, version, decode(key, version, body)?)
             }
+            ApiKey::SaslHandshake => crate::sasl::handshake_out_of_turn(version),
+            ApiKey::SaslAuthenticate => crate::sasl::authenticate_out_of_turn(version),
+            ApiKey::DescribeUserScramCredentials => crate::describe_user_scram_credentials::handle(
+                ctx,
+                version,
+                decode(key, version, body)?,
+            ),
+            ApiKey::AlterUserScramCredentials => crate::alter_user_scram_credentials::handle(
+                ctx,
+                version,
+                decode(key, version, body)?,
+            ),
             _ => unreachable!("{key:?} is in the table of versions but has no handler"),
         })
     }
@@ -219,7 +231,11 @@ fn at_once(answer: Answer) -> PendingAnswer {
     Box::pin(std::future::ready(answer))
 }
 
-fn decode<R: Decodable>(key: ApiKey, version: i16, mut body: Bytes) -> Result<R, RequestError> {
+pub(crate) fn decode<R: Decodable>(
+    key: ApiKey,
+    version: i16,
+    mut body: Bytes,
+) -> Result<R, RequestError> {
     R::decode(&mut body, version).map_err(|error| RequestError::Body {
         key,
         version,
@@ -228,7 +244,7 @@ fn decode<R: Decodable>(key: ApiKey, version: i16, mut body: Bytes) -> Result<R,
 }
 
 /// Puts the header before the body.
-fn finish(head: &RequestHead, reply: Reply) -> Answer {
+pub(crate) fn finish(head: &RequestHead, reply: Reply) -> Answer {
     match reply {
         Reply::Body(body) => {
             let RequestHead { key, version, .. } = *head;

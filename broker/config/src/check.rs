@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::BrokerConfig;
+use crate::security::Mechanism;
 
 /// Everything that does not fit together in `config`, each with the mend. `given` says whether a
 /// setting was given (by name) or is a default.
@@ -14,7 +15,63 @@ pub fn problems(config: &BrokerConfig, given: &dyn Fn(&str) -> bool) -> Vec<Stri
     listeners(config, &mut found);
     sizes(config, given, &mut found);
     times(config, &mut found);
+    let security = &config.security;
+    let tls = [
+        &security.certificate_file,
+        &security.key_file,
+        &security.client_ca_file,
+    ];
+    if tls.iter().any(|file| file.is_some()) && tls[..2].iter().any(|file| file.is_none()) {
+        found.push("TLS needs both tls-certificate-file and tls-key-file".to_owned());
+    }
     found
+}
+
+/// What other machines can reach without TLS or without logging in, in one sentence.
+#[must_use]
+pub fn exposure(config: &BrokerConfig) -> Option<String> {
+    let security = &config.security;
+    let logs_in = !security.mechanisms.is_empty() || security.client_ca_file.is_some();
+    let clients = match (security.certificate_file.is_some(), logs_in) {
+        (true, true) => None,
+        (true, false) => Some("anybody may read, write and delete: see --sasl-mechanisms"),
+        (false, false) => Some(
+            "anybody may read, write and delete: see --tls-certificate-file and --sasl-mechanisms",
+        ),
+        (false, true) if security.mechanisms.contains(&Mechanism::Plain) => {
+            Some("passwords and records travel in clear: see --tls-certificate-file")
+        }
+        (false, true) => Some("records travel in clear: see --tls-certificate-file"),
+    };
+    let listeners = [
+        ("client", config.client_listen, clients),
+        (
+            "replication",
+            config.replication_listen,
+            Some("anybody may read records and pose as a follower"),
+        ),
+        (
+            "controller",
+            config.controller_listen,
+            Some("anybody may change metadata and users"),
+        ),
+        (
+            "admin",
+            config.admin_listen,
+            Some("anybody may read metrics and order unclean elections"),
+        ),
+    ];
+    let open: Vec<_> = listeners
+        .into_iter()
+        .filter(|(_, address, _)| !address.ip().to_canonical().is_loopback())
+        .filter_map(|(name, address, what)| Some(format!("{name} port {address} ({})", what?)))
+        .collect();
+    (!open.is_empty()).then(|| {
+        format!(
+            "open to the network, so keep it private: {}",
+            open.join("; ")
+        )
+    })
 }
 
 fn voters(config: &BrokerConfig, found: &mut Vec<String>) {
@@ -171,5 +228,20 @@ mod tests {
         assert!(found[0].starts_with("min-insync-replicas"), "{found:?}");
         let found = problems_of(|c| c.broker_session_timeout = c.broker_heartbeat_interval);
         assert!(found[0].starts_with("broker-session"), "{found:?}");
+    }
+
+    #[test]
+    fn what_is_open_beyond_loopback_is_said() {
+        let mut config = BrokerConfig::default();
+        assert_eq!(exposure(&config), None);
+        config.client_listen.set_ip([0; 4].into());
+        assert!(exposure(&config).unwrap().contains("0.0.0.0:9092 (anybody"));
+        config.security.mechanisms = vec![Mechanism::Plain];
+        assert!(exposure(&config).unwrap().contains("passwords"));
+        config.security.certificate_file = Some("broker.pem".into());
+        assert!(problems(&config, &|_| false)[0].contains("tls-key-file"));
+        assert_eq!(exposure(&config), None);
+        config.controller_listen.set_ip([0; 4].into());
+        assert!(exposure(&config).unwrap().contains("controller port"));
     }
 }

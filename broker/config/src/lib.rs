@@ -7,6 +7,7 @@ pub mod check;
 pub mod dynamic;
 pub mod group;
 pub mod in_force;
+pub mod security;
 pub mod settings;
 pub mod topic;
 
@@ -122,6 +123,8 @@ pub struct BrokerConfig {
     pub raft_election_timeout: (Duration, Duration),
     /// Of consumer groups.
     pub groups: group::GroupConfig,
+    /// Of the client port.
+    pub security: security::SecurityConfig,
     /// Seed of every random draw of this process.
     pub seed: u64,
     /// Rules that are switched off; always empty in release builds.
@@ -185,6 +188,7 @@ impl Default for BrokerConfig {
             raft_heartbeat_interval: Duration::from_millis(200),
             raft_election_timeout: (Duration::from_millis(1000), Duration::from_millis(2000)),
             groups: group::GroupConfig::default(),
+            security: security::SecurityConfig::default(),
             seed: 0,
             bugs: BugSet::NONE,
         }

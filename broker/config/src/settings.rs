@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use broker_base::types::{BrokerId, Durability, Endpoint};
 
-use crate::{BrokerConfig, Voter};
+use crate::{BrokerConfig, Voter, security};
 
 /// What a value is, as DescribeConfigs tells it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -187,6 +187,23 @@ pub static SETTINGS: &[Setting] = &[
     setting!("client-advertised", Some("advertised.listeners"), Text, "HOST:PORT",
         "What clients are told to connect to; by default --client-listen",
         client_advertised: endpoint, show_endpoint),
+    setting!("tls-certificate-file", None, Text, "PEM",
+        "The client port speaks TLS, with this certificate and its chain. It is read again within \
+         a second when it changes, and so are the two files below",
+        security.certificate_file: file, show_file),
+    setting!("tls-key-file", None, Text, "PEM",
+        "The private key of that certificate, not encrypted",
+        security.key_file: file, show_file),
+    setting!("tls-client-ca-file", None, Text, "PEM",
+        "Clients must show a certificate that one of these authorities has signed",
+        security.client_ca_file: file, show_file),
+    setting!("sasl-mechanisms", Some("sasl.enabled.mechanisms"), List, "NAME,..",
+        "Clients must log in by one of these: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512",
+        security.mechanisms: security::mechanisms, security::names),
+    setting!("sasl-users-file", None, Text, "FILE",
+        "First users, as lines of name=password. Each is added at the start unless the cluster \
+         has had a user of that name; change and delete them with kafka-configs",
+        security.users_file: file, show_file),
     setting!("replication-listen", None, Text, "IP:PORT",
         "Where the other brokers fetch from this one",
         replication_listen: address, show),
@@ -435,6 +452,19 @@ fn rack(value: &str) -> Result<Option<String>, String> {
         1..=255 => Ok(Some(value.to_owned())),
         length => Err(format!("{length} bytes: a rack's name has at most 255")),
     }
+}
+
+fn file(value: &str) -> Result<Option<PathBuf>, String> {
+    if value.contains("-----BEGIN") {
+        return Err("give the path of a file, not what it holds".to_owned());
+    }
+    Ok((!value.is_empty()).then(|| value.into()))
+}
+
+fn show_file(path: &Option<PathBuf>) -> String {
+    path.as_ref()
+        .map(|path| path.display().to_string())
+        .unwrap_or_default()
 }
 
 fn directory(value: &str) -> Result<PathBuf, String> {

@@ -16,7 +16,7 @@
 //!   so the longest log among the answers holds it: it votes for no shorter log.
 //!
 //! That is sound if every majority has a member that has forgotten nothing, so most of the others
-//! must not be recovering themselves. When *all* are, the cluster is new, and there is nothing to know.
+//! must not be new themselves. When *all* are, the cluster is new, and there is nothing to know.
 //! A voter that recovered at this founding remembers the stores of the others: one of them that
 //! restarts before it has recovered itself is told so, and need ask nobody else.
 

@@ -25,14 +25,14 @@ use broker_runtime::contain::Contained;
 use bytes::{Buf, Bytes, BytesMut};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use tokio::io::{AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
 pub use crate::budget::Budget;
 use crate::budget::Held;
 use crate::frame::FrameError;
-use crate::{OwnedReadHalf, OwnedWriteHalf, TcpStream, frame};
+use crate::{TcpStream, frame};
 
 /// What is buffered of small requests, so that one system call brings many.
 const READ_BUFFER: usize = 16 << 10;
@@ -186,22 +186,23 @@ pub async fn serve<S: Service>(
     stop: watch::Receiver<bool>,
 ) -> End {
     let (read_half, write_half) = stream.into_split();
-    let served = both_ways(read_half, write_half, &*service, &limits, stop);
+    let peer = read_half.peer();
+    let served = both_ways((read_half, write_half), peer, &*service, &limits, stop);
     match Contained::new(served).await {
         Ok(end) => end,
         Err(panic) => End::Panic(contain::message(&*panic)),
     }
 }
 
-async fn both_ways<S: Service>(
-    read_half: OwnedReadHalf,
-    write_half: OwnedWriteHalf,
+pub(crate) async fn both_ways<S: Service>(
+    (read_half, write_half): (impl AsyncRead + Unpin, impl AsyncWrite + Unpin),
+    peer: Option<IpAddr>,
     service: &S,
     limits: &Limits,
     stop: watch::Receiver<bool>,
 ) -> End {
     let (begun, in_progress) = mpsc::channel(limits.max_in_flight);
-    let mut reader = pin!(read_requests(read_half, begun, service, limits, stop));
+    let mut reader = pin!(read_requests(read_half, peer, begun, service, limits, stop));
     let read_ended = watch::Sender::new(None);
     let mut writer = pin!(write_answers(
         write_half,
@@ -233,13 +234,13 @@ async fn both_ways<S: Service>(
 /// Reads until there is no more to read. What was begun is answered nevertheless, within
 /// [`Limits::after_end`].
 async fn read_requests<S: Service>(
-    read_half: OwnedReadHalf,
+    read_half: impl AsyncRead + Unpin,
+    peer: Option<IpAddr>,
     begun: mpsc::Sender<Begun>,
     service: &S,
     limits: &Limits,
     mut stop: watch::Receiver<bool>,
 ) -> End {
-    let peer = read_half.peer();
     let mut reader = BufReader::with_capacity(READ_BUFFER, read_half);
     let mut patience = limits.first_request;
     let mut number = 0;
@@ -272,7 +273,7 @@ async fn read_requests<S: Service>(
 }
 
 async fn next_frame(
-    reader: &mut BufReader<OwnedReadHalf>,
+    reader: &mut (impl AsyncRead + Unpin),
     limits: &Limits,
     patience: Duration,
 ) -> Result<Option<(Bytes, Held)>, End> {
@@ -290,7 +291,7 @@ async fn next_frame(
 /// Reads `length` bytes, taking memory for them as they come. Time spent waiting for memory is
 /// not the peer's.
 async fn read_body(
-    reader: &mut BufReader<OwnedReadHalf>,
+    reader: &mut (impl AsyncRead + Unpin),
     length: usize,
     memory: &mut Held,
     budget: &Budget,
@@ -482,7 +483,11 @@ async fn write_pieces<W: AsyncWrite + Unpin>(
         };
         advance(pieces, written);
     }
-    Ok(())
+    // TLS keeps what the socket did not take at once.
+    let flushed = timeout(stall, writer.flush()).await;
+    flushed
+        .map_err(|_| End::WriteStall(stall))?
+        .map_err(End::Write)
 }
 
 /// Takes `written` bytes off the front.

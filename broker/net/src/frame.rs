@@ -193,8 +193,12 @@ mod tests {
     proptest! {
         #[test]
         fn frames_come_out_as_they_went_in(
-            frames in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..300_000), 0..4),
+            drawn in prop::collection::vec((any::<[u8; 31]>(), 0..300_000_usize), 0..4),
         ) {
+            let frames: Vec<_> = drawn
+                .into_iter()
+                .map(|(pattern, length)| pattern.repeat(length / 31 + 1)[..length].to_vec())
+                .collect();
             let mut bytes = Vec::new();
             for frame in &frames {
                 bytes.extend_from_slice(&length_field(frame.len()));

@@ -16,6 +16,7 @@ pub mod budget;
 pub mod client;
 pub mod connection;
 pub mod frame;
+pub mod gate;
 pub mod listener;
 mod stream;
 

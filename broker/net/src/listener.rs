@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::connection::{End, Limits, Service};
+use crate::gate::{self, Gate};
 use crate::{TcpListener, TcpStream, connection, tune};
 
 /// After an error of `accept` (no more file descriptors, ..), so that it does not spin.
@@ -54,7 +55,8 @@ pub struct Listener<S> {
 /// Everything that the tasks of one listener share.
 struct Shared<S> {
     listener: Listener<S>,
-    complaints: ComplaintGate,
+    gate: Option<Box<dyn Gate>>,
+    complaints: ComplaintLimit,
     /// Changes whenever a connection ends, for who waits for all of them.
     ended: watch::Sender<()>,
 }
@@ -62,10 +64,21 @@ struct Shared<S> {
 impl<S: Service> Listener<S> {
     /// Serves what `socket` accepts until `stop` turns true, then waits a moment for requests in
     /// progress.
-    pub async fn run(self, socket: TcpListener, mut stop: watch::Receiver<bool>) {
+    pub async fn run(self, socket: TcpListener, stop: watch::Receiver<bool>) {
+        self.run_behind(None, socket, stop).await;
+    }
+
+    /// [`Self::run`] for those who pass `gate`.
+    pub async fn run_behind(
+        self,
+        gate: Option<Box<dyn Gate>>,
+        socket: TcpListener,
+        mut stop: watch::Receiver<bool>,
+    ) {
         let shared = Arc::new(Shared {
             listener: self,
-            complaints: ComplaintGate::default(),
+            gate,
+            complaints: ComplaintLimit::default(),
             ended: watch::Sender::new(()),
         });
         loop {
@@ -122,7 +135,11 @@ fn admit<S: Service>(
             Ok(()) => {
                 let listener = &shared.listener;
                 let service = listener.service.clone();
-                connection::serve(stream, service, listener.limits.clone(), stop).await
+                let limits = listener.limits.clone();
+                match &shared.gate {
+                    Some(gate) => gate::serve(&**gate, stream, service, limits, stop).await,
+                    None => connection::serve(stream, service, limits, stop).await,
+                }
             }
             Err(_) => End::Closed,
         };
@@ -149,13 +166,13 @@ fn report<S: Service>(shared: &Shared<S>, peer: SocketAddr, end: &End) {
 }
 
 /// Lets a few complaints a period into the log, so that a peer cannot fill the disk with them.
-struct ComplaintGate {
+struct ComplaintLimit {
     /// The period's beginning, what was let through in it, and what was not since the last line.
     /// A lock: held for three assignments, by connections that just ended.
     state: Mutex<Option<(Instant, u32, u64)>>,
 }
 
-impl Default for ComplaintGate {
+impl Default for ComplaintLimit {
     fn default() -> Self {
         Self {
             state: Mutex::new(Lock::ListenerComplaints, None),
@@ -163,7 +180,7 @@ impl Default for ComplaintGate {
     }
 }
 
-impl ComplaintGate {
+impl ComplaintLimit {
     /// Whether to log; then with the number of lines that were suppressed before.
     fn pass(&self, now: Instant) -> Option<u64> {
         let mut state = self.state.lock();
@@ -189,7 +206,7 @@ mod tests {
 
     #[test]
     fn complaints_are_let_through_up_to_a_rate_and_the_rest_is_counted() {
-        let gate = ComplaintGate::default();
+        let gate = ComplaintLimit::default();
         let now = tokio::time::Instant::now();
         for _ in 0..COMPLAINTS {
             assert_eq!(gate.pass(now), Some(0));

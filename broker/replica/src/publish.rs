@@ -6,7 +6,6 @@ use broker_base::types::{BrokerId, Offset};
 use broker_log::PartitionLog;
 use broker_replication::alarm::{AlarmWatch, Facts};
 use broker_replication::core::{ReplicaCore, Role};
-use broker_replication::log_facts::LogFacts;
 use broker_replication::progress::Progress;
 
 use crate::shared::Shared;

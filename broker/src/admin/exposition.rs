@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
+use prometheus_client::encoding::{
+    DescriptorEncoder, EncodeCounterValue, EncodeGaugeValue, NoLabelSet,
+};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::exemplar::Exemplar;
 use prometheus_client::registry::Unit;
@@ -88,7 +90,7 @@ fn gauges(
     encoder: &mut DescriptorEncoder<'_>,
     name: &str,
     help: &str,
-    samples: impl IntoIterator<Item = (Labels, i64)>,
+    samples: impl IntoIterator<Item = (Labels, impl EncodeGaugeValue)>,
 ) -> Encoded {
     let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
     for (labels, value) in samples {
@@ -101,7 +103,7 @@ fn counters(
     encoder: &mut DescriptorEncoder<'_>,
     name: &str,
     help: &str,
-    samples: impl IntoIterator<Item = (Labels, u64)>,
+    samples: impl IntoIterator<Item = (Labels, impl EncodeCounterValue)>,
 ) -> Encoded {
     let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
     for (labels, value) in samples {
@@ -302,29 +304,35 @@ fn locks(encoder: &mut DescriptorEncoder<'_>) -> Encoded {
     for (name, help, figure) in counts {
         counters(encoder, name, help, of(&figure))?;
     }
+    // The names in microseconds are released; Prometheus asks for seconds.
+    let seconds = |samples: &[(Labels, u64)]| -> Vec<_> {
+        samples
+            .iter()
+            .map(|(labels, micros)| (labels.clone(), *micros as f64 / 1e6))
+            .collect()
+    };
     let waited = of(&|figures| micros(figures.wait));
-    let help = "Time spent waiting for the lock, in microseconds";
+    let help = "Time spent waiting for the lock";
+    counters(encoder, "broker_lock_wait_seconds", help, seconds(&waited))?;
     counters(encoder, "broker_lock_wait_microseconds", help, waited)?;
     let longest = [
         (
-            "broker_lock_longest_wait_microseconds",
+            "broker_lock_longest_wait",
             "Longest wait for the lock since the start",
             of(&|figures| micros(figures.longest_wait)),
         ),
         (
-            "broker_lock_longest_hold_microseconds",
+            "broker_lock_longest_hold",
             "Longest time that the lock was held since the start",
             of(&|figures| micros(figures.longest_hold)),
         ),
     ];
     for (name, help, samples) in longest {
-        let samples = samples.into_iter();
-        gauges(
-            encoder,
-            name,
-            help,
-            samples.map(|(labels, value)| (labels, signed(value))),
-        )?;
+        gauges(encoder, &format!("{name}_seconds"), help, seconds(&samples))?;
+        let samples = samples
+            .into_iter()
+            .map(|(labels, value)| (labels, signed(value)));
+        gauges(encoder, &format!("{name}_microseconds"), help, samples)?;
     }
     Ok(())
 }

@@ -1,6 +1,5 @@
 //! Groups, as an application meets them, and what many of them cost.
 
-use std::io::Write;
 use std::process::Command;
 
 use crate::hex::hex;
@@ -74,17 +73,7 @@ fn ten_thousand_groups_with_ten_offsets_each_take_less_than_300_mb() {
 /// Nobody waits for ever: not who subscribes, not who commits, not who begins a transaction.
 #[test]
 fn kcat_reads_in_a_group_and_goes_on_where_it_committed() {
-    if Command::new("kcat").arg("-V").output().is_err() {
-        assert_ne!(
-            std::env::var("REQUIRE_CLIENTS").as_deref(),
-            Ok("1"),
-            "no kcat"
-        );
-        // Past the capture of a test's output.
-        let _ = writeln!(
-            std::io::stderr(),
-            "SKIPPED: no kcat (Debian: apt install kcat)"
-        );
+    if !crate::running::has_kcat() {
         return;
     }
     let dir = tempfile::tempdir().expect("a directory");

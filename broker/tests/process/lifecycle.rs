@@ -102,6 +102,7 @@ fn health_says_why_and_metrics_tell_of_every_part() {
         r#"broker_alarms_total{kind="follower-behind"} 0"#,
         r#"broker_lock_contended_total{lock="wal-queue"}"#,
         r#"broker_lock_longest_hold_microseconds{lock="wal-writer"}"#,
+        r#"broker_lock_longest_hold_seconds{lock="wal-writer"}"#,
         "# TYPE broker_wal_group_commit_frames histogram",
         "# TYPE broker_wal_fsync_seconds histogram",
         r#"broker_request_seconds_count{listener="client",api="Produce"} 1"#,

@@ -12,3 +12,4 @@ mod lifecycle;
 mod raw;
 mod requests;
 mod running;
+mod secured;

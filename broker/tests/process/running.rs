@@ -321,3 +321,21 @@ pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
         std::thread::sleep(Duration::from_millis(20));
     }
 }
+
+/// Says aloud when it is missing.
+pub fn has_kcat() -> bool {
+    if Command::new("kcat").arg("-V").output().is_err() {
+        assert_ne!(
+            std::env::var("REQUIRE_CLIENTS").as_deref(),
+            Ok("1"),
+            "no kcat"
+        );
+        // Past the capture of a test's output.
+        let _ = writeln!(
+            std::io::stderr(),
+            "SKIPPED: no kcat (Debian: apt install kcat)"
+        );
+        return false;
+    }
+    true
+}

@@ -62,8 +62,37 @@ fn sample(key: ApiKey, version: i16) -> Bytes {
         ApiKey::OffsetForLeaderEpoch => encoded(&offset_for_leader_epoch(version), version),
         ApiKey::DescribeConfigs => encoded(&describe_configs(), version),
         ApiKey::DescribeCluster => encoded(&DescribeClusterRequest::default(), version),
+        ApiKey::SaslHandshake => encoded(&sasl_handshake(), version),
+        ApiKey::SaslAuthenticate => encoded(&sasl_authenticate(), version),
+        ApiKey::DescribeUserScramCredentials => {
+            encoded(&describe_user_scram_credentials(), version)
+        }
+        ApiKey::AlterUserScramCredentials => encoded(&alter_user_scram_credentials(), version),
         other => of_groups::sample(other, version),
     }
+}
+
+fn sasl_handshake() -> SaslHandshakeRequest {
+    SaslHandshakeRequest::default().with_mechanism(text("PLAIN"))
+}
+
+fn sasl_authenticate() -> SaslAuthenticateRequest {
+    SaslAuthenticateRequest::default().with_auth_bytes("token".into())
+}
+
+fn describe_user_scram_credentials() -> DescribeUserScramCredentialsRequest {
+    let user = describe_user_scram_credentials_request::UserName::default().with_name(text("app"));
+    DescribeUserScramCredentialsRequest::default().with_users(Some(vec![user; 2]))
+}
+
+fn alter_user_scram_credentials() -> AlterUserScramCredentialsRequest {
+    use alter_user_scram_credentials_request::*;
+    let upsertion = ScramCredentialUpsertion::default().with_salt("salt".into());
+    AlterUserScramCredentialsRequest::default()
+        .with_deletions(vec![
+            ScramCredentialDeletion::default().with_name(text("app")),
+        ])
+        .with_upsertions(vec![upsertion.with_salted_password("salted".into()); 2])
 }
 
 fn produce() -> ProduceRequest {
@@ -249,6 +278,12 @@ fn decoded_length(key: ApiKey, version: i16, body: &Bytes) -> Option<usize> {
         ApiKey::OffsetForLeaderEpoch => of::<OffsetForLeaderEpochRequest>(version, body),
         ApiKey::DescribeConfigs => of::<DescribeConfigsRequest>(version, body),
         ApiKey::DescribeCluster => of::<DescribeClusterRequest>(version, body),
+        ApiKey::SaslHandshake => of::<SaslHandshakeRequest>(version, body),
+        ApiKey::SaslAuthenticate => of::<SaslAuthenticateRequest>(version, body),
+        ApiKey::DescribeUserScramCredentials => {
+            of::<DescribeUserScramCredentialsRequest>(version, body)
+        }
+        ApiKey::AlterUserScramCredentials => of::<AlterUserScramCredentialsRequest>(version, body),
         other => of_groups::decoded_length(other, version, body),
     }
 }

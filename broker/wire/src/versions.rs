@@ -73,6 +73,10 @@ pub const CLIENT: &[ApiVersionRange] = &[
     api(ApiKey::DescribeQuorum, 0, 2),
     api(ApiKey::ListConfigResources, 0, 1),
     api(ApiKey::DescribeTopicPartitions, 0, 0),
+    api(ApiKey::SaslHandshake, 0, 1),
+    api(ApiKey::SaslAuthenticate, 0, 2),
+    api(ApiKey::DescribeUserScramCredentials, 0, 0),
+    api(ApiKey::AlterUserScramCredentials, 0, 0),
 ];
 
 /// What followers may ask for: Fetch by topic id (13+), with the replica's epoch (15+) and the

@@ -136,7 +136,7 @@ pub fn locks(source: &Source) -> Vec<String> {
         if foreign && lock {
             breaches.push(source.breach(at, "a lock that is not of `broker_runtime::locks`"));
         }
-        if line.contains([';', '{', '}']) && !line.contains("::{") || foreign && lock {
+        if line.contains([';', '{', '}']) && !line.ends_with("::{") || foreign && lock {
             statement.clear();
         }
     }

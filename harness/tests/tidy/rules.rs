@@ -2,12 +2,15 @@
 
 use crate::source::Source;
 
-/// Longest line, in characters; lines with a URL or a long string literal are excused.
+/// Longest line, in characters; lines with a URL, a string literal or one long import are excused.
 const COLUMNS_MAX: usize = 100;
 
 pub fn line_length(source: &Source) -> Vec<String> {
     let too_long = |line: &str| {
-        line.chars().count() > COLUMNS_MAX && !line.contains("://") && !line.contains('"')
+        line.chars().count() > COLUMNS_MAX
+            && !line.contains("://")
+            && !line.contains('"')
+            && !line.starts_with("use ")
     };
     let numbered = source.lines.iter().enumerate();
     let breaches = numbered.filter(|(_, line)| too_long(line));

@@ -1,6 +1,6 @@
-//! The shapes of the requests that administer topics, settings and leaders.
+//! The shapes of the requests that administer topics, settings, leaders and users.
 
-use super::Field::{Nullable, Structs, Text, Values};
+use super::Field::{Blob, Nullable, Structs, Text, Values};
 use super::{INT8, INT32, Row, Shape, UUID, always, between, since};
 
 /// Topics by name, each with the numbers of some partitions.
@@ -103,5 +103,34 @@ pub(super) const DESCRIBE_TOPIC_PARTITIONS: Shape = Shape {
         always(Structs(&[always(Text)])),
         always(INT32),
         always(Nullable(&[always(Text), always(INT32)])),
+    ],
+};
+
+pub(super) const SASL_HANDSHAKE: Shape = Shape {
+    flexible_since: i16::MAX,
+    rows: &[always(Text)],
+};
+
+pub(super) const SASL_AUTHENTICATE: Shape = Shape {
+    flexible_since: 2,
+    rows: &[always(Blob)],
+};
+
+pub(super) const DESCRIBE_USER_SCRAM_CREDENTIALS: Shape = Shape {
+    flexible_since: 0,
+    rows: &[always(Structs(&[always(Text)]))],
+};
+
+pub(super) const ALTER_USER_SCRAM_CREDENTIALS: Shape = Shape {
+    flexible_since: 0,
+    rows: &[
+        always(Structs(&[always(Text), always(INT8)])),
+        always(Structs(&[
+            always(Text),
+            always(INT8),
+            always(INT32),
+            always(Blob),
+            always(Blob),
+        ])),
     ],
 };

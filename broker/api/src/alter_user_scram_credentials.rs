@@ -1,0 +1,148 @@
+//! AlterUserScramCredentials (51): users are made, changed and deleted (KIP-554). All changes of
+//! one user take effect together, or none.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use broker_controller::command::{Command, Rejected};
+use broker_controller::users::{Credential, ScramHash};
+use broker_security::scram::{self, ITERATIONS};
+use broker_security::users_file::MAX_NAME_BYTES;
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
+use kafka_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
+use kafka_protocol::messages::{
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
+};
+use tokio::time::Instant;
+
+use crate::deciding::{self, Refusal, refuse};
+use crate::{Context, Pending, encode};
+
+const MAX_SALT_BYTES: usize = 256;
+
+/// A mechanism's number, and what it is to be; `None` deletes it.
+type Change = (i8, Option<ScramCredentialUpsertion>);
+
+/// Answers once for each user.
+#[must_use]
+pub fn handle(
+    ctx: &Arc<Context>,
+    version: i16,
+    request: AlterUserScramCredentialsRequest,
+) -> Pending {
+    let mut by_user = BTreeMap::<String, Vec<Change>>::new();
+    for deletion in request.deletions {
+        let changes = by_user.entry(deletion.name.to_string()).or_default();
+        changes.push((deletion.mechanism, None));
+    }
+    for upsertion in request.upsertions {
+        let changes = by_user.entry(upsertion.name.to_string()).or_default();
+        changes.push((upsertion.mechanism, Some(upsertion)));
+    }
+    let ctx = ctx.clone();
+    Box::pin(async move {
+        let deadline = deciding::deadline(0);
+        let mut results = Vec::new();
+        for (name, changes) in by_user {
+            let (code, message) =
+                deciding::code_and_message(alter(&ctx, &name, changes, deadline).await);
+            results.push(
+                AlterUserScramCredentialsResult::default()
+                    .with_user(name.into())
+                    .with_error_code(code)
+                    .with_error_message(message),
+            );
+        }
+        encode(
+            &AlterUserScramCredentialsResponse::default().with_results(results),
+            version,
+        )
+    })
+}
+
+async fn alter(
+    ctx: &Context,
+    name: &str,
+    changes: Vec<Change>,
+    deadline: Instant,
+) -> Result<(), Refusal> {
+    if name.is_empty() || name.len() > MAX_NAME_BYTES {
+        return Err(unacceptable(format!(
+            "a name has 1 to {MAX_NAME_BYTES} bytes"
+        )));
+    }
+    let mut wanted = BTreeMap::new();
+    for (number, upsertion) in changes {
+        let Some(hash) = ScramHash::ALL
+            .into_iter()
+            .find(|hash| *hash as i8 == number)
+        else {
+            let text = "mechanisms are SCRAM-SHA-256 and SCRAM-SHA-512";
+            return Err(refuse(ResponseError::UnsupportedSaslMechanism, text));
+        };
+        let credential = upsertion
+            .map(|given| credential(hash, &given))
+            .transpose()?;
+        if wanted.insert(hash, credential).is_some() {
+            return Err(refuse(
+                ResponseError::DuplicateResource,
+                "the request alters one credential twice",
+            ));
+        }
+    }
+    // The user may have been made through another broker a moment ago.
+    deciding::catch_up(ctx, deadline).await?;
+    loop {
+        let mut user = ctx
+            .meta
+            .image()
+            .users
+            .get(name)
+            .cloned()
+            .unwrap_or_default();
+        for (hash, credential) in &wanted {
+            if let Some(credential) = credential {
+                user.credentials.insert(*hash, credential.clone());
+            } else if user.credentials.remove(hash).is_none() {
+                return Err(refuse(
+                    ResponseError::ResourceNotFound,
+                    "the user has no such credential",
+                ));
+            }
+        }
+        let command = Command::SetUser {
+            name: name.to_owned(),
+            seen: user.index,
+            credentials: user.credentials,
+        };
+        let decision = deciding::decision(ctx, command, deadline).await?;
+        if decision != Err(Rejected::ConfigsChanged) {
+            return decision.map_err(deciding::translate);
+        }
+    }
+}
+
+fn credential(hash: ScramHash, given: &ScramCredentialUpsertion) -> Result<Credential, Refusal> {
+    let iterations = u16::try_from(given.iterations).unwrap_or(0);
+    if !ITERATIONS.contains(&iterations) {
+        let (least, most) = ITERATIONS.into_inner();
+        return Err(unacceptable(format!("iterations are {least} to {most}")));
+    }
+    let length = scram::length(hash);
+    if !(1..=MAX_SALT_BYTES).contains(&given.salt.len()) || given.salted_password.len() != length {
+        return Err(unacceptable(format!(
+            "a salt has 1 to {MAX_SALT_BYTES} bytes, a salted password {length}"
+        )));
+    }
+    Ok(scram::from_salted(
+        hash,
+        &given.salted_password,
+        &given.salt,
+        iterations,
+    ))
+}
+
+fn unacceptable(text: String) -> Refusal {
+    refuse(ResponseError::UnacceptableCredential, text)
+}

@@ -1,0 +1,198 @@
+//! The gate of a secured client port: TLS, then SASL. Until it is passed, ApiVersions is the only
+//! request that reaches a handler.
+//!
+//! After SaslHandshake v1 the mechanism's messages come in SaslAuthenticate; after v0, as bare
+//! frames.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_base::types::ListenerKind;
+use broker_config::security::Mechanism;
+use broker_net::connection::{Answer, End, Service};
+use broker_net::frame;
+use broker_net::gate::{Gate, Stream};
+use broker_security::sasl::{self, Challenge, Step};
+use broker_security::tls::Tls;
+use broker_wire::header::{self, Head, RequestHead};
+use broker_wire::shape;
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::{
+    ApiKey, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
+    SaslHandshakeResponse,
+};
+use kafka_protocol::protocol::Decodable;
+use tokio::io::AsyncWriteExt;
+
+use crate::dispatch::{Dispatcher, decode, finish};
+use crate::{Context, encode};
+
+/// Largest frame of somebody who has not logged in.
+const FRAME_BYTES: usize = 16 << 10;
+/// Slows down who guesses passwords, as Kafka's `connection.failed.authentication.delay.ms`.
+const REFUSAL_DELAY: Duration = Duration::from_millis(100);
+
+/// The gate that the settings ask for, if any.
+#[must_use]
+pub fn gate(
+    context: Arc<Context>,
+    service: Arc<Dispatcher>,
+    tls: Option<Tls>,
+) -> Option<Box<dyn Gate>> {
+    if tls.is_none() && context.config.security.mechanisms.is_empty() {
+        return None;
+    }
+    Some(Box::new(Login {
+        context,
+        service,
+        tls,
+    }))
+}
+
+struct Login {
+    context: Arc<Context>,
+    service: Arc<Dispatcher>,
+    tls: Option<Tls>,
+}
+
+impl Gate for Login {
+    fn pass(&self, mut stream: Box<dyn Stream>) -> BoxFuture<'_, Result<Box<dyn Stream>, End>> {
+        Box::pin(async move {
+            if let Some(tls) = &self.tls {
+                let accepted = tls.acceptor().accept(stream).await;
+                stream = Box::new(accepted.map_err(|error| {
+                    // Who only probes the port is not complained of.
+                    match error.kind() == std::io::ErrorKind::InvalidData {
+                        true => End::Refused(format!("the TLS handshake failed: {error}")),
+                        false => End::Closed,
+                    }
+                })?);
+            }
+            if !self.context.config.security.mechanisms.is_empty() {
+                let (mechanism, version) = self.handshake(&mut stream).await?;
+                self.authenticate(&mut stream, mechanism, version == 0)
+                    .await?;
+            }
+            Ok(stream)
+        })
+    }
+}
+
+impl Login {
+    async fn handshake(&self, stream: &mut Box<dyn Stream>) -> Result<(Mechanism, i16), End> {
+        let mut frame = receive(stream).await?;
+        while frame.starts_with(&(ApiKey::ApiVersions as i16).to_be_bytes()) {
+            send(stream, self.service.call(frame).await).await?;
+            frame = receive(stream).await?;
+        }
+        let (head, request) = expect::<SaslHandshakeRequest>(ApiKey::SaslHandshake, frame)?;
+        let enabled = &self.context.config.security.mechanisms;
+        let chosen = enabled
+            .iter()
+            .find(|one| one.name() == request.mechanism.as_str());
+        let response = SaslHandshakeResponse::default()
+            .with_error_code(chosen.map_or(ResponseError::UnsupportedSaslMechanism.code(), |_| 0))
+            .with_mechanisms(enabled.iter().map(|one| one.name().into()).collect());
+        send(stream, finish(&head, encode(&response, head.version))).await?;
+        let chosen = chosen.ok_or_else(|| refused("its mechanism is not in --sasl-mechanisms"))?;
+        Ok((*chosen, head.version))
+    }
+
+    async fn authenticate(
+        &self,
+        stream: &mut Box<dyn Stream>,
+        mechanism: Mechanism,
+        bare: bool,
+    ) -> Result<(), End> {
+        let mut asked: Option<Challenge> = None;
+        loop {
+            let frame = receive(stream).await?;
+            let (head, message) = if bare {
+                (None, frame)
+            } else {
+                let (head, request) =
+                    expect::<SaslAuthenticateRequest>(ApiKey::SaslAuthenticate, frame)?;
+                (Some(head), request.auth_bytes)
+            };
+            let users = self.context.meta.image().users.clone();
+            let step = match asked.take() {
+                None => sasl::begin(mechanism, &users, &message),
+                Some(challenge) => challenge.finish(&users, &message),
+            };
+            match step {
+                Some(Step::Challenge(message, challenge)) => {
+                    send(stream, answer(head, Ok(message))).await?;
+                    asked = Some(challenge);
+                }
+                Some(Step::Done(message)) => return send(stream, answer(head, Ok(message))).await,
+                None => {
+                    tokio::time::sleep(REFUSAL_DELAY).await;
+                    let why = format!(
+                        "Authentication failed: invalid user name or password for {}",
+                        mechanism.name()
+                    );
+                    send(stream, answer(head, Err(why.clone()))).await?;
+                    return Err(End::Refused(why));
+                }
+            }
+        }
+    }
+}
+
+fn answer(head: Option<RequestHead>, outcome: Result<String, String>) -> Answer {
+    let Some(head) = head else {
+        return outcome.map_or_else(Answer::Close, |message| {
+            Answer::Frame(vec![
+                frame::length_field(message.len()).to_vec().into(),
+                message.into(),
+            ])
+        });
+    };
+    let response = SaslAuthenticateResponse::default();
+    let response = match outcome {
+        Ok(message) => response.with_auth_bytes(message.into()),
+        Err(why) => response
+            .with_error_code(ResponseError::SaslAuthenticationFailed.code())
+            .with_error_message(Some(why.into())),
+    };
+    finish(&head, encode(&response, head.version))
+}
+
+fn refused(why: impl std::fmt::Display) -> End {
+    End::Refused(format!("not logged in: {why}"))
+}
+
+fn expect<R: Decodable>(key: ApiKey, mut frame: Bytes) -> Result<(RequestHead, R), End> {
+    match header::take_head(ListenerKind::Client, &mut frame).map_err(refused)? {
+        Head::Request(head) if head.key == key => {
+            shape::check(key, head.version, &frame).map_err(refused)?;
+            let request = decode(key, head.version, frame).map_err(refused)?;
+            Ok((head, request))
+        }
+        Head::Request(_) | Head::UnknownApiVersions { .. } => Err(refused(format!(
+            "{key:?} is due; see the client's security.protocol"
+        ))),
+    }
+}
+
+async fn receive(stream: &mut Box<dyn Stream>) -> Result<Bytes, End> {
+    frame::read_frame(stream, FRAME_BYTES)
+        .await?
+        .ok_or(End::Closed)
+}
+
+async fn send(stream: &mut Box<dyn Stream>, answer: Answer) -> Result<(), End> {
+    match answer {
+        Answer::Frame(parts) => {
+            stream
+                .write_all(&parts.concat())
+                .await
+                .map_err(End::Write)?;
+            stream.flush().await.map_err(End::Write)
+        }
+        Answer::Silence => Ok(()),
+        Answer::Close(why) => Err(End::Refused(why)),
+    }
+}

@@ -1,0 +1,22 @@
+//! SaslHandshake (17) and SaslAuthenticate (36) where no login is due: the port asks for none, or
+//! it is over. Sessions have no lifetime, so nobody logs in again (KIP-368). See [`crate::login`].
+
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::{SaslAuthenticateResponse, SaslHandshakeResponse};
+
+use crate::{Pending, encode, ready};
+
+pub fn handshake_out_of_turn(version: i16) -> Pending {
+    let code = ResponseError::IllegalSaslState.code();
+    ready(encode(
+        &SaslHandshakeResponse::default().with_error_code(code),
+        version,
+    ))
+}
+
+pub fn authenticate_out_of_turn(version: i16) -> Pending {
+    let response = SaslAuthenticateResponse::default()
+        .with_error_code(ResponseError::IllegalSaslState.code())
+        .with_error_message(Some("no login is due on this connection".into()));
+    ready(encode(&response, version))
+}

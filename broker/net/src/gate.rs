@@ -1,0 +1,53 @@
+//! What a connection must pass before its requests are served: TLS, a login.
+
+use std::sync::Arc;
+
+use broker_runtime::contain::{self, Contained};
+use futures_util::future::BoxFuture;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use crate::TcpStream;
+use crate::connection::{End, Limits, Service, both_ways};
+
+/// A connection, in clear or decrypted.
+pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
+/// Stands before a listener's service.
+pub trait Gate: Send + Sync {
+    /// The connection on which requests follow, with nothing of them read.
+    fn pass(&self, stream: Box<dyn Stream>) -> BoxFuture<'_, Result<Box<dyn Stream>, End>>;
+}
+
+/// [`crate::connection::serve`] for who passes `gate` within [`Limits::first_request`].
+pub(crate) async fn serve<S: Service>(
+    gate: &dyn Gate,
+    stream: TcpStream,
+    service: Arc<S>,
+    limits: Limits,
+    mut stop: watch::Receiver<bool>,
+) -> End {
+    let served = async {
+        let (read, write) = stream.into_split();
+        let peer = read.peer();
+        let passing = gate.pass(Box::new(tokio::io::join(read, write)));
+        let passed = tokio::select! {
+            biased;
+            () = crate::stopped(&mut stop) => return End::Closed,
+            passed = timeout(limits.first_request, passing) => passed,
+        };
+        match passed {
+            Ok(Ok(stream)) => {
+                both_ways(tokio::io::split(stream), peer, &*service, &limits, stop).await
+            }
+            Ok(Err(end)) => end,
+            Err(_) => End::Idle(limits.first_request),
+        }
+    };
+    Contained::new(served)
+        .await
+        .unwrap_or_else(|panic| End::Panic(contain::message(&*panic)))
+}
