@@ -9,7 +9,7 @@ use std::sync::{Mutex, PoisonError};
 /// A line to standard error, for people; lost where nobody can be told.
 macro_rules! say {
     ($($text:tt)*) => {
-        $crate::output::said(format_args!($($text)*))
+        $crate::output::write_stderr(format_args!($($text)*))
     };
 }
 
@@ -19,7 +19,7 @@ macro_rules! tell {
     ($($text:tt)*) => {{
         use std::io::Write as _;
         let line = $crate::output::for_the_log(format!($($text)*));
-        $crate::output::told(writeln!(std::io::stdout(), "{line}"));
+        $crate::output::check_stdout(writeln!(std::io::stdout(), "{line}"));
     }};
 }
 
@@ -27,15 +27,18 @@ macro_rules! tell {
 macro_rules! tell_raw {
     ($($text:tt)*) => {{
         use std::io::Write as _;
-        $crate::output::told(write!(std::io::stdout(), $($text)*));
+        $crate::output::check_stdout(write!(std::io::stdout(), $($text)*));
     }};
 }
+
+#[doc(hidden)]
+pub use {check_stdout as told, write_stderr as said};
 
 /// Who gets the lines instead of standard error, while somebody has the whole terminal.
 static DIVERTED: Mutex<Option<Sender<String>>> = Mutex::new(None);
 
 /// Writes a line to standard error, or to whoever has the terminal.
-pub fn said(line: fmt::Arguments<'_>) {
+pub fn write_stderr(line: fmt::Arguments<'_>) {
     let diverted = DIVERTED.lock().unwrap_or_else(PoisonError::into_inner);
     let taken = diverted.as_ref().is_some_and(|to| {
         let text = line.to_string();
@@ -99,7 +102,7 @@ pub struct Lines;
 impl Write for Lines {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
         let text = String::from_utf8_lossy(bytes);
-        said(format_args!("{}", text.trim_end_matches('\n')));
+        write_stderr(format_args!("{}", text.trim_end_matches('\n')));
         Ok(bytes.len())
     }
 
@@ -109,7 +112,7 @@ impl Write for Lines {
 }
 
 /// What came of writing to standard output. A reader that has gone away (`| head`) is no error.
-pub fn told(result: std::io::Result<()>) {
+pub fn check_stdout(result: std::io::Result<()>) {
     if let Err(error) = result
         && error.kind() != std::io::ErrorKind::BrokenPipe
     {

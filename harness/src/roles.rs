@@ -38,7 +38,7 @@ impl MetadataRoles {
     }
 
     /// What the driver says; `None`: it leaves the question to the brokers.
-    async fn told(&self, role: &str, partition: Option<u32>) -> Option<NodeId> {
+    async fn ask_driver(&self, role: &str, partition: Option<u32>) -> Option<NodeId> {
         let partition = partition.map(|partition| (&*self.topic, partition));
         self.driven.as_ref()?.role_of(role, partition).await
     }
@@ -60,7 +60,7 @@ impl Roles for MetadataRoles {
     }
 
     async fn leader(&self, partition: u32) -> Option<Leadership> {
-        let told = self.told("leader", Some(partition)).await;
+        let told = self.ask_driver("leader", Some(partition)).await;
         let view = self.partition(partition).await?;
         Some(Leadership {
             node: told.or_else(|| node(view.leader?))?,
@@ -74,7 +74,7 @@ impl Roles for MetadataRoles {
     }
 
     async fn controller(&self) -> Option<NodeId> {
-        if let Some(told) = self.told("controller", None).await {
+        if let Some(told) = self.ask_driver("controller", None).await {
             return Some(told);
         }
         if let Ok(leader) = self.brokers.quorum_leader(WITHIN).await {

@@ -10,8 +10,7 @@ use async_trait::async_trait;
 use rand::Rng;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::NodeState;
-use crate::fault::{Action, FaultKind};
+use crate::node::NodeState;
 
 /// A client. Numbers are counted from 0, and round: of four producers, number 5 is the second. So a
 /// schedule does not depend on how many there will be.
@@ -34,28 +33,6 @@ pub enum Client {
 const PRODUCERS: u32 = 10;
 const CONSUMERS: u32 = 2;
 
-/// Into an operation of a client: a small batch is acknowledged within this, a large one has just
-/// left.
-const STRUCK_AFTER_MS: std::ops::RangeInclusive<u32> = 1..=30;
-
-/// Draws a fault of that kind; `grouped`: consumers are in a group.
-pub(crate) fn draw(kind: FaultKind, grouped: bool, rng: &mut impl Rng) -> Action {
-    // As a zombie, who reads can do harm only by what it commits for its group.
-    let mut client = match grouped || kind == FaultKind::ClientCrash {
-        true => Client::draw(rng),
-        false => Client::draw_producer(rng),
-    };
-    if grouped && let Client::Consumer { number } = &mut client {
-        // Members come after the consumers that are assigned their partitions, if there are any.
-        *number += CONSUMERS;
-    }
-    let after_ms = rng.random_range(STRUCK_AFTER_MS);
-    match kind {
-        FaultKind::ZombieClient => Action::ZombieClient { client, after_ms },
-        _ => Action::ClientCrash { client, after_ms },
-    }
-}
-
 impl Client {
     /// Draws one: what producers have under way can be lost, so they come up more often.
     #[must_use]
@@ -68,7 +45,17 @@ impl Client {
         }
     }
 
-    fn draw_producer(rng: &mut impl Rng) -> Self {
+    /// The same where consumers are in a group.
+    pub(crate) fn draw_in_group(rng: &mut impl Rng) -> Self {
+        let mut client = Self::draw(rng);
+        if let Self::Consumer { number } = &mut client {
+            // Members come after the consumers that are assigned their partitions.
+            *number += CONSUMERS;
+        }
+        client
+    }
+
+    pub(crate) fn draw_producer(rng: &mut impl Rng) -> Self {
         Self::Producer {
             number: rng.random_range(0..PRODUCERS),
         }

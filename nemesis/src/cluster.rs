@@ -12,22 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::agent::{AgentCommand, AgentReply};
 use crate::clock::{ClockReading, Skew};
+pub use crate::node::NodeState;
 use crate::node::{Listener, NodeId, Ports};
 use crate::wire::{WireOrder, WireStatus};
-
-/// What became of a node's broker process, as the runtime measures it now.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NodeState {
-    /// It runs.
-    Running,
-    /// It exists and does not run (frozen or stopped by a signal).
-    Paused,
-    /// It does not exist.
-    Stopped {
-        /// Its exit code, if it exited and the runtime knows; 128 + n for a signal n.
-        code: Option<i32>,
-    },
-}
 
 /// What can be done to the disk of a node, where a runtime has such disks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

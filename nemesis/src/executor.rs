@@ -18,7 +18,8 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::clients::Clientele;
 use crate::cluster::{Cluster, ClusterError};
-use crate::effect::{Effect, Failure, Field, Measured, NOTHING, Resolved};
+use crate::effect::resolve::Resolved;
+use crate::effect::{Context, Effect, Failure, Measured, NOTHING};
 use crate::fault::Fault;
 use crate::journal::{Journal, Lease, unix_ms};
 use crate::node::NodeId;
@@ -204,7 +205,7 @@ impl Executor {
                 around: around.map(undone).collect(),
                 inside: inside.map(undone).collect(),
                 marks: marks.clone(),
-                told: BTreeMap::new(),
+                times_ms: BTreeMap::new(),
                 measured: Map::new(),
             };
             tasks.spawn(course.run());
@@ -291,7 +292,7 @@ struct Course {
     /// The faults inside it: it is taken back after them.
     inside: BTreeSet<(Mark, u32)>,
     marks: Arc<watch::Sender<BTreeSet<(Mark, u32)>>>,
-    told: BTreeMap<StepKind, u64>,
+    times_ms: BTreeMap<StepKind, u64>,
     measured: Map<String, Value>,
 }
 
@@ -311,12 +312,12 @@ impl Course {
         if !self.due().await {
             return (None, None);
         }
-        let field = Field {
+        let context = Context {
             cluster: self.executor.cluster.clone(),
             roles: self.executor.roles.clone(),
             clients: self.executor.clients.clone(),
         };
-        let Some(resolved) = self.resolve(&field).await else {
+        let Some(resolved) = self.resolve(&context).await else {
             if self.halt.now() {
                 return (None, None);
             }
@@ -326,10 +327,10 @@ impl Course {
                 RESOLVE_LIMIT.as_secs()
             );
             let about = Map::from_iter([("why".to_owned(), json!(why))]);
-            self.tell(StepKind::Skipped, &[], &about, None);
+            self.report(StepKind::Skipped, &[], &about, None);
             return (Some(self.executed(Vec::new(), Some(why))), None);
         };
-        let (moot, error) = match self.carry_out(&field, &resolved).await {
+        let (moot, error) = match self.carry_out(&context, &resolved).await {
             Ok(moot) => (moot, None),
             Err(error) => (None, Some(error)),
         };
@@ -362,10 +363,10 @@ impl Course {
         !self.halt.now()
     }
 
-    async fn resolve(&mut self, field: &Field) -> Option<Resolved> {
+    async fn resolve(&mut self, context: &Context) -> Option<Resolved> {
         let deadline = Instant::now() + RESOLVE_LIMIT;
         loop {
-            if let Some(mut resolved) = field.resolve(&self.fault, &self.tag).await {
+            if let Some(mut resolved) = context.resolve(&self.fault, &self.tag).await {
                 if !self.is_alone() {
                     // What another fault prevents cannot be demanded of this one.
                     resolved.about.insert("requires".to_owned(), json!(NOTHING));
@@ -384,7 +385,7 @@ impl Course {
     /// What comes back says why there was nothing to be hit, if so.
     async fn carry_out(
         &mut self,
-        field: &Field,
+        context: &Context,
         resolved: &Resolved,
     ) -> Result<Option<String>, NemesisError> {
         let Resolved {
@@ -400,10 +401,10 @@ impl Course {
         journal
             .lease(&self.lease(effect.as_ref()))
             .map_err(unwritten)?;
-        self.tell(StepKind::Asked, targets, about, None);
-        let applied = self.apply(field, effect.as_ref()).await;
+        self.report(StepKind::Asked, targets, about, None);
+        let applied = self.apply(context, effect.as_ref()).await;
         if let Ok(measured) = &applied {
-            self.tell(StepKind::Effective, targets, about, Some(measured));
+            self.report(StepKind::Effective, targets, about, Some(measured));
             let until = Instant::now() + Duration::from_millis(self.fault.for_ms);
             self.mark(Mark::Bites);
             self.halt.sleep_until(until).await;
@@ -411,16 +412,16 @@ impl Course {
         }
         if let Err(Failure::Moot(why)) = &applied {
             let about = Map::from_iter([("why".to_owned(), json!(why))]);
-            self.tell(StepKind::Skipped, targets, &about, None);
+            self.report(StepKind::Skipped, targets, &about, None);
         }
-        effect.undo(field).await.map_err(|f| self.not_healed(f))?;
-        self.tell(StepKind::Healed, targets, about, None);
+        effect.undo(context).await.map_err(|f| self.not_healed(f))?;
+        self.report(StepKind::Healed, targets, about, None);
         self.mark(Mark::Undone);
         // A broker that is started again but cut off does not answer yet, and need not.
         self.until(&self.around).await;
-        let gone = field.until_gone(effect.as_ref()).await;
+        let gone = context.until_gone(effect.as_ref()).await;
         let gone = gone.map_err(|failure| self.not_healed(failure))?;
-        self.tell(StepKind::Verified, targets, about, Some(&gone));
+        self.report(StepKind::Verified, targets, about, Some(&gone));
         journal.release(self.fault.id).map_err(unwritten)?;
         match applied {
             Ok(_) => Ok(None),
@@ -429,12 +430,12 @@ impl Course {
         }
     }
 
-    async fn apply(&self, field: &Field, effect: &dyn Effect) -> Measured {
-        effect.apply(field).await?;
-        let measured = effect.bites(field).await;
+    async fn apply(&self, context: &Context, effect: &dyn Effect) -> Measured {
+        effect.apply(context).await?;
+        let measured = effect.bites(context).await;
         match measured {
             // Once more: what is installed now may have met a packet that was under way.
-            Err(Failure::Measured(_)) => effect.bites(field).await,
+            Err(Failure::Measured(_)) => effect.bites(context).await,
             measured => measured,
         }
     }
@@ -454,7 +455,7 @@ impl Course {
         self.fault.action.kind().name()
     }
 
-    fn tell(
+    fn report(
         &mut self,
         kind: StepKind,
         targets: &[NodeId],
@@ -462,7 +463,7 @@ impl Course {
         measured: Option<&Value>,
     ) {
         let since = self.start.elapsed().as_millis() as u64;
-        self.told.insert(kind, since);
+        self.times_ms.insert(kind, since);
         let mut value = Map::from_iter([
             ("fault".to_owned(), json!(self.kind())),
             ("id".to_owned(), json!(self.fault.id)),
@@ -491,7 +492,7 @@ impl Course {
     }
 
     fn executed(&self, targets: Vec<NodeId>, skipped: Option<String>) -> ExecutedFault {
-        let at = |kind| self.told.get(&kind).copied();
+        let at = |kind| self.times_ms.get(&kind).copied();
         ExecutedFault {
             fault: self.fault.clone(),
             targets,

@@ -407,12 +407,6 @@ impl Action {
             } => format!(
                 "replication port of {target}: {inbound_ms} ms inbound, {outbound_ms} ms outbound"
             ),
-            other => other.describe_further(),
-        }
-    }
-
-    fn describe_further(&self) -> String {
-        match self {
             Self::Impair { target, impairment } => {
                 format!("link of {target}: {}", impairment.describe())
             }
@@ -441,7 +435,6 @@ impl Action {
                 format!("{client}, {after_ms} ms into an operation")
             }
             Self::Clock { target, skew } => format!("clock of {target}: {}", skew.describe()),
-            other => other.kind().name().to_owned(),
         }
     }
 

@@ -6,6 +6,20 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+/// What became of a node's broker process, as the runtime measures it now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NodeState {
+    /// It runs.
+    Running,
+    /// It exists and does not run (frozen or stopped by a signal).
+    Paused,
+    /// It does not exist.
+    Stopped {
+        /// Its exit code, if it exited and the runtime knows; 128 + n for a signal n.
+        code: Option<i32>,
+    },
+}
+
 /// One node of the cluster, counted from 1. Equal to the broker's id in our own clusters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]

@@ -140,7 +140,9 @@ impl Shape {
             Self::Isolate { target } | Self::OneWay { target, .. } | Self::Clients { target } => {
                 Some(target)
             }
-            _ => None,
+            Self::AllClients | Self::Halves { .. } | Self::Bridge { .. } | Self::Ring { .. } => {
+                None
+            }
         }
     }
 
@@ -150,7 +152,9 @@ impl Shape {
             Self::Isolate { target } | Self::OneWay { target, .. } | Self::Clients { target } => {
                 Some(target)
             }
-            _ => None,
+            Self::AllClients | Self::Halves { .. } | Self::Bridge { .. } | Self::Ring { .. } => {
+                None
+            }
         }
     }
 

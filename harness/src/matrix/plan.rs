@@ -199,7 +199,10 @@ fn platform(runtime: RuntimeName) -> Platform {
     match runtime {
         RuntimeName::Sim => Platform::Sim,
         RuntimeName::Local => Platform::Local,
-        _ => Platform::Namespaces,
+        RuntimeName::Auto
+        | RuntimeName::Docker
+        | RuntimeName::Namespaces
+        | RuntimeName::External => Platform::Namespaces,
     }
 }
 

@@ -3,13 +3,17 @@
 //! There is some for brokers that are plain processes, and for all whose disks are ours.
 
 use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
+
+use nemesis::NodeId;
 
 use super::{Healed, RuntimeError, disks};
 
 /// The folder in a run's folder, and the file in it that says that it is ours to remove.
 const DATA: &str = "data";
 const MARK: &str = ".data-of-a-harness-run";
+const LOGS: &str = "brokers";
 
 /// Makes the folder.
 pub fn make(run_dir: &Path) -> Result<PathBuf, RuntimeError> {
@@ -34,4 +38,36 @@ pub fn remove(run_dir: &Path, healed: &mut Healed) -> Result<(), RuntimeError> {
     fs::remove_dir_all(&data).map_err(RuntimeError::at(removing))?;
     healed.removed.push(format!("data {}", data.display()));
     Ok(())
+}
+
+/// A copy of a directory: a hard link for each file where the file system allows it.
+pub fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
+    fs::create_dir(to)?;
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        let (kind, target) = (entry.file_type()?, to.join(entry.file_name()));
+        if kind.is_dir() {
+            link_or_copy(&entry.path(), &target)?;
+        } else if kind.is_file() && fs::hard_link(entry.path(), &target).is_err() {
+            fs::copy(entry.path(), &target)?;
+        }
+    }
+    Ok(())
+}
+
+/// Makes the folder of the brokers' logs.
+pub fn make_logs(run_dir: &Path) -> Result<(), RuntimeError> {
+    let logs = run_dir.join(LOGS);
+    let making = format!("making {}", logs.display());
+    fs::create_dir_all(&logs).map_err(RuntimeError::at(making))
+}
+
+/// The log of one broker.
+pub fn log_file(run_dir: &Path, node: NodeId) -> PathBuf {
+    run_dir.join(LOGS).join(format!("{}.log", node.0))
+}
+
+/// The data directory of one broker.
+pub fn of_node(run_dir: &Path, node: NodeId) -> PathBuf {
+    run_dir.join(DATA).join(node.0.to_string())
 }

@@ -17,19 +17,20 @@ pub mod driver;
 mod kafka;
 pub mod local;
 pub mod namespaces;
+mod node;
 mod plan;
+mod probing;
 pub mod sim;
 pub(crate) mod slot;
 pub(crate) mod spawn;
 mod untouched;
 
-use std::fs;
-use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use futures_util::future::try_join_all;
 use nemesis::{Cluster, ClusterError, NodeId, Platform, journal};
 
 use crate::artifacts::Artifacts;
@@ -186,7 +187,14 @@ pub trait Runtime: Cluster {
 
     /// What clients use as `bootstrap.servers`. Valid for as long as the cluster is up, across
     /// kills and restarts.
-    fn bootstrap(&self) -> String;
+    fn bootstrap(&self) -> String {
+        let nodes = self.nodes().into_iter();
+        let addresses = nodes.filter_map(|node| self.client_address(node).ok());
+        addresses
+            .map(|at| at.to_string())
+            .collect::<Vec<_>>()
+            .join(",")
+    }
 
     /// Where clients reach one node; equal to what the broker advertises.
     fn client_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError>;
@@ -218,7 +226,12 @@ pub trait Runtime: Cluster {
     }
 
     /// SIGKILL to every broker at once, then starts them all. Returns when the processes exist.
-    async fn restart_all(&self) -> Result<(), ClusterError>;
+    async fn restart_all(&self) -> Result<(), ClusterError> {
+        let nodes = self.nodes();
+        try_join_all(nodes.iter().map(|node| self.kill(*node))).await?;
+        try_join_all(nodes.iter().map(|node| self.start(*node))).await?;
+        Ok(())
+    }
 
     /// From now on the cluster outlives this process: only `harness heal` removes it.
     fn keep(&self) -> Result<(), RuntimeError>;
@@ -379,19 +392,4 @@ fn unhealed(journal: &Path, error: RuntimeError) -> RuntimeError {
             journal.display()
         ),
     }
-}
-
-/// A copy of a directory: a hard link for each file where the file system allows it.
-fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
-    fs::create_dir(to)?;
-    for entry in fs::read_dir(from)? {
-        let entry = entry?;
-        let (kind, target) = (entry.file_type()?, to.join(entry.file_name()));
-        if kind.is_dir() {
-            link_or_copy(&entry.path(), &target)?;
-        } else if kind.is_file() && fs::hard_link(entry.path(), &target).is_err() {
-            fs::copy(entry.path(), &target)?;
-        }
-    }
-    Ok(())
 }

@@ -1,14 +1,15 @@
 //! What every runtime starts: which node has which address, and its process's arguments.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::Duration;
 
 use nemesis::{ClusterError, DiskOrder, Listener, NodeId, Ports};
 
 use super::disks::Disk;
+pub use super::node::Node;
 use super::{ClusterSpec, RuntimeError, kafka};
-use crate::artifacts::Executable;
+use crate::artifacts::{Artifacts, Executable};
 
 /// ApiVersions, version 0, of a client whose name is empty: any Kafka broker answers it.
 pub const API_VERSIONS: &str = "\0\0\0\x0a\0\x12\0\0\0\0\0\x01\0\0";
@@ -44,6 +45,18 @@ impl Program {
             Self::Broker | Self::Echo => Duration::from_secs(15),
             // A virtual machine that has to warm up: three at once need a minute on two busy cores.
             Self::Kafka => Duration::from_secs(120),
+        }
+    }
+
+    /// What plays it outside of containers.
+    pub(super) fn executable(self, artifacts: &Artifacts) -> Result<Executable, RuntimeError> {
+        match self {
+            Self::Broker => Ok(artifacts.broker.clone()),
+            Self::Echo => Ok(artifacts.agent.clone()),
+            Self::Kafka => Err(RuntimeError::Failed {
+                what: "starting Apache Kafka as plain processes".to_owned(),
+                why: "it runs in containers only (--runtime docker)".to_owned(),
+            }),
         }
     }
 
@@ -126,32 +139,6 @@ pub fn no_disk(node: NodeId, order: DiskOrder) -> ClusterError {
         what: format!("{order:?}"),
         node,
         why: "this run began without disks that faults can be done to".to_owned(),
-    }
-}
-
-/// One node's place in the network.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Node {
-    /// Which.
-    pub id: NodeId,
-    /// Its address among the nodes.
-    pub ip: Ipv4Addr,
-    /// Where clients outside reach its client listener.
-    pub client: SocketAddr,
-    /// Where its admin listener is reached from outside.
-    pub admin: SocketAddr,
-}
-
-impl Node {
-    /// A node that is reached from outside at its own address.
-    pub fn direct(id: NodeId, ip: Ipv4Addr) -> Self {
-        let at = |listener| SocketAddr::from((ip, Ports::REFERENCE.of(listener)));
-        Self {
-            id,
-            ip,
-            client: at(Listener::Client),
-            admin: at(Listener::Admin),
-        }
     }
 }
 

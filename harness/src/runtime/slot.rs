@@ -3,7 +3,9 @@
 
 use std::fs;
 use std::io;
-use std::sync::{Mutex, PoisonError};
+use std::os::fd::OwnedFd;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use nemesis::{ClusterError, NodeId, NodeState};
@@ -11,7 +13,9 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::spawn::Process;
+use super::data;
+use super::spawn::{Process, Spawner};
+use crate::artifacts::Executable;
 
 /// A process that was sent SIGKILL is gone within this, unless the disk hangs.
 const DEATH_LIMIT: Duration = Duration::from_secs(10);
@@ -21,14 +25,22 @@ const POLL: Duration = Duration::from_millis(2);
 #[derive(Debug)]
 pub struct Slot {
     node: NodeId,
+    /// Its data directory.
+    pub data: PathBuf,
+    /// Where its output goes.
+    pub log: PathBuf,
     process: Mutex<Option<Process>>,
 }
 
 impl Slot {
-    /// An empty one.
-    pub fn new(node: NodeId) -> Self {
-        let process = Mutex::new(None);
-        Self { node, process }
+    /// An empty one, with its files in a run's folder.
+    pub fn new(run_dir: &Path, node: NodeId) -> Self {
+        Self {
+            node,
+            data: data::of_node(run_dir, node),
+            log: data::log_file(run_dir, node),
+            process: Mutex::new(None),
+        }
     }
 
     /// The broker, if it was ever started; ended ones stay until the next start.
@@ -37,10 +49,38 @@ impl Slot {
         process.clone()
     }
 
-    /// A new process has the place from now on.
-    pub fn put(&self, process: Process) {
-        let mut place = self.process.lock().unwrap_or_else(PoisonError::into_inner);
-        *place = Some(process);
+    /// Starts a broker, in a network namespace if one is given; its process id. Settings come from
+    /// the arguments alone, as in a container.
+    pub async fn start(
+        &self,
+        spawner: &Spawner,
+        program: &Executable,
+        arguments: Vec<String>,
+        namespace: Option<Arc<OwnedFd>>,
+    ) -> Result<u32, ClusterError> {
+        let failed = |error: io::Error| refused("starting the broker", self.node, &error);
+        fs::create_dir_all(&self.data).map_err(failed)?;
+        let log = fs::File::options()
+            .create(true)
+            .append(true)
+            .open(&self.log);
+        let log = log.map_err(failed)?;
+        let mut command = program.command_alone();
+        command.args(arguments);
+        command.stdout(log.try_clone().map_err(failed)?).stderr(log);
+        let process = spawner.silent(command, namespace).await.map_err(failed)?;
+        let pid = process.pid();
+        *self.process.lock().unwrap_or_else(PoisonError::into_inner) = Some(process);
+        Ok(pid)
+    }
+
+    /// See [`super::Runtime::copy_data`].
+    pub fn copy_data(&self, to: &Path) -> Result<(), ClusterError> {
+        let what = "copying the data directory";
+        if !matches!(self.state(), NodeState::Stopped { .. }) {
+            return Err(refused(what, self.node, &"its broker runs"));
+        }
+        data::link_or_copy(&self.data, to).map_err(|error| refused(what, self.node, &error))
     }
 
     /// Whether there is a process, whatever it does.

@@ -117,11 +117,34 @@ fn nodes(action: &Action) -> Vec<NodeId> {
         Action::Partition { shape, .. } => match shape {
             Shape::Halves { side } => side.clone(),
             Shape::Ring { order } | Shape::Bridge { order } => order.clone(),
-            _ => Vec::new(),
+            Shape::Isolate { .. }
+            | Shape::OneWay { .. }
+            | Shape::Clients { .. }
+            | Shape::AllClients => Vec::new(),
         },
         Action::Blackout { nodes, .. } => nodes.clone(),
         Action::RollingRestart { order, .. } => order.clone(),
-        _ => Vec::new(),
+        Action::Kill { .. }
+        | Action::Pause { .. }
+        | Action::DelayWatermark { .. }
+        | Action::PowerLoss { .. }
+        | Action::DiskFull { .. }
+        | Action::SyncError { .. }
+        | Action::ReadError { .. }
+        | Action::BitFlip { .. }
+        | Action::Truncation { .. }
+        | Action::SlowDisk { .. }
+        | Action::Impair { .. }
+        | Action::Reset { .. }
+        | Action::HalfOpen { .. }
+        | Action::KillFollowers { .. }
+        | Action::Stop { .. }
+        | Action::Chase { .. }
+        | Action::Pressure { .. }
+        | Action::Wire { .. }
+        | Action::ClientCrash { .. }
+        | Action::ZombieClient { .. }
+        | Action::Clock { .. } => Vec::new(),
     }
 }
 

@@ -176,7 +176,7 @@ fn serve(stream: &UnixStream, held: &mut Held) -> io::Result<()> {
     let limited = io::Read::take(stream, REQUEST_BYTES_MAX);
     BufReader::new(limited).read_line(&mut line)?;
     let mut response = match serde_json::from_str(&line) {
-        Ok(request) => obey(request, held).unwrap_or_else(|error| Response {
+        Ok(request) => execute(request, held).unwrap_or_else(|error| Response {
             error: Some(error.to_string()),
             ..Response::default()
         }),
@@ -196,7 +196,7 @@ fn serve(stream: &UnixStream, held: &mut Held) -> io::Result<()> {
     (&*stream).write_all(&answer)
 }
 
-fn obey(request: Request, held: &mut Held) -> io::Result<Response> {
+fn execute(request: Request, held: &mut Held) -> io::Result<Response> {
     let delayer = &mut held.delayer;
     let mut response = Response::default();
     match request {

@@ -21,6 +21,7 @@ pub mod process;
 mod strand;
 pub mod work;
 
+use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 use serde::{Deserialize, Serialize};
@@ -252,6 +253,17 @@ pub struct ProbeResult {
 }
 
 impl ProbeResult {
+    /// What [`Self::error`] calls an error of a socket.
+    pub fn error_name(error: &std::io::Error) -> String {
+        match error.kind() {
+            ErrorKind::TimedOut | ErrorKind::WouldBlock => TIMEOUT.to_owned(),
+            ErrorKind::ConnectionRefused => "refused".to_owned(),
+            ErrorKind::ConnectionReset => "reset".to_owned(),
+            ErrorKind::UnexpectedEof => "closed".to_owned(),
+            _ => error.to_string(),
+        }
+    }
+
     /// It got nowhere in the time that it had; nobody refused it.
     pub fn is_too_late(&self) -> bool {
         self.error.as_deref() == Some(TIMEOUT)

@@ -40,7 +40,7 @@ fn one(to: SocketAddrV4, timeout: Duration, say: Option<&str>) -> ProbeResult {
     let stream = match TcpStream::connect_timeout(&SocketAddr::V4(to), timeout) {
         Ok(stream) => stream,
         Err(error) => {
-            result.error = Some(name(&error));
+            result.error = Some(ProbeResult::error_name(&error));
             return result;
         }
     };
@@ -48,7 +48,7 @@ fn one(to: SocketAddrV4, timeout: Duration, say: Option<&str>) -> ProbeResult {
     if let Some(say) = say {
         match answer(stream, timeout, say) {
             Ok(took) => result.answer_us = Some(took.as_micros() as u64),
-            Err(error) => result.error = Some(name(&error)),
+            Err(error) => result.error = Some(ProbeResult::error_name(&error)),
         }
     }
     result
@@ -85,14 +85,14 @@ pub fn flood(order: &Flood) -> ProbeResult {
     let stream = match TcpStream::connect_timeout(&SocketAddr::V4(order.to), timeout) {
         Ok(stream) => stream,
         Err(error) => {
-            result.error = Some(name(&error));
+            result.error = Some(ProbeResult::error_name(&error));
             return result;
         }
     };
     result.connect_us = Some(begin.elapsed().as_micros() as u64);
     match until_sent(stream, order.bytes.min(ANNOUNCED), timeout) {
         Ok(took) => result.answer_us = Some(took.as_micros() as u64),
-        Err(error) => result.error = Some(name(&error)),
+        Err(error) => result.error = Some(ProbeResult::error_name(&error)),
     }
     result
 }
@@ -115,16 +115,6 @@ fn until_sent(mut stream: TcpStream, bytes: u32, timeout: Duration) -> std::io::
             return Err(ErrorKind::TimedOut.into());
         }
         thread::sleep(PAUSE);
-    }
-}
-
-fn name(error: &std::io::Error) -> String {
-    match error.kind() {
-        ErrorKind::TimedOut | ErrorKind::WouldBlock => super::TIMEOUT.to_owned(),
-        ErrorKind::ConnectionRefused => "refused".to_owned(),
-        ErrorKind::ConnectionReset => "reset".to_owned(),
-        ErrorKind::UnexpectedEof => "closed".to_owned(),
-        _ => error.to_string(),
     }
 }
 

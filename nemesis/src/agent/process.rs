@@ -26,7 +26,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         }
     };
     let reply = match cli.order.command() {
-        Ok(command) => work::obey(&command),
+        Ok(command) => work::execute(&command),
         Err(order) => reply(run(order)),
     };
     println!("{}", serde_json::json!(reply));
@@ -66,7 +66,18 @@ fn run(order: Order) -> io::Result<()> {
         Order::Disk(args) => disk::run(&args.into()),
         Order::Echo(args) => echo::run(args.address, &args.port, &args.peer, args.data.as_deref()),
         // `Order::command` takes these.
-        _ => Err(io::Error::other("not a command of the agent itself")),
+        Order::Cut(_)
+        | Order::Silence(_)
+        | Order::Delay(_)
+        | Order::Heal(_)
+        | Order::Status
+        | Order::Probe(_)
+        | Order::Impair(_)
+        | Order::Reset(_)
+        | Order::Strand(_)
+        | Order::Flood(_)
+        | Order::Press(_)
+        | Order::Strain => Err(io::Error::other("not a command of the agent itself")),
     }
 }
 

@@ -13,8 +13,11 @@ use super::{
     press, probe, strand,
 };
 
+#[doc(hidden)]
+pub use execute as obey;
+
 /// Carries it out; every failure is in the reply.
-pub fn obey(command: &AgentCommand) -> AgentReply {
+pub fn execute(command: &AgentCommand) -> AgentReply {
     let done = match command {
         AgentCommand::Cut(order) => cut(order),
         AgentCommand::Silence(order) => silence(order),

@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::{Effect, Failure, Field, Measured};
+use super::{Context, Effect, Failure, Measured};
 use crate::clients::{Blow, Client, Clientele, Struck};
 use crate::cluster::NodeState;
 use crate::node::NodeId;
@@ -29,13 +29,13 @@ pub(super) struct Strike {
 }
 
 impl Strike {
-    fn clients<'a>(&self, field: &'a Field) -> Result<&'a Arc<dyn Clientele>, Failure> {
+    fn clients<'a>(&self, context: &'a Context) -> Result<&'a Arc<dyn Clientele>, Failure> {
         let nobody = || Failure::Moot("the clients of this workload cannot be struck".to_owned());
-        field.clients.as_ref().ok_or_else(nobody)
+        context.clients.as_ref().ok_or_else(nobody)
     }
 
-    async fn struck(&self, field: &Field) -> Option<Struck> {
-        let clients = field.clients.as_ref()?;
+    async fn struck(&self, context: &Context) -> Option<Struck> {
+        let clients = context.clients.as_ref()?;
         clients.struck(&self.tag).await
     }
 }
@@ -46,8 +46,8 @@ impl Effect for Strike {
         Vec::new()
     }
 
-    async fn apply(&self, field: &Field) -> Result<(), Failure> {
-        let clients = self.clients(field)?;
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
+        let clients = self.clients(context)?;
         let strike = clients.strike(&self.tag, self.client, self.blow, self.after_ms);
         match strike.await {
             Ok(true) => Ok(()),
@@ -59,8 +59,8 @@ impl Effect for Strike {
         }
     }
 
-    async fn bites(&self, field: &Field) -> Measured {
-        let Some(struck) = self.struck(field).await else {
+    async fn bites(&self, context: &Context) -> Measured {
+        let Some(struck) = self.struck(context).await else {
             return Err(Failure::Measured("nobody was struck".to_owned()));
         };
         let client = struck.client.to_string();
@@ -76,26 +76,26 @@ impl Effect for Strike {
         Ok(json!({"client": client, "process": process, "operation": "cut off"}))
     }
 
-    async fn undo(&self, field: &Field) -> Result<(), Failure> {
+    async fn undo(&self, context: &Context) -> Result<(), Failure> {
         if self.blow == Blow::Crash {
             return Ok(());
         }
         let latest = Instant::now() + SUCCESSOR_WITHIN;
-        while let Some(struck) = self.struck(field).await
+        while let Some(struck) = self.struck(context).await
             && struck.successes == 0
             && Instant::now() < latest
         {
             sleep(PAUSE).await;
         }
-        let Some(clients) = &field.clients else {
+        let Some(clients) = &context.clients else {
             return Ok(());
         };
         let released = clients.release(&self.tag).await;
         released.map_err(Failure::Measured)
     }
 
-    async fn gone(&self, field: &Field) -> Measured {
-        let Some(struck) = self.struck(field).await else {
+    async fn gone(&self, context: &Context) -> Measured {
+        let Some(struck) = self.struck(context).await else {
             return Ok(json!({"client": "none"}));
         };
         let client = struck.client;

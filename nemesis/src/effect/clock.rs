@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::process::runs_and_answers;
-use super::{Effect, Failure, Field, Measured, within};
+use super::{Context, Effect, Failure, Measured, within};
 use crate::clock::{ClockReading, Skew};
 use crate::node::NodeId;
 
@@ -40,13 +40,13 @@ struct Clock {
 }
 
 impl Clock {
-    async fn set(&self, field: &Field, skew: Skew) -> Result<(), Failure> {
-        let setting = field.cluster.set_clock(self.node, skew);
+    async fn set(&self, context: &Context, skew: Skew) -> Result<(), Failure> {
+        let setting = context.cluster.set_clock(self.node, skew);
         within(self.node, "setting the clock", setting).await
     }
 
-    async fn read(&self, field: &Field) -> Result<ClockReading, Failure> {
-        let reading = field.cluster.read_clock(self.node);
+    async fn read(&self, context: &Context) -> Result<ClockReading, Failure> {
+        let reading = context.cluster.read_clock(self.node);
         let reading = within(self.node, "reading the clock", reading).await?;
         match reading.within_ms <= WITHIN_MS {
             true => Ok(reading),
@@ -61,12 +61,12 @@ impl Clock {
     /// Asks until the answer is as wanted; what was wrong with the last one, if it never is.
     async fn until(
         &self,
-        field: &Field,
+        context: &Context,
         wanted: impl Fn(&ClockReading, Duration) -> bool,
     ) -> Result<ClockReading, Failure> {
         let began = Instant::now();
         loop {
-            let failure = match self.read(field).await {
+            let failure = match self.read(context).await {
                 Ok(reading) if wanted(&reading, began.elapsed()) => return Ok(reading),
                 Ok(reading) => Failure::Measured(format!(
                     "the clock of {} is {} ms ahead",
@@ -93,11 +93,11 @@ impl Effect for Clock {
         vec![self.node]
     }
 
-    async fn apply(&self, field: &Field) -> Result<(), Failure> {
-        self.set(field, self.skew).await
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
+        self.set(context, self.skew).await
     }
 
-    async fn bites(&self, field: &Field) -> Measured {
+    async fn bites(&self, context: &Context) -> Measured {
         let drift = Skew {
             jump_ms: 0,
             ..self.skew
@@ -105,26 +105,26 @@ impl Effect for Clock {
         let slack = SLACK_MS + drift.ahead_ms(STEP).unsigned_abs();
         let jumped =
             |reading: &ClockReading, after| is_ahead(reading, self.skew.ahead_ms(after), slack);
-        let jumped = self.until(field, jumped).await?;
+        let jumped = self.until(context, jumped).await?;
         let mut told = json!({"ahead-ms": jumped.ahead_ms, "within-ms": jumped.within_ms});
         if drift != Skew::NONE {
             let moved = |reading: &ClockReading, _| {
                 let by = (reading.ahead_ms - jumped.ahead_ms) * i64::from(drift.drift_ppm.signum());
                 by >= (MOVED_MS + jumped.within_ms + reading.within_ms) as i64
             };
-            let moved = self.until(field, moved).await?;
+            let moved = self.until(context, moved).await?;
             told["then-ahead-ms"] = json!(moved.ahead_ms);
         }
         Ok(told)
     }
 
-    async fn undo(&self, field: &Field) -> Result<(), Failure> {
-        self.set(field, Skew::NONE).await
+    async fn undo(&self, context: &Context) -> Result<(), Failure> {
+        self.set(context, Skew::NONE).await
     }
 
-    async fn gone(&self, field: &Field) -> Measured {
-        let mut told = runs_and_answers(field, self.node).await?;
-        let reading = self.read(field).await?;
+    async fn gone(&self, context: &Context) -> Measured {
+        let mut told = runs_and_answers(context, self.node).await?;
+        let reading = self.read(context).await?;
         if !is_ahead(&reading, 0, RIGHT_MS) {
             return Err(Failure::Measured(format!(
                 "the clock of {} is still {} ms ahead",

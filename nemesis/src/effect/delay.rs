@@ -9,7 +9,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use serde_json::json;
 
-use super::{Effect, Failure, Field, Measured};
+use super::{Context, Effect, Failure, Measured};
 use crate::agent::{self, AgentCommand};
 use crate::node::{Listener, NodeId};
 
@@ -41,12 +41,12 @@ impl PortDelay {
     }
 
     /// Time to connect to the port from another node.
-    async fn round_trip(&self, field: &Field) -> Result<Duration, Failure> {
-        let others = field.cluster.nodes();
+    async fn round_trip(&self, context: &Context) -> Result<Duration, Failure> {
+        let others = context.cluster.nodes();
         let peer = others.into_iter().find(|node| *node != self.node);
         let peer = peer.ok_or_else(|| Failure::Measured("there is no other node".to_owned()))?;
         let to = [(self.node, self.listener)];
-        let probe = &field.probe(peer, &to, self.both() + MARGIN, None).await?[0];
+        let probe = &context.probe(peer, &to, self.both() + MARGIN, None).await?[0];
         let failed = || {
             let error = probe.error.as_deref().unwrap_or("no answer");
             let (node, listener) = (self.node, self.listener);
@@ -66,19 +66,19 @@ impl Effect for PortDelay {
         vec![self.node]
     }
 
-    async fn apply(&self, field: &Field) -> Result<(), Failure> {
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
         let order = AgentCommand::Delay(agent::Delay {
             tag: self.tag.clone(),
-            ports: vec![field.cluster.ports().of(self.listener)],
+            ports: vec![context.cluster.ports().of(self.listener)],
             peers: Vec::new(),
             inbound_ms: self.inbound_ms,
             outbound_ms: self.outbound_ms,
         });
-        field.agent(self.node, &order).await.map(|_| ())
+        context.agent(self.node, &order).await.map(|_| ())
     }
 
-    async fn bites(&self, field: &Field) -> Measured {
-        let took = self.round_trip(field).await?;
+    async fn bites(&self, context: &Context) -> Measured {
+        let took = self.round_trip(context).await?;
         if took < self.both() {
             return Err(Failure::Measured(format!(
                 "connecting took {} us, the delays add up to {} ms",
@@ -86,7 +86,7 @@ impl Effect for PortDelay {
                 self.both().as_millis()
             )));
         }
-        let reply = field.agent(self.node, &AgentCommand::Status).await?;
+        let reply = context.agent(self.node, &AgentCommand::Status).await?;
         let mine = reply.rules.iter().filter(|rule| rule.tag == self.tag);
         let packets: u64 = mine.map(|rule| rule.packets).sum();
         Ok(json!({
@@ -96,19 +96,19 @@ impl Effect for PortDelay {
         }))
     }
 
-    async fn undo(&self, field: &Field) -> Result<(), Failure> {
+    async fn undo(&self, context: &Context) -> Result<(), Failure> {
         let tag = Some(self.tag.clone());
         let order = AgentCommand::Heal { tag };
-        field.agent(self.node, &order).await.map(|_| ())
+        context.agent(self.node, &order).await.map(|_| ())
     }
 
-    async fn gone(&self, field: &Field) -> Measured {
-        let reply = field.agent(self.node, &AgentCommand::Status).await?;
+    async fn gone(&self, context: &Context) -> Measured {
+        let reply = context.agent(self.node, &AgentCommand::Status).await?;
         if let Some(rule) = reply.rules.iter().find(|rule| rule.tag == self.tag) {
             let why = format!("{} still has the rule `{}`", self.node, rule.what);
             return Err(Failure::Measured(why));
         }
-        let took = self.round_trip(field).await?;
+        let took = self.round_trip(context).await?;
         if took * 2 > self.both() {
             return Err(Failure::Measured(format!(
                 "connecting still takes {} us",

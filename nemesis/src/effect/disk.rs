@@ -13,7 +13,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::process::{runs_and_answers, state};
-use super::{Effect, Failure, Field, Measured, SILENCE, within};
+use super::{Context, Effect, Failure, Measured, SILENCE, within};
 use crate::cluster::{DiskOrder, DiskReport, NodeState};
 use crate::node::{Listener, NodeId};
 
@@ -32,28 +32,28 @@ impl Effect for PowerLoss {
         self.nodes.clone()
     }
 
-    async fn apply(&self, field: &Field) -> Result<(), Failure> {
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
         let order = DiskOrder::LosePower { torn: self.torn };
         for node in &self.nodes {
-            within(*node, "power loss", field.cluster.disk(*node, order)).await?;
+            within(*node, "power loss", context.cluster.disk(*node, order)).await?;
         }
         Ok(())
     }
 
-    async fn bites(&self, field: &Field) -> Measured {
+    async fn bites(&self, context: &Context) -> Measured {
         for node in &self.nodes {
-            let state = state(field, *node).await?;
+            let state = state(context, *node).await?;
             if !matches!(state, NodeState::Stopped { .. }) {
                 return Err(Failure::Measured(format!("{node} is {state:?}")));
             }
-            let reach = field.cluster.reach(*node, Listener::Client, SILENCE);
+            let reach = context.cluster.reach(*node, Listener::Client, SILENCE);
             if within(*node, "reach", reach).await?.is_some() {
                 return Err(Failure::Measured(format!("{node} accepts connections")));
             }
         }
         let mut told = json!({"process": "gone", "torn": self.torn});
         for node in &self.nodes {
-            if let Some(report) = report(field, *node).await? {
+            if let Some(report) = report(context, *node).await? {
                 told[node.to_string()] = json!({
                     "lost-writes": report.lost_writes,
                     "lost-bytes": report.lost_bytes,
@@ -65,41 +65,44 @@ impl Effect for PowerLoss {
         Ok(told)
     }
 
-    async fn undo(&self, field: &Field) -> Result<(), Failure> {
-        let started = self.nodes.iter().map(|node| start(field, *node));
+    async fn undo(&self, context: &Context) -> Result<(), Failure> {
+        let started = self.nodes.iter().map(|node| start(context, *node));
         // One that does not start must not keep the others down.
         let started = join_all(started).await;
         started.into_iter().collect()
     }
 
-    async fn gone(&self, field: &Field) -> Measured {
-        let each = self.nodes.iter().map(|node| runs_and_answers(field, *node));
+    async fn gone(&self, context: &Context) -> Measured {
+        let each = self
+            .nodes
+            .iter()
+            .map(|node| runs_and_answers(context, *node));
         Ok(json!(try_join_all(each).await?))
     }
 }
 
-async fn report(field: &Field, node: NodeId) -> Result<Option<DiskReport>, Failure> {
-    within(node, "the disk's report", field.cluster.disk_report(node)).await
+async fn report(context: &Context, node: NodeId) -> Result<Option<DiskReport>, Failure> {
+    within(node, "the disk's report", context.cluster.disk_report(node)).await
 }
 
-async fn order(field: &Field, node: NodeId, order: DiskOrder) -> Result<(), Failure> {
+async fn order(context: &Context, node: NodeId, order: DiskOrder) -> Result<(), Failure> {
     within(
         node,
         "an order to the disk",
-        field.cluster.disk(node, order),
+        context.cluster.disk(node, order),
     )
     .await
 }
 
 /// Waits until the disk reports what is wanted; what it reported last, and whether that was it.
 async fn until(
-    field: &Field,
+    context: &Context,
     node: NodeId,
     wanted: impl Fn(&DiskReport) -> bool,
 ) -> Result<(DiskReport, bool), Failure> {
     let began = Instant::now();
     loop {
-        let disk = report(field, node).await?.unwrap_or_default();
+        let disk = report(context, node).await?.unwrap_or_default();
         let so = wanted(&disk);
         if so || began.elapsed() > SYNC_LIMIT {
             return Ok((disk, so));
@@ -108,8 +111,8 @@ async fn until(
     }
 }
 
-async fn start(field: &Field, node: NodeId) -> Result<(), Failure> {
-    within(node, "start", field.cluster.start(node)).await
+async fn start(context: &Context, node: NodeId) -> Result<(), Failure> {
+    within(node, "start", context.cluster.start(node)).await
 }
 
 pub(super) struct Full {
@@ -122,13 +125,13 @@ impl Effect for Full {
         vec![self.node]
     }
 
-    async fn apply(&self, field: &Field) -> Result<(), Failure> {
-        let full = field.cluster.disk(self.node, DiskOrder::Full(true));
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
+        let full = context.cluster.disk(self.node, DiskOrder::Full(true));
         within(self.node, "fill the disk", full).await
     }
 
-    async fn bites(&self, field: &Field) -> Measured {
-        let room = report(field, self.node)
+    async fn bites(&self, context: &Context) -> Measured {
+        let room = report(context, self.node)
             .await?
             .map_or(u64::MAX, |disk| disk.room);
         match room < 1 << 20 {
@@ -137,17 +140,17 @@ impl Effect for Full {
         }
     }
 
-    async fn undo(&self, field: &Field) -> Result<(), Failure> {
-        let empty = field.cluster.disk(self.node, DiskOrder::Full(false));
+    async fn undo(&self, context: &Context) -> Result<(), Failure> {
+        let empty = context.cluster.disk(self.node, DiskOrder::Full(false));
         within(self.node, "empty the disk", empty).await
     }
 
-    async fn gone(&self, field: &Field) -> Measured {
-        if !field.cluster.outlives_full_disk() {
+    async fn gone(&self, context: &Context) -> Measured {
+        if !context.cluster.outlives_full_disk() {
             // Asked each time: it may have been about to end when there was room again.
-            start(field, self.node).await?;
+            start(context, self.node).await?;
         }
-        runs_and_answers(field, self.node).await
+        runs_and_answers(context, self.node).await
     }
 }
 
@@ -161,21 +164,21 @@ impl Effect for SyncError {
         vec![self.node]
     }
 
-    async fn apply(&self, field: &Field) -> Result<(), Failure> {
-        let fail = field.cluster.disk(self.node, DiskOrder::FailSync(true));
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
+        let fail = context.cluster.disk(self.node, DiskOrder::FailSync(true));
         within(self.node, "fail a sync", fail).await
     }
 
-    async fn bites(&self, field: &Field) -> Measured {
+    async fn bites(&self, context: &Context) -> Measured {
         let began = Instant::now();
         while began.elapsed() < SYNC_LIMIT {
-            if matches!(state(field, self.node).await?, NodeState::Stopped { .. }) {
+            if matches!(state(context, self.node).await?, NodeState::Stopped { .. }) {
                 let after = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
                 return Ok(json!({"process": "stopped itself", "after-ms": after}));
             }
             sleep(SYNC_PAUSE).await;
         }
-        let waits = report(field, self.node).await?;
+        let waits = report(context, self.node).await?;
         match waits.is_some_and(|disk| disk.sync_will_fail) {
             // One that is cut off from the controller may have nothing to sync.
             true => Err(Failure::Moot(format!(
@@ -190,14 +193,14 @@ impl Effect for SyncError {
         }
     }
 
-    async fn undo(&self, field: &Field) -> Result<(), Failure> {
-        let spare = field.cluster.disk(self.node, DiskOrder::FailSync(false));
+    async fn undo(&self, context: &Context) -> Result<(), Failure> {
+        let spare = context.cluster.disk(self.node, DiskOrder::FailSync(false));
         within(self.node, "spare the syncs", spare).await?;
-        start(field, self.node).await
+        start(context, self.node).await
     }
 
-    async fn gone(&self, field: &Field) -> Measured {
-        runs_and_answers(field, self.node).await
+    async fn gone(&self, context: &Context) -> Measured {
+        runs_and_answers(context, self.node).await
     }
 }
 
@@ -207,8 +210,8 @@ pub(super) struct Slow {
 }
 
 impl Slow {
-    async fn set(&self, field: &Field, sync: Duration) -> Result<(), Failure> {
-        let order = field.cluster.disk(self.node, DiskOrder::Slow(sync));
+    async fn set(&self, context: &Context, sync: Duration) -> Result<(), Failure> {
+        let order = context.cluster.disk(self.node, DiskOrder::Slow(sync));
         within(self.node, "slow the disk", order).await
     }
 }
@@ -219,13 +222,13 @@ impl Effect for Slow {
         vec![self.node]
     }
 
-    async fn apply(&self, field: &Field) -> Result<(), Failure> {
-        self.set(field, self.sync).await
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
+        self.set(context, self.sync).await
     }
 
-    async fn bites(&self, field: &Field) -> Measured {
+    async fn bites(&self, context: &Context) -> Measured {
         let sync_ms = u64::try_from(self.sync.as_millis()).unwrap_or(u64::MAX);
-        let Some(before) = report(field, self.node)
+        let Some(before) = report(context, self.node)
             .await?
             .filter(|disk| disk.syncs > 0)
         else {
@@ -234,7 +237,7 @@ impl Effect for Slow {
         };
         let long =
             |disk: &DiskReport| disk.syncs > before.syncs && disk.last_sync_us >= sync_ms * 1_000;
-        let (disk, so) = until(field, self.node, long).await?;
+        let (disk, so) = until(context, self.node, long).await?;
         match (so, disk.syncs > before.syncs) {
             (true, _) => Ok(json!({"sync-us": disk.last_sync_us, "at-least-ms": sync_ms})),
             (false, true) => Err(Failure::Measured(format!("{disk:?}"))),
@@ -242,12 +245,12 @@ impl Effect for Slow {
         }
     }
 
-    async fn undo(&self, field: &Field) -> Result<(), Failure> {
-        self.set(field, Duration::ZERO).await
+    async fn undo(&self, context: &Context) -> Result<(), Failure> {
+        self.set(context, Duration::ZERO).await
     }
 
-    async fn gone(&self, field: &Field) -> Measured {
-        runs_and_answers(field, self.node).await
+    async fn gone(&self, context: &Context) -> Measured {
+        runs_and_answers(context, self.node).await
     }
 }
 
@@ -270,26 +273,26 @@ impl Effect for ReadError {
         vec![self.node]
     }
 
-    async fn apply(&self, field: &Field) -> Result<(), Failure> {
-        order(field, self.node, DiskOrder::FailReads(true)).await
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
+        order(context, self.node, DiskOrder::FailReads(true)).await
     }
 
-    async fn bites(&self, field: &Field) -> Measured {
-        let (disk, so) = until(field, self.node, |disk| disk.failed_reads > 0).await?;
+    async fn bites(&self, context: &Context) -> Measured {
+        let (disk, so) = until(context, self.node, |disk| disk.failed_reads > 0).await?;
         match so {
             true => Ok(json!({"failed-reads": disk.failed_reads})),
             false => Err(nothing(self.node, "read")),
         }
     }
 
-    async fn undo(&self, field: &Field) -> Result<(), Failure> {
-        order(field, self.node, DiskOrder::FailReads(false)).await?;
+    async fn undo(&self, context: &Context) -> Result<(), Failure> {
+        order(context, self.node, DiskOrder::FailReads(false)).await?;
         // One that ended because it could not read begins again.
-        start(field, self.node).await
+        start(context, self.node).await
     }
 
-    async fn gone(&self, field: &Field) -> Measured {
-        runs_and_answers(field, self.node).await
+    async fn gone(&self, context: &Context) -> Measured {
+        runs_and_answers(context, self.node).await
     }
 }
 
@@ -304,24 +307,24 @@ impl Effect for BitFlip {
         vec![self.node]
     }
 
-    async fn apply(&self, field: &Field) -> Result<(), Failure> {
-        order(field, self.node, DiskOrder::FlipBit).await
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
+        order(context, self.node, DiskOrder::FlipBit).await
     }
 
-    async fn bites(&self, field: &Field) -> Measured {
-        let flipped = report(field, self.node)
+    async fn bites(&self, context: &Context) -> Measured {
+        let flipped = report(context, self.node)
             .await?
             .and_then(|disk| disk.flipped);
         Ok(json!({"flipped": flipped}))
     }
 
     /// What rotted stays so; the broker has to notice, and mend it if it can.
-    async fn undo(&self, _: &Field) -> Result<(), Failure> {
+    async fn undo(&self, _: &Context) -> Result<(), Failure> {
         Ok(())
     }
 
-    async fn gone(&self, field: &Field) -> Measured {
-        runs_and_answers(field, self.node).await
+    async fn gone(&self, context: &Context) -> Measured {
+        runs_and_answers(context, self.node).await
     }
 }
 
@@ -336,25 +339,25 @@ impl Effect for Truncation {
         vec![self.node]
     }
 
-    async fn apply(&self, field: &Field) -> Result<(), Failure> {
-        within(self.node, "kill", field.cluster.kill(self.node)).await?;
-        order(field, self.node, DiskOrder::CutTail).await
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
+        within(self.node, "kill", context.cluster.kill(self.node)).await?;
+        order(context, self.node, DiskOrder::CutTail).await
     }
 
-    async fn bites(&self, field: &Field) -> Measured {
-        let state = state(field, self.node).await?;
+    async fn bites(&self, context: &Context) -> Measured {
+        let state = state(context, self.node).await?;
         if !matches!(state, NodeState::Stopped { .. }) {
             return Err(Failure::Measured(format!("{} is {state:?}", self.node)));
         }
-        let cut = report(field, self.node).await?.and_then(|disk| disk.cut);
+        let cut = report(context, self.node).await?.and_then(|disk| disk.cut);
         Ok(json!({"process": "gone", "cut": cut}))
     }
 
-    async fn undo(&self, field: &Field) -> Result<(), Failure> {
-        start(field, self.node).await
+    async fn undo(&self, context: &Context) -> Result<(), Failure> {
+        start(context, self.node).await
     }
 
-    async fn gone(&self, field: &Field) -> Measured {
-        runs_and_answers(field, self.node).await
+    async fn gone(&self, context: &Context) -> Measured {
+        runs_and_answers(context, self.node).await
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use serde_json::{Value, json};
 
-use super::{Effect, Failure, Field, Measured, no_rule_left};
+use super::{Context, Effect, Failure, Measured, no_rule_left};
 use crate::agent::{AgentCommand, Flood, Impair, Manner};
 use crate::fault::Impairment;
 use crate::node::{Listener, NodeId};
@@ -50,18 +50,18 @@ impl Link {
         manner
     }
 
-    fn peer(&self, field: &Field) -> Result<NodeId, Failure> {
-        let nodes = field.cluster.nodes();
+    fn peer(&self, context: &Context) -> Result<NodeId, Failure> {
+        let nodes = context.cluster.nodes();
         let peer = nodes.into_iter().find(|node| *node != self.node);
         peer.ok_or_else(|| Failure::Measured("there is no other node".to_owned()))
     }
 
     /// How long each of many connections took, in microseconds; what did not come about counts
     /// as the whole time waited for it.
-    async fn connects(&self, field: &Field) -> Result<Vec<u64>, Failure> {
+    async fn connects(&self, context: &Context) -> Result<Vec<u64>, Failure> {
         let to = [(self.node, Listener::Replication); CONNECTIONS];
-        let peer = self.peer(field)?;
-        let probes = field.probe(peer, &to, WITHIN, None).await?;
+        let peer = self.peer(context)?;
+        let probes = context.probe(peer, &to, WITHIN, None).await?;
         let whole = WITHIN.as_micros() as u64;
         let mut took: Vec<u64> = probes
             .iter()
@@ -73,16 +73,16 @@ impl Link {
 
     /// Bytes a second that get through to the node; no more than that when they did not all get
     /// through in the time that they had (the link is the brokers' as well, and they fill it).
-    async fn rate(&self, field: &Field, kib: u32) -> Result<u64, Failure> {
+    async fn rate(&self, context: &Context, kib: u32) -> Result<u64, Failure> {
         let bytes = (u64::from(kib) * 1024 * FLOOD_MS / 1_000).max(FLOOD_BYTES_LEAST);
-        let ip = field.cluster.address(self.node)?;
-        let port = field.cluster.ports().of(Listener::Replication);
+        let ip = context.cluster.address(self.node)?;
+        let port = context.cluster.ports().of(Listener::Replication);
         let order = AgentCommand::Flood(Flood {
             to: std::net::SocketAddrV4::new(ip, port),
             bytes: bytes as u32,
             timeout_ms: 10 * FLOOD_MS as u32,
         });
-        let reply = field.agent(self.peer(field)?, &order).await?;
+        let reply = context.agent(self.peer(context)?, &order).await?;
         let probe = reply.probes.first();
         let whole = 10 * FLOOD_MS * 1_000;
         match probe {
@@ -99,8 +99,8 @@ impl Link {
     }
 
     /// (lost, overtaken) as the node's lines count.
-    async fn counts(&self, field: &Field) -> Result<(u64, u64), Failure> {
-        let reply = field.agent(self.node, &AgentCommand::Status).await?;
+    async fn counts(&self, context: &Context) -> Result<(u64, u64), Failure> {
+        let reply = context.agent(self.node, &AgentCommand::Status).await?;
         let mine = reply.lines.iter().filter(|line| line.tag == self.tag);
         Ok(mine.fold((0, 0), |sum, line| {
             (sum.0 + line.lost, sum.1 + line.overtaken)
@@ -119,21 +119,21 @@ impl Effect for Link {
         vec![self.node]
     }
 
-    async fn apply(&self, field: &Field) -> Result<(), Failure> {
-        let ports = field.cluster.ports();
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
+        let ports = context.cluster.ports();
         let order = AgentCommand::Impair(Impair {
             tag: self.tag.clone(),
-            peers: field.everybody_but(self.node)?,
+            peers: context.everybody_but(self.node)?,
             // Health is asked over it, by the nemesis itself.
             spare: vec![ports.of(Listener::Admin)],
             manner: self.manner(),
         });
-        field.agent(self.node, &order).await.map(|_| ())
+        context.agent(self.node, &order).await.map(|_| ())
     }
 
-    async fn bites(&self, field: &Field) -> Measured {
+    async fn bites(&self, context: &Context) -> Measured {
         if let Impairment::Rate { kib_per_second } = self.impairment {
-            let rate = self.rate(field, kib_per_second).await?;
+            let rate = self.rate(context, kib_per_second).await?;
             let most = u64::from(kib_per_second) * 1024;
             // What the socket's buffers take is not on the link yet.
             return match rate <= most * 3 / 2 {
@@ -143,8 +143,8 @@ impl Effect for Link {
                 ))),
             };
         }
-        let took = self.connects(field).await?;
-        let (lost, overtaken) = self.counts(field).await?;
+        let took = self.connects(context).await?;
+        let (lost, overtaken) = self.counts(context).await?;
         let (least, most) = (took[0], took[took.len() - 1]);
         let (bites, expected) = match self.impairment {
             Impairment::Latency { delay_ms, .. } => {
@@ -156,7 +156,8 @@ impl Effect for Link {
                 let some = overtaken > 0 && most >= late;
                 (some, format!("some took {late} us and were overtaken"))
             }
-            _ => (lost > 0, "some packets were lost".to_owned()),
+            Impairment::Loss { .. } => (lost > 0, "some packets were lost".to_owned()),
+            Impairment::Rate { .. } => unreachable!("a rate is measured above"),
         };
         let mut told = summary(&took);
         told["lost"] = json!(lost);
@@ -167,21 +168,21 @@ impl Effect for Link {
         }
     }
 
-    async fn undo(&self, field: &Field) -> Result<(), Failure> {
-        field.heal(self.node, &self.tag).await
+    async fn undo(&self, context: &Context) -> Result<(), Failure> {
+        context.heal(self.node, &self.tag).await
     }
 
-    async fn gone(&self, field: &Field) -> Measured {
-        no_rule_left(field, self.node, &self.tag).await?;
+    async fn gone(&self, context: &Context) -> Measured {
+        no_rule_left(context, self.node, &self.tag).await?;
         if let Impairment::Rate { kib_per_second } = self.impairment {
-            let rate = self.rate(field, kib_per_second).await?;
+            let rate = self.rate(context, kib_per_second).await?;
             let most = u64::from(kib_per_second) * 1024;
             return match rate > most * 2 {
                 true => Ok(json!({"rules": 0, "bytes-per-second": rate})),
                 false => Err(Failure::Measured(format!("still {rate} bytes a second"))),
             };
         }
-        let took = self.connects(field).await?;
+        let took = self.connects(context).await?;
         match took[took.len() - 1] < QUICK_US {
             true => Ok(json!({"rules": 0, "connects": summary(&took)})),
             false => Err(Failure::Measured(format!(

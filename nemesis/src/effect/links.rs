@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use futures_util::future::{join_all, try_join_all};
 use serde_json::{Value, json};
 
-use super::{Effect, Failure, Field, Measured, SILENCE, path_is_cut, path_is_open, within};
+use super::{Context, Effect, Failure, Measured, SILENCE, path_is_cut, path_is_open, within};
 use crate::agent::{self, AgentCommand, RuleStatus};
 use crate::node::{Listener, NodeId};
 
@@ -56,17 +56,17 @@ impl Cut {
     }
 
     /// One order for each node that turns deaf.
-    fn orders(&self, field: &Field) -> Result<Vec<(NodeId, AgentCommand)>, Failure> {
+    fn orders(&self, context: &Context) -> Result<Vec<(NodeId, AgentCommand)>, Failure> {
         let mut deaf: BTreeMap<NodeId, Vec<Ipv4Addr>> = BTreeMap::new();
         for (from, to) in &self.links {
-            let ip = field.cluster.address(*from)?;
+            let ip = context.cluster.address(*from)?;
             deaf.entry(*to).or_default().push(ip);
         }
         for node in &self.clients_of {
-            let clients = field.cluster.client_addresses();
+            let clients = context.cluster.client_addresses();
             deaf.entry(*node).or_default().extend(clients);
         }
-        let ports = field.cluster.ports();
+        let ports = context.cluster.ports();
         let of = |listeners: &[Listener]| -> Vec<u16> {
             listeners.iter().map(|l| ports.of(*l)).collect()
         };
@@ -104,7 +104,7 @@ impl Cut {
     /// Probes all pairs, all nodes at once; `wanted` judges each result.
     async fn judge(
         &self,
-        field: &Field,
+        context: &Context,
         pairs: Vec<Pair>,
         wanted: fn(&agent::ProbeResult) -> bool,
     ) -> Result<Vec<Value>, Failure> {
@@ -114,7 +114,7 @@ impl Cut {
         }
         let probes = by_prober
             .iter()
-            .map(|(from, to)| field.probe(*from, to, SILENCE, None));
+            .map(|(from, to)| context.probe(*from, to, SILENCE, None));
         let results = try_join_all(probes).await?;
         let mut told = Vec::new();
         for ((from, to), results) in by_prober.iter().zip(results) {
@@ -132,11 +132,11 @@ impl Cut {
     }
 
     /// The rules of this cut as they stand, on each node that has any to have.
-    async fn rules(&self, field: &Field) -> Result<Vec<(NodeId, Vec<RuleStatus>)>, Failure> {
+    async fn rules(&self, context: &Context) -> Result<Vec<(NodeId, Vec<RuleStatus>)>, Failure> {
         let nodes = self.nodes();
         let asked = nodes
             .iter()
-            .map(|node| field.agent(*node, &AgentCommand::Status));
+            .map(|node| context.agent(*node, &AgentCommand::Status));
         let replies = try_join_all(asked).await?;
         let mine = |mut reply: agent::AgentReply| {
             reply.rules.retain(|rule| rule.tag == self.tag);
@@ -148,10 +148,10 @@ impl Cut {
             .collect())
     }
 
-    async fn clients_hear(&self, field: &Field) -> Result<Vec<(NodeId, bool)>, Failure> {
+    async fn clients_hear(&self, context: &Context) -> Result<Vec<(NodeId, bool)>, Failure> {
         let mut heard = Vec::new();
         for node in &self.clients_of {
-            let reach = field.cluster.reach(*node, Listener::Client, SILENCE);
+            let reach = context.cluster.reach(*node, Listener::Client, SILENCE);
             let reached = within(*node, "reach", reach).await?;
             heard.push((*node, reached.is_some()));
         }
@@ -161,12 +161,18 @@ impl Cut {
     /// Nothing gets through, and each rule has dropped something; with how many packets that were.
     /// A machine under load may not have sent a probe's first packet before the probe gave up, so
     /// the links are tried again.
-    async fn cut(&self, field: &Field, listener: Listener) -> Result<(Vec<Value>, u64), Failure> {
+    async fn cut(
+        &self,
+        context: &Context,
+        listener: Listener,
+    ) -> Result<(Vec<Value>, u64), Failure> {
         let mut tried = 0;
         loop {
             tried += 1;
-            let cut = self.judge(field, self.pairs(listener), path_is_cut).await?;
-            match self.dropped(field).await {
+            let cut = self
+                .judge(context, self.pairs(listener), path_is_cut)
+                .await?;
+            match self.dropped(context).await {
                 Err(_) if tried < TRIES => {}
                 dropped => return dropped.map(|dropped| (cut, dropped)),
             }
@@ -174,9 +180,9 @@ impl Cut {
     }
 
     /// How many packets were dropped, by every rule some.
-    async fn dropped(&self, field: &Field) -> Result<u64, Failure> {
+    async fn dropped(&self, context: &Context) -> Result<u64, Failure> {
         let mut dropped = 0;
-        for (node, rules) in self.rules(field).await? {
+        for (node, rules) in self.rules(context).await? {
             // Of a port's two rules one sees nothing where the other end drops first.
             let some = rules.iter().any(|rule| rule.packets > 0);
             let excused = self.clients_of.contains(&node) || (some && !self.only.is_empty());
@@ -210,24 +216,26 @@ impl Effect for Cut {
         nodes
     }
 
-    async fn apply(&self, field: &Field) -> Result<(), Failure> {
-        let orders = self.orders(field)?;
-        let orders = orders.iter().map(|(node, order)| field.agent(*node, order));
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
+        let orders = self.orders(context)?;
+        let orders = orders
+            .iter()
+            .map(|(node, order)| context.agent(*node, order));
         try_join_all(orders).await.map(|_| ())
     }
 
-    async fn bites(&self, field: &Field) -> Measured {
+    async fn bites(&self, context: &Context) -> Measured {
         let listener = self
             .probed()
             .ok_or_else(|| Failure::Measured("every listener is spared".to_owned()))?;
-        let (cut, dropped) = self.cut(field, listener).await?;
+        let (cut, dropped) = self.cut(context, listener).await?;
         let mut spared = Vec::new();
         for listener in PROBED.into_iter().filter(|l| !self.is_cut(*l)) {
             let pairs = self.pairs(listener);
-            spared.extend(self.judge(field, pairs, path_is_open).await?);
+            spared.extend(self.judge(context, pairs, path_is_open).await?);
         }
         if let Some((node, _)) = self
-            .clients_hear(field)
+            .clients_hear(context)
             .await?
             .iter()
             .find(|(_, heard)| *heard)
@@ -238,17 +246,17 @@ impl Effect for Cut {
         Ok(json!({"cut": cut, "spared": spared, "dropped-packets": dropped}))
     }
 
-    async fn undo(&self, field: &Field) -> Result<(), Failure> {
+    async fn undo(&self, context: &Context) -> Result<(), Failure> {
         let tag = Some(self.tag.clone());
         let order = AgentCommand::Heal { tag };
         let nodes = self.nodes();
         // One node that cannot be healed must not keep the others ill.
-        let healed = join_all(nodes.iter().map(|node| field.agent(*node, &order))).await;
+        let healed = join_all(nodes.iter().map(|node| context.agent(*node, &order))).await;
         healed.into_iter().try_for_each(|done| done.map(|_| ()))
     }
 
-    async fn gone(&self, field: &Field) -> Measured {
-        for (node, rules) in self.rules(field).await? {
+    async fn gone(&self, context: &Context) -> Measured {
+        for (node, rules) in self.rules(context).await? {
             if let Some(rule) = rules.first() {
                 let why = format!("{node} still has the rule `{}`", rule.what);
                 return Err(Failure::Measured(why));
@@ -256,7 +264,7 @@ impl Effect for Cut {
         }
         let listener = self.probed().unwrap_or(Listener::Client);
         let open = self
-            .judge(field, self.pairs(listener), path_is_open)
+            .judge(context, self.pairs(listener), path_is_open)
             .await?;
         Ok(json!({"rules": 0, "open": open}))
     }

@@ -11,7 +11,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::process::state;
-use super::{Effect, Failure, Field, Measured, SILENCE, no_rule_left};
+use super::{Context, Effect, Failure, Measured, SILENCE, no_rule_left};
 use crate::agent::{AgentCommand, PortsOf};
 use crate::cluster::NodeState;
 use crate::node::{Listener, NodeId};
@@ -32,22 +32,22 @@ pub(super) struct Ports {
 }
 
 impl Ports {
-    fn order(&self, field: &Field) -> Result<PortsOf, Failure> {
-        let ports = field.cluster.ports();
+    fn order(&self, context: &Context) -> Result<PortsOf, Failure> {
+        let ports = context.cluster.ports();
         Ok(PortsOf {
             tag: self.tag.clone(),
             ports: self.listeners.iter().map(|l| ports.of(*l)).collect(),
-            peers: field.everybody_but(self.node)?,
+            peers: context.everybody_but(self.node)?,
         })
     }
 
     /// How connecting to each listener from another node goes: in how long, or why not.
-    async fn connects(&self, field: &Field) -> Result<Vec<Result<u64, String>>, Failure> {
-        let nodes = field.cluster.nodes();
+    async fn connects(&self, context: &Context) -> Result<Vec<Result<u64, String>>, Failure> {
+        let nodes = context.cluster.nodes();
         let peer = nodes.into_iter().find(|node| *node != self.node);
         let peer = peer.ok_or_else(|| Failure::Measured("there is no other node".to_owned()))?;
         let to: Vec<_> = self.listeners.iter().map(|l| (self.node, *l)).collect();
-        let probes = field.probe(peer, &to, SILENCE, None).await?;
+        let probes = context.probe(peer, &to, SILENCE, None).await?;
         let went = |probe: crate::agent::ProbeResult| {
             let why = probe.error.unwrap_or_else(|| "no answer".to_owned());
             probe.connect_us.ok_or(why)
@@ -55,8 +55,8 @@ impl Ports {
         Ok(probes.into_iter().map(went).collect())
     }
 
-    async fn open(&self, field: &Field) -> Measured {
-        let times: Result<Vec<u64>, String> = self.connects(field).await?.into_iter().collect();
+    async fn open(&self, context: &Context) -> Measured {
+        let times: Result<Vec<u64>, String> = self.connects(context).await?.into_iter().collect();
         let times = times.map_err(|why| {
             let node = self.node;
             Failure::Measured(format!("a new connection to {node}: {why}"))
@@ -74,14 +74,14 @@ impl Effect for Reset {
         vec![self.0.node]
     }
 
-    async fn apply(&self, field: &Field) -> Result<(), Failure> {
-        let order = AgentCommand::Reset(self.0.order(field)?);
-        field.agent(self.0.node, &order).await.map(|_| ())
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
+        let order = AgentCommand::Reset(self.0.order(context)?);
+        context.agent(self.0.node, &order).await.map(|_| ())
     }
 
-    async fn bites(&self, field: &Field) -> Measured {
-        let state = state(field, self.0.node).await?;
-        let went = self.0.connects(field).await?;
+    async fn bites(&self, context: &Context) -> Measured {
+        let state = state(context, self.0.node).await?;
+        let went = self.0.connects(context).await?;
         // A packet is answered with a reset before there is a connection, a stream after it.
         let refused = |went: &Result<u64, String>| {
             went.as_ref()
@@ -93,17 +93,17 @@ impl Effect for Reset {
                 self.0.node
             )));
         }
-        let packets = field.packets(self.0.node, &self.0.tag).await?;
+        let packets = context.packets(self.0.node, &self.0.tag).await?;
         Ok(json!({"process": "running", "connect": "refused", "reset-packets": packets}))
     }
 
-    async fn undo(&self, field: &Field) -> Result<(), Failure> {
-        field.heal(self.0.node, &self.0.tag).await
+    async fn undo(&self, context: &Context) -> Result<(), Failure> {
+        context.heal(self.0.node, &self.0.tag).await
     }
 
-    async fn gone(&self, field: &Field) -> Measured {
-        no_rule_left(field, self.0.node, &self.0.tag).await?;
-        Ok(json!({"rules": 0, "connect-us": self.0.open(field).await?}))
+    async fn gone(&self, context: &Context) -> Measured {
+        no_rule_left(context, self.0.node, &self.0.tag).await?;
+        Ok(json!({"rules": 0, "connect-us": self.0.open(context).await?}))
     }
 }
 
@@ -116,11 +116,11 @@ impl Effect for HalfOpen {
         vec![self.0.node]
     }
 
-    async fn apply(&self, field: &Field) -> Result<(), Failure> {
-        let order = AgentCommand::Strand(self.0.order(field)?);
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
+        let order = AgentCommand::Strand(self.0.order(context)?);
         let began = Instant::now();
         // Whoever was just cut off or reset needs a moment to come back.
-        while field.agent(self.0.node, &order).await?.rules.is_empty() {
+        while context.agent(self.0.node, &order).await?.rules.is_empty() {
             if began.elapsed() > TRAFFIC_LIMIT {
                 let node = self.0.node;
                 return Err(Failure::Moot(format!("{node} has no connection there")));
@@ -130,7 +130,7 @@ impl Effect for HalfOpen {
         Ok(())
     }
 
-    async fn bites(&self, field: &Field) -> Measured {
+    async fn bites(&self, context: &Context) -> Measured {
         let began = Instant::now();
         let mut stranded = began;
         let mut packets = 0;
@@ -140,27 +140,27 @@ impl Effect for HalfOpen {
                 return Err(Failure::Measured(why.to_owned()));
             }
             if stranded.elapsed() > GIVEN_UP {
-                self.undo(field).await?;
-                self.apply(field).await?;
+                self.undo(context).await?;
+                self.apply(context).await?;
                 stranded = Instant::now();
             }
-            packets = field.packets(self.0.node, &self.0.tag).await?;
+            packets = context.packets(self.0.node, &self.0.tag).await?;
             sleep(TRAFFIC_PAUSE).await;
         }
-        let reply = field.agent(self.0.node, &AgentCommand::Status).await?;
+        let reply = context.agent(self.0.node, &AgentCommand::Status).await?;
         let mine = reply.rules.iter().filter(|rule| rule.tag == self.0.tag);
-        let new = self.0.open(field).await?;
+        let new = self.0.open(context).await?;
         Ok(json!({
             "connections": mine.count(), "dropped-packets": packets, "new-connect-us": new,
         }))
     }
 
-    async fn undo(&self, field: &Field) -> Result<(), Failure> {
-        field.heal(self.0.node, &self.0.tag).await
+    async fn undo(&self, context: &Context) -> Result<(), Failure> {
+        context.heal(self.0.node, &self.0.tag).await
     }
 
-    async fn gone(&self, field: &Field) -> Measured {
-        no_rule_left(field, self.0.node, &self.0.tag).await?;
-        Ok(json!({"rules": 0, "connect-us": self.0.open(field).await?}))
+    async fn gone(&self, context: &Context) -> Measured {
+        no_rule_left(context, self.0.node, &self.0.tag).await?;
+        Ok(json!({"rules": 0, "connect-us": self.0.open(context).await?}))
     }
 }

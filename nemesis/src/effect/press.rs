@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::{Effect, Failure, Field, Measured};
+use super::{Context, Effect, Failure, Measured};
 use crate::agent::{self, AgentCommand};
 use crate::node::NodeId;
 
@@ -27,8 +27,8 @@ pub(super) struct Pressure {
 }
 
 impl Pressure {
-    async fn strain(&self, field: &Field) -> Result<agent::Strain, Failure> {
-        let reply = field.agent(self.node, &AgentCommand::Strain).await?;
+    async fn strain(&self, context: &Context) -> Result<agent::Strain, Failure> {
+        let reply = context.agent(self.node, &AgentCommand::Strain).await?;
         let none = || Failure::Measured(format!("the agent of {} measures nothing", self.node));
         reply.strain.ok_or_else(none)
     }
@@ -40,19 +40,19 @@ impl Effect for Pressure {
         vec![self.node]
     }
 
-    async fn apply(&self, field: &Field) -> Result<(), Failure> {
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
         let order = AgentCommand::Press(agent::Press {
             tag: self.tag.clone(),
             threads_per_cpu: self.threads_per_cpu,
             mib: self.mib,
         });
-        field.agent(self.node, &order).await.map(|_| ())
+        context.agent(self.node, &order).await.map(|_| ())
     }
 
-    async fn bites(&self, field: &Field) -> Measured {
+    async fn bites(&self, context: &Context) -> Measured {
         let began = Instant::now();
         loop {
-            let strain = self.strain(field).await?;
+            let strain = self.strain(context).await?;
             let busy = self.threads_per_cpu == 0
                 || (strain.threads > 0 && strain.stretch >= STRETCH_LEAST);
             if busy && strain.mib >= u64::from(self.mib) {
@@ -65,12 +65,12 @@ impl Effect for Pressure {
         }
     }
 
-    async fn undo(&self, field: &Field) -> Result<(), Failure> {
-        field.heal(self.node, &self.tag).await
+    async fn undo(&self, context: &Context) -> Result<(), Failure> {
+        context.heal(self.node, &self.tag).await
     }
 
-    async fn gone(&self, field: &Field) -> Measured {
-        let strain = self.strain(field).await?;
+    async fn gone(&self, context: &Context) -> Measured {
+        let strain = self.strain(context).await?;
         match (strain.threads, strain.mib) {
             (0, 0) => Ok(json!(strain)),
             _ => Err(Failure::Measured(format!("still taken: {strain:?}"))),

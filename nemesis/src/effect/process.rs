@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use futures_util::future::{join_all, try_join_all};
 use serde_json::json;
 
-use super::{Effect, Failure, Field, Measured, SILENCE, within};
+use super::{Context, Effect, Failure, Measured, SILENCE, within};
 use crate::cluster::NodeState;
 use crate::node::{Listener, NodeId};
 
@@ -27,18 +27,18 @@ impl Effect for Kill {
         vec![self.node]
     }
 
-    async fn apply(&self, field: &Field) -> Result<(), Failure> {
-        within(self.node, "kill", field.cluster.kill(self.node)).await
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
+        within(self.node, "kill", context.cluster.kill(self.node)).await
     }
 
-    async fn bites(&self, field: &Field) -> Measured {
-        let state = state(field, self.node).await?;
+    async fn bites(&self, context: &Context) -> Measured {
+        let state = state(context, self.node).await?;
         if !matches!(state, NodeState::Stopped { .. }) {
             return Err(Failure::Measured(format!("{} is {state:?}", self.node)));
         }
         // From the node itself: whatever the network does, its own kernel answers.
         let to = [(self.node, Listener::Client)];
-        let probe = &field.probe(self.node, &to, SILENCE, None).await?[0];
+        let probe = &context.probe(self.node, &to, SILENCE, None).await?[0];
         match &probe.error {
             Some(error) if probe.connect_us.is_none() => {
                 Ok(json!({"process": "gone", "client-port": error}))
@@ -50,12 +50,12 @@ impl Effect for Kill {
         }
     }
 
-    async fn undo(&self, field: &Field) -> Result<(), Failure> {
-        within(self.node, "start", field.cluster.start(self.node)).await
+    async fn undo(&self, context: &Context) -> Result<(), Failure> {
+        within(self.node, "start", context.cluster.start(self.node)).await
     }
 
-    async fn gone(&self, field: &Field) -> Measured {
-        runs_and_answers(field, self.node).await
+    async fn gone(&self, context: &Context) -> Measured {
+        runs_and_answers(context, self.node).await
     }
 }
 
@@ -75,32 +75,32 @@ impl Effect for KillAll {
         self.nodes.clone()
     }
 
-    async fn apply(&self, field: &Field) -> Result<(), Failure> {
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
         let killed = self
             .each()
-            .map(|kill| async move { kill.apply(field).await });
+            .map(|kill| async move { kill.apply(context).await });
         try_join_all(killed).await.map(|_| ())
     }
 
-    async fn bites(&self, field: &Field) -> Measured {
+    async fn bites(&self, context: &Context) -> Measured {
         let seen = self
             .each()
-            .map(|kill| async move { kill.bites(field).await });
+            .map(|kill| async move { kill.bites(context).await });
         Ok(json!({"killed": self.nodes, "each": try_join_all(seen).await?}))
     }
 
-    async fn undo(&self, field: &Field) -> Result<(), Failure> {
+    async fn undo(&self, context: &Context) -> Result<(), Failure> {
         // One that does not start must not keep the others down.
         let started = self
             .each()
-            .map(|kill| async move { kill.undo(field).await });
+            .map(|kill| async move { kill.undo(context).await });
         join_all(started).await.into_iter().collect()
     }
 
-    async fn gone(&self, field: &Field) -> Measured {
+    async fn gone(&self, context: &Context) -> Measured {
         let seen = self
             .each()
-            .map(|kill| async move { kill.gone(field).await });
+            .map(|kill| async move { kill.gone(context).await });
         Ok(json!({"each": try_join_all(seen).await?}))
     }
 }
@@ -115,18 +115,20 @@ impl Effect for Pause {
         vec![self.node]
     }
 
-    async fn apply(&self, field: &Field) -> Result<(), Failure> {
-        within(self.node, "pause", field.cluster.pause(self.node)).await
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
+        within(self.node, "pause", context.cluster.pause(self.node)).await
     }
 
-    async fn bites(&self, field: &Field) -> Measured {
-        let state = state(field, self.node).await?;
+    async fn bites(&self, context: &Context) -> Measured {
+        let state = state(context, self.node).await?;
         if state != NodeState::Paused {
             return Err(Failure::Measured(format!("{} is {state:?}", self.node)));
         }
-        let (listener, question) = field.cluster.question();
+        let (listener, question) = context.cluster.question();
         let to = [(self.node, listener)];
-        let probe = &field.probe(self.node, &to, SILENCE, Some(question)).await?[0];
+        let probe = &context
+            .probe(self.node, &to, SILENCE, Some(question))
+            .await?[0];
         if let Some(us) = probe.answer_us {
             let why = format!("{} answered in {us} us while paused", self.node);
             return Err(Failure::Measured(why));
@@ -138,21 +140,21 @@ impl Effect for Pause {
         }))
     }
 
-    async fn undo(&self, field: &Field) -> Result<(), Failure> {
-        within(self.node, "resume", field.cluster.resume(self.node)).await
+    async fn undo(&self, context: &Context) -> Result<(), Failure> {
+        within(self.node, "resume", context.cluster.resume(self.node)).await
     }
 
-    async fn gone(&self, field: &Field) -> Measured {
-        runs_and_answers(field, self.node).await
+    async fn gone(&self, context: &Context) -> Measured {
+        runs_and_answers(context, self.node).await
     }
 }
 
-pub(super) async fn state(field: &Field, node: NodeId) -> Result<NodeState, Failure> {
-    within(node, "state", field.cluster.state(node)).await
+pub(super) async fn state(context: &Context, node: NodeId) -> Result<NodeState, Failure> {
+    within(node, "state", context.cluster.state(node)).await
 }
 
-pub(super) async fn runs_and_answers(field: &Field, node: NodeId) -> Measured {
-    let state = state(field, node).await?;
+pub(super) async fn runs_and_answers(context: &Context, node: NodeId) -> Measured {
+    let state = state(context, node).await?;
     if state != NodeState::Running {
         let why = match state {
             NodeState::Stopped { code: Some(code) } => {
@@ -162,9 +164,11 @@ pub(super) async fn runs_and_answers(field: &Field, node: NodeId) -> Measured {
         };
         return Err(Failure::Measured(why));
     }
-    let (listener, question) = field.cluster.question();
+    let (listener, question) = context.cluster.question();
     let to = [(node, listener)];
-    let probe = &field.probe(node, &to, ANSWER_LIMIT, Some(question)).await?[0];
+    let probe = &context
+        .probe(node, &to, ANSWER_LIMIT, Some(question))
+        .await?[0];
     match probe.answer_us {
         Some(us) => Ok(json!({"process": "running", "answer-us": us})),
         None => Err(Failure::Measured(format!(

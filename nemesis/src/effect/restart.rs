@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::process::{runs_and_answers, state};
-use super::{Effect, Failure, Field, Measured, within};
+use super::{Context, Effect, Failure, Measured, within};
 use crate::cluster::NodeState;
 use crate::fault::Target;
 use crate::node::NodeId;
@@ -23,10 +23,10 @@ const PAUSE: Duration = Duration::from_millis(20);
 const TERMINATED: i32 = 128 + 15;
 
 /// Ends it in good order; its exit code.
-async fn stop(field: &Field, node: NodeId) -> Result<Option<i32>, Failure> {
-    let grace = field.cluster.healing_limit().min(GRACE_MOST);
-    within(node, "stop", field.cluster.stop(node, grace)).await?;
-    match state(field, node).await? {
+async fn stop(context: &Context, node: NodeId) -> Result<Option<i32>, Failure> {
+    let grace = context.cluster.healing_limit().min(GRACE_MOST);
+    within(node, "stop", context.cluster.stop(node, grace)).await?;
+    match state(context, node).await? {
         NodeState::Stopped { code: Some(0) } => Ok(Some(0)),
         NodeState::Stopped { code } if code.is_none_or(|code| code == TERMINATED) => Ok(code),
         other => Err(Failure::Measured(format!(
@@ -35,13 +35,13 @@ async fn stop(field: &Field, node: NodeId) -> Result<Option<i32>, Failure> {
     }
 }
 
-async fn start(field: &Field, node: NodeId) -> Result<(), Failure> {
-    within(node, "start", field.cluster.start(node)).await
+async fn start(context: &Context, node: NodeId) -> Result<(), Failure> {
+    within(node, "start", context.cluster.start(node)).await
 }
 
-async fn until_it_answers(field: &Field, node: NodeId) -> Result<(), Failure> {
-    let deadline = Instant::now() + field.cluster.healing_limit();
-    while let Err(failure) = runs_and_answers(field, node).await {
+async fn until_it_answers(context: &Context, node: NodeId) -> Result<(), Failure> {
+    let deadline = Instant::now() + context.cluster.healing_limit();
+    while let Err(failure) = runs_and_answers(context, node).await {
         if Instant::now() > deadline {
             return Err(failure);
         }
@@ -50,14 +50,14 @@ async fn until_it_answers(field: &Field, node: NodeId) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn start_all(field: &Field, nodes: &[NodeId]) -> Result<(), Failure> {
+async fn start_all(context: &Context, nodes: &[NodeId]) -> Result<(), Failure> {
     // One that does not start must not keep the others down.
-    let started = join_all(nodes.iter().map(|node| start(field, *node))).await;
+    let started = join_all(nodes.iter().map(|node| start(context, *node))).await;
     started.into_iter().collect()
 }
 
-async fn all_answer(field: &Field, nodes: &[NodeId]) -> Measured {
-    let each = nodes.iter().map(|node| runs_and_answers(field, *node));
+async fn all_answer(context: &Context, nodes: &[NodeId]) -> Measured {
+    let each = nodes.iter().map(|node| runs_and_answers(context, *node));
     Ok(json!(try_join_all(each).await?))
 }
 
@@ -81,26 +81,26 @@ impl Effect for Stop {
         vec![self.node]
     }
 
-    async fn apply(&self, field: &Field) -> Result<(), Failure> {
-        let code = stop(field, self.node).await?;
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
+        let code = stop(context, self.node).await?;
         *self.code.lock().unwrap_or_else(PoisonError::into_inner) = Some(code);
         Ok(())
     }
 
-    async fn bites(&self, field: &Field) -> Measured {
+    async fn bites(&self, context: &Context) -> Measured {
         let code = *self.code.lock().unwrap_or_else(PoisonError::into_inner);
-        match state(field, self.node).await? {
+        match state(context, self.node).await? {
             NodeState::Stopped { .. } => Ok(json!({"process": "ended", "exit-code": code})),
             other => Err(Failure::Measured(format!("{} is {other:?}", self.node))),
         }
     }
 
-    async fn undo(&self, field: &Field) -> Result<(), Failure> {
-        start(field, self.node).await
+    async fn undo(&self, context: &Context) -> Result<(), Failure> {
+        start(context, self.node).await
     }
 
-    async fn gone(&self, field: &Field) -> Measured {
-        runs_and_answers(field, self.node).await
+    async fn gone(&self, context: &Context) -> Measured {
+        runs_and_answers(context, self.node).await
     }
 }
 
@@ -128,13 +128,13 @@ impl Effect for Rolling {
         self.order.clone()
     }
 
-    async fn apply(&self, field: &Field) -> Result<(), Failure> {
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
         for node in &self.order {
             let began = Instant::now();
-            let code = stop(field, *node).await?;
+            let code = stop(context, *node).await?;
             sleep(self.down).await;
-            start(field, *node).await?;
-            until_it_answers(field, *node).await?;
+            start(context, *node).await?;
+            until_it_answers(context, *node).await?;
             let took = began.elapsed().as_millis() as u64;
             let round = json!({"node": node, "exit-code": code, "ms": took});
             let mut rounds = self.rounds.lock().unwrap_or_else(PoisonError::into_inner);
@@ -143,7 +143,7 @@ impl Effect for Rolling {
         Ok(())
     }
 
-    async fn bites(&self, _: &Field) -> Measured {
+    async fn bites(&self, _: &Context) -> Measured {
         let rounds = self.rounds.lock().unwrap_or_else(PoisonError::into_inner);
         match rounds.len() >= self.order.len() {
             true => Ok(json!({"restarted": *rounds})),
@@ -151,12 +151,12 @@ impl Effect for Rolling {
         }
     }
 
-    async fn undo(&self, field: &Field) -> Result<(), Failure> {
-        start_all(field, &self.order).await
+    async fn undo(&self, context: &Context) -> Result<(), Failure> {
+        start_all(context, &self.order).await
     }
 
-    async fn gone(&self, field: &Field) -> Measured {
-        all_answer(field, &self.order).await
+    async fn gone(&self, context: &Context) -> Measured {
+        all_answer(context, &self.order).await
     }
 }
 
@@ -190,22 +190,22 @@ impl Chase {
 
     /// Who leads after `old`. That is `old` itself where nobody else was in sync: then no one is
     /// elected before it is back.
-    async fn next_leader(&self, field: &Field, old: NodeId) -> Result<NodeId, Failure> {
+    async fn next_leader(&self, context: &Context, old: NodeId) -> Result<NodeId, Failure> {
         let partition = match self.target {
             Target::Leader { partition } => partition,
             _ => 0,
         };
-        let limit = field.cluster.healing_limit();
+        let limit = context.cluster.healing_limit();
         let (began, deadline) = (Instant::now(), Instant::now() + limit);
         let mut is_back = false;
         loop {
-            let leader = field.roles.leader(partition).await;
+            let leader = context.roles.leader(partition).await;
             if let Some(leader) = leader.filter(|leader| is_back || leader.node != old) {
                 return Ok(leader.node);
             }
             if !is_back && began.elapsed() > limit / 4 {
-                start(field, old).await?;
-                until_it_answers(field, old).await?;
+                start(context, old).await?;
+                until_it_answers(context, old).await?;
                 is_back = true;
             }
             if Instant::now() > deadline {
@@ -223,28 +223,28 @@ impl Effect for Chase {
         self.all.clone()
     }
 
-    async fn apply(&self, field: &Field) -> Result<(), Failure> {
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
         let mut node = self.first;
         for round in 1..=self.times {
-            within(node, "kill", field.cluster.kill(node)).await?;
+            within(node, "kill", context.cluster.kill(node)).await?;
             self.hit
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner)
                 .push(node);
             if round < self.times {
-                let next = self.next_leader(field, node).await?;
+                let next = self.next_leader(context, node).await?;
                 // The one before comes back as its successor falls: never two down for long.
-                start(field, node).await?;
+                start(context, node).await?;
                 node = next;
             }
         }
         Ok(())
     }
 
-    async fn bites(&self, field: &Field) -> Measured {
+    async fn bites(&self, context: &Context) -> Measured {
         let hit = self.hit();
         let last = hit.last().copied().unwrap_or(self.first);
-        let state = state(field, last).await?;
+        let state = state(context, last).await?;
         match matches!(state, NodeState::Stopped { .. }) && hit.len() as u32 >= self.times {
             true => Ok(json!({"killed": hit})),
             false => Err(Failure::Measured(format!(
@@ -253,11 +253,11 @@ impl Effect for Chase {
         }
     }
 
-    async fn undo(&self, field: &Field) -> Result<(), Failure> {
-        start_all(field, &self.all).await
+    async fn undo(&self, context: &Context) -> Result<(), Failure> {
+        start_all(context, &self.all).await
     }
 
-    async fn gone(&self, field: &Field) -> Measured {
-        all_answer(field, &self.all).await
+    async fn gone(&self, context: &Context) -> Measured {
+        all_answer(context, &self.all).await
     }
 }

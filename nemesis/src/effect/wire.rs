@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::{Effect, Failure, Field, Measured, SILENCE, within};
+use super::{Context, Effect, Failure, Measured, SILENCE, within};
 use crate::node::{Listener, NodeId};
 use crate::wire::{WireFault, WireOrder, WireStatus};
 
@@ -40,20 +40,20 @@ impl Wire {
 
     async fn order(
         &self,
-        field: &Field,
+        context: &Context,
         node: NodeId,
         order: &WireOrder,
     ) -> Result<Vec<WireStatus>, Failure> {
-        let mut status = within(node, "wire", field.cluster.wire(node, order)).await?;
+        let mut status = within(node, "wire", context.cluster.wire(node, order)).await?;
         status.retain(|status| status.tag == self.tag);
         Ok(status)
     }
 
     /// What came by and what was hit, at all nodes together.
-    async fn counts(&self, field: &Field) -> Result<WireStatus, Failure> {
+    async fn counts(&self, context: &Context) -> Result<WireStatus, Failure> {
         let mut sum = WireStatus::default();
         for node in &self.nodes {
-            for status in self.order(field, *node, &WireOrder::Status).await? {
+            for status in self.order(context, *node, &WireOrder::Status).await? {
                 sum.seen += status.seen;
                 sum.hit += status.hit;
                 sum.client = sum.client.or(status.client);
@@ -64,7 +64,7 @@ impl Wire {
 }
 
 /// For the history.
-fn told(counts: &WireStatus) -> Value {
+fn to_json(counts: &WireStatus) -> Value {
     let mut told = json!({"seen": counts.seen, "hit": counts.hit});
     if let Some(client) = counts.client {
         told["client"] = json!(client.to_string());
@@ -78,21 +78,21 @@ impl Effect for Wire {
         self.nodes.clone()
     }
 
-    async fn apply(&self, field: &Field) -> Result<(), Failure> {
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
         for node in &self.nodes {
             let (tag, fault) = (self.tag.clone(), self.fault);
-            self.order(field, *node, &WireOrder::Begin { tag, fault })
+            self.order(context, *node, &WireOrder::Begin { tag, fault })
                 .await?;
         }
         Ok(())
     }
 
-    async fn bites(&self, field: &Field) -> Measured {
+    async fn bites(&self, context: &Context) -> Measured {
         let began = Instant::now();
         loop {
-            let counts = self.counts(field).await?;
+            let counts = self.counts(context).await?;
             if counts.hit > 0 {
-                return Ok(told(&counts));
+                return Ok(to_json(&counts));
             }
             if began.elapsed() > TRAFFIC_LIMIT {
                 let (seen, seconds) = (counts.seen, TRAFFIC_LIMIT.as_secs());
@@ -103,18 +103,18 @@ impl Effect for Wire {
         }
     }
 
-    async fn undo(&self, field: &Field) -> Result<(), Failure> {
-        if let Ok(counts) = self.counts(field).await
+    async fn undo(&self, context: &Context) -> Result<(), Failure> {
+        if let Ok(counts) = self.counts(context).await
             && counts.seen > 0
         {
-            *self.told.lock().unwrap_or_else(PoisonError::into_inner) = told(&counts);
+            *self.told.lock().unwrap_or_else(PoisonError::into_inner) = to_json(&counts);
         }
         let tag = self.tag.clone();
         let order = WireOrder::End { tag };
         let each = self
             .nodes
             .iter()
-            .map(|node| self.order(field, *node, &order));
+            .map(|node| self.order(context, *node, &order));
         // One that does not obey must not keep the others ill.
         join_all(each)
             .await
@@ -122,16 +122,16 @@ impl Effect for Wire {
             .try_for_each(|done| done.map(|_| ()))
     }
 
-    async fn gone(&self, field: &Field) -> Measured {
+    async fn gone(&self, context: &Context) -> Measured {
         for node in &self.nodes {
             if !self
-                .order(field, *node, &WireOrder::Status)
+                .order(context, *node, &WireOrder::Status)
                 .await?
                 .is_empty()
             {
                 return Err(Failure::Measured(format!("{node} still has it")));
             }
-            let reach = field.cluster.reach(*node, Listener::Client, SILENCE);
+            let reach = context.cluster.reach(*node, Listener::Client, SILENCE);
             if within(*node, "reach", reach).await?.is_none() {
                 let why = format!("a client cannot connect to {node}");
                 return Err(Failure::Measured(why));

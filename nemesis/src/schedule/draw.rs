@@ -6,7 +6,7 @@ use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use super::{ScheduleSpec, Sorts};
-use crate::clients;
+use crate::clients::Client;
 use crate::clock::Skew;
 use crate::fault::{Action, Fault, FaultKind, Impairment, Shape, TRICKLE_KIB, Target};
 use crate::node::{Listener, NodeId};
@@ -41,6 +41,11 @@ const DELAYS_MS: [u32; 6] = [20, 50, 100, 200, 400, 800];
 const LATENCIES_MS: [u32; 4] = [20, 50, 100, 150];
 /// Below what the default workload sends.
 const RATES_KIB: [u32; 4] = [64, 256, 1_024, 4_096];
+/// Into an operation of a client: a small batch is acknowledged within this, a large one has just
+/// left.
+const STRUCK_AFTER_MS: std::ops::RangeInclusive<u32> = 1..=30;
+/// The listeners over which records go.
+const DATA_LISTENERS: [Listener; 2] = [Listener::Client, Listener::Replication];
 
 fn push(faults: &mut Vec<Fault>, at_ms: u64, for_ms: u64, action: Action) {
     let id = faults.len() as u32 + 1;
@@ -210,6 +215,7 @@ impl<'a> Draw<'a> {
         self.kinds.draw(&mut self.rng)
     }
 
+    /// The order of the draws, fields of a literal included, is part of what a seed means.
     fn action(&mut self, kind: FaultKind) -> Action {
         const NEVER_EMPTY: &str = "a deck of variants is never empty";
         match kind {
@@ -237,30 +243,9 @@ impl<'a> Draw<'a> {
                     outbound_ms,
                 }
             }
-            kind if kind.is_of_clients() => {
-                let grouped = self.spec.coordinators.contains(&Target::GroupCoordinator);
-                clients::draw(kind, grouped, &mut self.rng)
-            }
-            _ => self.simulated(kind),
-        }
-    }
-
-    /// A fault that is not one of the first four.
-    fn simulated(&mut self, kind: FaultKind) -> Action {
-        if kind == FaultKind::Blackout {
-            let mut nodes = self.order();
-            let least = (nodes.len() / 2 + 1).min(nodes.len());
-            nodes.truncate(self.rng.random_range(least..=nodes.len()));
-            nodes.sort_unstable();
-            let torn = self.rng.random();
-            return Action::Blackout { nodes, torn };
-        }
-        let aim = self.others.draw(&mut self.rng).unwrap_or(Aim::One);
-        let target = self.target(aim);
-        match kind {
             FaultKind::OneWay => Action::Partition {
                 shape: Shape::OneWay {
-                    target,
+                    target: self.victim(),
                     deaf: self.rng.random(),
                 },
                 spares: if self.rng.random_ratio(1, 4) {
@@ -271,101 +256,163 @@ impl<'a> Draw<'a> {
                 only: Vec::new(),
                 clients: false,
             },
-            kind if kind >= FaultKind::PortPartition => self.further(kind, target),
-            FaultKind::LoseUnsynced => Action::PowerLoss {
-                target,
-                torn: false,
-            },
-            FaultKind::TornWrites => Action::PowerLoss { target, torn: true },
-            FaultKind::DiskFull => Action::DiskFull { target },
-            FaultKind::SyncError => Action::SyncError { target },
-            _ => Action::SlowDisk {
-                target,
-                sync_ms: *DELAYS_MS.choose(&mut self.rng).expect("not empty"),
-            },
-        }
-    }
-
-    /// The kinds that came later.
-    fn further(&mut self, kind: FaultKind, target: Target) -> Action {
-        let impair = |target, impairment| Action::Impair { target, impairment };
-        let listeners = vec![Listener::Client, Listener::Replication];
-        match kind {
-            FaultKind::PortPartition | FaultKind::ClientPartition => self.one_port(kind, target),
-            FaultKind::Latency => {
-                let delay_ms = *LATENCIES_MS.choose(&mut self.rng).expect("not empty");
-                let jitter_ms = self.rng.random_range(0..=delay_ms);
-                let impairment = Impairment::Latency {
+            FaultKind::PortPartition | FaultKind::ClientPartition => self.one_port(kind),
+            FaultKind::Latency => self.impair(|rng| {
+                let delay_ms = *LATENCIES_MS.choose(rng).expect("not empty");
+                Impairment::Latency {
                     delay_ms,
-                    jitter_ms,
-                };
-                impair(target, impairment)
-            }
-            FaultKind::Reorder => {
-                let percent = self.rng.random_range(10..=40);
-                let delay_ms = self.rng.random_range(20..=80);
-                impair(target, Impairment::Reorder { percent, delay_ms })
-            }
-            FaultKind::Loss => {
-                let percent = self.rng.random_range(10..=30);
-                impair(target, Impairment::Loss { percent })
-            }
-            FaultKind::Bandwidth => {
-                let kib_per_second = *RATES_KIB.choose(&mut self.rng).expect("not empty");
-                impair(target, Impairment::Rate { kib_per_second })
-            }
-            FaultKind::Trickle => {
-                let kib_per_second = self.rng.random_range(2..=TRICKLE_KIB);
-                impair(target, Impairment::Rate { kib_per_second })
-            }
-            FaultKind::Reset => Action::Reset { target, listeners },
-            FaultKind::HalfOpen => Action::HalfOpen { target, listeners },
-            FaultKind::Stop => Action::Stop { target },
-            FaultKind::KillFollowers => Action::KillFollowers {
-                partition: self.rng.random_range(0..self.spec.partitions),
+                    jitter_ms: rng.random_range(0..=delay_ms),
+                }
+            }),
+            FaultKind::Reorder => self.impair(|rng| Impairment::Reorder {
+                percent: rng.random_range(10..=40),
+                delay_ms: rng.random_range(20..=80),
+            }),
+            FaultKind::Loss => self.impair(|rng| Impairment::Loss {
+                percent: rng.random_range(10..=30),
+            }),
+            FaultKind::Bandwidth => self.impair(|rng| Impairment::Rate {
+                kib_per_second: *RATES_KIB.choose(rng).expect("not empty"),
+            }),
+            FaultKind::Trickle => self.impair(|rng| Impairment::Rate {
+                kib_per_second: rng.random_range(2..=TRICKLE_KIB),
+            }),
+            FaultKind::Reset => Action::Reset {
+                target: self.victim(),
+                listeners: DATA_LISTENERS.to_vec(),
             },
-            FaultKind::ReadError => Action::ReadError { target },
-            FaultKind::BitFlip => Action::BitFlip { target },
-            FaultKind::Truncation => Action::Truncation { target },
+            FaultKind::HalfOpen => Action::HalfOpen {
+                target: self.victim(),
+                listeners: DATA_LISTENERS.to_vec(),
+            },
+            FaultKind::Stop => Action::Stop {
+                target: self.victim(),
+            },
+            FaultKind::KillFollowers => {
+                self.skip_victim();
+                let partition = self.rng.random_range(0..self.spec.partitions);
+                Action::KillFollowers { partition }
+            }
             FaultKind::RollingRestart => {
+                self.skip_victim();
                 let down_ms = self.rng.random_range(200..=1_500);
                 let order = self.order();
                 Action::RollingRestart { order, down_ms }
             }
             FaultKind::Chase => {
+                self.skip_victim();
                 let target = self.target(Aim::Leader);
                 let times = self.rng.random_range(2..=3);
                 Action::Chase { target, times }
             }
-            kind if kind.is_of_the_wire() => {
-                let led = match target {
-                    Target::Leader { partition } => Some(partition),
-                    _ => None,
-                };
-                let wire = WireFault::draw(kind, led, &mut self.rng);
-                // Clients ask anybody who leads: one liar among the honest is soon found out.
-                let target = (kind != FaultKind::StaleMetadata).then_some(target);
-                Action::Wire { target, wire }
-            }
-            FaultKind::Clock => self.clock(target),
-            other => {
-                let cpu = other == FaultKind::Cpu;
-                Action::Pressure {
-                    target,
-                    threads_per_cpu: if cpu { 4 } else { 0 },
-                    mib: if cpu { 0 } else { 512 },
-                }
-            }
+            FaultKind::Cpu => Action::Pressure {
+                target: self.victim(),
+                threads_per_cpu: 4,
+                mib: 0,
+            },
+            FaultKind::Memory => Action::Pressure {
+                target: self.victim(),
+                threads_per_cpu: 0,
+                mib: 512,
+            },
+            FaultKind::LoseUnsynced | FaultKind::TornWrites => Action::PowerLoss {
+                target: self.victim(),
+                torn: kind == FaultKind::TornWrites,
+            },
+            FaultKind::Blackout => self.blackout(),
+            FaultKind::DiskFull => Action::DiskFull {
+                target: self.victim(),
+            },
+            FaultKind::SyncError => Action::SyncError {
+                target: self.victim(),
+            },
+            FaultKind::SlowDisk => Action::SlowDisk {
+                target: self.victim(),
+                sync_ms: *DELAYS_MS.choose(&mut self.rng).expect("not empty"),
+            },
+            FaultKind::ReadError => Action::ReadError {
+                target: self.victim(),
+            },
+            FaultKind::BitFlip => Action::BitFlip {
+                target: self.victim(),
+            },
+            FaultKind::Truncation => Action::Truncation {
+                target: self.victim(),
+            },
+            FaultKind::DropResponse
+            | FaultKind::DelayResponse
+            | FaultKind::DuplicateRequest
+            | FaultKind::DelayRequest
+            | FaultKind::ErrorCode
+            | FaultKind::StaleMetadata
+            | FaultKind::OneClient => self.wire(kind),
+            FaultKind::ClientCrash => Action::ClientCrash {
+                client: self.client(Client::draw),
+                after_ms: self.rng.random_range(STRUCK_AFTER_MS),
+            },
+            // As a zombie, who reads can do harm only by what it commits for its group.
+            FaultKind::ZombieClient => Action::ZombieClient {
+                client: self.client(Client::draw_producer),
+                after_ms: self.rng.random_range(STRUCK_AFTER_MS),
+            },
+            FaultKind::Clock => Action::Clock {
+                target: self.victim(),
+                skew: Skew::draw(&mut self.rng),
+            },
         }
     }
 
-    fn clock(&mut self, target: Target) -> Action {
-        let skew = Skew::draw(&mut self.rng);
-        Action::Clock { target, skew }
+    /// The target of a kind that has no deck of its own.
+    fn victim(&mut self) -> Target {
+        let aim = self.others.draw(&mut self.rng).unwrap_or(Aim::One);
+        self.target(aim)
+    }
+
+    /// A draw that nobody uses, without which the schedules of known seeds would change.
+    fn skip_victim(&mut self) {
+        self.victim();
+    }
+
+    fn impair(&mut self, draw: fn(&mut ChaCha8Rng) -> Impairment) -> Action {
+        Action::Impair {
+            target: self.victim(),
+            impairment: draw(&mut self.rng),
+        }
+    }
+
+    fn blackout(&mut self) -> Action {
+        let mut nodes = self.order();
+        let least = (nodes.len() / 2 + 1).min(nodes.len());
+        nodes.truncate(self.rng.random_range(least..=nodes.len()));
+        nodes.sort_unstable();
+        let torn = self.rng.random();
+        Action::Blackout { nodes, torn }
+    }
+
+    fn wire(&mut self, kind: FaultKind) -> Action {
+        let target = self.victim();
+        let led = if let Target::Leader { partition } = target {
+            Some(partition)
+        } else {
+            None
+        };
+        let wire = WireFault::draw(kind, led, &mut self.rng);
+        assert_eq!(wire.kind(), kind, "each kind of the wire has a draw");
+        // Clients ask anybody who leads: one liar among the honest is soon found out.
+        let target = (kind != FaultKind::StaleMetadata).then_some(target);
+        Action::Wire { target, wire }
+    }
+
+    fn client(&mut self, without_group: fn(&mut ChaCha8Rng) -> Client) -> Client {
+        match self.spec.coordinators.contains(&Target::GroupCoordinator) {
+            true => Client::draw_in_group(&mut self.rng),
+            false => without_group(&mut self.rng),
+        }
     }
 
     /// A cut of one port, or of the clients.
-    fn one_port(&mut self, kind: FaultKind, target: Target) -> Action {
+    fn one_port(&mut self, kind: FaultKind) -> Action {
+        let target = self.victim();
         let of_clients = kind == FaultKind::ClientPartition;
         let shape = match self.rng.random_range(0..4) {
             0 if of_clients => Shape::AllClients,

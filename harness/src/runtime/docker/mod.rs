@@ -164,9 +164,7 @@ async fn images(
 
 impl Containers {
     async fn begin(&mut self) -> Result<(), RuntimeError> {
-        let logs = self.spec.dir.join("brokers");
-        let making = format!("making {}", logs.display());
-        std::fs::create_dir_all(&logs).map_err(RuntimeError::at(making))?;
+        data::make_logs(&self.spec.dir)?;
         // Ports are known once holders run; only then can brokers be told what to advertise.
         self.nodes = self.holders().await?;
         if self.direct && !network::is_reached(self.nodes[0].ip).await {

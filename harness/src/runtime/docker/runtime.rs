@@ -7,11 +7,10 @@ use std::path::{Path, PathBuf};
 use async_trait::async_trait;
 use bollard::query_parameters::DownloadFromContainerOptionsBuilder;
 use futures_util::StreamExt;
-use futures_util::future::try_join_all;
 use nemesis::{Cluster, ClusterError, NodeId, NodeState};
 
 use super::{Containers, DATA, engine, heal};
-use crate::runtime::{Healed, Runtime, RuntimeError, RuntimeKind, data, link_or_copy};
+use crate::runtime::{Healed, Runtime, RuntimeError, RuntimeKind, data};
 
 #[async_trait]
 impl Runtime for Containers {
@@ -21,11 +20,6 @@ impl Runtime for Containers {
 
     fn run_id(&self) -> &str {
         &self.spec.run_id
-    }
-
-    fn bootstrap(&self) -> String {
-        let addresses: Vec<String> = self.nodes.iter().map(|n| n.client.to_string()).collect();
-        addresses.join(",")
     }
 
     fn client_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError> {
@@ -42,8 +36,7 @@ impl Runtime for Containers {
     }
 
     fn log_file(&self, node: NodeId) -> Result<PathBuf, ClusterError> {
-        let id = self.known(node)?.id.0;
-        Ok(self.spec.dir.join("brokers").join(format!("{id}.log")))
+        Ok(data::log_file(&self.spec.dir, self.known(node)?.id))
     }
 
     async fn copy_data(&self, node: NodeId, to: &Path) -> Result<(), ClusterError> {
@@ -58,7 +51,7 @@ impl Runtime for Containers {
         }
         let io = |error: std::io::Error| refused(error.to_string());
         if let Some(volume) = self.volume_here(node).await {
-            return link_or_copy(&volume, to).map_err(io);
+            return data::link_or_copy(&volume, to).map_err(io);
         }
         std::fs::create_dir(to).map_err(io)?;
         let packed_path = to.with_extension("tar");
@@ -74,12 +67,6 @@ impl Runtime for Containers {
         }
         unpack(&packed_path, to).map_err(io)?;
         std::fs::remove_file(&packed_path).map_err(io)
-    }
-
-    async fn restart_all(&self) -> Result<(), ClusterError> {
-        try_join_all(self.nodes.iter().map(|node| self.kill(node.id))).await?;
-        try_join_all(self.nodes.iter().map(|node| self.start(node.id))).await?;
-        Ok(())
     }
 
     fn keep(&self) -> Result<(), RuntimeError> {

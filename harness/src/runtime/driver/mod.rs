@@ -27,7 +27,7 @@ use tokio::time::{Instant, sleep};
 
 use self::file::{NodeEntry, Verb};
 use super::plan::API_VERSIONS;
-use super::{Runtime, RuntimeError, RuntimeKind};
+use super::{Runtime, RuntimeError, RuntimeKind, data};
 
 pub use commands::FileDriver;
 pub use heal::heal;
@@ -304,7 +304,7 @@ impl Driven {
     pub async fn gather_logs(&self) -> Vec<String> {
         let mut failures = Vec::new();
         for place in &self.places {
-            let path = log_of(&self.dir, place.node);
+            let path = data::log_file(&self.dir, place.node);
             let stored = match self.driver.log(&place.entry).await {
                 Ok(None) => Ok(()),
                 Ok(Some(text)) => std::fs::write(path, text).map_err(|error| error.to_string()),
@@ -323,7 +323,7 @@ impl Driven {
             timeout_ms: u32::try_from(limit.as_millis()).unwrap_or(u32::MAX),
             say: Some(API_VERSIONS.to_owned()),
         });
-        let asked = tokio::task::spawn_blocking(move || work::obey(&order)).await;
+        let asked = tokio::task::spawn_blocking(move || work::execute(&order)).await;
         asked.expect("a probe does not panic").probes
     }
 }
@@ -344,10 +344,6 @@ async fn place(entry: NodeEntry) -> Result<Place, RuntimeError> {
     })?;
     let node = NodeId(entry.id);
     Ok(Place { node, at, entry })
-}
-
-fn log_of(dir: &Path, node: NodeId) -> PathBuf {
-    dir.join("brokers").join(format!("{}.log", node.0))
 }
 
 fn listed(nodes: &[NodeId]) -> String {
@@ -528,7 +524,8 @@ impl Runtime for Driven {
     }
 
     fn log_file(&self, node: NodeId) -> Result<PathBuf, ClusterError> {
-        self.place(node).map(|place| log_of(&self.dir, place.node))
+        self.place(node)
+            .map(|place| data::log_file(&self.dir, place.node))
     }
 
     fn restarts(&self) -> bool {

@@ -18,7 +18,7 @@ pub type Taken = Mutex<Vec<(NodeId, Pressed)>>;
 
 impl Local {
     /// Carries out one order at a node.
-    pub(super) async fn obey(&self, node: NodeId, command: &AgentCommand) -> AgentReply {
+    pub(super) async fn execute(&self, node: NodeId, command: &AgentCommand) -> AgentReply {
         let done = self.carry_out(node, command).await;
         let (rules, held) = self.links.status(node);
         match done {
@@ -92,7 +92,7 @@ impl Local {
             }
         };
         let (tag, order) = order;
-        self.links.obey(node, tag, order);
+        self.links.execute(node, tag, order);
         Ok(reply)
     }
 

@@ -330,7 +330,7 @@ impl Links {
     }
 
     /// Does something to the links of a node; the same thing twice is once.
-    pub fn obey(&self, at: NodeId, tag: &str, order: Order) {
+    pub fn execute(&self, at: NodeId, tag: &str, order: Order) {
         let mut state = self.state();
         let same = |rule: &Rule| rule.at == at && rule.tag == tag && rule.order == order;
         if state.rules.iter().any(same) {

@@ -36,7 +36,7 @@ async fn a_cut_is_one_way_at_its_receiver_and_for_its_ports() {
     let there = links.stand(End::Node(ONE), TWO, PORT).unwrap();
     let back = links.stand(End::Node(TWO), ONE, PORT).unwrap();
     // Two no longer hears One: neither who calls it, nor who answers it.
-    links.obey(TWO, "f1", cut(End::Node(ONE)));
+    links.execute(TWO, "f1", cut(End::Node(ONE)));
     let (forward, backward) = (Direction::Forward, Direction::Backward);
     assert_eq!(crosses(&links, &there.route, forward, 9).await, None);
     assert_eq!(crosses(&links, &back.route, backward, 9).await, None);
@@ -53,7 +53,7 @@ async fn a_cut_is_one_way_at_its_receiver_and_for_its_ports() {
     assert_eq!(crosses(&links, &there.route, forward, 9).await, free);
     for (spare, only) in [(vec![PORT], Vec::new()), (Vec::new(), vec![PORT + 1])] {
         let from = vec![End::Node(ONE)];
-        links.obey(TWO, "f3", Order::Cut { from, spare, only });
+        links.execute(TWO, "f3", Order::Cut { from, spare, only });
         assert_eq!(crosses(&links, &there.route, forward, 9).await, free);
     }
 }
@@ -62,7 +62,7 @@ async fn a_cut_is_one_way_at_its_receiver_and_for_its_ports() {
 async fn what_is_held_crosses_at_once_when_the_link_is_healed() {
     let links = Links::new();
     let standing = links.stand(End::Node(ONE), TWO, PORT).unwrap();
-    links.obey(TWO, "f1", cut(End::Node(ONE)));
+    links.execute(TWO, "f1", cut(End::Node(ONE)));
     let began = Instant::now();
     let due = links.due(&standing.route, Direction::Forward, 1);
     let passing = links.pass(&standing.route, Direction::Forward, due, 1);
@@ -86,9 +86,9 @@ async fn delays_are_of_one_port_and_each_direction_has_its_own() {
         inbound: ms(30),
         outbound: ms(50),
     };
-    links.obey(TWO, "f1", order.clone());
+    links.execute(TWO, "f1", order.clone());
     // The same order twice is one.
-    links.obey(TWO, "f1", order);
+    links.execute(TWO, "f1", order);
     let hit = links.stand(End::Node(ONE), TWO, PORT).unwrap();
     let other = links.stand(End::Node(ONE), TWO, PORT + 1).unwrap();
     let away = links.stand(End::Node(TWO), ONE, PORT).unwrap();
@@ -108,7 +108,7 @@ async fn a_rate_is_shared_by_all_connections_of_a_node() {
     };
     let peers = vec![End::Node(ONE), End::Clients];
     let spare = vec![PORT + 1];
-    links.obey(
+    links.execute(
         TWO,
         "f1",
         Order::Impair {
@@ -140,7 +140,7 @@ async fn resets_hit_who_stands_and_who_comes_and_strands_only_who_stands() {
     let old = links.stand(End::Node(ONE), TWO, PORT).unwrap();
     let routes = links.standing(TWO, &[PORT], &peers);
     assert_eq!(routes, BTreeSet::from([old.route.id]));
-    links.obey(TWO, "f1", Order::Strand { routes });
+    links.execute(TWO, "f1", Order::Strand { routes });
     let new = links.stand(End::Node(ONE), TWO, PORT).unwrap();
     assert_eq!(
         crosses(&links, &old.route, Direction::Forward, 1).await,
@@ -157,7 +157,7 @@ async fn resets_hit_who_stands_and_who_comes_and_strands_only_who_stands() {
     );
     links.heal(TWO, None);
     let ports = vec![PORT];
-    links.obey(TWO, "f2", Order::Reset { ports, peers });
+    links.execute(TWO, "f2", Order::Reset { ports, peers });
     old.reset().await;
     new.reset().await;
     assert!(links.stand(End::Node(ONE), TWO, PORT).is_none());

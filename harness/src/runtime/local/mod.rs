@@ -20,7 +20,6 @@ mod links;
 mod probe;
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -41,7 +40,7 @@ use self::probe::Tickets;
 use super::plan::{self, Node, Program};
 use super::slot::{Slot, refused};
 use super::spawn::Spawner;
-use super::{ClusterSpec, Healed, Runtime, RuntimeError, RuntimeKind, data, link_or_copy};
+use super::{ClusterSpec, Healed, Runtime, RuntimeError, RuntimeKind, data};
 use crate::artifacts::{Artifacts, Executable};
 use crate::wire::Fronts;
 
@@ -59,8 +58,6 @@ struct Seat {
     node: Node,
     /// Where its broker really listens.
     behind: Ipv4Addr,
-    data: PathBuf,
-    log: PathBuf,
     broker: Slot,
 }
 
@@ -107,16 +104,7 @@ pub async fn up(
     spec: &ClusterSpec,
     artifacts: &Artifacts,
 ) -> Result<Arc<dyn Runtime>, RuntimeError> {
-    let program = match spec.program {
-        Program::Broker => artifacts.broker.clone(),
-        Program::Echo => artifacts.agent.clone(),
-        Program::Kafka => {
-            return Err(RuntimeError::Failed {
-                what: "starting Apache Kafka as plain processes".to_owned(),
-                why: "it runs in containers only (--runtime docker)".to_owned(),
-            });
-        }
-    };
+    let program = spec.program.executable(artifacts)?;
     let (network, listeners) = network(spec.nodes).await?;
     let node = |id: NodeId| Node::direct(id, address(network, 0, id));
     let mut cluster = Local {
@@ -192,10 +180,8 @@ async fn take(network: u8, nodes: u32) -> io::Result<Listeners> {
 
 impl Local {
     async fn begin(&mut self, network: u8, listeners: Listeners) -> Result<(), RuntimeError> {
-        let data = data::make(&self.spec.dir)?;
-        let logs = self.spec.dir.join("brokers");
-        let making = format!("making {}", logs.display());
-        fs::create_dir_all(&logs).map_err(RuntimeError::at(making))?;
+        data::make(&self.spec.dir)?;
+        data::make_logs(&self.spec.dir)?;
         for node in &mut self.nodes {
             let (id, behind) = (node.id, address(network, 1, node.id));
             // No door: it is asked by the harness alone.
@@ -207,9 +193,7 @@ impl Local {
             let seat = Seat {
                 node: *node,
                 behind,
-                data: data.join(id.0.to_string()),
-                log: logs.join(format!("{}.log", id.0)),
-                broker: Slot::new(id),
+                broker: Slot::new(&self.spec.dir, id),
             };
             self.seats.insert(id, seat);
         }
@@ -243,7 +227,7 @@ impl Local {
     /// What the broker of a seat is told: it listens behind its doors, and advertises them.
     fn arguments(&self, seat: &Seat) -> Vec<String> {
         let more = &self.spec.broker_args;
-        let data = seat.data.display().to_string();
+        let data = seat.broker.data.display().to_string();
         let mut arguments = self
             .spec
             .program
@@ -296,7 +280,7 @@ impl Cluster for Local {
         command: &AgentCommand,
     ) -> Result<AgentReply, ClusterError> {
         self.seat(node)?;
-        Ok(self.obey(node, command).await)
+        Ok(self.execute(node, command).await)
     }
 
     async fn reach(
@@ -325,21 +309,13 @@ impl Cluster for Local {
         if seat.broker.is_taken() {
             return Ok(());
         }
-        let failed = |error: io::Error| refused("starting the broker", node, &error);
-        fs::create_dir_all(&seat.data).map_err(failed)?;
-        let log = fs::OpenOptions::new()
-            .create(true)
-            .append(true)
-            .open(&seat.log);
-        let log = log.map_err(failed)?;
-        let mut command = self.program.command_alone();
-        command.args(self.arguments(seat));
-        command.stdout(log.try_clone().map_err(failed)?).stderr(log);
-        let broker = self.spawner.silent(command, None).await.map_err(failed)?;
-        let ledger = ledger::beside(&self.spec.journal);
-        let noted = ledger::note(&ledger, broker.pid());
-        self.callers.is(node, broker.pid());
-        seat.broker.put(broker);
+        let arguments = self.arguments(seat);
+        let starting = seat
+            .broker
+            .start(&self.spawner, &self.program, arguments, None);
+        let pid = starting.await?;
+        self.callers.is(node, pid);
+        let noted = ledger::note(&ledger::beside(&self.spec.journal), pid);
         noted.map_err(|error| refused("writing the broker's process down", node, &error))
     }
 
@@ -370,11 +346,6 @@ impl Runtime for Local {
         &self.spec.run_id
     }
 
-    fn bootstrap(&self) -> String {
-        let addresses: Vec<String> = self.nodes.iter().map(|n| n.client.to_string()).collect();
-        addresses.join(",")
-    }
-
     fn client_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError> {
         plan::find(&self.nodes, node).map(|node| node.client)
     }
@@ -389,26 +360,11 @@ impl Runtime for Local {
     }
 
     fn log_file(&self, node: NodeId) -> Result<PathBuf, ClusterError> {
-        self.seat(node).map(|seat| seat.log.clone())
+        self.seat(node).map(|seat| seat.broker.log.clone())
     }
 
     async fn copy_data(&self, node: NodeId, to: &Path) -> Result<(), ClusterError> {
-        let what = "copying the data directory";
-        if !matches!(self.state(node).await?, NodeState::Stopped { .. }) {
-            return Err(refused(what, node, &"its broker runs"));
-        }
-        let data = &self.seat(node)?.data;
-        link_or_copy(data, to).map_err(|error| refused(what, node, &error))
-    }
-
-    async fn restart_all(&self) -> Result<(), ClusterError> {
-        let nodes = self.nodes();
-        let kills = nodes.iter().map(|node| self.kill(*node));
-        futures_util::future::try_join_all(kills).await?;
-        for node in nodes {
-            self.start(node).await?;
-        }
-        Ok(())
+        self.seat(node)?.broker.copy_data(to)
     }
 
     fn keep(&self) -> Result<(), RuntimeError> {

@@ -12,12 +12,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use nemesis::agent::{Flood, ProbeResult};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use super::links::End;
+use crate::runtime::probing::{ask, micros};
 
 /// As long as nothing is known of a measured connection it is on its way.
 type Opened = Option<Result<(), String>>;
@@ -126,18 +127,8 @@ pub async fn probe(
         }
     };
     result.connect_us = Some(micros(began));
-    let Some(say) = say else {
-        return result;
-    };
-    let asked = Instant::now();
-    let answer = async {
-        stream.write_all(say.as_bytes()).await?;
-        stream.read_u8().await
-    };
-    match timeout(limit, answer).await {
-        Ok(Ok(_)) => result.answer_us = Some(micros(asked)),
-        Ok(Err(error)) => result.error = Some(name(&error)),
-        Err(_) => result.error = Some(TIMEOUT.to_owned()),
+    if let Some(say) = say {
+        ask(&mut stream, say, limit, &mut result).await;
     }
     result
 }
@@ -164,7 +155,8 @@ pub async fn flood(path: Path, address: SocketAddr, order: &Flood) -> ProbeResul
             opened.stream.write_all(&ANNOUNCED.to_be_bytes()).await?;
             opened.stream.write_all(&vec![0; bytes]).await
         };
-        sent.await.map_err(|error| name(&error))?;
+        sent.await
+            .map_err(|error| ProbeResult::error_name(&error))?;
         let carried = opened.carried.wait_for(|sum| *sum >= bytes).await;
         carried.map_err(|_| "reset".to_owned())?;
         Ok((open_us, micros(begun)))
@@ -184,7 +176,7 @@ async fn open(path: &Path, address: SocketAddr) -> Result<Measured, String> {
     match path {
         Path::Door(tickets, caller) => {
             let connected = tickets.connect(*caller, address).await;
-            let mut measured = connected.map_err(|error| name(&error))?;
+            let mut measured = connected.map_err(|error| ProbeResult::error_name(&error))?;
             let opened = measured.opened.wait_for(Option::is_some).await;
             // The door let go of the ticket without a word: its connection was reset.
             let opened =
@@ -193,7 +185,7 @@ async fn open(path: &Path, address: SocketAddr) -> Result<Measured, String> {
         }
         Path::Straight => {
             let stream = TcpStream::connect(address).await;
-            let stream = stream.map_err(|error| name(&error))?;
+            let stream = stream.map_err(|error| ProbeResult::error_name(&error))?;
             let (_, opened) = watch::channel(Some(Ok(())));
             // Nobody counts on it.
             let (_, carried) = watch::channel(usize::MAX);
@@ -207,17 +199,3 @@ async fn open(path: &Path, address: SocketAddr) -> Result<Measured, String> {
 }
 
 const TIMEOUT: &str = "timeout";
-
-fn micros(since: Instant) -> u64 {
-    u64::try_from(since.elapsed().as_micros()).unwrap_or(u64::MAX)
-}
-
-fn name(error: &io::Error) -> String {
-    match error.kind() {
-        io::ErrorKind::TimedOut => TIMEOUT.to_owned(),
-        io::ErrorKind::ConnectionRefused => "refused".to_owned(),
-        io::ErrorKind::ConnectionReset => "reset".to_owned(),
-        io::ErrorKind::UnexpectedEof => "closed".to_owned(),
-        _ => error.to_string(),
-    }
-}

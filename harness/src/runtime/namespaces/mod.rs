@@ -32,10 +32,10 @@ use nix::sys::signal::Signal;
 use tokio::time::{Instant, timeout};
 
 use super::disks::Disk;
-use super::plan::{self, Node, Program};
-use super::slot::{self, Slot, refused};
+use super::plan::{self, Node};
+use super::slot::{self, Slot};
 use super::spawn::{Process, Spawner};
-use super::{ClusterSpec, Healed, Runtime, RuntimeError, RuntimeKind, data, link_or_copy};
+use super::{ClusterSpec, Healed, Runtime, RuntimeError, RuntimeKind, data};
 use crate::artifacts::{Artifacts, Executable};
 use crate::called::{CALLED, called};
 use crate::wire::Fronts;
@@ -143,8 +143,6 @@ struct Pod {
     node: Node,
     /// Under its data, where the nemesis is to have a hand in it.
     disk: Option<Disk>,
-    data: PathBuf,
-    log: PathBuf,
     namespace: Arc<OwnedFd>,
     holder: Process,
     broker: Slot,
@@ -174,16 +172,7 @@ pub async fn up(
         });
     }
     let node = |id: NodeId| Node::direct(id, plan::address_in(NETWORK, id.0));
-    let program = match spec.program {
-        Program::Broker => artifacts.broker.clone(),
-        Program::Echo => artifacts.agent.clone(),
-        Program::Kafka => {
-            return Err(RuntimeError::Failed {
-                what: "starting Apache Kafka in network namespaces".to_owned(),
-                why: "it runs in containers only (--runtime docker)".to_owned(),
-            });
-        }
-    };
+    let program = spec.program.executable(artifacts)?;
     let mut cluster = Namespaces {
         spec: spec.clone(),
         nodes: plan::ids(spec.nodes).map(node).collect(),
@@ -204,9 +193,7 @@ pub async fn up(
 impl Namespaces {
     async fn begin(&mut self) -> Result<(), RuntimeError> {
         let data = data::make(&self.spec.dir)?;
-        let logs = self.spec.dir.join("brokers");
-        let making = format!("making {}", logs.display());
-        fs::create_dir_all(&logs).map_err(RuntimeError::at(making))?;
+        data::make_logs(&self.spec.dir)?;
         self.bridge()
             .map_err(RuntimeError::at("making a bridge in our network namespace"))?;
         if self.spec.wire {
@@ -216,7 +203,7 @@ impl Namespaces {
             }
         }
         for node in self.nodes.clone() {
-            let pod = self.pod(node, &data, &logs).await?;
+            let pod = self.pod(node, &data).await?;
             self.pods.insert(node.id, pod);
         }
         for node in self.nodes() {
@@ -235,7 +222,7 @@ impl Namespaces {
         }
     }
 
-    async fn pod(&self, node: Node, data: &Path, logs: &Path) -> Result<Pod, RuntimeError> {
+    async fn pod(&self, node: Node, data: &Path) -> Result<Pod, RuntimeError> {
         let id = node.id;
         let failed = |what: &str| RuntimeError::at::<io::Error>(format!("{what} for {id}"));
         let mut command = self.agent.command_alone();
@@ -262,11 +249,9 @@ impl Namespaces {
         let pod = Pod {
             node,
             disk,
-            data: data.join(id.0.to_string()),
-            log: logs.join(format!("{}.log", id.0)),
             namespace: Arc::new(namespace),
             holder,
-            broker: Slot::new(id),
+            broker: Slot::new(&self.spec.dir, id),
         };
         let address = format!("--address={}", node.ip);
         let link = ["link", "--name=eth0", &address].map(str::to_owned);
@@ -361,34 +346,18 @@ impl Cluster for Namespaces {
         if pod.broker.is_taken() {
             return Ok(());
         }
-        let failed = |error: io::Error| refused("starting the broker", node, &error);
-        match &pod.disk {
-            Some(disk) => disk.power_on(self).await?,
-            None => fs::create_dir_all(&pod.data).map_err(failed)?,
+        if let Some(disk) = &pod.disk {
+            disk.power_on(self).await?;
         }
-        let log = fs::OpenOptions::new()
-            .create(true)
-            .append(true)
-            .open(&pod.log);
-        let log = log.map_err(failed)?;
-        let data = pod.data.display().to_string();
-        let more = &self.spec.broker_args;
-        let arguments = self
-            .spec
+        let (spec, data) = (&self.spec, pod.broker.data.display().to_string());
+        let arguments = spec
             .program
-            .arguments(&self.nodes, &pod.node, &data, more);
-        let mut command = self.program.command_alone();
-        // Settings come from the arguments alone, as in a container.
-        command.args(arguments);
-        command.stdout(log.try_clone().map_err(failed)?).stderr(log);
+            .arguments(&self.nodes, &pod.node, &data, &spec.broker_args);
         let namespace = Some(pod.namespace.clone());
-        let broker = self
-            .spawner
-            .silent(command, namespace)
-            .await
-            .map_err(failed)?;
-        pod.broker.put(broker);
-        Ok(())
+        let starting = pod
+            .broker
+            .start(&self.spawner, &self.program, arguments, namespace);
+        starting.await.map(drop)
     }
 
     async fn pause(&self, node: NodeId) -> Result<(), ClusterError> {
@@ -432,11 +401,6 @@ impl Runtime for Namespaces {
         &self.spec.run_id
     }
 
-    fn bootstrap(&self) -> String {
-        let addresses: Vec<String> = self.nodes.iter().map(|n| n.client.to_string()).collect();
-        addresses.join(",")
-    }
-
     fn client_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError> {
         plan::find(&self.nodes, node).map(|node| node.client)
     }
@@ -451,26 +415,11 @@ impl Runtime for Namespaces {
     }
 
     fn log_file(&self, node: NodeId) -> Result<PathBuf, ClusterError> {
-        self.pod_of(node).map(|pod| pod.log.clone())
+        self.pod_of(node).map(|pod| pod.broker.log.clone())
     }
 
     async fn copy_data(&self, node: NodeId, to: &Path) -> Result<(), ClusterError> {
-        let what = "copying the data directory";
-        if !matches!(self.state(node).await?, NodeState::Stopped { .. }) {
-            return Err(refused(what, node, &"its broker runs"));
-        }
-        let data = &self.pod_of(node)?.data;
-        link_or_copy(data, to).map_err(|error| refused(what, node, &error))
-    }
-
-    async fn restart_all(&self) -> Result<(), ClusterError> {
-        let nodes = self.nodes();
-        let kills = nodes.iter().map(|node| self.kill(*node));
-        futures_util::future::try_join_all(kills).await?;
-        for node in nodes {
-            self.start(node).await?;
-        }
-        Ok(())
+        self.pod_of(node)?.broker.copy_data(to)
     }
 
     fn keep(&self) -> Result<(), RuntimeError> {

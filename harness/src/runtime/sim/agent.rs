@@ -8,11 +8,12 @@ use broker::net;
 use broker::sim::{Cut, Delay, World, process};
 use futures_util::future::join_all;
 use nemesis::agent::{AgentCommand, AgentReply, Probe, ProbeResult, RuleStatus};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
+
+use crate::runtime::probing::{ask, micros};
 
 /// Carries out one order at the machine `here`.
-pub async fn obey(world: &World, here: Ipv4Addr, command: &AgentCommand) -> AgentReply {
+pub async fn execute(world: &World, here: Ipv4Addr, command: &AgentCommand) -> AgentReply {
     let mut reply = AgentReply {
         ok: true,
         ..AgentReply::default()
@@ -80,39 +81,17 @@ async fn one(to: SocketAddrV4, within: Duration, say: Option<&str>) -> ProbeResu
         answer_us: None,
         error: None,
     };
-    let micros = |since: Instant| u64::try_from(since.elapsed().as_micros()).unwrap_or(u64::MAX);
     let began = Instant::now();
     let mut stream = match net::connect(&endpoint(*to.ip(), to.port()), within).await {
         Ok(stream) => stream,
         Err(error) => {
-            result.error = Some(name(&error));
+            result.error = Some(ProbeResult::error_name(&error));
             return result;
         }
     };
     result.connect_us = Some(micros(began));
-    let Some(say) = say else {
-        return result;
-    };
-    let asked = Instant::now();
-    let answer = async {
-        stream.write_all(say.as_bytes()).await?;
-        stream.read_u8().await
-    };
-    match timeout(within, answer).await {
-        Ok(Ok(_)) => result.answer_us = Some(micros(asked)),
-        Ok(Err(error)) => result.error = Some(name(&error)),
-        Err(_) => result.error = Some("timeout".to_owned()),
+    if let Some(say) = say {
+        ask(&mut stream, say, within, &mut result).await;
     }
     result
-}
-
-fn name(error: &std::io::Error) -> String {
-    use std::io::ErrorKind;
-    match error.kind() {
-        ErrorKind::TimedOut => "timeout".to_owned(),
-        ErrorKind::ConnectionRefused => "refused".to_owned(),
-        ErrorKind::ConnectionReset => "reset".to_owned(),
-        ErrorKind::UnexpectedEof => "closed".to_owned(),
-        _ => error.to_string(),
-    }
 }

@@ -177,7 +177,7 @@ impl Cluster for SimCluster {
         command: &AgentCommand,
     ) -> Result<AgentReply, ClusterError> {
         let here = self.address(node)?;
-        Ok(agent::obey(&self.world, here, command).await)
+        Ok(agent::execute(&self.world, here, command).await)
     }
 
     async fn reach(

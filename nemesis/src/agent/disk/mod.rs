@@ -92,7 +92,7 @@ pub fn run(spec: &DiskSpec) -> io::Result<()> {
     for line in io::stdin().lock().lines() {
         let done = match serde_json::from_str(&line?) {
             Ok(DiskRequest::Order(order)) => {
-                let done = volume.obey(&order);
+                let done = volume.execute(&order);
                 // Of a file that was mapped the kernel has pages; of others nothing. It writes
                 // those that were changed to us first: nothing may be locked meanwhile.
                 let numbers = locked(&volume.tree).numbers();

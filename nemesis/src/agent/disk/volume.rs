@@ -181,7 +181,7 @@ impl Volume {
     }
 
     /// Does what a fault asks for.
-    pub fn obey(&self, order: &DiskOrder) -> io::Result<()> {
+    pub fn execute(&self, order: &DiskOrder) -> io::Result<()> {
         let mut wrong = locked(&self.wrong);
         match order {
             DiskOrder::LosePower { torn } => {
