@@ -192,7 +192,7 @@ jobs:
       - name: Build its image
         run: |
           sudo apt-get update -q
-          sudo apt-get install -q -y --no-install-recommends maven mmdebstrap
+          sudo apt-get install -q -y --no-install-recommends maven mmdebstrap debian-archive-keyring
           sudo targets/kafka/build-image.sh
       - name: Its tests
         run: |

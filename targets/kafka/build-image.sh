@@ -38,7 +38,12 @@ ls "$work/root/opt/kafka/libs/kafka_2.13-$version.jar" >/dev/null
 jre=harness-jre:bookworm-17-faketime
 if ! docker image inspect "$jre" >/dev/null 2>&1; then
   echo "== a root file system with Java"
-  mmdebstrap --variant=minbase --include=openjdk-17-jre-headless,libfaketime \
+  keyring=/usr/share/keyrings/debian-archive-keyring.gpg
+  if [ ! -e "$keyring" ]; then
+    echo "error: $keyring not found; on Ubuntu: apt install debian-archive-keyring" >&2
+    exit 1
+  fi
+  mmdebstrap --keyring="$keyring" --variant=minbase --include=openjdk-17-jre-headless,libfaketime \
     --essential-hook='mkdir -p "$1/usr/share/man/man1"' bookworm "$work/jre.tar"
   docker import "$work/jre.tar" "$jre" >/dev/null
 fi

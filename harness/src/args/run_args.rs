@@ -403,7 +403,8 @@ impl RunArgs {
             Some(NemesisList(named, Choice::Named)) => NemesisList(named.clone(), Choice::Named),
             Some(NemesisList(_, choice)) => {
                 // Where there can be no disks of ours, what needs them is left out.
-                let disks = self.platform() == Platform::Sim || disks::possible().is_ok();
+                let disks =
+                    self.platform() == Platform::Sim || disks::possible_on(self.platform()).is_ok();
                 let driven = self.driven.as_ref();
                 let possible = |kind: &FaultKind| {
                     (disks || !kind.is_of_disks())

@@ -144,7 +144,7 @@ impl RunArgs {
         let (Platform::Docker | Platform::Namespaces, Some(kind)) = (platform, of_disks) else {
             return Ok(());
         };
-        if let Err(why) = disks::possible() {
+        if let Err(why) = disks::possible_on(platform) {
             return Err(format!("--nemesis {kind} is not possible here: {why}"));
         }
         if self.keep {

@@ -7,7 +7,7 @@ use nemesis::FaultKind;
 
 use super::housekeeping::heal_others;
 use super::threads::block_on;
-use crate::args::{RunArgs, RuntimeName, Target};
+use crate::args::{Choice, RunArgs, RuntimeName, Target};
 use crate::artifacts::{self, Artifacts, Executable, Wanted};
 use crate::runtime::driver::Driver;
 use crate::runtime::{self, RuntimeChoice, RuntimeKind};
@@ -73,7 +73,14 @@ pub(crate) fn own_runtime(args: &RunArgs) -> anyhow::Result<Own> {
     };
     // Small runtimes of their own, gone before namespaces are entered: that needs one thread.
     heal_others(&args.out)?;
-    let selected = block_on(runtime::select(choice))??;
+    let selected = block_on(runtime::select_for(choice, &args.nemesis().0))??;
+    if args.nemesis().1 != Choice::Named
+        && selected.kind != RuntimeKind::Local
+        && !runtime::namespaces::inside()
+        && let Err(why) = runtime::disks::possible_on(args.platform())
+    {
+        say!("faults of disks are left out: {why}");
+    }
     if args.keep && selected.kind != RuntimeKind::Docker {
         let (name, why) = (selected.kind.name(), selected.why);
         bail!("--keep needs Docker: {name} ends with the harness ({why})");

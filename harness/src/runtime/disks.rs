@@ -14,9 +14,9 @@ use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use nemesis::agent::disk::{DiskReply, DiskRequest, DiskSpec, SOURCE, unmount};
+use nemesis::agent::disk::{DiskReply, DiskRequest, DiskSpec, SOURCE, fusermount, unmount};
 use nemesis::agent::{AgentCommand, Silence};
-use nemesis::{Cluster, ClusterError, DiskOrder, DiskReport, NodeId};
+use nemesis::{Cluster, ClusterError, DiskOrder, DiskReport, NodeId, Platform};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::sync::Mutex;
@@ -26,6 +26,10 @@ use crate::artifacts::Executable;
 
 /// What the kernel offers it through.
 const DEVICE: &str = "/dev/fuse";
+/// What `fusermount` lets users do.
+const CONFIG: &str = "/etc/fuse.conf";
+/// A file that a disk covers: whoever sees it does not see the disk.
+pub(super) const COVERED: &str = ".not-mounted";
 /// No order takes longer on a machine that works.
 const ANSWER_LIMIT: Duration = Duration::from_secs(20);
 /// The name of the rules of a machine without power.
@@ -44,6 +48,30 @@ pub fn possible() -> Result<(), String> {
              as most distributions do)"
         )),
     }
+}
+
+/// The same for one runtime. In namespaces everybody is root; a container's broker is another user
+/// than the one who mounts, which the machine has to allow.
+pub fn possible_on(platform: Platform) -> Result<(), String> {
+    possible()?;
+    if platform != Platform::Docker || nix::unistd::geteuid().is_root() {
+        return Ok(());
+    }
+    let lacking = if fusermount().is_none() {
+        "fusermount3 (Debian: sudo apt install fuse3)".to_owned()
+    } else if !allows_others(&fs::read_to_string(CONFIG).unwrap_or_default()) {
+        format!("a line in {CONFIG} (echo user_allow_other | sudo tee -a {CONFIG})")
+    } else {
+        return Ok(());
+    };
+    Err(format!(
+        "without root, disks for containers need {lacking}; --runtime namespaces does without"
+    ))
+}
+
+fn allows_others(config: &str) -> bool {
+    let mut lines = config.lines().filter_map(|line| line.split('#').next());
+    lines.any(|line| line.trim() == "user_allow_other")
 }
 
 struct Talk {
@@ -84,6 +112,7 @@ impl Disk {
         for dir in [&spec.at, &spec.backing] {
             fs::create_dir_all(dir).map_err(io)?;
         }
+        fs::write(spec.at.join(COVERED), "").map_err(io)?;
         let mut command = Command::from(agent.command_alone());
         command.args(spec.arguments());
         // A terminal's Ctrl-C is for the harness, which takes its time.
@@ -243,9 +272,22 @@ pub fn unmount_below(dir: &Path) -> io::Result<Vec<PathBuf>> {
     for at in &stale {
         match unmount(at) {
             // A disk whose harness is gone unmounts itself: it was faster.
-            Err(error) if error.kind() == io::ErrorKind::InvalidInput => {}
+            Err(_) if mounts_below(at)?.is_empty() => {}
             other => other?,
         }
     }
     Ok(stale)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_that_is_commented_out_allows_nothing() {
+        assert!(!allows_others(
+            "# user_allow_other - a text\n#user_allow_other\n"
+        ));
+        assert!(allows_others("mount_max = 9\n user_allow_other # ours\n"));
+    }
 }

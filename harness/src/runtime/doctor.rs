@@ -4,6 +4,8 @@
 
 use std::process::Command;
 
+use nemesis::Platform;
+
 use super::{disks, docker, local, namespaces};
 
 /// How bad it is that something is missing.
@@ -74,10 +76,15 @@ pub async fn examine() -> Vec<Finding> {
         finding("netfilter queue", netfilter(), "--nemesis delay-watermark"),
         finding(
             "FUSE",
-            fuse(),
+            fuse(Platform::Namespaces),
             "--nemesis lose-unsynced, disk-full and others of disks",
         ),
         finding("clocks", clocks().await, "--target kafka --nemesis clock"),
+        finding(
+            "FUSE, docker",
+            fuse(Platform::Docker),
+            "faults of disks in containers",
+        ),
     ]
 }
 
@@ -115,8 +122,8 @@ fn netfilter() -> (Health, String) {
     (Health::Missing, detail.to_owned())
 }
 
-fn fuse() -> (Health, String) {
-    match disks::possible() {
+fn fuse(platform: Platform) -> (Health, String) {
+    match disks::possible_on(platform) {
         Ok(()) => (
             Health::Good,
             "the kernel has it, and this user may use it".to_owned(),

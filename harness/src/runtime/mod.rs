@@ -31,7 +31,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures_util::future::try_join_all;
-use nemesis::{Cluster, ClusterError, NodeId, Platform, journal};
+use nemesis::{Cluster, ClusterError, FaultKind, NodeId, Platform, journal};
 
 use crate::artifacts::Artifacts;
 use crate::wire::odd::Odd;
@@ -244,6 +244,15 @@ pub trait Runtime: Cluster {
 /// Decides where to run, by asking what works. Inside namespaces that [`enter`] made the answer
 /// is those namespaces.
 pub async fn select(choice: RuntimeChoice) -> Result<Selected, RuntimeError> {
+    select_for(choice, &[]).await
+}
+
+/// The same for a run with these faults: containers are passed over where their disks could not be
+/// made to fail.
+pub async fn select_for(
+    choice: RuntimeChoice,
+    faults: &[FaultKind],
+) -> Result<Selected, RuntimeError> {
     if namespaces::inside() {
         let why = namespaces::why();
         let kind = RuntimeKind::Namespaces;
@@ -259,6 +268,10 @@ pub async fn select(choice: RuntimeChoice) -> Result<Selected, RuntimeError> {
             continue;
         }
         let works = match kind {
+            RuntimeKind::Docker if faults.iter().any(|kind| kind.is_of_disks()) => {
+                let engine = docker::answers().await;
+                engine.and_then(|why| disks::possible_on(Platform::Docker).map(|()| why))
+            }
             RuntimeKind::Docker => docker::answers().await,
             RuntimeKind::Namespaces => {
                 namespaces::allowed().map(|()| "network namespaces work".to_owned())

@@ -55,6 +55,19 @@ pub enum Order {
     Disk(DiskArgs),
     /// Send back what is sent (stands in for a broker in tests)
     Echo(EchoArgs),
+    /// Pass connections on to other addresses
+    Relay(RelayArgs),
+}
+
+/// `relay`
+#[derive(Debug, Args)]
+pub struct RelayArgs {
+    /// The port that leads to the first address; the next port leads to the next one
+    #[arg(long)]
+    pub first_port: u16,
+    /// Where connections go
+    #[arg(long, value_delimiter = ',', required = true)]
+    pub to: Vec<SocketAddrV4>,
 }
 
 /// `hold`

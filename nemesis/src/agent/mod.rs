@@ -11,6 +11,7 @@ pub mod disk;
 pub mod echo;
 pub mod enter;
 pub mod hold;
+pub mod kernel;
 pub mod link;
 mod netlink;
 mod nfqueue;
@@ -18,6 +19,7 @@ mod nft;
 pub mod press;
 mod probe;
 pub mod process;
+mod relay;
 mod strand;
 pub mod work;
 

@@ -10,7 +10,7 @@ use nix::sched::{CloneFlags, unshare};
 
 use super::cli::{Cli, EnterArgs, HoldArgs, LinkArgs, Order};
 use super::link::Links;
-use super::{AgentReply, disk, echo, enter, hold, work};
+use super::{AgentReply, disk, echo, enter, hold, relay, work};
 
 const USAGE: u8 = 64;
 
@@ -65,6 +65,7 @@ fn run(order: Order) -> io::Result<()> {
         }
         Order::Disk(args) => disk::run(&args.into()),
         Order::Echo(args) => echo::run(args.address, &args.port, &args.peer, args.data.as_deref()),
+        Order::Relay(args) => relay::run(args.first_port, &args.to),
         // `Order::command` takes these.
         Order::Cut(_)
         | Order::Silence(_)

@@ -15,21 +15,23 @@ use async_trait::async_trait;
 use bollard::Docker;
 use bollard::models::ContainerSummary;
 use bollard::query_parameters::{
-    KillContainerOptionsBuilder, ListContainersOptionsBuilder, LogsOptionsBuilder,
-    StopContainerOptionsBuilder,
+    ListContainersOptionsBuilder, LogsOptionsBuilder, StopContainerOptionsBuilder,
 };
 use futures_util::StreamExt as _;
 use nemesis::{FaultKind, NodeId};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-use super::{engine, settled};
+use super::engine::{self, Engine, settled};
+use super::signals;
 use crate::kafka::{BrokerView, Conn, describe_cluster};
 use crate::runtime::driver::Driver;
 use crate::runtime::driver::file::{NodeEntry, Verb};
 
 /// The label by which compose says of which file a container is made.
 const FILES: &str = "com.docker.compose.project.config_files";
+/// The folder of the project.
+const FOLDER: &str = "com.docker.compose.project.working_dir";
 /// A broker answers within this.
 const WITHIN: Duration = Duration::from_secs(2);
 /// A cluster has formed within this; then what answers is all there is.
@@ -72,7 +74,11 @@ impl ComposeDriver {
         let file = file
             .canonicalize()
             .map_err(|error| format!("{}: {error}", file.display()))?;
-        let docker = engine::connect().await?;
+        let Engine {
+            docker,
+            is_podman,
+            description,
+        } = Engine::find().await?;
         let options = ListContainersOptionsBuilder::default()
             .filters(&std::collections::HashMap::from([("label", vec![FILES])]))
             .build();
@@ -82,8 +88,13 @@ impl ComposeDriver {
         let containers: Vec<Container> = mine.map(container).collect();
         let shown = file.display();
         if containers.is_empty() {
+            let compose = match is_podman {
+                true => "podman-compose",
+                false => "docker compose",
+            };
             return Err(format!(
-                "no container of {shown} is running; `docker compose -f {shown} up -d` first"
+                "no container of {shown} is running; `{compose} -f {shown} up -d` first, or name \
+                 another engine in DOCKER_HOST ({description})"
             ));
         }
         let brokers = brokers(&containers).await?;
@@ -111,16 +122,16 @@ impl ComposeDriver {
     }
 }
 
-/// Whether compose made it of that file.
+/// Whether compose made it of that file. podman-compose names files as they were typed, wherever
+/// that was, and the folder of the first one beside them.
 fn is_of(container: &ContainerSummary, file: &Path) -> bool {
-    let labels = container.labels.as_ref();
-    let files = labels.and_then(|labels| labels.get(FILES));
-    files.is_some_and(|files| {
-        files.split(',').any(|named| {
-            Path::new(named)
-                .canonicalize()
-                .is_ok_and(|named| named == file)
-        })
+    let label = |name| container.labels.as_ref()?.get(name).map(String::as_str);
+    let folder = Path::new(label(FOLDER).unwrap_or_default());
+    let is_it = |path: PathBuf| path.canonicalize().is_ok_and(|path| path == file);
+    let mut files = label(FILES).unwrap_or_default().split(',').map(Path::new);
+    files.any(|named| {
+        let name = named.file_name().filter(|_| named.is_relative());
+        is_it(folder.join(named)) || name.is_some_and(|name| is_it(folder.join(name)))
     })
 }
 
@@ -260,14 +271,9 @@ async fn act(docker: &Docker, name: &str, verb: Verb) -> Result<(), bollard::err
                 .build();
             docker.stop_container(name, Some(options)).await
         }
-        Verb::Kill => {
-            let options = KillContainerOptionsBuilder::default()
-                .signal("KILL")
-                .build();
-            docker.kill_container(name, Some(options)).await
-        }
-        Verb::Pause => docker.pause_container(name).await,
-        Verb::Resume => docker.unpause_container(name).await,
+        Verb::Kill => signals::send(docker, name, "KILL").await,
+        Verb::Pause => signals::pause(docker, name).await.map(drop),
+        Verb::Resume => signals::resume(docker, name).await,
     };
     settled(done)
 }
@@ -283,15 +289,7 @@ impl Driver for ComposeDriver {
     }
 
     fn offers(&self, kind: FaultKind) -> bool {
-        matches!(
-            kind,
-            FaultKind::Kill
-                | FaultKind::Chase
-                | FaultKind::KillFollowers
-                | FaultKind::Stop
-                | FaultKind::RollingRestart
-                | FaultKind::Pause
-        )
+        !Verb::needed(kind).is_empty()
     }
 
     async fn nodes(&self) -> Result<Vec<NodeEntry>, String> {
@@ -351,6 +349,27 @@ mod tests {
             ports: ports.iter().copied().collect(),
             addresses: BTreeSet::from([address.to_owned()]),
         }
+    }
+
+    #[test]
+    fn a_relative_file_is_looked_for_in_the_folder_of_its_project() {
+        let here = Path::new(".").canonicalize().expect("it is there");
+        let file = here.join("Cargo.toml");
+        let found = |folder: &Path, files: &str| {
+            let labels = [(FOLDER, folder.to_str().expect("UTF-8")), (FILES, files)];
+            let labels = Some(labels.map(|(k, v)| (k.to_owned(), v.to_owned())).into());
+            is_of(
+                &ContainerSummary {
+                    labels,
+                    ..ContainerSummary::default()
+                },
+                &file,
+            )
+        };
+        assert!(found(&here, "other.yaml,Cargo.toml"));
+        assert!(found(&here, "harness/Cargo.toml"));
+        assert!(found(Path::new("/"), file.to_str().expect("UTF-8")));
+        assert!(!found(&here.join(".."), "Cargo.toml"), "another project");
     }
 
     #[test]

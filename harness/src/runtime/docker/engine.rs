@@ -2,8 +2,6 @@
 //! ours is found again.
 
 use std::collections::HashMap;
-use std::io::ErrorKind;
-use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
 
@@ -11,6 +9,8 @@ use bollard::Docker;
 use bollard::errors::Error;
 use nemesis::{ClusterError, NodeId};
 use tokio::time::timeout;
+
+use super::endpoint;
 
 /// On everything that a run makes: the run's id.
 pub const RUN: &str = "harness.run";
@@ -20,52 +20,52 @@ pub const JOURNAL: &str = "harness.journal";
 pub const HOST: &str = "harness.host";
 
 /// An engine that is there answers within this.
-const PATIENCE: Duration = Duration::from_secs(5);
+const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Connects to the engine that `DOCKER_HOST` names, or the usual socket, and agrees on a version
-/// of the API. The error says what is wrong and what would help.
-pub async fn connect() -> Result<Docker, String> {
-    let place = place();
-    let help = |error: Error| {
-        let text = error.to_string();
-        let advice = if place.starts_with("unix://") {
-            "; is the engine installed and running? (Debian: sudo apt install docker.io)"
-        } else {
-            "; only unix:// is spoken here"
+/// An engine that answers.
+pub struct Engine {
+    pub docker: Docker,
+    pub is_podman: bool,
+    /// Which, and where, in words.
+    pub description: String,
+}
+
+impl Engine {
+    /// Finds it. The error says what is wrong and what would help.
+    ///
+    /// No version of the API is agreed on: bollard sends none, so each engine answers in its own.
+    pub async fn find() -> Result<Self, String> {
+        let host = endpoint::find()?;
+        let help = |error: Error| {
+            let advice = match host.starts_with("unix://") {
+                true => "is the engine running?",
+                false => "only unix:// is spoken here: run the harness on the engine's machine",
+            };
+            format!("no engine answers at {host}: {error}; {advice}")
         };
-        format!("no engine answers at {place}: {text}{advice}")
-    };
-    if let Some(path) = place.strip_prefix("unix://")
-        && !Path::new(path).exists()
-    {
-        return Err(format!(
-            "there is no engine at {path}; install and start one (Debian: sudo apt install \
-             docker.io), or set DOCKER_HOST"
-        ));
-    }
-    if let Some(path) = place.strip_prefix("unix://")
-        && let Err(error) = UnixStream::connect(path)
-        && error.kind() == ErrorKind::PermissionDenied
-    {
-        return Err(format!(
-            "this user may not use the engine at {place} (sudo usermod -aG docker $USER, then log \
-             in again)"
-        ));
-    }
-    let docker = Docker::connect_with_defaults().map_err(help)?;
-    match timeout(PATIENCE, docker.negotiate_version()).await {
-        Ok(agreed) => agreed.map_err(help),
-        Err(_) => Err(format!(
-            "the engine at {place} does not answer within {} s",
-            PATIENCE.as_secs()
-        )),
+        let docker = Docker::connect_with_host(&host).map_err(help)?;
+        let Ok(version) = timeout(PATIENCE, docker.version()).await else {
+            let seconds = PATIENCE.as_secs();
+            return Err(format!(
+                "the engine at {host} does not answer within {seconds} s"
+            ));
+        };
+        let version = version.map_err(help)?;
+        let mut parts = version.components.iter().flatten();
+        let is_podman = parts.any(|part| part.name.starts_with("Podman"));
+        let name = if is_podman { "Podman" } else { "Docker" };
+        let number = version.version.as_deref().unwrap_or("of no version");
+        Ok(Self {
+            docker,
+            is_podman,
+            description: format!("{name} {number} answers at {host}"),
+        })
     }
 }
 
-/// Where the engine is, or should be.
-pub fn place() -> String {
-    let default = || "unix:///var/run/docker.sock".to_owned();
-    std::env::var("DOCKER_HOST").unwrap_or_else(|_| default())
+/// The client of [`Engine::find`].
+pub async fn connect() -> Result<Docker, String> {
+    Ok(Engine::find().await?.docker)
 }
 
 /// Whether the engine says that there is no such thing.
@@ -77,6 +77,14 @@ pub fn is_missing(error: &Error) -> bool {
 /// runs, what is to be killed does not.
 pub fn is_so_already(error: &Error) -> bool {
     has_status(error, &[304, 409])
+}
+
+/// Takes as done what the engine says is so already.
+pub fn settled(done: Result<(), bollard::errors::Error>) -> Result<(), bollard::errors::Error> {
+    match done {
+        Err(error) if is_so_already(&error) => Ok(()),
+        other => other,
+    }
 }
 
 fn has_status(error: &Error, wanted: &[u16]) -> bool {

@@ -12,7 +12,7 @@ use bollard::query_parameters::{
 use nemesis::journal::{self, Found};
 use tokio::time::{Instant, sleep};
 
-use super::{engine, network};
+use super::{engine, network, signals};
 use crate::runtime::{Healed, RuntimeError};
 
 /// What somebody else removes is gone within this, or an error.
@@ -197,14 +197,20 @@ async fn remove_all(docker: &Docker, left: &Left) -> Result<Vec<String>, Runtime
         other => other,
     };
     let mut removed = Vec::new();
-    let containers = left.containers.iter().map(|name| async move {
-        // A frozen process cannot die.
-        let _ = docker.unpause_container(name).await;
-        remove_container(docker, name)
-            .await
-            .map_err(failed("container", name))
-    });
-    futures_util::future::try_join_all(containers).await?;
+    // Podman keeps a holder for as long as a broker is in its network.
+    let is_holder = |name: &&String| name.ends_with(network::HOLDER);
+    let (holders, brokers): (Vec<_>, Vec<_>) = left.containers.iter().partition(is_holder);
+    for names in [brokers, holders] {
+        let containers = names.into_iter().map(|name| async move {
+            // A frozen process cannot die, and a stopped one does not hear Podman's SIGTERM.
+            let _ = docker.unpause_container(name).await;
+            let _ = signals::send(docker, name, "KILL").await;
+            remove_container(docker, name)
+                .await
+                .map_err(failed("container", name))
+        });
+        futures_util::future::try_join_all(containers).await?;
+    }
     removed.extend(
         left.containers
             .iter()

@@ -14,29 +14,31 @@
 
 pub mod clocks;
 mod compose;
+mod endpoint;
 mod engine;
 mod heal;
+mod holders;
 mod image;
 mod logs;
 mod network;
 mod runtime;
+mod signals;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bollard::Docker;
 use bollard::exec::{CreateExecOptions, StartExecOptions, StartExecResults};
 use bollard::models::{
-    ContainerCreateBody, ContainerStateStatusEnum, EndpointIpamConfig, EndpointSettings,
-    HostConfig, HostConfigLogConfig, Mount, MountType, NetworkingConfig, PortBinding,
-    VolumeCreateRequest,
+    ContainerCreateBody, ContainerStateStatusEnum, HostConfig, HostConfigLogConfig, Mount,
+    MountType, VolumeCreateRequest,
 };
 use bollard::query_parameters::{
-    CreateContainerOptionsBuilder, KillContainerOptionsBuilder, StopContainerOptionsBuilder,
+    ContainerArchiveInfoOptionsBuilder, CreateContainerOptionsBuilder, StopContainerOptionsBuilder,
 };
 use futures_util::StreamExt;
 use futures_util::future::try_join_all;
@@ -49,8 +51,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep, timeout};
 
 use self::clocks::Clocks;
+use self::engine::{Engine, settled};
 use self::image::{Images, PROGRAM};
-use super::disks::Disk;
+use self::network::Access;
+use self::signals::PausedBy;
+use super::disks::{self, Disk};
 use super::kafka;
 use super::plan::{self, API_VERSIONS, Node, Program};
 use super::{ClusterSpec, Healed, Runtime, RuntimeError, data};
@@ -70,12 +75,7 @@ const DEATH_LIMIT: Duration = Duration::from_secs(10);
 
 /// Whether an engine answers: which, in words; or what is missing.
 pub async fn answers() -> Result<String, String> {
-    let docker = engine::connect().await?;
-    let version = docker.version().await.map_err(|e| engine::message(&e))?;
-    let version = version
-        .version
-        .unwrap_or_else(|| "of no version".to_owned());
-    Ok(format!("Docker {version} answers at {}", engine::place()))
+    Ok(Engine::find().await?.description)
 }
 
 /// The name of the broker's image, which is built if need be.
@@ -95,8 +95,9 @@ pub struct Containers {
     name: String,
     labels: HashMap<String, String>,
     subnet: Ipv4Addr,
-    /// Containers are reached at their own addresses; else through published ports.
-    direct: bool,
+    access: Access,
+    /// Brokers that stand still by SIGSTOP, of which the engine knows nothing.
+    signalled: Mutex<BTreeSet<NodeId>>,
     nodes: Vec<Node>,
     /// In front of the brokers, if requests are to be hurt.
     fronts: Fronts,
@@ -112,9 +113,15 @@ pub async fn up(
     spec: &ClusterSpec,
     artifacts: &Artifacts,
 ) -> Result<Arc<dyn Runtime>, RuntimeError> {
-    let docker = engine::connect()
+    let Engine {
+        docker, is_podman, ..
+    } = Engine::find()
         .await
         .map_err(RuntimeError::at("connecting to Docker"))?;
+    let indirect = match is_podman {
+        true => Access::Relayed,
+        false => Access::Published,
+    };
     let images = images(&docker, spec, artifacts).await?;
     let name = format!("harness-{}", spec.run_id);
     let labels = engine::labels(&spec.run_id, &spec.journal);
@@ -127,14 +134,18 @@ pub async fn up(
             name,
             labels,
             subnet,
-            direct: network::may_be_direct(subnet),
+            access: match network::may_be_direct(subnet) {
+                true => Access::Direct,
+                false => indirect,
+            },
+            signalled: Mutex::default(),
             nodes: Vec::new(),
             fronts: Fronts::of(spec.odd.clone()),
             disks: BTreeMap::new(),
             clocks: None,
             agent: artifacts.agent.clone(),
         };
-        cluster.begin().await?;
+        cluster.begin(indirect).await?;
         Ok::<_, RuntimeError>(cluster)
     };
     match begun.await {
@@ -163,13 +174,13 @@ async fn images(
 }
 
 impl Containers {
-    async fn begin(&mut self) -> Result<(), RuntimeError> {
+    async fn begin(&mut self, indirect: Access) -> Result<(), RuntimeError> {
         data::make_logs(&self.spec.dir)?;
         // Ports are known once holders run; only then can brokers be told what to advertise.
         self.nodes = self.holders().await?;
-        if self.direct && !network::is_reached(self.nodes[0].ip).await {
+        if self.access == Access::Direct && !network::is_reached(self.nodes[0].ip).await {
             // Something between here and there drops packets: the engine's proxy gets through.
-            self.direct = false;
+            self.access = indirect;
             heal::remove_containers(&self.docker, &self.spec.run_id).await?;
             self.nodes = self.holders().await?;
         }
@@ -198,88 +209,12 @@ impl Containers {
         Ok(())
     }
 
-    async fn holders(&self) -> Result<Vec<Node>, ClusterError> {
-        try_join_all(plan::ids(self.spec.nodes).map(|id| self.create_holder(id))).await
-    }
-
     fn holder(&self, node: NodeId) -> String {
-        format!("{}-{node}-net", self.name)
+        format!("{}-{node}{}", self.name, network::HOLDER)
     }
 
     fn broker(&self, node: NodeId) -> String {
         format!("{}-{node}", self.name)
-    }
-
-    async fn create_holder(&self, id: NodeId) -> Result<Node, ClusterError> {
-        let name = self.holder(id);
-        let failed = |what: &str| engine::on(id, &format!("{what} the holder"));
-        let ip = plan::address_in(self.subnet, id.0);
-        let endpoint = EndpointSettings {
-            ipam_config: Some(EndpointIpamConfig {
-                ipv4_address: Some(ip.to_string()),
-                ..EndpointIpamConfig::default()
-            }),
-            aliases: Some(vec![id.to_string()]),
-            ..EndpointSettings::default()
-        };
-        let mut host = HostConfig {
-            network_mode: Some(self.name.clone()),
-            cap_drop: Some(vec!["ALL".to_owned()]),
-            cap_add: Some(vec!["NET_ADMIN".to_owned()]),
-            ..HostConfig::default()
-        };
-        if !self.direct {
-            host.port_bindings = Some(published().map(|key| (key, Some(any_port()))).into());
-        }
-        let body = ContainerCreateBody {
-            image: Some(self.images.agent.clone()),
-            entrypoint: Some(self.agent.words(PROGRAM)),
-            cmd: Some(vec!["hold".to_owned()]),
-            user: Some(ROOT.to_owned()),
-            hostname: Some(id.to_string()),
-            labels: Some(self.labels.clone()),
-            exposed_ports: (!self.direct).then(|| published().to_vec()),
-            host_config: Some(host),
-            networking_config: Some(NetworkingConfig {
-                endpoints_config: Some(HashMap::from([(self.name.clone(), endpoint)])),
-            }),
-            ..ContainerCreateBody::default()
-        };
-        let options = CreateContainerOptionsBuilder::default().name(&name).build();
-        let created = self.docker.create_container(Some(options), body).await;
-        created.map_err(failed("creating"))?;
-        let started = self.docker.start_container(&name, None).await;
-        started.map_err(failed("starting"))?;
-        let mut node = Node::direct(id, ip);
-        if !self.direct {
-            let [client, admin] = self.published_ports(id).await?;
-            (node.client, node.admin) = (client, admin);
-        }
-        Ok(node)
-    }
-
-    /// Where the client and admin listeners of a node are found on this host.
-    async fn published_ports(&self, id: NodeId) -> Result<[SocketAddr; 2], ClusterError> {
-        let inspected = self.docker.inspect_container(&self.holder(id), None).await;
-        let inspected = inspected.map_err(engine::on(id, "asking for published ports"))?;
-        let ports = inspected
-            .network_settings
-            .and_then(|n| n.ports)
-            .unwrap_or_default();
-        let port = |key: &str| -> Option<SocketAddr> {
-            let binding = ports.get(key)?.as_ref()?.first()?;
-            let port: u16 = binding.host_port.as_ref()?.parse().ok()?;
-            Some(SocketAddr::from((Ipv4Addr::LOCALHOST, port)))
-        };
-        let [client, admin] = published().map(|key| port(&key));
-        client
-            .zip(admin)
-            .map(|(c, a)| [c, a])
-            .ok_or_else(|| ClusterError::Refused {
-                what: "asking for published ports".to_owned(),
-                node: id,
-                why: "the engine published none".to_owned(),
-            })
     }
 
     async fn create_broker(&self, node: &Node) -> Result<(), ClusterError> {
@@ -287,6 +222,14 @@ impl Containers {
         let name = self.broker(id);
         let mut mounts = vec![self.data_of(id, &name).await?];
         mounts.extend(self.clocks.as_ref().map(|clocks| clocks.mount(id)));
+        let mut security = vec!["no-new-privileges".to_owned()];
+        if mounts
+            .iter()
+            .any(|mount| mount.typ == Some(MountType::BIND))
+        {
+            // SELinux keeps containers out of the user's files, and FUSE takes no label.
+            security.push("label=disable".to_owned());
+        }
         let log = HostConfigLogConfig {
             typ: Some("json-file".to_owned()),
             config: Some(HashMap::from([("max-size".to_owned(), "20m".to_owned())])),
@@ -312,7 +255,7 @@ impl Containers {
             host_config: Some(HostConfig {
                 network_mode: Some(format!("container:{}", self.holder(id))),
                 cap_drop: Some(vec!["ALL".to_owned()]),
-                security_opt: Some(vec!["no-new-privileges".to_owned()]),
+                security_opt: Some(security),
                 mounts: Some(mounts),
                 log_config: Some(log),
                 ..HostConfig::default()
@@ -322,6 +265,9 @@ impl Containers {
         let options = CreateContainerOptionsBuilder::default().name(&name).build();
         let created = self.docker.create_container(Some(options), body).await;
         created.map_err(engine::on(id, "creating the broker"))?;
+        if self.disks.contains_key(&id) {
+            self.check_disk_is_seen(id).await?;
+        }
         if self.clocks.is_some() {
             let possible = clocks::possible(&self.docker, &name, &self.images.broker).await;
             possible.map_err(|why| clocks::refused(id, why))?;
@@ -354,6 +300,31 @@ impl Containers {
             typ: Some(MountType::VOLUME),
             ..Mount::default()
         })
+    }
+
+    /// An engine with a mount namespace of its own may see the bare folder under a disk.
+    async fn check_disk_is_seen(&self, node: NodeId) -> Result<(), ClusterError> {
+        let (name, path) = (self.broker(node), format!("{DATA}/{}", disks::COVERED));
+        let options = ContainerArchiveInfoOptionsBuilder::new()
+            .path(&path)
+            .build();
+        let covered = self.docker.get_container_archive_info(&name, Some(options));
+        if covered.await.is_err() {
+            return Ok(());
+        }
+        Err(ClusterError::Refused {
+            what: "mounting a disk that faults can be done to".to_owned(),
+            node,
+            why: "the engine does not see what is mounted after its start: share mounts (sudo \
+                  mount --make-rshared /) and restart it, or give --runtime namespaces"
+                .to_owned(),
+        })
+    }
+
+    fn signalled(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
+        self.signalled
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     fn known(&self, node: NodeId) -> Result<&Node, ClusterError> {
@@ -418,27 +389,6 @@ impl Containers {
     }
 }
 
-/// The listeners that are published where containers cannot be reached directly.
-fn published() -> [String; 2] {
-    let key = |listener| format!("{}/tcp", Ports::REFERENCE.of(listener));
-    [key(Listener::Client), key(Listener::Admin)]
-}
-
-fn any_port() -> Vec<PortBinding> {
-    vec![PortBinding {
-        host_ip: Some(Ipv4Addr::LOCALHOST.to_string()),
-        host_port: Some("0".to_owned()),
-    }]
-}
-
-/// Takes as done what the engine says is so already.
-fn settled(done: Result<(), bollard::errors::Error>) -> Result<(), bollard::errors::Error> {
-    match done {
-        Err(error) if engine::is_so_already(&error) => Ok(()),
-        other => other,
-    }
-}
-
 #[async_trait]
 impl Cluster for Containers {
     fn nodes(&self) -> Vec<NodeId> {
@@ -466,9 +416,7 @@ impl Cluster for Containers {
     }
 
     fn client_addresses(&self) -> Vec<Ipv4Addr> {
-        // Whether a client connects directly or through a published port, the node sees the
-        // gateway.
-        vec![plan::address_in(self.subnet, 0)]
+        vec![self.access.client_address(self.subnet)]
     }
 
     async fn agent(
@@ -504,7 +452,7 @@ impl Cluster for Containers {
         let begin = Instant::now();
         let reaching = async {
             let mut stream = tokio::net::TcpStream::connect(to).await?;
-            if !self.direct {
+            if self.access != Access::Direct {
                 // The engine's proxy accepts whatever is behind it: only an answer counts.
                 stream.write_all(API_VERSIONS.as_bytes()).await?;
                 stream.read_u8().await?;
@@ -517,16 +465,10 @@ impl Cluster for Containers {
 
     async fn kill(&self, node: NodeId) -> Result<(), ClusterError> {
         self.known(node)?;
-        let options = KillContainerOptionsBuilder::default()
-            .signal("KILL")
-            .build();
         // A frozen process takes the signal when it thaws.
         let _ = self.docker.unpause_container(&self.broker(node)).await;
-        let killed = self
-            .docker
-            .kill_container(&self.broker(node), Some(options))
-            .await;
-        settled(killed).map_err(engine::on(node, "kill -9 of the broker"))?;
+        let killed = signals::send(&self.docker, &self.broker(node), "KILL").await;
+        killed.map_err(engine::on(node, "kill -9 of the broker"))?;
         let gone = |state| matches!(state, NodeState::Stopped { .. });
         self.until(node, "kill -9 of the broker", DEATH_LIMIT, gone)
             .await
@@ -544,9 +486,10 @@ impl Cluster for Containers {
     }
 
     async fn start(&self, node: NodeId) -> Result<(), ClusterError> {
-        if matches!(self.state(node).await?, NodeState::Running) {
+        if !matches!(self.state(node).await?, NodeState::Stopped { .. }) {
             return Ok(());
         }
+        self.signalled().remove(&node);
         if let Some(disk) = self.disks.get(&node) {
             disk.power_on(self).await?;
         }
@@ -564,16 +507,21 @@ impl Cluster for Containers {
 
     async fn pause(&self, node: NodeId) -> Result<(), ClusterError> {
         self.known(node)?;
-        let paused = self.docker.pause_container(&self.broker(node)).await;
-        settled(paused).map_err(engine::on(node, "pausing the broker"))
+        let paused = signals::pause(&self.docker, &self.broker(node)).await;
+        if paused.map_err(engine::on(node, "pausing the broker"))? == PausedBy::Signal {
+            self.signalled().insert(node);
+        }
+        Ok(())
     }
 
     async fn resume(&self, node: NodeId) -> Result<(), ClusterError> {
         if self.state(node).await? != NodeState::Paused {
             return Ok(());
         }
-        let resumed = self.docker.unpause_container(&self.broker(node)).await;
-        settled(resumed).map_err(engine::on(node, "resuming the broker"))
+        let resumed = signals::resume(&self.docker, &self.broker(node)).await;
+        resumed.map_err(engine::on(node, "resuming the broker"))?;
+        self.signalled().remove(&node);
+        Ok(())
     }
 
     async fn wire(&self, node: NodeId, order: &WireOrder) -> Result<Vec<WireStatus>, ClusterError> {
@@ -617,6 +565,9 @@ impl Cluster for Containers {
         let inspected = inspected.map_err(engine::on(node, "asking for the broker's state"))?;
         let state = inspected.state.unwrap_or_default();
         Ok(match state.status {
+            Some(ContainerStateStatusEnum::RUNNING) if self.signalled().contains(&node) => {
+                NodeState::Paused
+            }
             Some(ContainerStateStatusEnum::RUNNING) => NodeState::Running,
             Some(ContainerStateStatusEnum::PAUSED) => NodeState::Paused,
             _ => NodeState::Stopped {

@@ -18,6 +18,32 @@ const SECOND_OCTET: u8 = 128;
 /// So many are tried before giving up.
 const ATTEMPTS: u32 = 64;
 
+/// How the names of containers end that own an address.
+pub const HOLDER: &str = "-net";
+
+/// How clients on this machine reach the nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// At the nodes' own addresses.
+    Direct,
+    /// Through ports that each holder publishes.
+    Published,
+    /// Through ports that a relay publishes: a node would take what comes through its own ports
+    /// from rootless Podman for its own traffic, which no fault touches.
+    Relayed,
+}
+
+impl Access {
+    /// The address that clients have in the eyes of a node: the gateway's, or the relay's.
+    pub fn client_address(self, subnet: Ipv4Addr) -> Ipv4Addr {
+        let gateway = plan::address_in(subnet, 0);
+        match self {
+            Self::Direct | Self::Published => gateway,
+            Self::Relayed => Ipv4Addr::from_bits(gateway.to_bits() + 1),
+        }
+    }
+}
+
 /// Creates the network of a run: its subnet.
 pub async fn create(
     docker: &Docker,
@@ -49,7 +75,8 @@ pub async fn create(
             Ok(_) => return Ok(subnet),
             Err(error) => refusal = engine::message(&error),
         }
-        if !refusal.contains("overlap") {
+        // In the words of Docker, and of Podman.
+        if !refusal.contains("overlap") && !refusal.contains("already used on the host") {
             break;
         }
     }

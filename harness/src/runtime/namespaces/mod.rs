@@ -9,6 +9,8 @@
 //!
 //! Deliberately absent: limits on CPU and memory, and images; brokers are plain processes.
 
+mod trial;
+
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::fs;
@@ -27,7 +29,6 @@ use nemesis::{
     Cluster, ClusterError, DiskOrder, DiskReport, Listener, NodeId, NodeState, Ports, WireOrder,
     WireStatus,
 };
-use nix::sched::{CloneFlags, unshare};
 use nix::sys::signal::Signal;
 use tokio::time::{Instant, timeout};
 
@@ -40,6 +41,8 @@ use crate::artifacts::{Artifacts, Executable};
 use crate::called::{CALLED, called};
 use crate::wire::Fronts;
 
+pub use trial::allowed;
+
 /// Set for the process inside.
 const INSIDE: &str = "HARNESS_INTERNAL_NAMESPACES";
 /// Why that is so, for the first lines of a run.
@@ -51,66 +54,6 @@ const BRIDGE: &str = "cluster";
 /// Whether this process is inside namespaces that [`enter`] made.
 pub fn inside() -> bool {
     std::env::var_os(INSIDE).is_some()
-}
-
-/// Whether the kernel lets this user make the namespaces; if not, why, and what would help.
-pub fn allowed() -> Result<(), String> {
-    let mut trial = Command::new("/proc/self/exe");
-    // SAFETY: between fork and exec only system calls are made, no lock is taken and nothing is
-    // allocated.
-    unsafe {
-        trial.pre_exec(|| {
-            let flags = CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS;
-            if unshare(flags).is_ok() {
-                // It works as it is (root). What the trial was for is known: do not go on.
-                nix::libc::_exit(0)
-            }
-            // In two steps: some systems give a user namespace without powers inside it.
-            unshare(CloneFlags::CLONE_NEWUSER)?;
-            unshare(flags)?;
-            nix::libc::_exit(0)
-        });
-    }
-    match trial.status() {
-        Ok(_) => Ok(()),
-        Err(error) => Err(format!(
-            "the kernel refuses user and network namespaces ({error}); {}",
-            remedy()
-        )),
-    }
-}
-
-/// What forbids user namespaces here, as far as the kernel tells, and how to allow them.
-fn remedy() -> String {
-    let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
-    let knobs = [
-        (
-            "kernel.apparmor_restrict_unprivileged_userns",
-            "/proc/sys/kernel/apparmor_restrict_unprivileged_userns",
-            "1",
-            "0",
-        ),
-        (
-            "kernel.unprivileged_userns_clone",
-            "/proc/sys/kernel/unprivileged_userns_clone",
-            "0",
-            "1",
-        ),
-        (
-            "user.max_user_namespaces",
-            "/proc/sys/user/max_user_namespaces",
-            "0",
-            "10000",
-        ),
-    ];
-    for (name, path, bad, good) in knobs {
-        if read(path).trim() == bad {
-            return format!("allow them: sudo sysctl -w {name}={good}");
-        }
-    }
-    "run as root, or with user namespaces allowed (inside a container: --privileged, or a seccomp \
-     profile that allows unshare)"
-        .to_owned()
 }
 
 /// Why namespaces were chosen, as the program outside found.

@@ -16,6 +16,7 @@ mod volume;
 
 use std::io::{self, BufRead, Write};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::Arc;
 use std::thread;
 use std::time::Instant;
@@ -127,7 +128,29 @@ fn answer(done: &io::Result<()>, volume: &Volume) -> io::Result<()> {
 
 /// Takes a mount away, whoever is still in it.
 pub fn unmount(at: &Path) -> io::Result<()> {
-    umount2(at, MntFlags::MNT_DETACH).map_err(io::Error::from)
+    match umount2(at, MntFlags::MNT_DETACH) {
+        Err(nix::errno::Errno::EPERM) => {}
+        done => return Ok(done?),
+    }
+    let helper = fusermount().ok_or(io::ErrorKind::PermissionDenied)?;
+    let output = Command::new(helper)
+        .args(["-u", "-z", "--"])
+        .arg(at)
+        .output()?;
+    match output.status.success() {
+        true => Ok(()),
+        false => Err(io::Error::other(
+            String::from_utf8_lossy(&output.stderr).trim(),
+        )),
+    }
+}
+
+/// The program that mounts and unmounts for a user who is not root, if it is installed. A disk's
+/// process has no `PATH`.
+pub fn fusermount() -> Option<PathBuf> {
+    let places = |name| ["/bin", "/usr/bin"].map(|dir| Path::new(dir).join(name));
+    let mut all = ["fusermount3", "fusermount"].into_iter().flat_map(places);
+    all.find(|path| path.is_file())
 }
 
 /// Each file of the broker is an open file here.

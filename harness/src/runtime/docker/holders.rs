@@ -1,0 +1,131 @@
+//! The containers that own the nodes' addresses, and the way of clients to them.
+
+use std::collections::HashMap;
+use std::net::{Ipv4Addr, SocketAddr};
+
+use bollard::errors::Error;
+use bollard::models::{
+    ContainerCreateBody, EndpointIpamConfig, EndpointSettings, HostConfig, NetworkingConfig,
+    PortBinding,
+};
+use bollard::query_parameters::CreateContainerOptionsBuilder;
+use futures_util::future::try_join_all;
+use nemesis::{NodeId, Ports};
+
+use super::image::PROGRAM;
+use super::network::{self, Access};
+use super::{Containers, ROOT, engine};
+use crate::runtime::RuntimeError;
+use crate::runtime::plan::{self, Node};
+
+/// The relay's port for the first listener behind it.
+const RELAYED_FROM: u16 = 10_000;
+
+impl Containers {
+    /// Starts a holder for each node, and the relay where there is to be one.
+    pub(super) async fn holders(&self) -> Result<Vec<Node>, RuntimeError> {
+        let each = plan::ids(self.spec.nodes).map(|id| self.start_holder(id));
+        let mut nodes = try_join_all(each).await?;
+        if self.access == Access::Relayed {
+            self.start_relay(&mut nodes).await?;
+        }
+        Ok(nodes)
+    }
+
+    async fn start_holder(&self, id: NodeId) -> Result<Node, RuntimeError> {
+        let mut node = Node::direct(id, plan::address_in(self.subnet, id.0));
+        let ports = match self.access {
+            Access::Published => vec![Ports::REFERENCE.client, Ports::REFERENCE.admin],
+            Access::Direct | Access::Relayed => Vec::new(),
+        };
+        let (host, command) = (id.to_string(), vec!["hold".to_owned()]);
+        if let [client, admin] = self.start_agent(&host, node.ip, command, &ports).await?[..] {
+            (node.client, node.admin) = (client, admin);
+        }
+        Ok(node)
+    }
+
+    async fn start_relay(&self, nodes: &mut [Node]) -> Result<(), RuntimeError> {
+        let behind = nodes
+            .iter_mut()
+            .flat_map(|node| [&mut node.client, &mut node.admin]);
+        let behind: Vec<&mut SocketAddr> = behind.collect();
+        let mut command = vec!["relay".to_owned(), format!("--first-port={RELAYED_FROM}")];
+        command.extend(behind.iter().map(|to| format!("--to={to}")));
+        let ports: Vec<u16> = (RELAYED_FROM..).take(behind.len()).collect();
+        let ip = self.access.client_address(self.subnet);
+        let published = self.start_agent("relay", ip, command, &ports).await?;
+        for (address, published) in behind.into_iter().zip(published) {
+            *address = published;
+        }
+        Ok(())
+    }
+
+    /// Starts the agent as a host of the network; where its `ports` are found on this machine.
+    async fn start_agent(
+        &self,
+        host: &str,
+        ip: Ipv4Addr,
+        command: Vec<String>,
+        ports: &[u16],
+    ) -> Result<Vec<SocketAddr>, RuntimeError> {
+        let name = format!("{}-{host}{}", self.name, network::HOLDER);
+        let failed = |why| RuntimeError::Failed {
+            what: format!("starting the container {name}"),
+            why,
+        };
+        let refused = |error: Error| failed(engine::message(&error));
+        let endpoint = EndpointSettings {
+            ipam_config: Some(EndpointIpamConfig {
+                ipv4_address: Some(ip.to_string()),
+                ..EndpointIpamConfig::default()
+            }),
+            aliases: Some(vec![host.to_owned()]),
+            ..EndpointSettings::default()
+        };
+        let keys: Vec<String> = ports.iter().map(|port| format!("{port}/tcp")).collect();
+        let bindings = keys.iter().map(|key| (key.clone(), Some(any_port())));
+        let body = ContainerCreateBody {
+            image: Some(self.images.agent.clone()),
+            entrypoint: Some(self.agent.words(PROGRAM)),
+            cmd: Some(command),
+            user: Some(ROOT.to_owned()),
+            hostname: Some(host.to_owned()),
+            labels: Some(self.labels.clone()),
+            exposed_ports: Some(keys.clone()),
+            host_config: Some(HostConfig {
+                network_mode: Some(self.name.clone()),
+                cap_drop: Some(vec!["ALL".to_owned()]),
+                cap_add: Some(vec!["NET_ADMIN".to_owned()]),
+                port_bindings: Some(bindings.collect()),
+                ..HostConfig::default()
+            }),
+            networking_config: Some(NetworkingConfig {
+                endpoints_config: Some(HashMap::from([(self.name.clone(), endpoint)])),
+            }),
+            ..ContainerCreateBody::default()
+        };
+        let docker = &self.docker;
+        let options = CreateContainerOptionsBuilder::default().name(&name).build();
+        let created = docker.create_container(Some(options), body).await;
+        created.map_err(refused)?;
+        docker.start_container(&name, None).await.map_err(refused)?;
+        let inspected = docker.inspect_container(&name, None).await;
+        let network = inspected.map_err(refused)?.network_settings;
+        let bound = network.and_then(|n| n.ports).unwrap_or_default();
+        let published = keys.iter().map(|key| {
+            let binding = bound.get(key)?.as_ref()?.first()?;
+            let port: u16 = binding.host_port.as_ref()?.parse().ok()?;
+            Some(SocketAddr::from((Ipv4Addr::LOCALHOST, port)))
+        });
+        let published: Option<_> = published.collect();
+        published.ok_or_else(|| failed("the engine did not publish its ports".to_owned()))
+    }
+}
+
+fn any_port() -> Vec<PortBinding> {
+    vec![PortBinding {
+        host_ip: Some(Ipv4Addr::LOCALHOST.to_string()),
+        host_port: Some("0".to_owned()),
+    }]
+}

@@ -1,0 +1,44 @@
+//! `nemesis-agent relay`: passes connections on to other machines of its network.
+//!
+//! Rootless Podman delivers what comes to a published port from inside the container itself, where
+//! no rule can tell it from the node's own traffic. Behind a relay, clients have its address.
+
+use std::io;
+use std::net::{Ipv4Addr, Shutdown, SocketAddrV4, TcpListener, TcpStream};
+use std::thread;
+
+/// Listens on one port for each of `to`, counted up from `first_port`, until it is killed.
+pub fn run(first_port: u16, to: &[SocketAddrV4]) -> io::Result<()> {
+    for (port, &to) in (first_port..=u16::MAX).zip(to) {
+        let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port))?;
+        thread::spawn(move || {
+            for client in listener.incoming().flatten() {
+                // A client learns of a failure by the end of its connection.
+                thread::spawn(move || forward(&client, to));
+            }
+        });
+    }
+    loop {
+        thread::park();
+    }
+}
+
+fn forward(client: &TcpStream, to: SocketAddrV4) -> io::Result<()> {
+    let server = TcpStream::connect(to)?;
+    client.set_nodelay(true)?;
+    server.set_nodelay(true)?;
+    thread::scope(|both| {
+        both.spawn(|| copy(client, &server));
+        copy(&server, client);
+    });
+    Ok(())
+}
+
+fn copy(mut from: &TcpStream, mut to: &TcpStream) {
+    let how = match io::copy(&mut from, &mut to) {
+        Ok(_) => Shutdown::Write,
+        Err(_) => Shutdown::Both,
+    };
+    // It may be closed already.
+    let _ = to.shutdown(how);
+}
