@@ -103,6 +103,25 @@ pub enum ClusterError {
     NoSuchNode(NodeId),
 }
 
+/// Cuts links of a cluster that has no agent on its nodes: somebody else's rules or policies.
+#[async_trait]
+pub trait Firewall: Send + Sync {
+    /// Nothing of `node` gets to `peers` any more, over new connections or established ones, but to
+    /// the listeners that are spared.
+    async fn cut(
+        &self,
+        node: NodeId,
+        peers: &[NodeId],
+        spares: &[Listener],
+    ) -> Result<(), ClusterError>;
+
+    /// Takes back the cut of a node, if it has one.
+    async fn heal(&self, node: NodeId) -> Result<(), ClusterError>;
+
+    /// Whether the machine of `to` answers a connection from `from` to its replication listener.
+    async fn reaches(&self, from: NodeId, to: NodeId) -> Result<bool, ClusterError>;
+}
+
 /// A runtime, seen from the nemesis. Every method can be called again without harm: killing what
 /// is dead and resuming what runs succeed.
 #[async_trait]
@@ -141,6 +160,11 @@ pub trait Cluster: Send + Sync {
 
     /// The addresses from which clients outside appear to a node.
     fn client_addresses(&self) -> Vec<Ipv4Addr>;
+
+    /// Who cuts links, where no agent does.
+    fn firewall(&self) -> Option<&dyn Firewall> {
+        None
+    }
 
     /// Runs one command of the agent inside a node's network namespace.
     async fn agent(&self, node: NodeId, command: &AgentCommand)

@@ -537,6 +537,9 @@ impl FaultKind {
             | Self::KillFollowers => {
                 Some("as a --driver's commands do it; measured over Kafka's protocol")
             }
+            Self::Partition => Some(
+                "as a --driver's commands do it, always both ways; measured by connections between the nodes",
+            ),
             _ if self.is_of_clients() => CLIENTS,
             _ => None,
         }

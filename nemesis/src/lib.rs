@@ -37,7 +37,7 @@ pub mod wire;
 
 pub use clients::{Blow, Client, Clientele, Struck};
 pub use clock::{ClockReading, Skew};
-pub use cluster::{Cluster, ClusterError, DiskOrder, DiskReport, NodeState};
+pub use cluster::{Cluster, ClusterError, DiskOrder, DiskReport, Firewall, NodeState};
 pub use executor::{Execution, Executor, NemesisError, Observer, Step, StepKind};
 pub use fault::{Action, Fault, FaultKind, Impairment, Platform, Requirement, Shape, Target};
 pub use journal::Journal;

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use nemesis::FaultKind;
+use nemesis::{Action, FaultKind, Listener};
 
 use super::threads::block_on;
 use crate::args::RunArgs;
@@ -53,6 +53,7 @@ pub fn read(args: &RunArgs) -> Result<(RunArgs, Option<Arc<dyn Driver>>), Refusa
             .map(|verb| format!("`{}`", verb.name()))
             .collect();
         let why = match lacks.is_empty() {
+true if *kind == FaultKind::Partition => "has no commands `cut`, `heal` and `reaches`, by which a --driver works somebody else's network".to_owned(),
             true if Verb::needed(*kind).is_empty() => "cannot do it to its brokers".to_owned(),
             true => "says that its brokers lose what they hold (`keeps-data = false`)".to_owned(),
             false => format!("has no command {}", lacks.join(" and no command ")),
@@ -63,7 +64,22 @@ pub fn read(args: &RunArgs) -> Result<(RunArgs, Option<Arc<dyn Driver>>), Refusa
         );
         return failed(Exit::Usage, &why);
     }
+    if needs_more_than_a_firewall(&args) {
+        let why = "a driver's partition cuts replication between brokers, and no clients: leave \
+                   away --cut-clients, or a schedule's `clients` and `spares = [\"replication\"]`";
+        return failed(Exit::Usage, &why);
+    }
     Ok((args, Some(driver)))
+}
+
+fn needs_more_than_a_firewall(args: &RunArgs) -> bool {
+    let Some(faults) = &args.faults else {
+        return args.cut_clients && args.nemesis().0.contains(&FaultKind::Partition);
+    };
+    faults.iter().any(|fault| {
+        matches!(&fault.action, Action::Partition { clients, spares, .. }
+            if *clients || spares.contains(&Listener::Replication))
+    })
 }
 
 fn failed<T>(exit: Exit, why: &dyn std::fmt::Display) -> Result<T, Refusal> {

@@ -8,6 +8,7 @@ mod clients;
 mod clock;
 mod delay;
 mod disk;
+mod firewall;
 mod impair;
 mod links;
 mod ports;

@@ -5,8 +5,8 @@ use std::time::Duration;
 use serde_json::{Map, Value, json};
 
 use super::{
-    Context, Effect, NOTHING, clients, clock, delay, disk, impair, links, ports, press, process,
-    restart, wire,
+    Context, Effect, NOTHING, clients, clock, delay, disk, firewall, impair, links, ports, press,
+    process, restart, wire,
 };
 use crate::clients::{Blow, Client};
 use crate::fault::{Action, Fault, Shape, Target};
@@ -79,13 +79,19 @@ impl Context {
                     note("only", json!(only));
                 }
                 note("clients", json!(clients));
-                note("links", json!(links));
                 let of_clients = matches!(shape, Shape::Clients { .. } | Shape::AllClients);
                 let cut_off = match *clients || of_clients {
                     true => targets.clone(),
                     false => Vec::new(),
                 };
-                Box::new(links::Cut::new(tag, links, (spares, only), cut_off))
+                if self.cluster.firewall().is_some() && only.is_empty() && cut_off.is_empty() {
+                    let cut = firewall::Cut::new(&links, spares);
+                    note("links", json!(cut.links));
+                    Box::new(cut)
+                } else {
+                    note("links", json!(links));
+                    Box::new(links::Cut::new(tag, links, (spares, only), cut_off))
+                }
             }
             Action::DelayWatermark {
                 inbound_ms,

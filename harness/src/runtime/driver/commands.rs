@@ -3,12 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use async_trait::async_trait;
-use nemesis::{FaultKind, NodeId};
+use nemesis::{FaultKind, Firewall, NodeId};
 use serde_json::{Value as Json, json};
 
 use super::Driver;
 use super::file::{DriverFile, FileError, NodeEntry, Verb, is_address};
-use super::shell::{Shell, Variables};
+use super::firewall::ByCommands;
+use super::shell::{Shell, variables};
 
 /// A `driver.toml` at work.
 #[derive(Debug)]
@@ -43,22 +44,12 @@ impl FileDriver {
     fn of(file: DriverFile) -> Self {
         let path = std::path::absolute(&file.path).unwrap_or_else(|_| file.path.clone());
         let dir = path.parent().unwrap_or(&path).to_owned();
-        let limit = file.limit;
+        let (limit, common) = (file.limit, file.variables.clone());
         Self {
             file,
-            shell: Shell { dir, limit },
+            shell: Shell { dir, limit, common },
         }
     }
-}
-
-fn variables(node: &NodeEntry) -> Variables {
-    let (host, port) = node.address.rsplit_once(':').unwrap_or((&node.address, ""));
-    vec![
-        ("NODE_ID", node.id.to_string()),
-        ("NODE_ADDRESS", node.address.clone()),
-        ("NODE_HOST", host.to_owned()),
-        ("NODE_PORT", port.to_owned()),
-    ]
 }
 
 #[async_trait]
@@ -112,6 +103,15 @@ impl Driver for FileDriver {
         let said = self.shell.ask(command, &variables).await.ok()?;
         let id = String::from_utf8_lossy(&said).trim().parse().ok()?;
         Some(NodeId(id))
+    }
+
+    fn firewall(&self, nodes: &[NodeEntry], dir: &Path) -> Option<Box<dyn Firewall>> {
+        Some(Box::new(ByCommands {
+            commands: self.file.links()?,
+            shell: self.shell.clone(),
+            nodes: nodes.to_vec(),
+            logs: dir.to_owned(),
+        }))
     }
 
     fn stored(&self) -> Json {

@@ -3,6 +3,7 @@
 //! Everything that can be wrong with the file is told with its line and column, and a key that
 //! does not exist with the one that was meant.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -66,6 +67,9 @@ struct Commands {
     kill: Option<Spanned<String>>,
     pause: Option<Spanned<String>>,
     resume: Option<Spanned<String>>,
+    cut: Option<Spanned<String>>,
+    heal: Option<Spanned<String>>,
+    reaches: Option<Spanned<String>>,
     logs: Option<Spanned<String>>,
     role_of: Option<Spanned<String>>,
     addresses: Option<Spanned<String>>,
@@ -83,6 +87,8 @@ struct Entry {
 struct Document {
     timeout_seconds: Option<Spanned<f64>>,
     keeps_data: Option<bool>,
+    #[serde(default)]
+    variables: BTreeMap<String, Spanned<String>>,
     commands: Spanned<Commands>,
     #[serde(default)]
     node: Vec<Entry>,
@@ -124,7 +130,16 @@ pub struct DriverFile {
     pub nodes: Vec<NodeEntry>,
     /// Whether a broker that is started again has what it had.
     pub keeps_data: bool,
+    /// The environment of every command, beside the harness's own.
+    pub variables: Vec<(String, String)>,
     commands: Commands,
+}
+
+/// The commands that work on links; a file has all of them or none.
+pub(super) struct LinkCommands {
+    pub cut: String,
+    pub heal: String,
+    pub reaches: String,
 }
 
 impl DriverFile {
@@ -147,8 +162,10 @@ impl DriverFile {
     /// # Errors
     /// With the place in the text.
     pub fn parse(path: &Path, text: String) -> Result<Self, FileError> {
-        let place = Place { path, text: &text };
-        let document: Document = toml::from_str(&text).map_err(|error| {
+        // A shell takes a carriage return for part of a word.
+        let plain = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+        let place = Place { path, text: &plain };
+        let document: Document = toml::from_str(&plain).map_err(|error| {
             let why = meant(error.message());
             place.error(error.span().unwrap_or(0..0), why)
         })?;
@@ -167,6 +184,7 @@ impl DriverFile {
             limit,
             nodes,
             keeps_data: document.keeps_data.unwrap_or(true),
+            variables: variables(&place, document.variables)?,
             commands,
             text,
         })
@@ -203,9 +221,20 @@ impl DriverFile {
         text_of(&self.commands.addresses)
     }
 
+    pub(super) fn links(&self) -> Option<LinkCommands> {
+        Some(LinkCommands {
+            cut: text_of(&self.commands.cut)?.to_owned(),
+            heal: text_of(&self.commands.heal)?.to_owned(),
+            reaches: text_of(&self.commands.reaches)?.to_owned(),
+        })
+    }
+
     /// The faults that these commands can do and undo.
     #[must_use]
     pub fn offers(&self, kind: FaultKind) -> bool {
+        if kind == FaultKind::Partition {
+            return self.links().is_some();
+        }
         let needed = Verb::needed(kind);
         let ends = needed.contains(&Verb::Start);
         let possible = !needed.is_empty() && (self.keeps_data || !ends);
@@ -245,6 +274,9 @@ fn check_commands(place: &Place<'_>, commands: &Spanned<Commands>) -> Result<(),
         ("kill", &of.kill),
         ("pause", &of.pause),
         ("resume", &of.resume),
+        ("cut", &of.cut),
+        ("heal", &of.heal),
+        ("reaches", &of.reaches),
         ("logs", &of.logs),
         ("role-of", &of.role_of),
         ("addresses", &of.addresses),
@@ -261,6 +293,7 @@ fn check_commands(place: &Place<'_>, commands: &Spanned<Commands>) -> Result<(),
         ("kill", &of.kill, "start", of.start.is_some()),
         ("stop", &of.stop, "start", of.start.is_some()),
         ("pause", &of.pause, "resume", of.resume.is_some()),
+        ("cut", &of.cut, "heal", of.heal.is_some()),
     ] {
         if let Some(command) = command
             && !undone
@@ -269,7 +302,26 @@ fn check_commands(place: &Place<'_>, commands: &Spanned<Commands>) -> Result<(),
             return Err(place.error(command.span(), why));
         }
     }
+    if let (Some(cut), None) = (&of.cut, &of.reaches) {
+        let why = "`cut` needs `reaches`: a fault counts when it is measured";
+        return Err(place.error(cut.span(), why.to_owned()));
+    }
     Ok(())
+}
+
+fn variables(
+    place: &Place<'_>,
+    table: BTreeMap<String, Spanned<String>>,
+) -> Result<Vec<(String, String)>, FileError> {
+    let checked = table.into_iter().map(|(name, value)| {
+        let begins = name.starts_with(|c: char| !c.is_ascii_digit());
+        if begins && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') {
+            return Ok((name, value.into_inner()));
+        }
+        let why = format!("`{name}` is no name that a shell can read; use letters, digits and _");
+        Err(place.error(value.span(), why))
+    });
+    checked.collect()
 }
 
 fn seconds(place: &Place<'_>, given: Option<Spanned<f64>>) -> Result<Duration, FileError> {

@@ -108,3 +108,24 @@ fn every_mistake_is_told_with_its_place_and_its_mend() {
     let absent = DriverFile::read(Path::new("no-such-driver.toml")).expect_err("it is not there");
     assert!(absent.why.contains("cannot be read"), "{absent}");
 }
+
+#[test]
+fn a_cut_comes_with_its_healing_and_its_measurement() {
+    let read = |more: &str| {
+        let text = format!("\u{feff}[commands]\naddresses = 'a'\ncut = '''b\nc'''\n{more}");
+        DriverFile::parse(Path::new("driver.toml"), text.replace('\n', "\r\n"))
+    };
+    let whole = "heal = 'd'\nreaches = 'e'\n[variables]\nA_B = 'f'\n";
+    let file = read(whole).expect("it is whole");
+    assert!(file.offers(FaultKind::Partition) && !file.offers(FaultKind::OneWay));
+    assert_eq!(file.links().expect("it has them").cut, "b\nc");
+    assert_eq!(file.variables, [("A_B".to_owned(), "f".to_owned())]);
+    for (more, expected) in [
+        ("", ":3:7: `cut` needs `heal`"),
+        ("heal = 'd'", ":3:7: `cut` needs `reaches`"),
+        (&whole.replace('_', "-"), ":8:7: `A-B` is no name"),
+    ] {
+        let why = read(more).expect_err(expected).to_string();
+        assert!(why.contains(expected), "{why}");
+    }
+}

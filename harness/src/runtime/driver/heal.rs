@@ -4,8 +4,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use nemesis::NodeId;
 use nemesis::journal::Lease;
+use nemesis::{FaultKind, NodeId};
 use serde_json::Value as Json;
 
 use super::{Driven, Driver, FileDriver, STARTED_KIND};
@@ -40,6 +40,15 @@ pub async fn heal(dir: &Path, open: &[Lease], healed: &mut Healed) -> Result<(),
         .iter()
         .flat_map(|lease| lease.nodes.clone())
         .collect();
+    // Links first: a broker that is cut off may never come up.
+    if let Some(firewall) = &cluster.firewall {
+        let cuts = faults
+            .iter()
+            .filter(|lease| lease.kind == FaultKind::Partition.name());
+        for node in cuts.flat_map(|lease| &lease.nodes) {
+            firewall.heal(*node).await?;
+        }
+    }
     let mut hit: Vec<NodeId> = faults
         .iter()
         .flat_map(|lease| lease.nodes.clone())

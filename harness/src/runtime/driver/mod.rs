@@ -6,10 +6,11 @@
 //!
 //! Nothing is believed because a command ended well: a broker is dead when nobody answers at its
 //! address, paused when connections are accepted and nothing is answered, and well when
-//! ApiVersions is answered. Links cannot be cut from here, and disks cannot be read.
+//! ApiVersions is answered. Links are the business of [`firewall`]; disks cannot be read.
 
 mod commands;
 pub mod file;
+mod firewall;
 mod heal;
 mod shell;
 
@@ -22,7 +23,9 @@ use async_trait::async_trait;
 use futures_util::future::{join_all, try_join_all};
 use nemesis::agent::{AgentCommand, AgentReply, Probe, ProbeResult, work};
 use nemesis::journal::Lease;
-use nemesis::{Cluster, ClusterError, FaultKind, Journal, Listener, NodeId, NodeState, Ports};
+use nemesis::{
+    Cluster, ClusterError, FaultKind, Firewall, Journal, Listener, NodeId, NodeState, Ports,
+};
 use tokio::time::{Instant, sleep};
 
 use self::file::{NodeEntry, Verb};
@@ -40,7 +43,7 @@ const SEEN_LIMIT: Duration = Duration::from_secs(10);
 const UP_LIMIT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
 /// A broker that does not answer by then may be dead, and its log may say why.
-const TOLD_AFTER: Duration = Duration::from_secs(5);
+const WARN_AFTER: Duration = Duration::from_secs(5);
 /// Lines of its log that are told then.
 const LAST_LINES: usize = 5;
 /// Of the lease for brokers that were started for a run: no fault has this number.
@@ -71,6 +74,11 @@ pub trait Driver: Send + Sync {
     /// Who has a role, where somebody but the brokers knows. `None`: ask the brokers.
     async fn role_of(&self, role: &str, partition: Option<(&str, u32)>) -> Option<NodeId>;
 
+    /// Who cuts the links between these brokers, if anybody can; `dir` as in [`Driver::act`].
+    fn firewall(&self, _nodes: &[NodeEntry], _dir: &Path) -> Option<Box<dyn Firewall>> {
+        None
+    }
+
     /// What [`heal`] needs to work these processes when this harness is dead.
     fn stored(&self) -> serde_json::Value;
 }
@@ -89,6 +97,7 @@ pub struct Driven {
     dir: PathBuf,
     places: Vec<Place>,
     driver: Arc<dyn Driver>,
+    firewall: Option<Box<dyn Firewall>>,
     /// Brokers that were down and have been started for this run.
     started: Mutex<Vec<NodeId>>,
 }
@@ -115,12 +124,14 @@ impl Driven {
     async fn of(driver: Arc<dyn Driver>, run_id: String, dir: &Path) -> Result<Self, RuntimeError> {
         let asking = format!("asking {} for the brokers", driver.name());
         let entries = driver.nodes().await.map_err(RuntimeError::at(asking))?;
+        let firewall = driver.firewall(&entries, &dir.join("brokers"));
         let places = try_join_all(entries.into_iter().map(place)).await?;
         Ok(Self {
             run_id,
             dir: dir.to_owned(),
             places,
             driver,
+            firewall,
             started: Mutex::default(),
         })
     }
@@ -214,7 +225,7 @@ impl Driven {
     /// Waits until a broker answers.
     async fn until_well(&self, node: NodeId) -> Result<(), ClusterError> {
         let began = Instant::now();
-        let mut told = false;
+        let mut warned = false;
         while self.state(node).await? != NodeState::Running {
             if began.elapsed() >= UP_LIMIT {
                 let seconds = UP_LIMIT.as_secs();
@@ -225,8 +236,8 @@ impl Driven {
                 return Err(refused(Verb::Start, node, why));
             }
             // Whoever sees why it died need not wait for the end.
-            if !told && began.elapsed() >= TOLD_AFTER {
-                told = true;
+            if !warned && began.elapsed() >= WARN_AFTER {
+                warned = true;
                 say!(
                     "broker {} does not answer yet; {}",
                     node.0,
@@ -287,7 +298,7 @@ impl Driven {
             NodeState::Stopped { .. } => return Ok(()),
             // One that stands still would not hear that it is to end.
             NodeState::Paused if self.driver.has(Verb::Resume) => self.resume(node).await?,
-            _ => {}
+            NodeState::Paused | NodeState::Running => {}
         }
         match self.driver.has(Verb::Stop) {
             true => self.stop(node, SEEN_LIMIT).await,
@@ -413,6 +424,10 @@ impl Cluster for Driven {
         Vec::new()
     }
 
+    fn firewall(&self) -> Option<&dyn Firewall> {
+        self.firewall.as_deref()
+    }
+
     /// Nothing of ours is on the nodes: only probes are possible, and they are made from here.
     async fn agent(
         &self,
@@ -468,7 +483,7 @@ impl Cluster for Driven {
             NodeState::Running => return Ok(()),
             // A second broker on the same data would be worse than one that stands still.
             NodeState::Paused if self.driver.has(Verb::Resume) => return self.resume(node).await,
-            _ => self.act(node, Verb::Start).await?,
+            NodeState::Paused | NodeState::Stopped { .. } => self.act(node, Verb::Start).await?,
         }
         // One that is coming up cannot be told from one that is down: a second order to start it
         // must not come before it accepts.

@@ -16,11 +16,24 @@ use nix::unistd::Pid;
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
+use super::file::NodeEntry;
+
 /// Of what a failed command said, the end tells why.
 const SAID_BYTES: u64 = 400;
 
 /// Variables of a command.
 pub type Variables = Vec<(&'static str, String)>;
+
+/// Those of a command that is about one broker.
+pub fn variables(node: &NodeEntry) -> Variables {
+    let (host, port) = node.address.rsplit_once(':').unwrap_or((&node.address, ""));
+    vec![
+        ("NODE_ID", node.id.to_string()),
+        ("NODE_ADDRESS", node.address.clone()),
+        ("NODE_HOST", host.to_owned()),
+        ("NODE_PORT", port.to_owned()),
+    ]
+}
 
 /// Where commands are run.
 #[derive(Clone, Debug)]
@@ -29,6 +42,8 @@ pub struct Shell {
     pub dir: PathBuf,
     /// How long one may take.
     pub limit: Duration,
+    /// Variables that all of them have.
+    pub common: Vec<(String, String)>,
 }
 
 impl Shell {
@@ -97,6 +112,7 @@ impl Shell {
         let mut process = Command::new("sh");
         process.args(["-c", command]);
         process.current_dir(&self.dir).stdin(Stdio::null());
+        process.envs(self.common.iter().cloned());
         process.envs(variables.iter().map(|(name, value)| (name, value)));
         process.process_group(0);
         process
@@ -153,6 +169,7 @@ mod tests {
         Shell {
             dir: dir.to_owned(),
             limit,
+            common: Vec::new(),
         }
     }
 
