@@ -87,7 +87,7 @@ fn a_run_that_was_stored_without_members_is_replayed_without() {
     let out = tempfile::tempdir().expect("temp dir");
     let out = out.path().to_str().expect("UTF-8");
     let stored = |words: &[&str]| {
-        let (_, said) = told_as_json(&[words, &["--out", out, "--json"]].concat());
+        let (_, said) = run_for_json(&[words, &["--out", out, "--json"]].concat());
         said["stored"][0]["folder"]
             .as_str()
             .expect("a folder")
@@ -142,7 +142,7 @@ fn fail_fast_ends_a_run_at_its_first_violation() {
 fn brokers_that_are_odd_and_keep_their_promises_are_not_accused() {
     let out = tempfile::tempdir().expect("temp dir");
     let out = out.path().to_str().expect("UTF-8");
-    let (code, said) = told_as_json(&[
+    let (code, said) = run_for_json(&[
         "matrix", "--odd", "all", "--seeds", "2", "--out", out, "--json",
     ]);
     let rows = said["odd"].as_array().expect("rows");
@@ -162,8 +162,10 @@ fn brokers_that_are_odd_and_keep_their_promises_are_not_accused() {
 }
 
 /// One JSON object is all that is on standard output.
-fn told_as_json(arguments: &[&str]) -> (Option<i32>, serde_json::Value) {
+fn run_for_json(arguments: &[&str]) -> (Option<i32>, serde_json::Value) {
     let mut harness = std::process::Command::new(env!("CARGO_BIN_EXE_harness"));
+    // `heal` would tell of what other tests leave in an engine.
+    harness.env("DOCKER_HOST", "unix:///dev/null/absent");
     let output = harness.args(arguments).output().expect("the binary runs");
     let said = serde_json::from_slice(&output.stdout);
     let said = said.unwrap_or_else(|error| panic!("{arguments:?}: {error}: {output:?}"));
@@ -171,12 +173,12 @@ fn told_as_json(arguments: &[&str]) -> (Option<i32>, serde_json::Value) {
 }
 
 #[test]
-fn what_is_told_can_be_told_as_json() {
+fn every_result_can_be_had_as_json() {
     let out = tempfile::tempdir().expect("temp dir");
     let out = out.path().to_str().expect("UTF-8");
     let series = |more: &[&str]| {
         let flags = ["--runtime", "sim", "--nemesis", "kill", "--seed", "3"];
-        told_as_json(&[&flags[..], &["--out", out, "--json"], more].concat())
+        run_for_json(&[&flags[..], &["--out", out, "--json"], more].concat())
     };
     let (code, said) = series(&["--seeds", "2"]);
     assert_eq!(code, Some(0));
@@ -193,10 +195,10 @@ fn what_is_told_can_be_told_as_json() {
     assert_eq!((code, &stored["seed"]), (Some(0), &serde_json::json!(3)));
     assert_eq!(stored["verdict"]["verdict"], "valid");
     let folder = stored["folder"].as_str().expect("a folder");
-    let (code, said) = told_as_json(&["report", folder, "--json"]);
+    let (code, said) = run_for_json(&["report", folder, "--json"]);
     let page = said["report"].as_str().expect("a page");
     assert!(code == Some(0) && std::path::Path::new(page).is_file());
-    let (code, said) = told_as_json(&["heal", "--out", out, "--json"]);
+    let (code, said) = run_for_json(&["heal", "--out", out, "--json"]);
     assert_eq!(code, Some(0));
     assert_eq!(said["removed"], serde_json::json!([]));
 }

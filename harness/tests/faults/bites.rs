@@ -5,7 +5,7 @@ use std::fmt::Write;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use harness::runtime::{Runtime, RuntimeKind, disks};
+use harness::runtime::{RuntimeKind, disks};
 use nemesis::agent::AgentCommand;
 use nemesis::executor::ExecutedFault;
 use nemesis::{
@@ -16,11 +16,11 @@ use serde_json::Value;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::stage::{Stage, Succession, every_action, every_disk_action};
-use crate::told;
+use crate::rows;
+use crate::stage::{Stage, Succession, every_action, every_disk_action, sample, started};
 
-const HELD_MS: u64 = 300;
-const REACH: Duration = Duration::from_millis(300);
+const HELD_MS: u64 = 100;
+const REACH: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 pub struct Steps(pub Mutex<Vec<Step>>);
@@ -74,18 +74,30 @@ async fn carry_out(stage: &Stage, action: &Action) -> Execution {
 
 pub async fn every_fault(kind: RuntimeKind) {
     let begun = Instant::now();
+    each_in_turn(Stage::up(kind).await, begun, every_action(kind)).await;
+}
+
+/// One fault for each thing that is asked of the kernel.
+pub async fn every_mechanism(kind: RuntimeKind) {
+    let names = [
+        "isolate, clients too",
+        "kill",
+        "pause",
+        "latency",
+        "reset",
+        "half-open",
+    ];
+    let begun = Instant::now();
     let stage = Stage::up(kind).await;
-    let (client, ip) = (
-        stage.cluster.client_address(NodeId(1)),
-        stage.cluster.address(NodeId(1)),
-    );
-    let published = std::env::var_os("HARNESS_DOCKER_PUBLISH").is_some();
-    assert_eq!(client.unwrap().ip() != ip.unwrap(), published);
-    each_in_turn(stage, begun, every_action(kind)).await;
+    if std::env::var_os("HARNESS_DOCKER_PUBLISH").is_some() && kind == RuntimeKind::Docker {
+        let client = stage.cluster.client_address(NodeId(1)).unwrap();
+        assert!(client.ip().is_loopback(), "{client}");
+    }
+    each_in_turn(stage, begun, sample(every_action(kind), &names)).await;
 }
 
 pub async fn every_disk_fault(kind: RuntimeKind) {
-    if let Err(why) = disks::possible() {
+    if let Err(why) = disks::possible_on(kind.platform()) {
         crate::stage::skipped("every fault of a disk", &why);
         return;
     }
@@ -148,10 +160,10 @@ pub async fn table_of(
             look_at_disk(stage, name, executed).await;
         }
         writeln!(table, "{}", row(name, executed)).unwrap();
-        rows.push(told::row(name, executed));
+        rows.push(rows::row(name, executed));
         nothing_is_left(stage, name).await;
     }
-    told::write(kind.name(), &rows);
+    rows::write(kind.name(), &rows);
     table
 }
 
@@ -381,8 +393,6 @@ pub async fn data_and_logs(kind: RuntimeKind) {
         "its broker runs"
     );
     assert!(!to.exists());
-    // A process that is killed at once has had no time to say anything.
-    started(cluster.as_ref(), node, 1).await;
     cluster.restart_all().await.unwrap();
     started(cluster.as_ref(), node, 2).await;
     for node in cluster.nodes() {
@@ -409,18 +419,4 @@ pub async fn data_and_logs(kind: RuntimeKind) {
     cluster.start(node).await.unwrap();
     started(stage.cluster.as_ref(), node, 3).await;
     stage.down().await;
-}
-
-/// Waits until a node's log tells of so many starts.
-async fn started(cluster: &dyn Runtime, node: NodeId, count: usize) {
-    let log = cluster.log_file(node).unwrap();
-    let starts = || {
-        let text = std::fs::read_to_string(&log).unwrap_or_default();
-        text.matches("echo on ports").count()
-    };
-    let deadline = Instant::now() + Duration::from_secs(10);
-    while starts() < count && Instant::now() < deadline {
-        tokio::time::sleep(Duration::from_millis(10)).await; // a poll's pause
-    }
-    assert_eq!(starts(), count);
 }

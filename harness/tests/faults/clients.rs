@@ -11,7 +11,6 @@ use std::time::Duration;
 use harness::artifacts::{self, Wanted};
 use harness::clients::{Acks, ClientSettings, Library, Manners, Places, Who};
 use harness::history;
-use harness::kafka::{Brokers, CreateTopic};
 use harness::runtime::{Program, RuntimeKind};
 use harness::workload::pace::Pace;
 use harness::workload::plan::{Plan, PlanSpec};
@@ -22,13 +21,12 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::bites::{Steps, executor, schedule};
+use crate::rows;
 use crate::stage::{self, Stage};
-use crate::told;
 
 const TOPIC: &str = "clients";
 const PARTITIONS: i32 = 3;
 const PRODUCERS: u32 = 3;
-const WITHIN: Duration = Duration::from_secs(2);
 const UP_WITHIN: Duration = Duration::from_secs(60);
 const HELD_MS: u64 = 300;
 /// Whose identity the messages have.
@@ -65,10 +63,10 @@ fn every_fault() -> Vec<(&'static str, Action)> {
 pub async fn every_fault_of_clients(kind: RuntimeKind) {
     let found = artifacts::find(&stage::harness(), Wanted::default());
     let stage = Stage::of(kind, Program::Broker, &found.expect("the harness is one")).await;
-    make_topic(&stage).await;
+    stage.make_topic(TOPIC, PARTITIONS).await;
     let path = stage.dir.join("history.jsonl");
     let (recorder, writing) = history::start(&path).unwrap();
-    let places = Arc::new(Places::new(env!("CARGO_BIN_EXE_harness")));
+    let places = Arc::new(Places::new(stage::harness().path()));
     let settings = settings(stage.cluster.bootstrap());
     let clients = Clients::new(recorder, settings, TOPIC.into(), PARTITIONS, RUN);
     let clients = clients.apart(Some(places.clone()));
@@ -88,7 +86,7 @@ pub async fn every_fault_of_clients(kind: RuntimeKind) {
         assert!(executed.skipped.is_none(), "{name}: {executed:?}");
         eprintln!("{name}: {}", executed.measured);
         look_at(&action, &executed.measured);
-        rows.push(told::row(name, executed));
+        rows.push(rows::row(name, executed));
         goes_on(&clients).await;
     }
     clients.stop();
@@ -97,7 +95,7 @@ pub async fn every_fault_of_clients(kind: RuntimeKind) {
     drop(clients);
     writing.finish().unwrap();
     look_at_history(&path);
-    told::write(kind.name(), &rows);
+    rows::write(kind.name(), &rows);
     stage.down().await;
 }
 
@@ -105,7 +103,7 @@ pub async fn every_fault_of_clients(kind: RuntimeKind) {
 pub async fn freeze_one_and_say(done: &str) {
     let dir = tempfile::tempdir().unwrap();
     let (recorder, _writing) = history::start(&dir.path().join("history.jsonl")).unwrap();
-    let places = Arc::new(Places::new(env!("CARGO_BIN_EXE_harness")));
+    let places = Arc::new(Places::new(stage::harness().path()));
     // Nobody listens there: an operation lasts until it is given up.
     let settings = settings("127.0.0.1:1".to_owned());
     let clients = Clients::new(recorder, settings, TOPIC.into(), PARTITIONS, RUN);
@@ -127,25 +125,6 @@ fn settings(bootstrap: String) -> ClientSettings {
         library: Library::Librdkafka,
         manners: Manners::default(),
         who: Who::default(),
-    }
-}
-
-async fn make_topic(stage: &Stage) {
-    let cluster = &stage.cluster;
-    let address = |node| cluster.direct_address(node).unwrap().to_string();
-    let nodes = cluster.nodes().into_iter();
-    let brokers = Brokers::new(nodes.map(|node| (node.0 as i32, address(node))));
-    let topic = CreateTopic {
-        name: TOPIC,
-        partitions: PARTITIONS,
-        replication_factor: 3,
-        min_insync_replicas: Some(2),
-        settings: &[],
-    };
-    let deadline = Instant::now() + UP_WITHIN;
-    while let Err(why) = brokers.create_topic(&topic, WITHIN).await {
-        assert!(Instant::now() < deadline, "{why}");
-        tokio::time::sleep(Duration::from_millis(100)).await; // a poll's pause
     }
 }
 

@@ -1,8 +1,7 @@
 //! Clocks of Apache Kafka, whose process loads libfaketime: wrong and right again by what the
 //! broker itself dates. The harness that does it is killed in the middle of the last one.
 //!
-//! It needs the image of `targets/kafka/build-image.sh`; where that is absent, or without the
-//! library, the test says so and passes, with REQUIRE_KAFKA=1 it fails instead.
+//! It needs the image of `targets/kafka/build-image.sh`, and runs with REQUIRE_KAFKA=1 alone.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -26,11 +25,10 @@ pub fn in_apache_kafka(test: &str) {
     if !stage::available(kind, test) {
         return;
     }
-    if let Err(why) = stage::block_on(clocks::examine()) {
-        let required = std::env::var("REQUIRE_KAFKA").is_ok_and(|value| value == "1");
-        assert!(!required, "{why}");
-        return stage::skipped(test, &why);
+    if !std::env::var("REQUIRE_KAFKA").is_ok_and(|value| value == "1") {
+        return stage::skipped(test, "it takes minutes; REQUIRE_KAFKA=1 runs it");
     }
+    stage::block_on(clocks::examine()).expect("the image has libfaketime");
     if let Some(dir) = std::env::var_os(DIR) {
         return stage::block_on(each_and_hold_the_last(&PathBuf::from(dir)));
     }

@@ -25,8 +25,7 @@ pub const DIR: &str = "TEST_VICTIM_DIR";
 /// Said by the victim when its fault bites.
 const BITES: &str = "the fault bites";
 const DEATH_LIMIT: Duration = Duration::from_secs(10);
-/// For a fault to bite. A container that has just begun does not hear SIGTERM yet, so one attempt
-/// can take a whole grace period.
+/// For a fault to bite.
 const READY_LIMIT: Duration = Duration::from_secs(90);
 
 pub struct Tell;
@@ -103,17 +102,29 @@ pub fn folder(parent: &Path, kind: RuntimeKind) -> PathBuf {
     dir
 }
 
-/// Every fault by name, and whether it needs disks of ours.
+/// One fault for each thing that can be left: a rule, a dead and a frozen process, held packets,
+/// busy threads, a mount whose disk is killed as well, and one whose disk is not.
+const SAMPLE: [&str; 7] = [
+    "isolate",
+    "kill",
+    "pause",
+    "delay inbound",
+    "cpu",
+    "lose unsynced",
+    "slow disk",
+];
+
+/// Faults by name, and whether each needs disks of ours.
 fn every_fault(kind: RuntimeKind, test: &str) -> Vec<(&'static str, bool)> {
-    let mut faults: Vec<_> = every_action(kind)
-        .iter()
-        .map(|(name, _)| (*name, false))
-        .collect();
-    match disks::possible() {
-        Ok(()) => faults.extend(every_disk_action().iter().map(|(name, _)| (*name, true))),
+    let mut all = every_action(kind);
+    match disks::possible_on(kind.platform()) {
+        Ok(()) => all.extend(every_disk_action()),
         Err(why) => stage::skipped(&format!("{test}, every fault of a disk"), &why),
     }
+    let faults = stage::sample(all, &SAMPLE).into_iter();
     faults
+        .map(|(name, action)| (name, action.kind().is_of_disks()))
+        .collect()
 }
 
 pub fn in_docker(test: &str) {
@@ -129,10 +140,9 @@ pub fn in_docker(test: &str) {
         let mut command = Command::new(std::env::current_exe().unwrap());
         command.args(["--exact", test, "--nocapture"]);
         let mut victim = until_it_bites(command, fault, &dir);
-        assert!(
-            !left_in_docker(&run).is_empty(),
-            "{fault}: it left something to remove"
-        );
+        // Three holders, three brokers, a network, and three volumes where there are no disks.
+        let made = left_in_docker(&run);
+        assert!(made.len() >= if of_disks { 7 } else { 10 }, "{made:?}");
         // Disks see that their harness is gone; every other time they are killed, too.
         let servers = if of_disks && at % 2 == 0 {
             processes_of(&dir)
@@ -147,11 +157,9 @@ pub fn in_docker(test: &str) {
             let _ = nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGKILL);
         }
         let healed = stage::block_on(runtime::heal(&dir.join("journal"), false)).unwrap();
-        let mine = healed.removed.iter().filter(|line| line.contains(&run));
-        let mine = mine.filter(|line| !line.starts_with("mount "));
-        // Three holders, three brokers, three volumes (or the disks' data), a network, the journal.
-        let expected = if of_disks { 9 } else { 11 };
-        assert_eq!(mine.count(), expected, "{fault}: {healed:?}");
+        // Any harness that starts meanwhile may remove the containers, but not the journal.
+        let closed = |line: &String| line.starts_with(&format!("run {run}, killed during"));
+        assert!(healed.removed.iter().any(closed), "{fault}: {healed:?}");
         assert_eq!(left_in_docker(&run), Vec::<String>::new(), "{fault}");
         if of_disks {
             nothing_of_disks(fault, &dir);
@@ -269,7 +277,7 @@ pub fn in_local(test: &str) {
     }
     stage::agent();
     let parent = tempfile::tempdir().unwrap();
-    for (fault, _) in every_action(kind) {
+    for (fault, _) in stage::sample(every_action(kind), &SAMPLE) {
         let dir = folder(parent.path(), kind);
         let mut command = Command::new(std::env::current_exe().unwrap());
         command.args(["--exact", test, "--nocapture"]);

@@ -7,15 +7,18 @@
 //! Docker tests probe for the engine, skip aloud without one, and fail where `REQUIRE_DOCKER=1`;
 //! tests of namespaces skip aloud where the kernel forbids them. Plain processes need nothing but
 //! Linux.
+//!
+//! Through published ports, without root, and with a harness that is killed, a sample of the faults
+//! is tried; `ALL_FAULTS=1` tries all. The clocks of Apache Kafka need `REQUIRE_KAFKA=1`.
 
 mod bites;
 mod clients;
 mod clocks;
 mod killed;
+mod rows;
 #[path = "../skipped/mod.rs"]
 mod skipped;
 mod stage;
-mod told;
 mod wire;
 
 use stage::Where;
@@ -32,7 +35,7 @@ fn bites_and_heals_in_docker() {
 #[test]
 fn bites_and_heals_in_docker_through_published_ports() {
     let name = "bites_and_heals_in_docker_through_published_ports";
-    stage::on(Where::DockerPublished, name, bites::every_fault);
+    stage::on(Where::DockerPublished, name, bites::every_mechanism);
 }
 
 #[test]
@@ -44,7 +47,7 @@ fn bites_and_heals_in_namespaces() {
 #[test]
 fn bites_and_heals_in_namespaces_without_root() {
     let name = "bites_and_heals_in_namespaces_without_root";
-    stage::on(Where::NamespacesAsNobody, name, bites::every_fault);
+    stage::on(Where::NamespacesAsNobody, name, bites::every_mechanism);
 }
 
 #[test]

@@ -5,9 +5,11 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use harness::artifacts::{Artifacts, Executable, Role};
+use harness::kafka::{Brokers, CreateTopic};
 use harness::runtime::{
     self, ClusterSpec, Program, Runtime, RuntimeChoice, RuntimeKind, namespaces,
 };
@@ -16,6 +18,7 @@ use nemesis::{
     Action, Impairment, Journal, Leadership, Listener, NodeId, NodeState, Roles, Shape, Skew,
     Target,
 };
+use tokio::time::Instant;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Where {
@@ -36,6 +39,9 @@ impl Where {
         }
     }
 }
+
+/// For a cluster to come up on a busy machine.
+const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Asks the runtime for published ports.
 const PUBLISH: &str = "HARNESS_DOCKER_PUBLISH";
@@ -82,6 +88,23 @@ pub fn available(kind: RuntimeKind, test: &str) -> bool {
     assert!(kind != RuntimeKind::Docker || !required, "{why}");
     skipped(test, &why.to_string());
     false
+}
+
+/// Whether what takes long for little is wanted, too: `ALL_FAULTS=1`, as in the nightly job.
+pub fn all_faults() -> bool {
+    std::env::var("ALL_FAULTS").is_ok_and(|value| value == "1")
+}
+
+/// Those of these names; all of them with [`all_faults`].
+pub fn sample(mut all: Vec<(&'static str, Action)>, names: &[&str]) -> Vec<(&'static str, Action)> {
+    let known = [every_action(RuntimeKind::Docker), every_disk_action()].concat();
+    assert!(
+        names
+            .iter()
+            .all(|name| known.iter().any(|it| it.0 == *name))
+    );
+    all.retain(|(name, _)| all_faults() || names.contains(name));
+    all
 }
 
 /// Says aloud that a test is skipped.
@@ -189,7 +212,32 @@ impl Stage {
     /// Three nodes of a run of that name, in that folder.
     pub async fn up_in(kind: RuntimeKind, dir: &Path, run: &str, disks: bool) -> Self {
         let what = (Program::Echo, disks, false);
-        Self::made(kind, dir, run, what, &agent()).await
+        let stage = Self::made(kind, dir, run, what, &agent()).await;
+        // Before that a node neither listens nor hears SIGTERM.
+        for node in stage.cluster.nodes() {
+            started(stage.cluster.as_ref(), node, 1).await;
+        }
+        stage
+    }
+
+    /// Makes a topic, as soon as the brokers can.
+    pub async fn make_topic(&self, name: &str, partitions: i32) {
+        let cluster = &self.cluster;
+        let address = |node| cluster.direct_address(node).unwrap().to_string();
+        let nodes = cluster.nodes().into_iter();
+        let brokers = Brokers::new(nodes.map(|node| (node.0 as i32, address(node))));
+        let topic = CreateTopic {
+            name,
+            partitions,
+            replication_factor: 3,
+            min_insync_replicas: Some(2),
+            settings: &[],
+        };
+        let deadline = Instant::now() + PATIENCE;
+        while let Err(why) = brokers.create_topic(&topic, Duration::from_secs(2)).await {
+            assert!(Instant::now() < deadline, "{why}");
+            tokio::time::sleep(Duration::from_millis(100)).await; // a poll's pause
+        }
     }
 
     /// `what`: the program, whether disks are ours, and whether somebody is before the brokers.
@@ -235,6 +283,20 @@ impl Stage {
         let journal = Arc::into_inner(self.journal).expect("nobody else has it");
         journal.close().expect("the journal is removed");
     }
+}
+
+/// Waits until a node's log tells of so many starts.
+pub async fn started(cluster: &dyn Runtime, node: NodeId, count: usize) {
+    let log = cluster.log_file(node).unwrap();
+    let starts = || {
+        let text = std::fs::read_to_string(&log).unwrap_or_default();
+        text.matches("echo on ports").count()
+    };
+    let deadline = Instant::now() + PATIENCE;
+    while starts() < count && Instant::now() < deadline {
+        tokio::time::sleep(Duration::from_millis(10)).await; // a poll's pause
+    }
+    assert_eq!(starts(), count);
 }
 
 /// Node 2 has every role, and if it does not run the next one that does.

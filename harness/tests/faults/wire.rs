@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use harness::artifacts::{self, Wanted};
 use harness::clients::{Acks, ClientSettings, Library};
-use harness::kafka::{Brokers, CreateTopic};
 use harness::runtime::{Program, RuntimeKind};
 use nemesis::wire::{Lie, Request};
 use nemesis::{Action, Target, WireFault};
@@ -22,7 +21,6 @@ use crate::stage::{self, Stage};
 
 const TOPIC: &str = "wire";
 const PARTITIONS: i32 = 6;
-const WITHIN: Duration = Duration::from_secs(2);
 const UP_WITHIN: Duration = Duration::from_secs(60);
 const HELD_MS: u64 = 300;
 
@@ -106,21 +104,7 @@ struct Traffic {
 impl Traffic {
     async fn begin(stage: &Stage) -> Self {
         let cluster = &stage.cluster;
-        let address = |node| cluster.direct_address(node).unwrap().to_string();
-        let nodes = cluster.nodes().into_iter();
-        let brokers = Brokers::new(nodes.map(|node| (node.0 as i32, address(node))));
-        let topic = CreateTopic {
-            name: TOPIC,
-            partitions: PARTITIONS,
-            replication_factor: 3,
-            min_insync_replicas: Some(2),
-            settings: &[],
-        };
-        let deadline = Instant::now() + UP_WITHIN;
-        while let Err(why) = brokers.create_topic(&topic, WITHIN).await {
-            assert!(Instant::now() < deadline, "{why}");
-            tokio::time::sleep(Duration::from_millis(100)).await; // a poll's pause
-        }
+        stage.make_topic(TOPIC, PARTITIONS).await;
         let settings = ClientSettings {
             bootstrap: cluster.bootstrap(),
             acks: Acks::All,

@@ -5,14 +5,11 @@
 //!
 //! Without a Docker engine the test says so and passes; with REQUIRE_DOCKER=1 it fails instead.
 
-mod skipped;
-
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Command;
 
-use harness::artifacts::{self, Executable, Wanted};
-use harness::runtime::docker;
-use serde_json::Value as Json;
+use crate::image::containers::{docker_works, free_port};
+use crate::support::{HARNESS, LIGHT, assert_exit, harness, healed_faults, schedule};
 
 const LABEL: &str = "com.docker.compose.project.config_files";
 const NODES: u32 = 3;
@@ -26,17 +23,6 @@ fn engine(arguments: &[&str]) -> String {
     String::from_utf8_lossy(&output.stdout).trim().to_owned()
 }
 
-fn engine_is_there() -> bool {
-    let output = Command::new("docker").arg("version").output();
-    if output.is_ok_and(|output| output.status.success()) {
-        return true;
-    }
-    let required = std::env::var("REQUIRE_DOCKER").is_ok_and(|value| value == "1");
-    assert!(!required, "REQUIRE_DOCKER=1, but no engine answers");
-    skipped::tell("no Docker engine answers");
-    false
-}
-
 /// Containers of a project, gone when it is dropped.
 struct Project {
     name: String,
@@ -45,14 +31,7 @@ struct Project {
 
 impl Project {
     fn up(image: &str, file: &Path) -> Self {
-        // A free port each, kept by nobody until its container takes it.
-        let free = || {
-            let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-            let address = listener.local_addr().expect("an address");
-            (listener, address.port())
-        };
-        let (listeners, ports): (Vec<_>, Vec<u16>) = (0..NODES).map(|_| free()).unzip();
-        drop(listeners);
+        let ports: Vec<u16> = (0..NODES).map(|_| free_port()).collect();
         let name = format!("compose-test-{}", std::process::id());
         let addresses = ports.iter().map(|port| format!("127.0.0.1:{port}"));
         let bootstrap = addresses.collect::<Vec<_>>().join(",");
@@ -110,46 +89,29 @@ impl Drop for Project {
     }
 }
 
-fn explain(output: &Output) -> String {
-    format!(
-        "{:?}\n{}\n{}",
-        output.status,
-        String::from_utf8_lossy(&output.stdout),
-        String::from_utf8_lossy(&output.stderr)
-    )
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn containers_of_somebody_else_are_killed_and_paused_behind_their_published_ports() {
-    if !engine_is_there() {
+    let Some(image) = docker_works().await else {
         return;
-    }
-    let harness = Executable::open(Path::new(env!("CARGO_BIN_EXE_harness"))).expect("built");
-    let found = artifacts::find(&harness, Wanted::default()).expect("the harness is a broker");
-    let image = docker::broker_image(&found).await.expect("an image");
+    };
     let dir = tempfile::tempdir().expect("temp dir");
     let file = dir.path().join("compose.yaml");
     std::fs::write(&file, "name: under-test\n").expect("written");
     let project = Project::up(&image, &file);
-    let output = Command::new(env!("CARGO_BIN_EXE_harness"))
+    let output = harness(LIGHT)
         .arg("--compose")
         .arg(&file)
         .arg("--out")
         .arg(dir.path())
-        .args(["--nemesis", "kill,pause", "--seed", "11", "--time", "24"])
-        .args(["--messages", "20000"])
+        .arg("--schedule")
+        .arg(schedule(
+            dir.path(),
+            &[("kill", "leader", 6_000), ("pause", "follower", 1_000)],
+        ))
         .output()
         .expect("the binary runs");
-    assert_eq!(output.status.code(), Some(0), "{}", explain(&output));
-    let text = std::fs::read_to_string(dir.path().join("latest/schedule.json"));
-    let schedule: Json = serde_json::from_str(&text.expect("it is stored")).expect("JSON");
-    let executed = schedule["executed"].as_array().expect("a list");
-    let seen = |kind: &str| {
-        executed
-            .iter()
-            .any(|fault| fault["kind"] == kind && fault["verified-ms"].is_u64())
-    };
-    assert!(seen("kill") && seen("pause"), "{schedule:#}");
+    assert_exit(&output, 0, "");
+    assert_eq!(healed_faults(dir.path()), ["kill", "pause"]);
     // Each broker runs again, and what it logged is kept.
     for id in 1..=NODES {
         let container = project.container(id);
@@ -161,33 +123,31 @@ async fn containers_of_somebody_else_are_killed_and_paused_behind_their_publishe
     }
 
     // Anybody's cluster can be measured, too.
-    let output = Command::new(env!("CARGO_BIN_EXE_harness"))
+    let output = Command::new(HARNESS)
         .args(["bench", "--bootstrap", &project.bootstrap])
         .args(["--only", "base", "--seconds", "1", "--out"])
         .arg(dir.path())
         .output()
         .expect("the binary runs");
-    assert_eq!(output.status.code(), Some(0), "{}", explain(&output));
+    assert_exit(&output, 0, "");
     let results = std::fs::read_dir(dir.path().join("bench")).expect("a folder");
     assert!(results.count() > 0, "nothing is stored");
 }
 
-#[test]
-fn a_project_that_does_not_run_is_told_with_the_mend() {
-    if !engine_is_there() {
+#[tokio::test]
+async fn a_project_that_does_not_run_is_told_with_the_mend() {
+    if docker_works().await.is_none() {
         return;
     }
     let dir = tempfile::tempdir().expect("temp dir");
     let file = dir.path().join("compose.yaml");
     std::fs::write(&file, "name: under-test\n").expect("written");
-    let output = Command::new(env!("CARGO_BIN_EXE_harness"))
+    let output = Command::new(HARNESS)
         .arg("--compose")
         .arg(&file)
         .arg("--out")
         .arg(dir.path().join("results"))
         .output()
         .expect("the binary runs");
-    assert_eq!(output.status.code(), Some(5), "{}", explain(&output));
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(said.contains("docker compose -f"), "{said}");
+    assert_exit(&output, 5, "compose -f");
 }

@@ -5,9 +5,7 @@
 //! the clients and `REQUIRE_CLIENTS=1`; `CLIENTS_PYTHON` names a Python that has confluent-kafka.
 
 mod clients;
-mod containers;
-#[path = "../skipped/mod.rs"]
-mod skipped;
+pub mod containers;
 
 use clients::Client;
 use containers::{Brokers, docker_works};

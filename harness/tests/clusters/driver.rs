@@ -8,12 +8,10 @@
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::time::{Duration, Instant};
 
 use harness::artifacts::{self, Artifacts, Executable, Wanted};
-use serde_json::Value as Json;
 
-const LIMIT: Duration = Duration::from_secs(60);
+use crate::support::{HARNESS, LIGHT, assert_exit, harness, healed_faults, stored, until};
 
 /// Brokers that are started, killed and paused by commands of a file.
 struct Cluster {
@@ -31,7 +29,7 @@ impl Cluster {
         // Loopback is 127/8: each node has an address, so that all have the same ports. The process
         // id keeps concurrent tests apart.
         let id = std::process::id();
-        let (a, b) = (100 + id % 100, id / 100 % 250);
+        let (a, b) = (100 + id % 100, 2 + id / 100 % 250);
         let c = u32::from(NETWORK.fetch_add(10, Ordering::Relaxed));
         let ip = |node: u32| format!("127.{a}.{b}.{}", c + node);
         let voters: Vec<String> = (1..=3)
@@ -68,7 +66,7 @@ logs = "cat $NODE_ID.log"
     }
 
     fn harness(&self) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_harness"));
+        let mut command = harness(LIGHT);
         command.arg("--driver").arg(self.path("driver.toml"));
         command.arg("--out").arg(self.path("results"));
         command
@@ -116,52 +114,19 @@ fn artifacts() -> Artifacts {
     artifacts::find(&harness.expect("it is built"), wanted).expect("the harness is a broker")
 }
 
-fn explain(output: &Output) -> String {
-    format!(
-        "{:?}\n{}\n{}",
-        output.status,
-        String::from_utf8_lossy(&output.stdout),
-        String::from_utf8_lossy(&output.stderr)
-    )
-}
-
-fn stored(cluster: &Cluster, file: &str) -> Json {
-    let path = cluster.path("results/latest").join(file);
-    let text = std::fs::read_to_string(&path).expect("it is stored");
-    serde_json::from_str(&text).expect("it is JSON")
-}
-
-/// Polls until it is so.
-fn until(what: &str, mut so: impl FnMut() -> bool) {
-    let deadline = Instant::now() + LIMIT;
-    while !so() {
-        assert!(Instant::now() < deadline, "{what} never came to be");
-        // poll
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
 #[test]
 fn processes_of_somebody_else_are_killed_and_paused_and_nothing_is_left() {
     let cluster = Cluster::new("");
-    let flags = ["--nemesis", "kill,pause", "--seed", "11", "--messages"];
-    let output = cluster.run(&[&flags[..], &["20000", "--time", "24"]].concat());
-    assert_eq!(output.status.code(), Some(0), "{}", explain(&output));
-
-    let schedule = stored(&cluster, "schedule.json");
-    let executed = schedule["executed"].as_array().expect("a list");
-    let done: Vec<&str> = executed
-        .iter()
-        .filter(|fault| fault["effective-ms"].is_u64() && fault["verified-ms"].is_u64())
-        .filter_map(|fault| fault["kind"].as_str())
-        .collect();
+    let output = cluster.run(&["--nemesis", "kill,pause", "--seed", "11", "--time", "20"]);
+    assert_exit(&output, 0, "Valid");
+    let done = healed_faults(&cluster.path("results"));
     assert!(
-        done.contains(&"kill") && done.contains(&"pause"),
+        done.contains(&"kill".into()) && done.contains(&"pause".into()),
         "{done:?}"
     );
 
     // Both passes: every broker was killed and started between them.
-    let run = stored(&cluster, "run.json");
+    let run = stored(&cluster.path("results"), "run.json");
     assert!(run["notes"]["restart-seconds"].is_f64(), "{run}");
     assert_eq!(run["config"]["runtime"], "external");
     let command = run["command"].as_str().expect("a command");
@@ -188,10 +153,9 @@ fn processes_of_somebody_else_are_killed_and_paused_and_nothing_is_left() {
 #[test]
 fn a_seeded_bug_is_caught_through_the_commands() {
     let cluster = Cluster::new("--seeded-bug=hw-from-metadata");
-    let flags = ["--nemesis", "kill", "--seed", "5", "--messages", "20000"];
-    let output = cluster.run(&[&flags[..], &["--time", "24"]].concat());
-    assert_eq!(output.status.code(), Some(1), "{}", explain(&output));
-    let verdict = stored(&cluster, "verdict.json");
+    let output = cluster.run(&["--nemesis", "kill", "--seed", "5", "--time", "10"]);
+    assert_exit(&output, 1, "");
+    let verdict = stored(&cluster.path("results"), "verdict.json");
     assert_eq!(verdict["verdict"], "invalid");
 }
 
@@ -233,12 +197,12 @@ fn what_a_killed_harness_left_is_mended_by_the_next_one() {
         harness.wait().expect("it is ours");
         assert_eq!(cluster.state(node), state, "nobody mends it by itself");
 
-        let healed = Command::new(env!("CARGO_BIN_EXE_harness"))
+        let healed = Command::new(HARNESS)
             .args(["heal", "--out"])
             .arg(cluster.path("results"))
             .output()
             .expect("the binary runs");
-        assert_eq!(healed.status.code(), Some(0), "{}", explain(&healed));
+        assert_exit(&healed, 0, "");
         let said = String::from_utf8_lossy(&healed.stdout).into_owned();
         assert!(
             said.contains(&format!("a fault of broker {node}")),
@@ -275,11 +239,8 @@ fn a_command_that_does_nothing_is_found_out() {
     let text = std::fs::read_to_string(&path).expect("a file");
     let text = text.replace("kill -9 $(cat $NODE_ID.pid)", "true");
     std::fs::write(&path, text).expect("written");
-    let flags = ["--nemesis", "kill", "--seed", "5", "--messages", "2000"];
-    let output = cluster.run(&[&flags[..], &["--time", "12"]].concat());
-    assert_eq!(output.status.code(), Some(5), "{}", explain(&output));
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(said.contains("still answers"), "{said}");
+    let output = cluster.run(&["--nemesis", "kill", "--seed", "5", "--time", "7"]);
+    assert_exit(&output, 5, "still answers");
 }
 
 #[test]
@@ -288,9 +249,7 @@ fn mistakes_are_told_before_anything_is_done() {
     let path = cluster.path("driver.toml");
     let refused = |arguments: &[&str], code: i32, expected: &str| {
         let output = cluster.run(arguments);
-        assert_eq!(output.status.code(), Some(code), "{}", explain(&output));
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert!(said.contains(expected), "{said}");
+        assert_exit(&output, code, expected);
     };
     let partition = ["--nemesis", "partition"];
     refused(&partition, 64, "somebody else's network");
@@ -316,9 +275,7 @@ fn a_driver_that_mistakes_one_broker_for_another_is_found_out_before_it_hits_one
     let swapped = text.replace("id = 1", "id = 9").replace("id = 2", "id = 1");
     std::fs::write(&path, swapped.replace("id = 9", "id = 2")).expect("written");
     let output = cluster.run(&["--nemesis", "kill"]);
-    assert_eq!(output.status.code(), Some(5), "{}", explain(&output));
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(said.contains("the driver says that broker"), "{said}");
+    assert_exit(&output, 5, "the driver says that broker");
     // They were not the run's to take down.
     assert!((1..=3).all(|node| cluster.state(node).is_some()));
 }

@@ -204,7 +204,7 @@ fn loopback(port: u16) -> PortBinding {
 
 /// A port that was free a moment ago, and that no outgoing connection is given meanwhile: those
 /// come from 32768 on. Each is handed out once in this process.
-fn free_port() -> u16 {
+pub fn free_port() -> u16 {
     static TAKEN: AtomicU32 = AtomicU32::new(0);
     loop {
         let number = std::process::id() * 61 + TAKEN.fetch_add(1, Ordering::Relaxed);

@@ -1,0 +1,140 @@
+//! The main job on a real cluster, as a user starts it: the binary, a runtime, a fault, a verdict.
+//!
+//! Where a runtime does not work its tests say so and pass; with REQUIRE_DOCKER=1 those of Docker
+//! fail instead.
+
+use std::process::{Child, Command, Stdio};
+
+use serde_json::Value as Json;
+
+use crate::support::{LIGHT, assert_exit, harness, run, stored, until};
+
+/// Whether the doctor finds that a runtime works here; says so where it does not.
+fn works(runtime: &str) -> bool {
+    let doctor = harness("doctor --json").output().expect("the binary runs");
+    let found: Vec<Json> = serde_json::from_slice(&doctor.stdout).expect("a list");
+    let row = found
+        .iter()
+        .find(|row| row["what"] == runtime)
+        .expect("it is looked at");
+    if row["health"] != "good" {
+        let required = std::env::var("REQUIRE_DOCKER").is_ok_and(|value| value == "1");
+        assert!(!required || runtime != "docker", "REQUIRE_DOCKER=1: {row}");
+        crate::skipped::tell(&row.to_string());
+    }
+    row["health"] == "good"
+}
+
+#[test]
+fn a_partition_is_survived_and_everything_is_left_behind_but_the_cluster() {
+    let out = tempfile::tempdir().expect("temp dir");
+    let output = run(
+        "--nemesis partition --seed 1 --messages 20000 --time 12",
+        out.path(),
+    );
+    assert_exit(&output, 0, "");
+    let verdict = stored(out.path(), "verdict.json");
+    assert_eq!(verdict["verdict"], "valid");
+    assert!(
+        verdict["counts"]["acknowledged"].as_u64() >= Some(20_000),
+        "{verdict}"
+    );
+    for file in [
+        "history.jsonl",
+        "run.json",
+        "schedule.json",
+        "report.html",
+        "brokers/1.log",
+    ] {
+        assert!(
+            out.path().join("latest").join(file).is_file(),
+            "{file} is missing"
+        );
+    }
+    let last: Vec<String> = String::from_utf8_lossy(&output.stdout)
+        .lines()
+        .rev()
+        .take(4)
+        .map(str::to_owned)
+        .collect();
+    assert!(last[0].starts_with("report: "), "{last:?}");
+    assert!(last[1].contains("--seed 1"), "{last:?}");
+    assert!(last[2].starts_with("power: "), "{last:?}");
+    assert!(last[3].starts_with("Valid"), "{last:?}");
+    // What the tests beside this one leave is not this run's.
+    let folder = std::fs::canonicalize(out.path().join("latest")).expect("a link");
+    let name = folder
+        .file_name()
+        .expect("a name")
+        .to_string_lossy()
+        .to_lowercase();
+    let healed = run("heal", out.path());
+    let said = String::from_utf8_lossy(&healed.stdout).to_lowercase();
+    assert!(!said.contains(&name), "something was left: {said}");
+}
+
+#[test]
+fn a_watermark_that_lags_is_caught_without_any_fault_on_every_runtime() {
+    for runtime in ["docker", "namespaces", "local"]
+        .into_iter()
+        .filter(|it| works(it))
+    {
+        let out = tempfile::tempdir().expect("temp dir");
+        let flags = "--nemesis none --seeded-bug hw-sync-5s --seed 2 --time 2 --members 0";
+        let output = run(&format!("--runtime {runtime} {flags} {LIGHT}"), out.path());
+        assert_exit(&output, 1, "Invalid");
+        let anomalies = &stored(out.path(), "verdict.json")["anomalies"];
+        assert!(
+            anomalies.get("stale-watermark").is_some(),
+            "{runtime}: {anomalies}"
+        );
+    }
+}
+
+/// The process of a broker that a harness has started.
+fn broker_of(harness: &Child, id: u32) -> Option<i32> {
+    let processes = std::fs::read_dir("/proc").ok()?.flatten();
+    let mut pids = processes.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
+    pids.find(|pid| {
+        let read = |file: &str| std::fs::read_to_string(format!("/proc/{pid}/{file}"));
+        let parent = read("status").unwrap_or_default();
+        let arguments = read("cmdline").unwrap_or_default();
+        parent.contains(&format!("PPid:\t{}\n", harness.id()))
+            && arguments.split('\0').any(|one| one == format!("--id={id}"))
+    })
+}
+
+#[test]
+fn a_broker_that_ends_by_itself_is_told_and_no_such_run_is_valid() {
+    if !works("local") {
+        return;
+    }
+    let out = tempfile::tempdir().expect("temp dir");
+    let run = harness(&format!(
+        "--runtime local --nemesis none --seed 3 --time 6 {LIGHT}"
+    ))
+    .arg("--out")
+    .arg(out.path())
+    .stdout(Stdio::piped())
+    .stderr(Stdio::piped())
+    .spawn()
+    .expect("the binary runs");
+    until("the first message", || {
+        let history = std::fs::read_to_string(out.path().join("latest/history.jsonl"));
+        history.is_ok_and(|text| text.contains(r#""f":"send""#))
+    });
+    let broker = broker_of(&run, 2).expect("broker 2 runs");
+    let killed = Command::new("kill")
+        .args(["-9", &broker.to_string()])
+        .status();
+    assert!(killed.expect("kill runs").success());
+    let output = run.wait_with_output().expect("it ends");
+    assert_exit(&output, 4, "");
+    let verdict = stored(out.path(), "verdict.json");
+    let sentence = verdict["sentence"].as_str().expect("a sentence");
+    assert!(
+        sentence.starts_with("Stalled: broker n2 ended by itself"),
+        "{sentence}"
+    );
+    assert!(sentence.contains("acknowledged messages"), "{sentence}");
+}
