@@ -18,39 +18,91 @@
 //!
 //! # Layout
 //!
-//! * [`history`]: the history in memory, in columns.
-//! * [`compression`]: gzip and zstd.
-//! * [`analysis`]: what is wrong with it, one file an anomaly.
-//! * [`memory`]: an allocator for large tables, for programs to choose.
-//! * [`options`]: what the caller may ask.
-//! * [`verdict`]: the result.
-//! * [`explain`]: one finding, or one message, step by step.
-//! * [`online`]: a check of a history that is still growing.
-//! * [`report`]: a run's folder as a page and pictures.
-//! * [`simulate`]: histories of a correct cluster, for controls.
-//! * [`suggest`]: did you mean ...?
+//! This crate is the command line, and the public face of the crates in the folders beside it. Each
+//! of them knows only those above it in this table.
+//!
+//! | folder | what it does | here |
+//! |---|---|---|
+//! | `base` | options, errors, words, threads, memory | [`options`], [`error`], [`memory`] |
+//! | `simulate` | histories of a correct cluster, and faults put into them | [`simulate`] |
+//! | `draw` | scenes, as SVG and PNG | [`report::scene`] |
+//! | `history` | the history in memory; reading and writing it | [`history`], [`compression`] |
+//! | `analysis` | what is wrong with it, one file an anomaly; profiles | [`analysis`] |
+//! | `verdict` | a check from end to end, and its result | [`verdict`], [`online`] |
+//! | `explain` | one finding, or one message, step by step | [`explain`] |
+//! | `report` | a run's folder as a page and pictures | [`report`] |
 
-pub mod analysis;
-mod check;
 #[doc(hidden)]
 pub mod cli;
-pub mod compression;
-mod divided;
-pub mod error;
-pub mod explain;
-pub mod history;
-mod marks;
-pub mod memory;
-pub mod online;
-pub mod options;
-mod parallel;
-pub mod report;
-pub mod simulate;
-pub mod suggest;
-pub mod verdict;
 
-pub use check::{check, check_path, check_reader};
-pub use error::CheckError;
-pub use history::History;
-pub use options::{Model, Options, SubVia};
-pub use verdict::Verdict;
+pub use checker_base::{CheckError, Model, Options, SubVia, error, memory, options, suggest};
+#[doc(inline)]
+pub use checker_explain as explain;
+pub use checker_history::{History, compression};
+#[doc(inline)]
+pub use checker_simulate as simulate;
+pub use checker_verdict::{Verdict, check, check_path, check_reader};
+
+/// A history in memory: what happened, in columns.
+pub mod history {
+    pub use checker_history::{
+        Acks, Audit, AuditRecord, Detail, Drain, Function, GroupOffsets, History, KeyId, Keys,
+        Moment, NemesisStep, Op, OpId, Outcome, Phase, Process, ProcessId, Record, Run, RunKind,
+        Sample, Step, TopicState, Totals, Value, Values, edn, events, read,
+    };
+}
+
+/// The analyses: what is wrong with a history.
+pub mod analysis {
+    pub use checker_analysis::{
+        About, Answer, Claims, Details, Evidence, Finding, Findings, Found, Judge, KeyAnswers,
+        Kind, NamedEnds, Pass, Passes, Watermarks, consume_counts, cycles, facts, final_end,
+        list_append, read_skew, realtime_lag, recheck, run,
+    };
+}
+
+/// The verdict: what was found, what it means, and how a person is told.
+pub mod verdict {
+    pub use checker_analysis::profile;
+    pub use checker_verdict::{
+        Conclusion, Counts, Criterion, Evidence, FaultWindow, Lag, Story, Verdict, Whereabouts,
+        settings,
+    };
+}
+
+/// A check of a history that is still growing.
+///
+/// ```
+/// use checker::Options;
+/// use checker::online::Session;
+///
+/// let mut session = Session::new(Options::default());
+/// for line in [
+///     r#"{"process":0,"type":"invoke","f":"send","value":[["send","x",1]]}"#,
+///     r#"{"process":0,"type":"ok","f":"send","value":[["send","x",[0,1]]]}"#,
+///     r#"{"process":1,"type":"invoke","f":"poll","value":[["poll"]]}"#,
+///     r#"{"process":1,"type":"ok","f":"poll","value":[["poll",{"x":[[0,2]]}]]}"#,
+/// ] {
+///     session.feed(line)?;
+/// }
+/// let alarm = session.violation().expect("nobody sent 2");
+/// assert_eq!(alarm.kind.name(), "inconsistent-offsets");
+/// # Ok::<(), checker::CheckError>(())
+/// ```
+pub use checker_verdict::online;
+
+/// The report: a run's folder as one self-contained page, and its pictures as PNG.
+pub mod report {
+    #[doc(inline)]
+    pub use checker_draw as scene;
+    pub use checker_report::{
+        RenderError, RenderedFiles, broker_log, chart, ci, csp, data, diff, digest, facts, folder,
+        glossary, metrics, render, render_within, shell, view, witness,
+    };
+
+    /// Words and numbers for people: escaping, durations, counts.
+    pub mod text {
+        pub use checker_base::text::*;
+        pub use checker_report::escaper::Page;
+    }
+}

@@ -334,7 +334,7 @@ fn documented() -> String {
                 format!("`{}`", by.trim())
             };
             let file = case.file();
-            let short = file.trim_start_matches("checker/src/analysis/");
+            let short = file.trim_start_matches("checker/analysis/src/");
             text += &format!(
                 "| `{name}` | {what} ([definition](../{file} \"{short}\")) | `{folder}` {by} | {clause} |\n"
             );

@@ -91,7 +91,7 @@ impl Case {
             _ if name.ends_with("-cycle-exists") => "cycles/elle/exists",
             _ => "list_append/classes",
         };
-        format!("checker/src/analysis/{file}.rs")
+        format!("checker/analysis/src/{file}.rs")
     }
 }
 

@@ -1,0 +1,120 @@
+//! How often each consumer of a group was given each message. No anomaly, a measure: after a
+//! rebalance or a crash a group reads again what it had not committed, so a second time is normal;
+//! many of them, or a high count, tell of offsets that were not committed or not kept.
+//!
+//! Counted are ok polls and transactions of processes that subscribed (who assigns by hand may read
+//! what it likes as often as it likes), by process, key and value, as the `consume-counts` of
+//! jepsen.tests.kafka.
+
+use std::collections::BTreeMap;
+
+use checker_history::{Function, History, KeyId, Outcome, ProcessId, RunKind, Value};
+use rustc_hash::{FxHashMap, FxHashSet};
+use serde::Serialize;
+use serde_json::Value as Json;
+
+/// A message that one process was given more than once.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct ReadAgain {
+    /// Its key.
+    pub key: String,
+    /// Its value.
+    pub value: Json,
+    /// Who read it.
+    pub process: Json,
+    /// How often.
+    pub count: u64,
+}
+
+/// How often messages were consumed.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct ConsumeCounts {
+    /// By number of times: how many messages one process was given so often.
+    pub distribution: BTreeMap<u64, u64>,
+    /// Those that were given more than once, by key, offset of the first read and process.
+    pub dup_counts: Vec<ReadAgain>,
+}
+
+/// Counts them.
+#[must_use]
+pub fn consume_counts(history: &History) -> ConsumeCounts {
+    let mut subscribed: FxHashSet<ProcessId> = FxHashSet::default();
+    // How often, and at which offset first.
+    let mut counts: FxHashMap<(ProcessId, KeyId, Value), (u64, i64)> = FxHashMap::default();
+    for op in history.ops().iter().filter(|op| op.outcome == Outcome::Ok) {
+        match op.function {
+            Function::Subscribe => {
+                subscribed.insert(op.process);
+            }
+            Function::Assign => {
+                subscribed.remove(&op.process);
+            }
+            Function::Poll | Function::Txn if subscribed.contains(&op.process) => {
+                let runs = history.runs(op).iter();
+                for run in runs.filter(|run| run.kind == RunKind::Poll) {
+                    for record in history.records(run) {
+                        let message = (op.process, run.key, record.value);
+                        counts.entry(message).or_insert((0, record.offset)).0 += 1;
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+    let mut distribution = BTreeMap::new();
+    let mut again = Vec::new();
+    for ((process, key, value), (count, offset)) in counts {
+        *distribution.entry(count).or_insert(0) += 1;
+        if count > 1 {
+            again.push((key, offset, process, value, count));
+        }
+    }
+    again.sort_unstable_by(|a, b| {
+        let by_value = || history.values().compare(a.3, b.3);
+        (a.0, a.1, a.2).cmp(&(b.0, b.1, b.2)).then_with(by_value)
+    });
+    let told = |(key, _, process, value, count)| ReadAgain {
+        key: history.keys().name(key).to_owned(),
+        value: history.values().json(value),
+        process: history.process(process).json(),
+        count,
+    };
+    ConsumeCounts {
+        distribution,
+        dup_counts: again.into_iter().map(told).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use checker_history::script::script;
+
+    #[test]
+    fn only_what_a_subscriber_reads_counts_and_each_process_by_itself() {
+        let counts = consume_counts(&script(
+            "0 ok send x=1@0 x=2
+             1 ok subscribe x
+             1 ok poll x:1@0,2@1
+             1 ok poll x:2@1
+             2 ok subscribe x
+             2 ok poll x:1@0
+             2 fail poll x:1@0
+             3 ok assign x
+             3 ok poll x:1@0
+             3 ok poll x:1@0
+             2 ok assign x
+             2 ok poll x:1@0",
+        ));
+        assert_eq!(counts.distribution, BTreeMap::from([(1, 2), (2, 1)]));
+        let [again] = counts.dup_counts.as_slice() else {
+            panic!("one message was read again: {counts:?}");
+        };
+        assert_eq!((&*again.key, &again.value), ("x", &json!(2)));
+        assert_eq!((&again.process, again.count), (&json!(1), 2));
+    }
+}

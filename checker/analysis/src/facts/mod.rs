@@ -1,0 +1,614 @@
+//! Facts derived from a history once, which the analyses share: messages, writers, readers,
+//! acknowledgements, and the log of every key (anomalies.md section 2).
+//!
+//! Two dialects differ in what counts as written. [`Dialect::Jepsen`] judges whole operations, as
+//! jepsen.tests.kafka does. [`Dialect::Own`] judges micro-ops: in a non-transactional send, a
+//! message with an offset was acknowledged whatever became of its neighbours, so that one message
+//! that timed out cannot hide a lost batch (section 8).
+
+pub(crate) mod clojure;
+mod hands;
+mod log;
+mod numbering;
+mod offsets;
+
+pub(crate) use hands::Hands;
+pub use log::Log;
+pub use numbering::{NONE, Numbering, Span as ValueSpan};
+pub use offsets::Offsets;
+
+use std::sync::OnceLock;
+
+use checker_base::marks::Marks;
+use checker_base::parallel;
+use checker_history::arena::{self, Column};
+use checker_history::{
+    Acks, Function, History, KeyId, Op, OpId, Outcome, Record, Run, RunKind, Value,
+};
+use rustc_hash::FxHashMap;
+
+use log::LogBuilder;
+use numbering::Span;
+
+/// Whose definitions hold where they differ.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Dialect {
+    /// jepsen.tests.kafka, to the letter.
+    Jepsen,
+    /// Ours: section 8.
+    Own,
+}
+
+/// What is known of one message: one value of one key.
+#[derive(Clone, Copy, Debug)]
+pub struct Message {
+    /// Its value.
+    pub value: Value,
+    /// The last operation that sent it, completed if any is; [`NONE`] if nobody did.
+    pub writer: u32,
+    /// The first completion of any type that polled it; [`NONE`] if none did.
+    pub first_reader: u32,
+    /// Its last index in the order; [`NONE`] if it has none.
+    pub index: u32,
+    /// How many micro-ops sent it, counted up to 255.
+    pub sends: u8,
+    flags: u8,
+}
+
+// Histories have tens of millions of messages.
+const _: () = assert!(size_of::<Message>() == 24);
+
+const ACKNOWLEDGED: u8 = 1;
+const FAILED: u8 = 2;
+const READ_OK: u8 = 4;
+const READ: u8 = 8;
+const SENT_OK: u8 = 16;
+/// It was seen at several indices, or beside another one: [`KeyFacts::first`] knows.
+const SPREAD: u8 = 32;
+
+impl Message {
+    #[inline]
+    fn new(value: Value) -> Message {
+        Message {
+            value,
+            writer: NONE,
+            first_reader: NONE,
+            index: NONE,
+            sends: 0,
+            flags: 0,
+        }
+    }
+
+    /// Its producer was told that it is safe.
+    #[must_use]
+    #[inline]
+    pub fn acknowledged(&self) -> bool {
+        self.flags & ACKNOWLEDGED != 0
+    }
+
+    /// A send of it certainly failed.
+    #[must_use]
+    #[inline]
+    pub fn failed(&self) -> bool {
+        self.flags & FAILED != 0
+    }
+
+    /// An ok poll returned it.
+    #[must_use]
+    #[inline]
+    pub fn read_ok(&self) -> bool {
+        self.flags & READ_OK != 0
+    }
+
+    /// A poll of any outcome returned it.
+    #[must_use]
+    #[inline]
+    pub fn read(&self) -> bool {
+        self.flags & READ != 0
+    }
+
+    /// An ok operation sent it.
+    #[must_use]
+    #[inline]
+    pub fn sent_ok(&self) -> bool {
+        self.flags & SENT_OK != 0
+    }
+
+    /// The operation that sent it.
+    #[must_use]
+    #[inline]
+    pub fn writer(&self) -> Option<OpId> {
+        (self.writer != NONE).then_some(OpId(self.writer))
+    }
+
+    /// The first operation that polled it.
+    #[must_use]
+    #[inline]
+    pub fn first_reader(&self) -> Option<OpId> {
+        (self.first_reader != NONE).then_some(OpId(self.first_reader))
+    }
+}
+
+/// One key.
+#[derive(Debug)]
+pub struct KeyFacts {
+    /// The key.
+    pub key: KeyId,
+    /// Its messages, in order of first appearance.
+    pub messages: Vec<Message>,
+    /// Its log.
+    pub log: Log,
+    numbering: Numbering,
+    /// First and last index of messages that have more than one, or none in the order.
+    spread: FxHashMap<Value, (u32, u32)>,
+}
+
+impl KeyFacts {
+    /// The first index at which a message was seen, conflicts included; [`NONE`] if none.
+    #[must_use]
+    #[inline]
+    pub fn first(&self, message: &Message) -> u32 {
+        self.span(message).0
+    }
+
+    /// The last index at which a message was seen, conflicts included; [`NONE`] if none.
+    #[must_use]
+    #[inline]
+    pub fn last(&self, message: &Message) -> u32 {
+        self.span(message).1
+    }
+
+    #[inline]
+    fn span(&self, message: &Message) -> (u32, u32) {
+        match message.flags & SPREAD {
+            0 => (message.index, message.index),
+            _ => self.spread[&message.value],
+        }
+    }
+
+    /// The number of a value's message.
+    #[must_use]
+    #[inline]
+    pub fn find(&self, value: Value) -> Option<u32> {
+        self.numbering.find(value)
+    }
+
+    /// The message at an index of the order.
+    #[must_use]
+    #[inline]
+    pub fn at_index(&self, index: u32) -> &Message {
+        &self.messages[self.log.order[index as usize] as usize]
+    }
+}
+
+/// Everything derived.
+#[derive(Debug)]
+pub struct Facts<'h> {
+    /// What it is derived from.
+    pub history: &'h History,
+    /// By whose definitions.
+    pub dialect: Dialect,
+    /// Whose acknowledgement producers asked for; all replicas' where nobody says.
+    pub acks: Acks,
+    /// The profile excuses transactions that the protocol itself aborts (KAFKA-17754).
+    pub excuses_aborts: bool,
+    /// By key.
+    pub keys: Vec<KeyFacts>,
+    message_of: Column<u32>,
+    committed: Vec<bool>,
+    /// By key, see [`Facts::in_transactions`].
+    transactional: OnceLock<Vec<bool>>,
+    /// By key, see [`Facts::last_read`].
+    last_read: OnceLock<Vec<Option<u32>>>,
+}
+
+impl<'h> Facts<'h> {
+    /// Derives them: four passes over the records, by key on all cores.
+    #[must_use]
+    pub fn derive(history: &'h History, dialect: Dialect) -> Facts<'h> {
+        let hands = Hands::of(history);
+        let numbered = parallel::each(hands.deal(history.keys().iter()), |keys| {
+            let mut keys: Vec<_> = keys
+                .into_iter()
+                .map(|key| KeyRecords::new(history, key))
+                .collect();
+            number_messages(history, dialect, hands, &mut keys);
+            keys
+        });
+        let mut offsets = Vec::new();
+        let mut keys = Vec::new();
+        let in_order = hands.gather(numbered).map(|key| {
+            keys.push(key.facts);
+            offsets.push(key.offsets);
+            key.numbers
+        });
+        let message_of = Column::of_keys(in_order);
+        let mut facts = Facts {
+            history,
+            dialect,
+            acks: history.acks().unwrap_or(Acks::All),
+            excuses_aborts: false,
+            keys,
+            message_of,
+            committed: Vec::new(),
+            transactional: OnceLock::new(),
+            last_read: OnceLock::new(),
+        };
+        facts.committed = facts.judge_all(hands);
+        facts.build_logs(hands, &offsets);
+        facts
+    }
+
+    /// The operations that carry messages, with their numbers.
+    #[inline]
+    pub fn data_ops(&self) -> impl Iterator<Item = (OpId, &'h Op)> + use<'h> {
+        self.history.iter().filter(|(_, op)| op.function.is_data())
+    }
+
+    /// Whether a transaction wrote to the key, so that its log has control records, which no poll
+    /// returns.
+    #[must_use]
+    pub fn in_transactions(&self, key: KeyId) -> bool {
+        let keys = self.transactional.get_or_init(|| {
+            let mut keys = vec![false; self.keys.len()];
+            for (_, op) in self.data_ops().filter(|(_, op)| op.transactional) {
+                let runs = self.history.runs(op).iter();
+                for run in runs.filter(|run| run.kind == RunKind::Send) {
+                    keys[run.key.at()] = true;
+                }
+            }
+            keys
+        });
+        keys[key.at()]
+    }
+
+    /// The last index of a key at which a message was read; `None` if none was. Of one that
+    /// stands at several places nobody knows here at which.
+    #[must_use]
+    pub fn last_read(&self, key: KeyId) -> Option<u32> {
+        let last = |key: &KeyFacts| {
+            let read = |number: &u32| {
+                let message = &key.messages[*number as usize];
+                message.read() && key.first(message) == key.last(message)
+            };
+            key.log.order.iter().rposition(read).map(|at| at as u32)
+        };
+        let all = self
+            .last_read
+            .get_or_init(|| self.keys.iter().map(last).collect());
+        all[key.at()]
+    }
+
+    /// Facts of a key.
+    #[must_use]
+    #[inline]
+    pub fn key(&self, key: KeyId) -> &KeyFacts {
+        &self.keys[key.at()]
+    }
+
+    /// The records of a run, each with the number of its message ([`NONE`] for null).
+    #[inline]
+    pub fn messages_of(&self, run: &Run) -> impl Iterator<Item = (Record, u32)> + '_ {
+        let numbers = self.message_of.of(run).iter().copied();
+        self.history.records(run).iter().copied().zip(numbers)
+    }
+
+    /// The records of a run, and the numbers of their messages beside them.
+    #[must_use]
+    #[inline]
+    pub fn columns_of(&self, run: &Run) -> (&[Record], &[u32]) {
+        (self.history.records(run), self.message_of.of(run))
+    }
+
+    /// Every record that was read of a key, as they are stored, and the numbers of their messages.
+    #[must_use]
+    #[inline]
+    pub fn read_of(&self, key: KeyId) -> (&[Record], &[u32]) {
+        let ([_, records], [_, numbers]) = (
+            self.history.records.of_key(key),
+            self.message_of.of_key(key),
+        );
+        (records, numbers)
+    }
+
+    /// The number of the message at a place of a run; `None` behind its end.
+    #[must_use]
+    #[inline]
+    pub fn message_at(&self, run: &Run, place: u32) -> Option<u32> {
+        self.message_of.of(run).get(place as usize).copied()
+    }
+
+    /// It ended ok; or nobody knows, but something that it sent was read by an ok poll (which, in
+    /// our own dialect, was not allowed to see uncommitted records of transactions).
+    #[must_use]
+    #[inline]
+    pub fn must_have_committed(&self, op: OpId) -> bool {
+        self.committed[op.at()]
+    }
+
+    /// Whether this operation's send of that record counts as written: it may take its place in
+    /// the log, and may be missed.
+    #[must_use]
+    #[inline]
+    pub fn counts_as_written(&self, id: OpId, op: &Op, record: Record) -> bool {
+        match self.dialect {
+            Dialect::Jepsen => self.must_have_committed(id),
+            Dialect::Own => {
+                acknowledged(op, record) || (op.transactional && self.must_have_committed(id))
+            }
+        }
+    }
+
+    /// Where a polled or sent record stands in the order of its key, if that is known.
+    #[must_use]
+    #[inline]
+    pub fn index_of(&self, key: KeyId, record: Record, number: u32) -> Option<u32> {
+        if number == NONE {
+            return None;
+        }
+        let facts = self.key(key);
+        let index = facts.messages[number as usize].index;
+        let by_value = (index != NONE).then_some(index);
+        if self.dialect == Dialect::Jepsen || record.offset < 0 {
+            return by_value;
+        }
+        // By offset: a duplicate elsewhere does not move this one.
+        match by_value {
+            Some(index) if facts.log.offsets.at(index) == record.offset => Some(index),
+            _ => facts.log.index_of(record.offset),
+        }
+    }
+
+    fn judge_all(&self, hands: Hands) -> Vec<bool> {
+        let ops = self.history.ops();
+        let mut committed = vec![false; ops.len()];
+        let share = ops.len().div_ceil(hands.count()).max(1);
+        let parts = ops.chunks(share).zip(committed.chunks_mut(share)).collect();
+        parallel::each(parts, |(ops, committed): (&[Op], &mut [bool])| {
+            for (op, committed) in ops.iter().zip(committed) {
+                *committed = self.judge_committed(op);
+            }
+        });
+        committed
+    }
+
+    #[inline]
+    fn judge_committed(&self, op: &Op) -> bool {
+        // Who may see uncommitted records proves nothing by seeing one.
+        let seen_early = self.dialect == Dialect::Own && op.transactional;
+        match op.outcome {
+            Outcome::Ok => true,
+            Outcome::Info if seen_early && self.history.reads_uncommitted() => false,
+            Outcome::Info if op.function.is_data() => self
+                .history
+                .runs(op)
+                .iter()
+                .filter(|run| run.kind == RunKind::Send)
+                .any(|run| {
+                    let messages = &self.key(run.key).messages;
+                    self.messages_of(run)
+                        .any(|(_, n)| n != NONE && messages[n as usize].read_ok())
+                }),
+            _ => false,
+        }
+    }
+
+    fn build_logs(&mut self, hands: Hands, offsets: &[Span]) {
+        let all = hands.deal(self.history.keys().iter());
+        let parts = all.into_iter().enumerate().collect();
+        let logs = parallel::each(parts, |(hand, keys)| self.logs(hands, hand, &keys, offsets));
+        let logs: Vec<Log> = hands.gather(logs).collect();
+        let (dialect, history) = (self.dialect, self.history);
+        let keys = hands.deal(self.keys.iter_mut().zip(logs));
+        parallel::each(keys, |keys| {
+            for (facts, log) in keys {
+                facts.log = log;
+                if dialect == Dialect::Jepsen {
+                    pick_as_clojure(facts, history);
+                }
+                place_messages(facts);
+            }
+        });
+    }
+
+    /// The logs of one hand's keys.
+    fn logs(&self, hands: Hands, hand: usize, keys: &[KeyId], offsets: &[Span]) -> Vec<Log> {
+        let mut builders: Vec<_> = keys
+            .iter()
+            .map(|key| LogBuilder::new(&offsets[key.at()]))
+            .collect();
+        for (&key, builder) in keys.iter().zip(&mut builders) {
+            // Whatever a poll of any outcome returned is in the log.
+            let [_, read] = self.history.records.of_key(key);
+            let [_, numbers] = self.message_of.of_key(key);
+            for (record, &number) in read.iter().zip(numbers) {
+                if record.offset >= 0 && number != NONE {
+                    builder.add(record.offset, number);
+                }
+            }
+        }
+        for (id, op) in self.data_ops() {
+            let runs = self.history.runs(op).iter();
+            let sends = runs.filter(|run| run.kind == RunKind::Send);
+            for run in sends.filter(|run| hands.hand(run.key) == hand) {
+                let builder = &mut builders[hands.place(run.key)];
+                for (record, number) in self.messages_of(run) {
+                    let known = record.offset >= 0 && number != NONE;
+                    if known && self.counts_as_written(id, op, record) {
+                        builder.add(record.offset, number);
+                    }
+                }
+            }
+        }
+        builders.into_iter().map(LogBuilder::finish).collect()
+    }
+}
+
+/// Where an offset holds several messages, the first by [`clojure`]'s order stands for it.
+#[inline]
+fn pick_as_clojure(facts: &mut KeyFacts, history: &History) {
+    let KeyFacts { messages, log, .. } = facts;
+    for (index, beside) in &mut log.conflicts {
+        let picked = &mut log.order[*index as usize];
+        let value = |number: u32| messages[number as usize].value;
+        if clojure::compare(history.values(), value(*beside), value(*picked)).is_lt() {
+            std::mem::swap(beside, picked);
+        }
+    }
+}
+
+/// The log's positions, message by message.
+fn place_messages(facts: &mut KeyFacts) {
+    let KeyFacts {
+        messages,
+        log,
+        spread,
+        ..
+    } = facts;
+    let mut seen_again = |message: &mut Message, index: u32| {
+        let before = message.index;
+        let known = spread.entry(message.value).or_insert((before, before));
+        message.flags |= SPREAD;
+        let last = if known.1 == NONE { index } else { known.1 };
+        *known = (known.0.min(index), last.max(index));
+    };
+    for (index, &number) in (0..).zip(&log.order) {
+        let message = &mut messages[number as usize];
+        if message.index != NONE {
+            seen_again(message, index);
+        }
+        message.index = index;
+    }
+    for &(index, number) in &log.conflicts {
+        seen_again(&mut messages[number as usize], index);
+    }
+}
+
+/// Whether the producer was told that this message is safe.
+#[must_use]
+#[inline]
+pub fn acknowledged(op: &Op, record: Record) -> bool {
+    match op.function {
+        Function::Send if !op.transactional => {
+            op.outcome == Outcome::Ok || record.offset().is_some()
+        }
+        Function::Send | Function::Txn => op.outcome == Outcome::Ok,
+        _ => false,
+    }
+}
+
+#[inline]
+fn sent_flags(dialect: Dialect, op: &Op, record: Record) -> u8 {
+    let acknowledged = match dialect {
+        Dialect::Jepsen => op.outcome == Outcome::Ok,
+        Dialect::Own => acknowledged(op, record),
+    };
+    let failed = op.outcome == Outcome::Fail && !acknowledged;
+    let flag = |holds: bool, flag: u8| if holds { flag } else { 0 };
+    flag(acknowledged, ACKNOWLEDGED)
+        | flag(failed, FAILED)
+        | flag(op.outcome == Outcome::Ok, SENT_OK)
+}
+
+/// A key whose messages are being numbered.
+struct KeyRecords {
+    facts: KeyFacts,
+    /// The numbers of its records' messages, as [`arena::Arena::of_key`] gives the records.
+    numbers: [Vec<u32>; 2],
+    /// What its offsets look like.
+    offsets: Span,
+    /// Which of the records that were read, as they are stored, an ok poll has returned already.
+    read_ok: Marks,
+}
+
+impl KeyRecords {
+    fn new(history: &History, key: KeyId) -> KeyRecords {
+        let (mut values, mut offsets) = (Span::default(), Span::default());
+        for record in history.records.of_key(key).into_iter().flatten() {
+            if !record.value.is_null() {
+                values.add(record.value.as_integer());
+                if record.offset >= 0 {
+                    offsets.add(Some(record.offset));
+                }
+            }
+        }
+        let numbering = Numbering::new(&values);
+        let facts = KeyFacts {
+            key,
+            messages: Vec::with_capacity(numbering.bound().min(values.count())),
+            log: Log::default(),
+            numbering,
+            spread: FxHashMap::default(),
+        };
+        KeyRecords {
+            facts,
+            numbers: history.records.beside(key, &NONE),
+            offsets,
+            read_ok: Marks::none(history.records.of_key(key)[1].len()),
+        }
+    }
+
+    fn number_run(
+        &mut self,
+        history: &History,
+        run: &Run,
+        mut note: impl FnMut(&mut Message, Record),
+    ) {
+        let facts = &mut self.facts;
+        let numbers = arena::beside_run(&mut self.numbers, run);
+        for (&record, number) in history.records(run).iter().zip(numbers) {
+            if record.value.is_null() {
+                continue;
+            }
+            // Others may have read the same records.
+            if *number == NONE {
+                let next = facts.messages.len() as u32;
+                *number = facts.numbering.number(record.value, next);
+                if *number == next {
+                    facts.messages.push(Message::new(record.value));
+                }
+            }
+            note(&mut facts.messages[*number as usize], record);
+        }
+    }
+}
+
+/// Numbers the messages of one hand's keys, in the order of the history.
+fn number_messages(history: &History, dialect: Dialect, hands: Hands, keys: &mut [KeyRecords]) {
+    let Some(hand) = keys.first().map(|key| hands.hand(key.facts.key)) else {
+        return;
+    };
+    for (id, op) in history.iter().filter(|(_, op)| op.function.is_data()) {
+        for run in history
+            .runs(op)
+            .iter()
+            .filter(|r| hands.hand(r.key) == hand)
+        {
+            let key = &mut keys[hands.place(run.key)];
+            match run.kind {
+                RunKind::Send => key.number_run(history, run, |message, record| {
+                    message.sends = message.sends.saturating_add(1);
+                    if op.outcome != Outcome::Open || message.writer == NONE {
+                        message.writer = id.0;
+                    }
+                    message.flags |= sent_flags(dialect, op, record);
+                }),
+                // Whoever reads what was read before adds nothing to what is known of it.
+                RunKind::Poll if key.read_ok.has_all(run.start, run.len) => {}
+                RunKind::Poll => {
+                    let ok = op.outcome == Outcome::Ok;
+                    key.number_run(history, run, |message, _| {
+                        if message.first_reader == NONE {
+                            message.first_reader = id.0;
+                        }
+                        message.flags |= READ | if ok { READ_OK } else { 0 };
+                    });
+                    if ok {
+                        key.read_ok.set_all(run.start, run.len);
+                    }
+                }
+                _ => {}
+            }
+        }
+    }
+}

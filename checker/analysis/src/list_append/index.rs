@@ -1,0 +1,315 @@
+//! Facts about lists: which elements were appended to each key, by whom, and in which order they
+//! stand.
+//!
+//! The version order of a key is its longest read, without repetitions: every other read must be a
+//! prefix of it (`orders`). Where no read shows anything and a single element was appended, that
+//! element is the order.
+
+use checker_base::parallel;
+use checker_history::arena::{self, Column};
+use checker_history::{History, KeyId, Op, OpId, Outcome, Record, Run, RunKind, Value};
+
+use super::readers::{Readers, Reads};
+use crate::facts::{Hands, NONE, Numbering, ValueSpan, clojure};
+
+/// One element of one key.
+#[derive(Clone, Copy, Debug)]
+pub struct Element {
+    /// Itself.
+    pub value: Value,
+    /// The last operation that appended it, one that may have happened if any is, or else a
+    /// completed one; [`NONE`] if nobody did.
+    pub writer: u32,
+    /// How many micro-ops of distinct operations appended it.
+    pub appends: u32,
+    /// Its writer appended something after it to the same key, in the same transaction.
+    pub intermediate: bool,
+    /// Its writer may have happened: it ended ok, or nobody knows.
+    pub possible: bool,
+    /// Its place in the version order; [`NONE`] if it was not read.
+    pub index: u32,
+}
+
+impl Element {
+    /// The operation that appended it.
+    #[must_use]
+    pub fn writer(&self) -> Option<OpId> {
+        (self.writer != NONE).then_some(OpId(self.writer))
+    }
+}
+
+/// One key.
+#[derive(Debug)]
+pub struct KeyLists {
+    /// The key.
+    pub key: KeyId,
+    /// Its elements, by number.
+    pub elements: Vec<Element>,
+    /// The version order: numbers of elements.
+    pub order: Vec<u32>,
+    /// The longest read, as a run and its operation.
+    pub longest: Option<(OpId, Run)>,
+    /// What a transaction that failed read, if that is longer than all others did.
+    pub longest_failed: Option<Run>,
+    /// Who read each of its states.
+    pub readers: Readers,
+    numbering: Numbering,
+}
+
+/// Facts about all keys.
+#[derive(Debug)]
+pub struct Lists<'h> {
+    /// What they are derived from.
+    pub history: &'h History,
+    /// By key.
+    pub keys: Vec<KeyLists>,
+    number_of: Column<u32>,
+}
+
+impl<'h> Lists<'h> {
+    /// Derives them, by key on all cores.
+    #[must_use]
+    pub fn derive(history: &'h History) -> Lists<'h> {
+        let hands = Hands::of(history);
+        let keys = parallel::each(hands.deal(history.keys().iter()), |keys| {
+            let keys = keys.into_iter();
+            let mut keys: Vec<_> = keys.map(|key| KeyRecords::new(history, key)).collect();
+            let hand = keys.first().map(|key| hands.hand(key.lists.key));
+            for (id, op) in history.iter().filter(|(_, op)| op.function.is_data()) {
+                let runs = history.runs(op);
+                for (at, run) in runs.iter().enumerate() {
+                    // Messages sent and polled are elements of no list.
+                    let of_lists = matches!(
+                        run.kind,
+                        RunKind::Append | RunKind::Read | RunKind::ReadUnknown
+                    );
+                    if of_lists && Some(hands.hand(run.key)) == hand {
+                        keys[hands.place(run.key)].take_in(history, id, op, at);
+                    }
+                }
+            }
+            keys.iter_mut().for_each(|key| key.settle(history));
+            keys
+        });
+        let mut lists = Vec::with_capacity(history.keys().len());
+        let in_order = hands.gather(keys).map(|key| {
+            lists.push(key.lists);
+            key.numbers
+        });
+        let number_of = Column::of_keys(in_order);
+        Lists {
+            history,
+            keys: lists,
+            number_of,
+        }
+    }
+
+    /// The transactions, with their numbers.
+    pub fn txns(&self) -> impl Iterator<Item = (OpId, &'h Op)> + use<'h> {
+        self.history.iter().filter(|(_, op)| op.function.is_data())
+    }
+
+    /// Those that may have happened and have a completion: ok and info.
+    pub fn possible(&self) -> impl Iterator<Item = (OpId, &'h Op)> + use<'h> {
+        self.txns()
+            .filter(|(_, op)| matches!(op.outcome, Outcome::Ok | Outcome::Info))
+    }
+
+    /// The key's facts.
+    #[must_use]
+    pub fn key(&self, key: KeyId) -> &KeyLists {
+        &self.keys[key.at()]
+    }
+
+    /// The numbers of a run's elements.
+    #[must_use]
+    pub fn numbers(&self, run: &Run) -> &[u32] {
+        self.number_of.of(run)
+    }
+
+    /// Whether a read shows the beginning of what the key's longest read shows.
+    #[must_use]
+    pub fn is_prefix(&self, run: &Run) -> bool {
+        let longest = self.key(run.key).longest;
+        let longest = longest.map_or(&[][..], |(_, longest)| self.numbers(&longest));
+        let seen = self.numbers(run);
+        // Reads that repeat each other are kept once, so most need not be compared.
+        let same_place = seen.as_ptr() == longest.as_ptr() && seen.len() <= longest.len();
+        same_place || longest.starts_with(seen)
+    }
+
+    /// By key: the first place in the version order of an element that a failed transaction
+    /// appended; [`NONE`] where there is none.
+    #[must_use]
+    pub fn first_failed(&self) -> Vec<u32> {
+        let mut first = vec![NONE; self.keys.len()];
+        for (_, op) in self.txns().filter(|(_, op)| op.outcome == Outcome::Fail) {
+            let runs = self.history.runs(op).iter();
+            for run in runs.filter(|run| run.kind == RunKind::Append) {
+                let element = &self.key(run.key).elements[self.appended(run) as usize];
+                let first = &mut first[run.key.at()];
+                *first = element.index.min(*first);
+            }
+        }
+        first
+    }
+
+    /// The number of an append's element.
+    #[must_use]
+    pub fn appended(&self, run: &Run) -> u32 {
+        self.number_of.of(run)[0]
+    }
+}
+
+/// A key whose elements are being numbered.
+struct KeyRecords {
+    lists: KeyLists,
+    /// The numbers of its records' elements, as [`arena::Arena::of_key`] gives the records.
+    numbers: [Vec<u32>; 2],
+    /// How many of those that were read are known to have numbers: all up to there.
+    numbered: u32,
+    reads: Reads,
+}
+
+impl KeyRecords {
+    fn new(history: &History, key: KeyId) -> KeyRecords {
+        let mut span = ValueSpan::default();
+        for record in history.records.of_key(key).into_iter().flatten() {
+            span.add(record.value.as_integer());
+        }
+        KeyRecords {
+            lists: KeyLists {
+                key,
+                elements: Vec::new(),
+                order: Vec::new(),
+                longest: None,
+                longest_failed: None,
+                readers: Readers::default(),
+                numbering: Numbering::new(&span),
+            },
+            numbers: history.records.beside(key, &NONE),
+            numbered: 0,
+            reads: Reads::default(),
+        }
+    }
+
+    /// Takes in one of the operation's runs, by its place.
+    fn take_in(&mut self, history: &History, id: OpId, op: &Op, at: usize) {
+        let (runs, key) = (history.runs(op), &mut self.lists);
+        let run = &runs[at];
+        let numbers = arena::beside_run(&mut self.numbers, run);
+        // Others may have read the same elements: then all but the last, as a rule.
+        let (end, mut known) = (run.start + run.len, 0);
+        if run.kind == RunKind::Read && run.start <= self.numbered {
+            known = run.len.min(self.numbered - run.start) as usize;
+            self.numbered = end.max(self.numbered);
+        }
+        let records = history.records(run).iter().zip(&mut *numbers).skip(known);
+        for (record, number) in records.filter(|(_, number)| **number == NONE) {
+            let next = key.elements.len() as u32;
+            *number = key.numbering.number(record.value, next);
+            if *number == next {
+                key.elements.push(Element {
+                    value: record.value,
+                    writer: NONE,
+                    appends: 0,
+                    intermediate: false,
+                    possible: false,
+                    index: NONE,
+                });
+            }
+        }
+        self.reads.note(id, op, run, numbers.last().copied());
+        match run.kind {
+            RunKind::Append => {
+                let element = &mut key.elements[numbers[0] as usize];
+                element.appends += 1;
+                let possible = matches!(op.outcome, Outcome::Ok | Outcome::Info);
+                // What certainly did not happen wrote nothing that others see.
+                let tells = op.outcome != Outcome::Open && (possible || !element.possible);
+                if tells || element.writer == NONE {
+                    element.writer = id.0;
+                    element.possible = possible;
+                    let later = runs[at + 1..].iter();
+                    element.intermediate = later
+                        .into_iter()
+                        .any(|r| r.kind == RunKind::Append && r.key == run.key);
+                }
+            }
+            RunKind::Read => {
+                let possible = matches!(op.outcome, Outcome::Ok | Outcome::Info);
+                let known = match possible {
+                    true => key.longest.map(|(_, longest)| longest),
+                    false => key.longest_failed,
+                };
+                match possible {
+                    _ if !is_longer(history, run, known) => {}
+                    true => key.longest = Some((id, *run)),
+                    false => key.longest_failed = Some(*run),
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn settle(&mut self, history: &History) {
+        let longest = self.lists.longest.map(|(_, longest)| longest);
+        let failed = self.lists.longest_failed;
+        self.lists.longest_failed = failed.filter(|run| is_longer(history, run, longest));
+        let reads = std::mem::take(&mut self.reads);
+        self.lists.readers = reads.settle(self.lists.elements.len());
+        if let Some((_, run)) = self.lists.longest {
+            self.lists
+                .settle(arena::beside_run(&mut self.numbers, &run));
+        } else if let [single] = &self.lists.possible_appends()[..] {
+            self.lists.settle(&[*single]);
+        }
+    }
+}
+
+/// Whether a read shows more than another one, if there is any.
+fn is_longer(history: &History, read: &Run, other: Option<Run>) -> bool {
+    match other {
+        Some(other) if read.len == other.len => listed_later(history, read, &other),
+        other => read.len > other.map_or(0, |other| other.len),
+    }
+}
+
+/// Whether Clojure lists a read after another one of its length: of several longest reads, which
+/// contradict each other, Elle believes the last.
+fn listed_later(history: &History, read: &Run, other: &Run) -> bool {
+    let (read, other) = (history.records(read), history.records(other));
+    let place = |list: &[Record]| clojure::list_place(list.iter().map(|record| record.value));
+    read != other && place(read) > place(other)
+}
+
+impl KeyLists {
+    /// Elements that may be in the list although nobody has read it.
+    fn possible_appends(&self) -> Vec<u32> {
+        let numbers = 0..self.elements.len() as u32;
+        numbers
+            .filter(|&number| self.elements[number as usize].appends > 0)
+            .collect()
+    }
+
+    fn settle(&mut self, list: &[u32]) {
+        for &number in list {
+            let element = &mut self.elements[number as usize];
+            if element.index == NONE {
+                element.index = self.order.len() as u32;
+                self.order.push(number);
+            }
+        }
+    }
+
+    /// What stands before an element appended to this key: `Ok(None)` for the empty list. An
+    /// element that nobody read came after everything that was read.
+    #[must_use]
+    pub fn before(&self, number: u32) -> Option<u32> {
+        match self.elements[number as usize].index {
+            NONE => self.order.last().copied(),
+            0 => None,
+            index => Some(self.order[index as usize - 1]),
+        }
+    }
+}

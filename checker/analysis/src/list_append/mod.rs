@@ -1,0 +1,188 @@
+//! list-append: transactions over named lists, each a sequence of appends and reads (Kingsbury and
+//! Alvaro, "Elle", 2020). `--model list-append`.
+//!
+//! Every element is appended once, and a read returns the whole list, so the longest read of a key
+//! tells the order of its appends, and with it who depends on whom. Anomalies have Elle's names;
+//! which of them are forbidden follows from the consistency models that must hold ([`models`]).
+
+mod classes;
+pub use classes::ALL as ALL_CLASSES;
+mod dirty_update;
+mod g1;
+pub mod graph;
+pub mod index;
+mod internal;
+mod lost_update;
+pub mod models;
+mod orders;
+mod readers;
+#[cfg(test)]
+mod testing;
+
+use std::collections::BTreeSet;
+
+use checker_base::{CheckError, Options, parallel};
+use checker_history::History;
+
+use crate::cycles::elle;
+use crate::findings::{About, Details, Findings, Judge};
+use crate::kind::Kind;
+use graph::Clock;
+use index::Lists;
+
+/// What must hold, and what follows from that.
+#[derive(Debug)]
+pub struct Demand {
+    prohibited: BTreeSet<&'static str>,
+    /// The models, under their proper names. None where only anomalies were named.
+    pub models: Vec<&'static str>,
+    /// Anomalies that were named.
+    anomalies: Vec<&'static str>,
+}
+
+impl Demand {
+    /// What the options demand: the models and the anomalies that they name, and strict
+    /// serializability where they name neither.
+    ///
+    /// # Errors
+    /// [`CheckError::Usage`] for a model or an anomaly that does not exist.
+    pub fn new(options: &Options) -> Result<Demand, CheckError> {
+        let named = options.consistency_models.iter().map(|name| {
+            models::model(name).ok_or_else(|| {
+                let message =
+                    checker_base::suggest::unknown("consistency model", name, &models::names());
+                CheckError::Usage(message)
+            })
+        });
+        let mut held = named.collect::<Result<Vec<_>, _>>()?;
+        let anomalies = options.anomalies.iter().map(|name| models::anomaly(name));
+        let anomalies = anomalies.collect::<Result<Vec<_>, _>>()?;
+        if held.is_empty() && anomalies.is_empty() {
+            held.push("strong-serializable");
+        }
+        let mut prohibited = models::prohibited(&held);
+        prohibited.extend(models::implying(&anomalies.iter().copied().collect()));
+        Ok(Demand {
+            prohibited,
+            models: held,
+            anomalies,
+        })
+    }
+
+    /// What was demanded, in words: the models, or the anomalies where no model was named.
+    #[must_use]
+    pub fn named(&self, between: &str) -> String {
+        match self.models.is_empty() {
+            true => format!("no {}", self.anomalies.join(&format!("{between}no "))),
+            false => self.models.join(between),
+        }
+    }
+
+    /// The strongest models that nothing found contradicts, of those that were put to the test:
+    /// what takes an order that nobody asked to be kept was not looked for.
+    #[must_use]
+    pub fn standing(&self, found: &Findings) -> Vec<String> {
+        let all = || found.forbidden().chain(found.allowed());
+        let names = || all().map(|(kind, _)| kind.name());
+        let untested: &[&str] = match self.clock() {
+            Clock::None => &["-process", "-realtime"],
+            Clock::Process => &["-realtime"],
+            // Nothing tells which of these the order of a process alone would show.
+            Clock::Realtime if names().any(|name| name.ends_with("-realtime")) => &["-process"],
+            Clock::Realtime => &[],
+        };
+        let tested = |anomaly: &str| !untested.iter().any(|order| anomaly.ends_with(order));
+        let (weakest, stronger) = models::ruled_out(names());
+        models::standing_of(&(&weakest | &stronger), tested)
+    }
+
+    fn clock(&self) -> Clock {
+        let any = |suffix: &str| {
+            classes::ALL.iter().any(|class| {
+                let name = class.kind.name();
+                name.ends_with(suffix) && self.prohibited.contains(name)
+            })
+        };
+        match () {
+            () if any("-realtime") => Clock::Realtime,
+            () if any("-process") => Clock::Process,
+            () => Clock::None,
+        }
+    }
+}
+
+impl Judge for Demand {
+    fn allows(&self, kind: Kind, _: Option<About>) -> bool {
+        !self.prohibited.contains(kind.name())
+    }
+}
+
+/// Runs every analysis.
+#[must_use]
+pub fn run<'d>(history: &History, demand: &'d Demand, options: &Options) -> Findings<'d> {
+    find(&Lists::derive(history), demand, options)
+}
+
+/// Runs every analysis on facts that are known.
+#[must_use]
+pub fn find<'d>(lists: &Lists, demand: &'d Demand, options: &Options) -> Findings<'d> {
+    let none = || Findings::new(demand, options.limit);
+    let (cycles, mut findings) = parallel::both(
+        || {
+            let mut findings = none();
+            cycles(lists, demand, &mut findings);
+            findings
+        },
+        || {
+            let mut findings = none();
+            let first_failed = lists.first_failed();
+            internal::find(lists, &mut findings);
+            g1::find(lists, &first_failed, &mut findings);
+            orders::find(lists, &mut findings);
+            dirty_update::find(lists, &first_failed, &mut findings);
+            lost_update::find(lists, &mut findings);
+            phantoms(lists, &mut findings);
+            findings
+        },
+    );
+    findings.absorb(cycles);
+    findings
+}
+
+fn cycles(lists: &Lists, demand: &Demand, findings: &mut Findings) {
+    let Some(graph) = graph::build_if_cyclic(lists, demand.clock()) else {
+        return;
+    };
+    if graph.edges() == 0 {
+        findings.add_whole(Kind::EmptyTransactionGraph, 1, || {
+            Details::new(lists.history).finish()
+        });
+    }
+    let ops = lists.history.ops();
+    let timed =
+        (demand.clock() == Clock::Realtime).then(|| lists.txns().map(|(id, op)| (id.0, op)));
+    let cycles = elle::search(ops, &graph, classes::ALL, timed);
+    for cycle in cycles.named.into_iter().chain(cycles.exist) {
+        findings.add_whole(cycle.kind, 1, || graph::detail(lists, &cycle));
+    }
+}
+
+/// Elements appended twice, and elements read that nobody appended: where Elle refuses or stops.
+fn phantoms(lists: &Lists, findings: &mut Findings) {
+    for key in &lists.keys {
+        for element in &key.elements {
+            let kind = match element.appends {
+                1 => continue,
+                0 => Kind::UnwrittenRead,
+                _ => Kind::NonUniqueWrite,
+            };
+            findings.add(kind, key.key, || {
+                Details::new(lists.history)
+                    .key(key.key)
+                    .value(element.value)
+                    .op("writer", element.writer())
+                    .finish()
+            });
+        }
+    }
+}

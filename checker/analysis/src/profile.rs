@@ -1,0 +1,526 @@
+//! Profiles: which anomalies a configuration allows, and why, with the source of each row.
+//!
+//! A profile is a table over all types. The base table is `safe`: what a broker owes to producers
+//! with acks=all and idempotence where min.insync.replicas is at least 2. Every other profile says
+//! where it differs. `jepsen` allows exactly what jepsen.tests.kafka allows.
+
+mod table;
+
+pub use table::PROFILES;
+
+use checker_base::{CheckError, Options, SubVia};
+use checker_history::{Acks, History};
+
+use crate::facts::{Dialect, Facts};
+use crate::list_append::models;
+use crate::{About, Judge, Kind};
+
+/// When a type is allowed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Allowed {
+    /// Never.
+    Never,
+    /// Always.
+    Always,
+    /// Consumers were attached by subscription.
+    Subscribed,
+    /// The same, and a rebalance may have moved the consumer: it is not shown that none did.
+    Rebalanced,
+    /// Write dependencies were inferred from offsets (`--ww-deps`).
+    WriteDependencies,
+    /// It takes a write dependency (`--ww-deps`), or consumers read uncommitted records, by the
+    /// run's settings.
+    NotIsolated,
+    /// Producers were not idempotent, by the run's settings.
+    NotIdempotent,
+    /// A transaction sent it, and consumers read uncommitted records, by the run's settings.
+    ReadUncommitted,
+    /// The message was never delivered and left no hole, and its partition changed its leader (or
+    /// nobody sampled).
+    LeaderChangedUnread,
+    /// The partition changed its leader (or nobody sampled).
+    LeaderChanged,
+    /// The partition changed its leader (or nobody sampled), or a rebalance may have moved the
+    /// consumer.
+    LeaderChangedOrRebalanced,
+    /// The message was never delivered.
+    Unread,
+    /// Reads of polls were not asked to be snapshots (`--strict-reads`).
+    UnlessStrictReads,
+    /// A transaction sent it, by the protocol before KIP-890, which itself permits it: the run's
+    /// settings say `transaction-version` 0 or 1.
+    BeforeKip890,
+}
+
+impl Allowed {
+    /// In words, as `checker profiles` prints it.
+    #[must_use]
+    pub fn says(self) -> &'static str {
+        match self {
+            Allowed::Never => "forbidden",
+            Allowed::Always => "allowed",
+            Allowed::Subscribed => "allowed under subscribe",
+            Allowed::Rebalanced => "allowed where a rebalance may explain it",
+            Allowed::WriteDependencies => "allowed with --ww-deps",
+            Allowed::NotIsolated => "allowed with a write dependency, or under read_uncommitted",
+            Allowed::NotIdempotent => "allowed without idempotence",
+            Allowed::ReadUncommitted => "allowed under read_uncommitted",
+            Allowed::LeaderChangedUnread => "allowed if the leader changed and nobody read it",
+            Allowed::LeaderChanged => "allowed if the leader changed",
+            Allowed::LeaderChangedOrRebalanced => {
+                "allowed if the leader changed, or where a rebalance may explain it"
+            }
+            Allowed::Unread => "allowed if nobody read it",
+            Allowed::UnlessStrictReads => "allowed without --strict-reads",
+            Allowed::BeforeKip890 => "forbidden; the protocol's own before KIP-890",
+        }
+    }
+}
+
+/// How the clause of what the protocol itself permits begins in a verdict.
+pub const PROTOCOL: &str = "the protocol's own";
+
+/// One row of a profile.
+#[derive(Clone, Copy, Debug)]
+pub struct Clause {
+    /// The type.
+    pub kind: Kind,
+    /// Whether it is allowed.
+    pub allowed: Allowed,
+    /// What is promised, or why it is not.
+    pub why: &'static str,
+    /// Where that is written.
+    pub source: &'static str,
+}
+
+/// A table of clauses by name.
+#[derive(Clone, Copy, Debug)]
+pub struct Profile {
+    /// Its name.
+    pub name: &'static str,
+    /// For which runs it is.
+    pub says: &'static str,
+    differs: &'static [Clause],
+}
+
+impl Profile {
+    /// Whether it has anything to say of a type: jepsen.tests.kafka does not know ours.
+    #[must_use]
+    pub fn judges(&self, kind: Kind) -> bool {
+        self.name != "jepsen" || !kind.is_ours()
+    }
+
+    /// The clause for a type.
+    #[must_use]
+    pub fn clause(&self, kind: Kind) -> &'static Clause {
+        let own = self.differs.iter().find(|clause| clause.kind == kind);
+        let base = || table::SAFE.iter().find(|clause| clause.kind == kind);
+        own.or_else(base)
+            .expect("the base table has a row for every type")
+    }
+
+    /// The clause that a finding breaks, or that allows it, with its source. Where the profile has
+    /// an excuse that does not hold, that is said beside what is promised.
+    #[must_use]
+    pub fn explain(&self, kind: Kind, allowed: bool) -> String {
+        let clause = self.clause(kind);
+        if allowed || clause.allowed == Allowed::Never {
+            return format!("{} ({})", clause.why, clause.source);
+        }
+        let base = table::SAFE.iter().find(|clause| clause.kind == kind);
+        let base = base.unwrap_or(clause);
+        let promise = table::PROMISES.iter().find(|one| one.0 == base.allowed);
+        let (why, source) = promise.map_or((base.why, base.source), |one| (one.1, one.2));
+        if base.why == clause.why {
+            return format!("{why} ({source})");
+        }
+        let excuse = match clause.allowed {
+            Allowed::BeforeKip890 => "the protocol's own only before KIP-890",
+            other => other.says(),
+        };
+        format!("{why} ({source}); {excuse}")
+    }
+
+    /// The profile of that name.
+    ///
+    /// # Errors
+    /// [`CheckError::Usage`] with the nearest name.
+    pub fn named(name: &str) -> Result<&'static Profile, CheckError> {
+        PROFILES
+            .iter()
+            .find(|profile| profile.name == name)
+            .ok_or_else(|| {
+                let names: Vec<_> = PROFILES.iter().map(|profile| profile.name).collect();
+                CheckError::Usage(checker_base::suggest::unknown("profile", name, &names))
+            })
+    }
+
+    /// The profile that fits a history's own settings; `safe` where it has none. Those that excuse
+    /// a broker are never chosen (`one-copy`, `txn`): what they would allow is shown all the same,
+    /// with a word on them.
+    #[must_use]
+    pub fn fitting(history: &History) -> &'static Profile {
+        let name = match history.acks() {
+            Some(Acks::Nobody) => "at-most-once",
+            Some(Acks::Leader) => "acks1",
+            Some(Acks::All) | None => "safe",
+        };
+        PROFILES
+            .iter()
+            .find(|profile| profile.name == name)
+            .expect("these profiles exist")
+    }
+}
+
+/// A profile applied to one history: decides finding by finding.
+#[derive(Debug)]
+pub struct Bench {
+    /// The profile.
+    pub profile: &'static Profile,
+    /// Whose acknowledgement producers asked for: by the run's settings, or else by the profile.
+    pub acks: Acks,
+    subscribed: bool,
+    ww_deps: bool,
+    idempotent: bool,
+    reads_uncommitted: bool,
+    strict_reads: bool,
+    before_kip_890: bool,
+    insisted: Vec<Kind>,
+    /// By key. A key that is not there is one that nobody could be asked about yet.
+    leader_changed: Vec<Changed>,
+    compacts: bool,
+}
+
+impl Bench {
+    /// Reads off the history and the options what the profile's conditions ask.
+    ///
+    /// # Errors
+    /// [`CheckError::Usage`] for a profile or type that does not exist.
+    pub fn new(history: &History, options: &Options) -> Result<Bench, CheckError> {
+        let profile = match options.profile.as_str() {
+            "" => Profile::fitting(history),
+            name => Profile::named(name)?,
+        };
+        let insisted = options
+            .anomalies
+            .iter()
+            .map(|name| match Kind::named(name) {
+                Some(kind) => Ok(vec![kind]),
+                // Elle's names for several at once, such as G1.
+                None => models::anomaly(name).map(|anomaly| {
+                    let all = models::implying(&[anomaly].into()).into_iter();
+                    let kinds = all.filter_map(Kind::named);
+                    kinds.filter(|kind| profile.judges(*kind)).collect()
+                }),
+            });
+        let insisted: Vec<Vec<Kind>> = insisted.collect::<Result<_, _>>()?;
+        let insisted = insisted.concat();
+        if let Some(kind) = insisted.iter().find(|kind| !profile.judges(**kind)) {
+            return Err(CheckError::Usage(format!(
+                "`{}` is not looked for under --profile jepsen, which judges as jepsen.tests.kafka \
+                 does and by nothing else: leave out --profile, or this type",
+                kind.name()
+            )));
+        }
+        let acks = history.acks().unwrap_or(match profile.name {
+            "at-most-once" => Acks::Nobody,
+            "acks1" => Acks::Leader,
+            _ => Acks::All,
+        });
+        Ok(Bench {
+            profile,
+            acks,
+            subscribed: subscribed(history, options),
+            ww_deps: options.ww_deps,
+            idempotent: idempotent(history, acks),
+            reads_uncommitted: history.reads_uncommitted(),
+            strict_reads: options.strict_reads,
+            before_kip_890: before_kip_890(history),
+            insisted,
+            leader_changed: leader_changes(history),
+            compacts: history.compacts(),
+        })
+    }
+}
+
+/// What of a compacted log may be missing: a later record with its key took its place.
+const COMPACTED: [Kind; 7] = [
+    Kind::LostWrite,
+    Kind::Vanished,
+    Kind::PollSkip,
+    Kind::IntPollSkip,
+    Kind::Unseen,
+    Kind::TornTransaction,
+    Kind::CommittedOffsetOverrun,
+];
+
+impl Bench {
+    /// The same for a run that is still going on: whether a leader changed may be heard later.
+    #[must_use]
+    pub fn while_it_runs(mut self) -> Bench {
+        self.leader_changed.clear();
+        self
+    }
+
+    /// Whether a rebalance may have moved the consumer.
+    fn may_have_moved(&self, about: Option<About>) -> bool {
+        self.subscribed && !about.is_some_and(|about| about.inexcusable)
+    }
+
+    /// Whether the protocol itself may abort a transaction that is committed then: messages may be
+    /// missing that nobody was ever given.
+    #[must_use]
+    pub fn excuses_aborts(&self) -> bool {
+        self.before_kip_890 && self.profile.name == "txn"
+    }
+
+    /// Whether findings of that type may be the work of compaction: a history does not say which
+    /// records share a key.
+    #[must_use]
+    pub fn may_be_compacted(&self, kind: Kind) -> bool {
+        self.compacts && COMPACTED.contains(&kind) && self.profile.name != "jepsen"
+    }
+
+    /// What a finding breaks, or what allows it: as [`Profile::explain`], but where somebody asked
+    /// for its type, that is why it is forbidden.
+    #[must_use]
+    pub fn explain(&self, kind: Kind, allowed: bool) -> String {
+        match !allowed && self.insisted.contains(&kind) {
+            true => "--anomalies forbids it, whatever the profile says".to_owned(),
+            false => self.profile.explain(kind, allowed),
+        }
+    }
+}
+
+impl Judge for Bench {
+    fn allows(&self, kind: Kind, about: Option<About>) -> bool {
+        if self.insisted.contains(&kind) {
+            return false;
+        }
+        if self.may_be_compacted(kind) {
+            return true;
+        }
+        let changed = about.and_then(|about| self.leader_changed.get(about.key.at()));
+        let changed = changed.is_none_or(|changed| match changed {
+            Changed::Known(changed) => *changed,
+            Changed::Before(heard) => about.is_some_and(|about| about.stored < *heard),
+        });
+        let read = about.is_some_and(|about| about.was_read);
+        match self.profile.clause(kind).allowed {
+            Allowed::Never => false,
+            Allowed::Always => true,
+            Allowed::Subscribed => self.subscribed,
+            Allowed::Rebalanced => self.may_have_moved(about),
+            Allowed::LeaderChangedOrRebalanced => changed || self.may_have_moved(about),
+            Allowed::WriteDependencies => self.ww_deps,
+            Allowed::NotIsolated => !about.is_some_and(|about| about.inexcusable),
+            Allowed::NotIdempotent => !self.idempotent || about.is_some_and(|about| about.renewed),
+            Allowed::ReadUncommitted => {
+                self.reads_uncommitted && about.is_none_or(|about| about.transactional)
+            }
+            Allowed::LeaderChangedUnread => {
+                changed && !read && !about.is_some_and(|about| about.inexcusable)
+            }
+            Allowed::LeaderChanged => changed,
+            Allowed::Unread => !read,
+            Allowed::UnlessStrictReads => !self.strict_reads,
+            Allowed::BeforeKip890 => {
+                self.before_kip_890 && about.is_some_and(|about| about.transactional)
+            }
+        }
+    }
+}
+
+/// Whether producers were idempotent, by the run's settings: where they do not say, they were.
+/// `enable.idempotence` takes acks=all.
+fn idempotent(history: &History, acks: Acks) -> bool {
+    let on = history.config.get("idempotence");
+    acks == Acks::All && on.is_none_or(|on| on.as_bool() != Some(false))
+}
+
+/// Whether the run's settings say that transactions have no epoch of their own (KIP-890).
+#[must_use]
+pub fn before_kip_890(history: &History) -> bool {
+    let version = history.config.get("transaction-version");
+    version
+        .and_then(serde_json::Value::as_u64)
+        .is_some_and(|version| version < 2)
+}
+
+/// How consumers were attached: by the options, the settings, or what they did.
+fn subscribed(history: &History, options: &Options) -> bool {
+    if !options.sub_via.is_empty() {
+        return options.sub_via.contains(&SubVia::Subscribe);
+    }
+    match history.config.get("sub-via") {
+        Some(via) => via.to_string().contains("subscribe") || history.has_members(),
+        None => history
+            .ops()
+            .iter()
+            .any(|op| op.function == checker_history::Function::Subscribe),
+    }
+}
+
+/// Whether a partition changed its leader.
+#[derive(Clone, Copy, Debug)]
+enum Changed {
+    /// It did, or did not.
+    Known(bool),
+    /// At most before the event at which its epoch was heard of first: a new log's is 0.
+    Before(u32),
+}
+
+/// By key: whether two epochs were seen, or may have been before anybody asked. A history without
+/// samples cannot say, and is believed.
+fn leader_changes(history: &History) -> Vec<Changed> {
+    // The first epoch and when it was heard of, and whether there were others.
+    let mut epochs: Vec<Option<(i64, u32, bool)>> = vec![None; history.keys().len()];
+    for sample in &history.samples {
+        if let Some(epoch) = sample.epoch {
+            let heard = history.op(sample.op).completed.seq;
+            let slot = &mut epochs[sample.key.at()];
+            let (first, _, several) = slot.get_or_insert((epoch, heard, false));
+            *several |= *first != epoch;
+        }
+    }
+    let changed = epochs.into_iter().map(|epochs| match epochs {
+        None | Some((_, _, true)) => Changed::Known(true),
+        Some((1.., heard, _)) => Changed::Before(heard),
+        Some(_) => Changed::Known(false),
+    });
+    changed.collect()
+}
+
+impl Dialect {
+    /// The dialect that a profile speaks.
+    #[must_use]
+    pub fn of(bench: &Bench) -> Dialect {
+        if bench.profile.name == "jepsen" {
+            Dialect::Jepsen
+        } else {
+            Dialect::Own
+        }
+    }
+}
+
+impl<'h> Facts<'h> {
+    /// Derives them as a profile wants them: by its definitions, and with its `acks` where the
+    /// history does not say.
+    #[must_use]
+    pub fn judged_by(history: &'h History, bench: &Bench) -> Facts<'h> {
+        let mut facts = Facts::derive(history, Dialect::of(bench));
+        facts.acks = bench.acks;
+        facts.excuses_aborts = bench.excuses_aborts();
+        facts
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::facts::Facts;
+    use crate::testing;
+
+    #[test]
+    fn every_profile_has_one_row_for_every_type() {
+        for kind in Kind::of_logs() {
+            let rows = table::SAFE
+                .iter()
+                .filter(|clause| clause.kind == kind)
+                .count();
+            assert_eq!(rows, 1, "{}", kind.name());
+        }
+        for profile in PROFILES {
+            for kind in Kind::of_logs() {
+                let clause = profile.clause(kind);
+                assert!(!clause.why.is_empty() && !clause.source.is_empty());
+            }
+        }
+    }
+
+    /// What a profile forbids in a script.
+    fn forbidden(profile: &str, text: &str) -> Vec<&'static str> {
+        let history = checker_history::script::script(text);
+        let options = Options {
+            profile: profile.to_owned(),
+            ..Options::default()
+        };
+        let bench = Bench::new(&history, &options).expect("it exists");
+        let facts = Facts::judged_by(&history, &bench);
+        testing::names(&crate::run(&facts, &bench, &options).0)
+    }
+
+    fn forbidden_at_acks_1(text: &str) -> Vec<&'static str> {
+        forbidden("acks1", text)
+    }
+
+    #[test]
+    fn what_follows_from_an_excused_loss_is_excused_with_it() {
+        // The second transaction was aborted by a delayed end of the first (KAFKA-17754).
+        let version = |version: u8| {
+            format!(
+                r#"{{"process":"sampler","type":"ok","f":"config","value":{{"transaction-version":{version}}}}}"#
+            )
+        };
+        let aborted = "
+            0 ok txn x=1@0
+            0 ok txn x=2@2
+            0 ok txn x=3@4
+            1 ok poll x:1@0,3@4
+            2 ok poll x:1@0
+            2 ok poll x:3@4
+        ";
+        let told = |of: u8| forbidden("txn", &format!("{}{aborted}", version(of)));
+        assert_eq!(told(1), ["lost-write"; 0]);
+        assert_eq!(told(2), ["lost-write", "poll-skip", "int-poll-skip"]);
+
+        // A consumer that is ahead of what is left begins anew.
+        let truncated = "
+            0 ok send x=1@0 x=2@1
+            1 ok poll x:1@0,2@1
+            sample x hw=2 epoch=1 leader=1 asked=1
+            sample x hw=1 epoch=2 leader=2 asked=2
+            1 ok poll x:1@0
+        ";
+        assert_eq!(forbidden("one-copy", truncated), [""; 0]);
+        let same_leader = truncated.replace("epoch=2 leader=2 asked=2", "epoch=0");
+        let same_leader = same_leader.replace("epoch=1", "epoch=0");
+        let found = forbidden("one-copy", &same_leader);
+        assert!(found.contains(&"nonmonotonic-poll"), "{found:?}");
+    }
+
+    #[test]
+    fn at_acks_1_messages_may_be_sent_again_behind_later_ones() {
+        let sent_again = "
+            0 ok send x=1@1 x=2@0
+            1 ok poll x:2@0,1@1
+            sample x hw=2 epoch=0
+        ";
+        assert_eq!(forbidden_at_acks_1(sent_again), [""; 0]);
+        assert_eq!(forbidden("safe", sent_again), ["int-nonmonotonic-send"]);
+    }
+
+    #[test]
+    fn at_acks_1_an_election_excuses_what_nobody_was_given() {
+        // Nobody asked before the first leader was gone; but a new log begins with epoch 0.
+        let replaced = "
+            0 ok send x=1@0
+            0 ok send x=2@0
+            1 ok poll x:2@0
+            sample x hw=1 epoch=1
+        ";
+        assert_eq!(forbidden_at_acks_1(replaced), [""; 0]);
+        let same_leader = replaced.replace("epoch=1", "epoch=0");
+        let found = forbidden_at_acks_1(&same_leader);
+        assert!(found.contains(&"inconsistent-offsets"), "{found:?}");
+        let delivered = format!("{replaced}\n2 ok poll x:1@0");
+        assert_eq!(forbidden_at_acks_1(&delivered), ["inconsistent-offsets"]);
+    }
+
+    #[test]
+    fn an_unknown_profile_is_a_usage_error_with_the_nearest_name() {
+        let error = Profile::named("save").expect_err("there is none");
+        assert!(error.to_string().contains("`safe`"), "{error}");
+        assert_eq!(error.exit_code(), 64);
+    }
+}

@@ -1,0 +1,362 @@
+//! Answers to `list-offsets` by key, in real-time order, and when one of them may be excused.
+//!
+//! What an answer proves is decided by order alone, never by a threshold of time: something
+//! *completed* before the answer was *asked for*. And an answer may come from a deposed leader that
+//! has not heard of its successor yet: see [`KeyAnswers::speaks_for_leader`].
+
+use checker_history::{History, KeyId, OpId, Sample};
+
+/// One answer with its place in real time.
+#[derive(Clone, Copy, Debug)]
+pub struct Answer {
+    /// What was answered.
+    pub sample: Sample,
+    /// When it was asked for.
+    pub invoked: u32,
+    /// When it arrived.
+    pub completed: u32,
+}
+
+impl Answer {
+    /// Whether a broker answered that names another one as the leader: its watermark lags.
+    #[must_use]
+    pub fn is_of_follower(&self) -> bool {
+        let both = self.sample.asked.zip(self.sample.leader);
+        both.is_some_and(|(asked, leader)| asked != leader)
+    }
+}
+
+/// The answers for one key, in the order in which they arrived.
+#[derive(Debug, Default)]
+pub struct KeyAnswers {
+    /// All of them.
+    pub answers: Vec<Answer>,
+    /// The highest log start in any of them.
+    pub log_start: Option<i64>,
+    /// Records may be deleted, by the run's settings or because nobody knows them.
+    pub deletes: bool,
+    /// Records are deleted, by the run's settings or by a client.
+    expires: bool,
+    /// When every broker was killed and started again, for the last time.
+    pub restarted: Option<u32>,
+    /// The run was cut off: a successor may have had no time to answer.
+    cut_off: bool,
+    /// The highest epoch in any of them.
+    pub highest_epoch: Option<i64>,
+    /// The highest high watermark in any of them.
+    pub highest_watermark: Option<i64>,
+    /// Whether a higher epoch arrived before each answer.
+    outdated: Vec<bool>,
+    /// The next answer of a higher epoch after each; the number of answers where none follows.
+    next_higher: Vec<u32>,
+    /// The highest log start up to each answer.
+    start_until: Vec<Option<i64>>,
+    /// Each answer of the highest epoch: when it or one before it was asked for at the latest, and
+    /// its position.
+    last_leader: Vec<(u32, u32)>,
+}
+
+/// The answers by key.
+#[derive(Debug, Default)]
+pub struct Watermarks {
+    keys: Vec<KeyAnswers>,
+}
+
+impl Watermarks {
+    /// Sorts a history's samples by key.
+    #[must_use]
+    pub fn collect(history: &History) -> Watermarks {
+        let mut keys: Vec<KeyAnswers> = Vec::new();
+        keys.resize_with(history.keys().len(), KeyAnswers::default);
+        for &sample in &history.samples {
+            let op = history.op(sample.op);
+            let (invoked, completed) = (op.invoked.seq, op.completed.seq);
+            let key = &mut keys[sample.key.at()];
+            key.answers.push(Answer {
+                sample,
+                invoked,
+                completed,
+            });
+            key.log_start = key.log_start.max(sample.log_start);
+            key.highest_epoch = key.highest_epoch.max(sample.epoch);
+            key.highest_watermark = key.highest_watermark.max(sample.high_watermark);
+        }
+        let expires = history.expires_records();
+        let (deletes, cut_off) = (history.deletes_records(), history.cut_off());
+        let restarts = history.restarts();
+        let restarted = restarts.map(|(from, to)| to.unwrap_or(from)).max();
+        for key in &mut keys {
+            key.deletes = deletes;
+            key.expires = expires;
+            key.cut_off = cut_off;
+            key.restarted = restarted;
+            key.compare_epochs();
+            key.note_starts();
+        }
+        Watermarks { keys }
+    }
+
+    /// The answers for one key.
+    #[must_use]
+    pub fn of(&self, key: KeyId) -> &KeyAnswers {
+        &self.keys[key.at()]
+    }
+
+    /// Every key that was asked for.
+    pub fn iter(&self) -> impl Iterator<Item = (KeyId, &KeyAnswers)> {
+        let keys = self
+            .keys
+            .iter()
+            .enumerate()
+            .filter(|(_, key)| !key.answers.is_empty());
+        keys.map(|(at, key)| (KeyId(at as u32), key))
+    }
+}
+
+impl KeyAnswers {
+    /// Below which offset records may have been deleted by the event `moment`: the highest log
+    /// start in any answer before it. Where records may be deleted after a while the deletion may
+    /// be younger than those, and is bounded by the next answer of the last leader; without one, in
+    /// a run that is known to delete records, anything may be gone. Where the run's settings delete
+    /// nothing, a log start that rises later explains nothing: it may be the loss itself.
+    #[must_use]
+    pub fn deleted_below(&self, moment: u32) -> Option<i64> {
+        let after = self.last_leader.partition_point(|&(at, _)| at <= moment);
+        let asked_after = self.last_leader.get(after);
+        if self.expires && asked_after.is_none() {
+            return Some(i64::MAX);
+        }
+        let answered_before = |answer: &Answer| answer.completed < moment;
+        let until = match self.deletes {
+            true => asked_after.map_or(self.answers.len(), |&(_, position)| position as usize + 1),
+            false => self.answers.partition_point(answered_before),
+        };
+        self.start_until[..until].last().copied().flatten()
+    }
+
+    /// An answer that the log begins above an offset, asked for after a moment: the first that said
+    /// so, or the last of all.
+    #[must_use]
+    pub fn begins_above(&self, offset: i64, moment: u32) -> Option<&Answer> {
+        let first = self
+            .start_until
+            .partition_point(|&start| start <= Some(offset));
+        let two = [self.answers.get(first), self.answers.last()];
+        let mut two = two.into_iter().flatten();
+        two.find(|answer| answer.sample.log_start > Some(offset) && answer.invoked > moment)
+    }
+
+    /// How often an answer, completed before the event `until`, named a higher leader epoch than
+    /// all before it.
+    #[must_use]
+    pub fn epochs_begun(&self, until: u32) -> u64 {
+        let mut known = None;
+        let mut begun = 0;
+        let answers = self.answers.iter().filter(|a| a.completed < until);
+        for epoch in answers.filter_map(|answer| answer.sample.epoch) {
+            begun += u64::from(known.is_some_and(|known| epoch > known));
+            known = known.max(Some(epoch));
+        }
+        begun
+    }
+
+    /// Whether the answer at that position, whose watermark does not cover `offset`, speaks for the
+    /// leader of its time. It does not if it has no epoch or is a follower's; if a higher epoch was
+    /// seen before it; or if one is seen after it before the same epoch's leader shows that it does
+    /// cover the offset.
+    /// (A deposed leader may go on answering for as long as nobody tells it, and its successor may
+    /// be slow to answer: so not the very next answer counts, but the next one that decides. A
+    /// leader that covers the offset later, in its own epoch, was its leader all along. Where the
+    /// run was cut off, the lack of a successor decides nothing.)
+    #[must_use]
+    pub fn speaks_for_leader(&self, position: usize, offset: i64) -> bool {
+        let answer = &self.answers[position];
+        let Some(epoch) = answer.sample.epoch else {
+            return false;
+        };
+        if self.outdated[position] || answer.is_of_follower() {
+            return false;
+        }
+        let successor = self.next_higher[position] as usize;
+        if successor == self.answers.len() && !self.cut_off {
+            return true;
+        }
+        self.answers[position + 1..successor].iter().any(|later| {
+            let watermark = later.sample.high_watermark;
+            later.sample.epoch == Some(epoch)
+                && watermark.is_some_and(|watermark| watermark > offset)
+                && later.invoked > answer.completed
+        })
+    }
+
+    /// What [`KeyAnswers::deleted_below`] looks up: once, for there may be as many who ask as
+    /// answers.
+    fn note_starts(&mut self) {
+        let (mut start, mut asked) = (None, 0);
+        for (position, answer) in (0..).zip(&self.answers) {
+            start = start.max(answer.sample.log_start);
+            self.start_until.push(start);
+            if answer.sample.epoch == self.highest_epoch {
+                asked = asked.max(answer.invoked);
+                self.last_leader.push((asked, position));
+            }
+        }
+    }
+
+    /// Who was outdated when, and by whom: once, so that no answer is compared with all others.
+    fn compare_epochs(&mut self) {
+        let mut highest = None;
+        let mut waiting: Vec<u32> = Vec::new(); // Their epochs do not grow.
+        self.next_higher = vec![self.answers.len() as u32; self.answers.len()];
+        for (at, answer) in self.answers.iter().enumerate() {
+            let epoch = answer.sample.epoch;
+            self.outdated.push(epoch < highest);
+            highest = highest.max(epoch);
+            while let Some(&before) = waiting.last()
+                && self.answers[before as usize].sample.epoch < epoch
+            {
+                self.next_higher[before as usize] = at as u32;
+                waiting.pop();
+            }
+            waiting.push(at as u32);
+        }
+    }
+
+    /// Calls `judge` for each answer, with all answers that arrived before it was asked for.
+    pub fn after_settled<'a>(&'a self, mut judge: impl FnMut(&'a Answer, &[&'a Answer])) {
+        let mut by_invocation: Vec<&Answer> = self.answers.iter().collect();
+        if !by_invocation.is_sorted_by_key(|answer| answer.invoked) {
+            by_invocation.sort_by_key(|answer| answer.invoked);
+        }
+        let mut settled = Vec::new();
+        let mut arriving = self.answers.iter().peekable();
+        for answer in by_invocation {
+            while let Some(earlier) = arriving.next_if(|other| other.completed < answer.invoked) {
+                settled.push(earlier);
+            }
+            judge(answer, &settled);
+        }
+    }
+}
+
+/// The highest offset of each key known at each moment, as far as answers can tell moments apart.
+#[derive(Debug)]
+pub struct Frontiers {
+    /// When answers were asked for, ascending.
+    asked: Vec<u32>,
+    /// How many of them were asked for up to now.
+    passed: usize,
+    /// By key: steps (moment, offset, by which operation).
+    steps: Vec<Vec<(u32, i64, OpId)>>,
+}
+
+impl Frontiers {
+    /// Nothing is known yet.
+    #[must_use]
+    pub fn new(watermarks: &Watermarks) -> Frontiers {
+        let answers = watermarks.keys.iter().flat_map(|key| &key.answers);
+        let mut asked: Vec<u32> = answers.map(|answer| answer.invoked).collect();
+        asked.sort_unstable();
+        asked.dedup();
+        Frontiers {
+            asked,
+            passed: 0,
+            steps: vec![Vec::new(); watermarks.keys.len()],
+        }
+    }
+
+    /// From `moment` on (moments must not go back), `offset` is known to be in the log.
+    pub fn advance(&mut self, key: KeyId, moment: u32, offset: i64, op: OpId) {
+        let known = self.steps[key.at()].last();
+        if known.is_some_and(|&(_, highest, _)| highest >= offset) {
+            return;
+        }
+        while self
+            .asked
+            .get(self.passed)
+            .is_some_and(|&asked| asked <= moment)
+        {
+            self.passed += 1;
+        }
+        let asked_last = self.passed.checked_sub(1).map(|at| self.asked[at]);
+        let steps = &mut self.steps[key.at()];
+        match steps.last_mut() {
+            // Whoever can see the step before can see this one.
+            Some(last) if asked_last.is_none_or(|asked| asked <= last.0) => {
+                *last = (moment, offset, op);
+            }
+            _ => steps.push((moment, offset, op)),
+        }
+    }
+
+    /// The highest offset of a key known strictly before a moment at which an answer was asked
+    /// for, and by which operation.
+    #[must_use]
+    pub fn before(&self, key: KeyId, moment: u32) -> Option<(i64, OpId)> {
+        let steps = &self.steps[key.at()];
+        let after = steps.partition_point(|&(at, _, _)| at < moment);
+        steps[..after].last().map(|&(_, offset, op)| (offset, op))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use checker_history::script::script;
+
+    /// What [`KeyAnswers::deleted_below`] says, answer by answer.
+    fn by_definition(key: &KeyAnswers, moment: u32) -> Option<i64> {
+        let after =
+            |answer: &Answer| answer.invoked > moment && answer.sample.epoch == key.highest_epoch;
+        if key.expires && !key.answers.iter().any(after) {
+            return Some(i64::MAX);
+        }
+        let until = match key.deletes {
+            true => key.answers.iter().position(after).map(|at| at + 1),
+            false => key
+                .answers
+                .iter()
+                .position(|answer| answer.completed >= moment),
+        };
+        let known = key.answers.iter().take(until.unwrap_or(key.answers.len()));
+        known.filter_map(|answer| answer.sample.log_start).max()
+    }
+
+    proptest! {
+        #[test]
+        fn what_may_be_deleted_is_looked_up(
+            answers in proptest::collection::vec((0usize..4, 0i64..9, 0i64..4), 0..12),
+            settings in prop::sample::select(vec![
+                "{}",
+                r#"{"topic-config":{}}"#,
+                r#"{"topic-config":{"retention.ms":0}}"#,
+            ]),
+        ) {
+            let event = |process: usize, kind: &str, value: String| format!(
+                r#"{{"process":{process},"type":"{kind}","f":"list-offsets","value":{value}}}"#
+            );
+            let mut lines = vec![format!(
+                r#"{{"process":"sampler","type":"ok","f":"config","value":{settings}}}"#
+            )];
+            let mut waiting: [Option<String>; 4] = Default::default();
+            for (process, start, epoch) in answers {
+                lines.extend(waiting[process].take().map(|value| event(process, "ok", value)));
+                lines.push(event(process, "invoke", "null".to_owned()));
+                waiting[process] = Some(format!(
+                    r#"{{"x":{{"log-start":{start},"lso":9,"high-watermark":9,"epoch":{epoch}}}}}"#
+                ));
+            }
+            for (process, value) in waiting.into_iter().enumerate() {
+                lines.extend(value.map(|value| event(process, "ok", value)));
+            }
+            let history = script(&lines.join("\n"));
+            for (_, key) in Watermarks::collect(&history).iter() {
+                for moment in 0..=history.events {
+                    prop_assert_eq!(key.deleted_below(moment), by_definition(key, moment));
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! "Did you mean": the nearest of a few names.
+
+/// Names told, at most.
+const LISTED: usize = 80;
+
+/// `what` has no `name`; says which ones there are, the nearest first.
+#[must_use]
+pub fn unknown(what: &str, name: &str, names: &[&str]) -> String {
+    let mut all = names[..names.len().min(LISTED)].join(", ");
+    if names.len() > LISTED {
+        all += &format!(" and {} more", names.len() - LISTED);
+    }
+    match nearest(name, names.iter().copied()) {
+        Some(known) => format!("there is no {what} `{name}`: did you mean `{known}`? ({all})"),
+        None => format!("there is no {what} `{name}`; there are: {all}"),
+    }
+}
+
+/// The name that is nearest to `given`, if one is near enough to be meant; without regard to case.
+#[must_use]
+pub fn nearest<'a>(given: &str, names: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    let names = names.into_iter().map(|name| (distance(given, name), name));
+    names
+        .filter(|(distance, name)| *distance <= 1 + name.len() / 3)
+        .min_by_key(|(distance, _)| *distance)
+        .map(|(_, name)| name)
+}
+
+/// Levenshtein's distance with swaps of neighbours counted once, in characters.
+pub fn distance(a: &str, b: &str) -> usize {
+    let (a, b) = (a.to_lowercase(), b.to_lowercase());
+    let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());
+    let mut rows: Vec<Vec<usize>> = vec![(0..=b.len()).collect()];
+    for i in 1..=a.len() {
+        let mut row = vec![i];
+        for j in 1..=b.len() {
+            let differs = usize::from(a[i - 1] != b[j - 1]);
+            let above = &rows[i - 1];
+            let mut best = (above[j] + 1)
+                .min(row[j - 1] + 1)
+                .min(above[j - 1] + differs);
+            if i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1] {
+                best = best.min(rows[i - 2][j - 2] + 1);
+            }
+            row.push(best);
+        }
+        rows.push(row);
+    }
+    rows[a.len()][b.len()]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_nearest_name_or_all_of_them() {
+        assert_eq!(distance("kitten", "sitting"), 3);
+        let names = ["safe", "acks1", "at-most-once"];
+        assert!(unknown("profile", "ack1", &names).contains("did you mean `acks1`?"));
+        assert!(unknown("profile", "zzz", &names).starts_with("there is no profile `zzz`; there"));
+    }
+
+    #[test]
+    fn typos_are_understood_and_other_words_are_not() {
+        let names = ["partition", "kill", "pause", "delay-watermark", "none"];
+        assert_eq!(nearest("partiton", names), Some("partition"));
+        assert_eq!(nearest("Klil", names), Some("kill"));
+        assert_eq!(nearest("delay-watermarks", names), Some("delay-watermark"));
+        assert_eq!(nearest("volcano", names), None);
+    }
+}

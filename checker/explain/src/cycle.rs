@@ -1,0 +1,353 @@
+//! A cycle as a picture: operations on a circle, an arrow for each step, the steps below in words.
+
+use checker_analysis::Kind;
+use checker_base::text::{clip_middle, people};
+use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Point, Scene, Shape, Words, font};
+use serde_json::Value as Json;
+
+use crate::Step;
+use crate::operations::{Operations, function, outcome};
+use crate::steps::{numbers, short};
+
+const WIDTH: f64 = 1000.0;
+const MARGIN: f64 = 28.0;
+const TOP: f64 = 64.0;
+/// Size of an operation's box.
+const BOX: (f64, f64) = (210.0, 48.0);
+/// So many have room on a circle; more stand in two columns, down on the right and up on the left.
+const ON_A_CIRCLE: usize = 8;
+/// Between two in a column.
+const STEP: f64 = 92.0;
+/// Of more than so many, those in the middle are left out.
+const DRAWN: usize = 20;
+const LINE: f64 = 17.0;
+
+/// What stands on the cycle.
+#[derive(Clone, Copy)]
+enum Node {
+    /// The n-th operation, from 0.
+    Operation(usize),
+    /// So many, left out.
+    More(usize),
+}
+
+/// All operations of a cycle, or its beginning and its end.
+fn nodes(count: usize) -> Vec<Node> {
+    let all = (0..count).map(Node::Operation);
+    if count <= DRAWN {
+        return all.collect();
+    }
+    let before = DRAWN / 2;
+    let after = count - (DRAWN - before - 1);
+    let more = [Node::More(after - before)];
+    let end = all.clone().skip(after);
+    all.take(before).chain(more).chain(end).collect()
+}
+
+/// Where nodes stand: the middle of each, the middle of all, and the lowest edge.
+struct Layout {
+    places: Vec<Point>,
+    centre: Point,
+    bottom: f64,
+}
+
+impl Layout {
+    fn new(count: usize) -> Layout {
+        match count <= ON_A_CIRCLE {
+            true => Layout::circle(count),
+            false => Layout::columns(count),
+        }
+    }
+
+    fn circle(count: usize) -> Layout {
+        let radius = (count as f64 * 46.0).clamp(105.0, 300.0);
+        // Three stand closest to each other beside each other: their words need room between them.
+        let stretch = if count == 3 { 2.6 } else { 1.5 };
+        let wide = (radius * stretch).min(WIDTH / 2.0 - BOX.0 / 2.0 - MARGIN - 50.0);
+        let centre = (WIDTH / 2.0, TOP + BOX.1 + radius);
+        let place = |at: usize| -> Point {
+            // The first stands on top.
+            let turn = std::f64::consts::TAU * at as f64 / count as f64;
+            let angle = turn - std::f64::consts::FRAC_PI_2;
+            (
+                centre.0 + wide * angle.cos(),
+                centre.1 + radius * angle.sin(),
+            )
+        };
+        Layout {
+            places: (0..count).map(place).collect(),
+            centre,
+            bottom: centre.1 + radius + BOX.1,
+        }
+    }
+
+    fn columns(count: usize) -> Layout {
+        let right = count.div_ceil(2);
+        let rows = right as f64;
+        let top = TOP + BOX.1;
+        let apart = BOX.0 / 2.0 + 45.0;
+        let place = |at: usize| -> Point {
+            let (x, row) = match at < right {
+                true => (WIDTH / 2.0 + apart, at as f64),
+                // An odd one out: the last column is spread over the same height.
+                false => {
+                    let up = (count - 1 - at) as f64;
+                    let spread = (rows - 1.0) / ((count - right) as f64 - 1.0).max(1.0);
+                    (WIDTH / 2.0 - apart, up * spread)
+                }
+            };
+            (x, top + row * STEP)
+        };
+        Layout {
+            places: (0..count).map(place).collect(),
+            centre: (WIDTH / 2.0, top + (rows - 1.0) * STEP / 2.0),
+            bottom: top + (rows - 1.0) * STEP + BOX.1,
+        }
+    }
+}
+
+/// Draws the cycle.
+pub fn picture(kind: Kind, operations: &Operations, detail: &Json, steps: &[Step]) -> Scene {
+    let cycle = numbers(detail.get("cycle"));
+    // The last one is the first again.
+    let count = cycle.len().saturating_sub(1);
+    let nodes = nodes(count);
+    let layout = Layout::new(nodes.len());
+    let told = layout.bottom + 22.0;
+    let wrapped: Vec<Vec<String>> = steps.iter().map(|step| wrap(&step.says)).collect();
+    let lines: usize = wrapped.iter().map(Vec::len).sum();
+    let mut scene = Scene {
+        size: (WIDTH, told + lines as f64 * LINE + MARGIN),
+        summary: format!("{}: a cycle of {count} operations", kind.name()),
+        ..Scene::default()
+    };
+    ground(&mut scene);
+    let title = format!("{}: orders that contradict each other", kind.name());
+    scene.words((MARGIN, 34.0), title, Words::TITLE.sized(16.0));
+    let labels = detail.get("steps").and_then(Json::as_array);
+    for (at, &place) in layout.places.iter().enumerate() {
+        let to = (at + 1) % nodes.len();
+        // Beside those that are left out stands the relation to the nearest of them.
+        let step = match (nodes[at], nodes[to]) {
+            (Node::Operation(at), _) => at,
+            (_, Node::Operation(next)) => (next + count - 1) % count,
+            _ => continue,
+        };
+        let label = labels.and_then(|steps| steps.get(step));
+        let ends = (place, layout.places[to]);
+        let bend = match nodes.len() {
+            2 => Bend {
+                bow: 70.0,
+                label: 8.0,
+            },
+            // From one column to the other, words stand above or below the boxes.
+            count if count > ON_A_CIRCLE && place.1 == ends.1.1 => Bend {
+                bow: 10.0,
+                label: 26.0,
+            },
+            _ => Bend {
+                bow: 24.0,
+                label: 8.0,
+            },
+        };
+        arrow(&mut scene, ends, layout.centre, bend, label);
+    }
+    for (&node, &place) in nodes.iter().zip(&layout.places) {
+        match node {
+            Node::Operation(at) => draw_node(&mut scene, operations, cycle[at], at, place),
+            Node::More(more) => {
+                let text = format!("{more} more operations");
+                scene.words(place, text, Words::SMALL.anchored(Anchor::Middle));
+            }
+        }
+    }
+    let mut y = told;
+    for line in wrapped.iter().flatten() {
+        scene.words(
+            (MARGIN, y),
+            line.as_str(),
+            Words::SMALL.inked(Ink::Text).sized(12.5),
+        );
+        y += LINE;
+    }
+    scene
+}
+
+/// The ground behind everything, so that a picture is the same on any page.
+pub fn ground(scene: &mut Scene) {
+    let all = Frame {
+        x: 0.0,
+        y: 0.0,
+        w: scene.size.0,
+        h: scene.size.1,
+    };
+    scene.plot = all;
+    scene.fixed(Shape::Rect(all, Fill::plain(Ink::Ground, 1.0)));
+}
+
+fn draw_node(scene: &mut Scene, operations: &Operations, index: i64, at: usize, (x, y): Point) {
+    let frame = Frame {
+        x: x - BOX.0 / 2.0,
+        y: y - BOX.1 / 2.0,
+        w: BOX.0,
+        h: BOX.1,
+    };
+    scene.fixed(Shape::Rect(frame, Fill::plain(Ink::Ground, 1.0)));
+    scene.fixed(Shape::Rect(frame, Fill::plain(Ink::Series(0), 0.12)));
+    scene.fixed(outline(&frame, Ink::Series(0)));
+    let who = match operations.op(index) {
+        Some(op) => {
+            let process = operations.history.process(op.process).to_string();
+            format!("{process}, {}, {}", function(op), outcome(op))
+        }
+        None => String::new(),
+    };
+    let name = format!("{}: operation {index}", short(at));
+    let middle = Words::TITLE.anchored(Anchor::Middle);
+    scene.words((x, y - 4.0), name, middle);
+    let small = Words::SMALL.anchored(Anchor::Middle);
+    let who = font::fit(&who, small.size, false, BOX.0 - 12.0);
+    scene.words((x, y + 14.0), who, small);
+}
+
+/// A frame's edges.
+pub fn outline(frame: &Frame, ink: Ink) -> Shape {
+    let (left, top, right, bottom) = (frame.x, frame.y, frame.right(), frame.bottom());
+    let corners = vec![
+        (left, top),
+        (right, top),
+        (right, bottom),
+        (left, bottom),
+        (left, top),
+    ];
+    Shape::Path {
+        parts: vec![corners],
+        ink,
+        width: 1.4,
+        dash: Dash::Solid,
+    }
+}
+
+/// How far the middle of an arrow lies outside of the straight way, and its words outside of that.
+struct Bend {
+    bow: f64,
+    label: f64,
+}
+
+/// An arrow that bows away from the centre, with its relation in the middle.
+fn arrow(scene: &mut Scene, ends: (Point, Point), centre: Point, bend: Bend, step: Option<&Json>) {
+    let Bend { bow, label: apart } = bend;
+    let ((ax, ay), (bx, by)) = ends;
+    let (dx, dy) = (bx - ax, by - ay);
+    let length = dx.hypot(dy).max(1.0);
+    // To the left of the way, which is outside where one goes round with the clock.
+    let (nx, ny) = (dy / length, -dx / length);
+    let middle = ((ax + bx) / 2.0 + nx * bow, (ay + by) / 2.0 + ny * bow);
+    let curve = |t: f64| -> Point {
+        let (u, control) = (
+            1.0 - t,
+            (
+                2.0 * middle.0 - (ax + bx) / 2.0,
+                2.0 * middle.1 - (ay + by) / 2.0,
+            ),
+        );
+        (
+            u * u * ax + 2.0 * u * t * control.0 + t * t * bx,
+            u * u * ay + 2.0 * u * t * control.1 + t * t * by,
+        )
+    };
+    let outside = |(x, y): Point, (cx, cy): Point| {
+        (x - cx).abs() > BOX.0 / 2.0 + 3.0 || (y - cy).abs() > BOX.1 / 2.0 + 3.0
+    };
+    let points: Vec<Point> = (0..=60)
+        .map(|at| curve(f64::from(at) / 60.0))
+        .filter(|&point| outside(point, (ax, ay)) && outside(point, (bx, by)))
+        .collect();
+    let relation = step
+        .and_then(|step| step.get("type"))
+        .and_then(Json::as_str)
+        .unwrap_or("");
+    let (ink, dash) = match relation {
+        "ww" => (Ink::Series(1), Dash::Solid),
+        "wr" => (Ink::Series(2), Dash::Solid),
+        "rw" => (Ink::Series(3), Dash::Long),
+        _ => (Ink::Muted, Dash::Dots),
+    };
+    if let [.., before, tip] = points[..] {
+        scene.fixed(head(before, tip, ink));
+    }
+    scene.fixed(Shape::Path {
+        parts: vec![points],
+        ink,
+        width: 2.0,
+        dash,
+    });
+    let label = font::fit(&label(relation, step), 12.0, true, 260.0);
+    let anchor = match middle.0 - centre.0 {
+        off if off > 60.0 => Anchor::Start,
+        off if off < -60.0 => Anchor::End,
+        _ => Anchor::Middle,
+    };
+    let words = Words::SMALL.inked(ink).sized(12.0).bold().haloed();
+    scene.words(
+        (middle.0 + nx * apart, middle.1 + ny * apart + 4.0),
+        label,
+        words.anchored(anchor),
+    );
+}
+
+fn label(relation: &str, step: Option<&Json>) -> String {
+    let field = |name: &str| {
+        let value = step.and_then(|step| step.get(name));
+        value.map_or_else(String::new, |value| clip_middle(&people(value), 12))
+    };
+    // Partitions of one topic differ in their last letters.
+    let key = step.and_then(|step| step.get("key"));
+    let key = key.map_or_else(String::new, |key| clip_middle(&people(key), 18));
+    match relation {
+        "wr" => format!("wr: {} of {key}", field("value")),
+        "ww" | "rw" => {
+            let before = field("value");
+            let before = if before.is_empty() {
+                "nothing".to_owned()
+            } else {
+                before
+            };
+            format!("{relation}: {before}, then {} of {key}", field("value'"))
+        }
+        "realtime" => "real time".to_owned(),
+        other => other.to_owned(),
+    }
+}
+
+fn head((fx, fy): Point, (x, y): Point, ink: Ink) -> Shape {
+    let length = (x - fx).hypot(y - fy).max(0.1);
+    let (ux, uy) = ((x - fx) / length, (y - fy) / length);
+    let back = (x - 11.0 * ux, y - 11.0 * uy);
+    let corners = vec![
+        (x, y),
+        (back.0 - 5.5 * uy, back.1 + 5.5 * ux),
+        (back.0 + 5.5 * uy, back.1 - 5.5 * ux),
+    ];
+    Shape::Area {
+        parts: vec![corners],
+        fill: Fill::plain(ink, 1.0),
+    }
+}
+
+/// A sentence in lines that fit.
+fn wrap(text: &str) -> Vec<String> {
+    let mut lines = vec![String::new()];
+    for word in text.split(' ') {
+        let last = lines.last_mut().expect("there is always a line");
+        let longer = format!("{last} {word}");
+        if last.is_empty() {
+            last.push_str(word);
+        } else if font::width(&longer, 12.5, false) < WIDTH - 2.0 * MARGIN {
+            *last = longer;
+        } else {
+            lines.push(format!("    {word}"));
+        }
+    }
+    lines
+}

@@ -1,0 +1,309 @@
+//! Explanations: one finding, step by step, with the operations behind it and a picture; and the
+//! whole story of one message.
+//!
+//! `checker explain DIR lost-write/3` and `checker trace DIR --key K --value V` print what is put
+//! together here. Nothing is judged anew: a finding is explained out of the same history, by the
+//! same options, that found it.
+
+mod answers;
+mod cells;
+mod cycle;
+mod from_file;
+mod lists;
+mod operations;
+mod order;
+mod passes;
+mod recovery;
+mod smallest;
+mod steps;
+mod table;
+mod topics;
+mod trace;
+
+use checker_analysis::facts::{Dialect, Facts};
+use checker_analysis::list_append::Demand;
+use checker_analysis::profile::Bench;
+use checker_analysis::{Details, Finding, Findings, Kind, wording};
+use checker_base::{CheckError, Model, Options, suggest};
+use checker_draw::Scene;
+use checker_history::History;
+use checker_verdict::hints::hint;
+use checker_verdict::{Evidence, Story};
+use serde::Serialize;
+use serde_json::Value as Json;
+
+use operations::Operations;
+use order::Subject;
+
+pub use from_file::{explain_path, trace_path};
+pub use smallest::Witness;
+pub use trace::{Trace, trace};
+
+pub use operations::Operation;
+
+/// A finding's name: type and number, as `lost-write/3`. Numbers begin at 1.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Name {
+    kind: Kind,
+    number: u64,
+}
+
+impl std::str::FromStr for Name {
+    type Err = CheckError;
+
+    fn from_str(text: &str) -> Result<Name, CheckError> {
+        let (name, number) = text.split_once('/').unwrap_or((text, "1"));
+        let kind = Kind::named(name).ok_or_else(|| {
+            let names: Vec<_> = Kind::ALL.iter().map(|kind| kind.name()).collect();
+            CheckError::Usage(suggest::unknown("anomaly", name, &names))
+        })?;
+        match number.parse() {
+            Ok(number) if number >= 1 => Ok(Name { kind, number }),
+            _ => Err(CheckError::Usage(format!(
+                "`{number}` is no number of a finding: give {name}/1 for the first"
+            ))),
+        }
+    }
+}
+
+/// One step of an explanation.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct Step {
+    /// In words.
+    pub says: String,
+    /// The operations that it speaks of, by index.
+    pub operations: Vec<i64>,
+}
+
+/// A finding, explained.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct Explanation {
+    /// Its type.
+    pub anomaly: String,
+    /// Which of its type, from 1.
+    pub number: u64,
+    /// Of how many.
+    pub total: u64,
+    /// Whether the profile allows it.
+    pub allowed: bool,
+    /// The profile, or the consistency models that had to hold.
+    pub profile: String,
+    /// The clause that it breaks, or that allows it.
+    pub clause: String,
+    /// In one sentence.
+    pub sentence: String,
+    /// Step by step.
+    pub steps: Vec<Step>,
+    /// The operations named, in order, and those of the witness.
+    pub operations: Vec<Operation>,
+    /// The fewest operations that show it by themselves, by index.
+    pub witness: Vec<i64>,
+    /// No fewer do; not so only where the search for them was given up.
+    pub witness_is_minimal: bool,
+    /// What is known of the message over time, where it is about one that is missing.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub evidence: Vec<Evidence>,
+    /// The detail as the verdict has it.
+    pub detail: Json,
+    /// The cycle, or offsets by operation.
+    #[serde(skip)]
+    pub picture: Scene,
+    /// The history of the witness alone: a check of it has the same finding.
+    #[serde(skip)]
+    pub part: History,
+}
+
+/// Explains one finding of a check with these options.
+///
+/// # Errors
+/// [`CheckError::Usage`] where there is no such finding, or an option names what does not exist.
+pub fn explain(
+    history: &History,
+    options: &Options,
+    name: &Name,
+) -> Result<Explanation, CheckError> {
+    // As many are kept as it takes to get to this one.
+    let options = Options {
+        limit: usize::try_from(name.number)
+            .unwrap_or(usize::MAX)
+            .max(options.limit),
+        stories: 0,
+        ..options.clone()
+    };
+    if options.model == Model::ListAppend {
+        let demand = Demand::new(&options)?;
+        let findings = checker_analysis::list_append::run(history, &demand, &options);
+        let mut found = pick(&findings, name, false)?;
+        found.allowed &= checker_verdict::lists::under_every_model(name.kind).is_none();
+        let clause = checker_verdict::lists::clause(name.kind, &demand);
+        let about = (name.kind, found.finding, !found.allowed);
+        let told = Told {
+            history,
+            facts: None,
+            story: None,
+            witness: smallest::find(history, &options, Dialect::Own, about)?,
+        };
+        return Ok(told.explanation(name, &found, demand.named(", "), clause));
+    }
+    let bench = Bench::new(history, &options)?;
+    let facts = Facts::judged_by(history, &bench);
+    let (findings, evidence) = checker_analysis::run(&facts, &bench, &options);
+    let takes_writes = !options.ww_deps && name.kind.name().starts_with("G0");
+    let found = pick(&findings, name, takes_writes)?;
+    let clause = bench.explain(name.kind, found.allowed);
+    let about = (name.kind, found.finding, !found.allowed);
+    let told = Told {
+        history,
+        facts: Some(&facts),
+        witness: smallest::find(history, &options, facts.dialect, about)?,
+        story: trace::of_finding(&facts, &findings, &evidence, name.kind, found.finding),
+    };
+    Ok(told.explanation(name, &found, bench.profile.name.to_owned(), clause))
+}
+
+/// A finding among those of its type.
+struct Picked<'f> {
+    finding: &'f Finding,
+    total: u64,
+    allowed: bool,
+}
+
+/// Forbidden ones come first, then those that the profile allows. `takes_writes`: none can be found
+/// without write dependencies, which nobody asked for.
+fn pick<'f>(
+    findings: &'f Findings,
+    name: &Name,
+    takes_writes: bool,
+) -> Result<Picked<'f>, CheckError> {
+    let of_kind = |(kind, _): &(Kind, _)| *kind == name.kind;
+    let forbidden = findings.forbidden().find(of_kind).map(|(_, found)| found);
+    let allowed = findings.allowed().find(of_kind).map(|(_, found)| found);
+    let listed =
+        |found: Option<&'f checker_analysis::Found>| found.map_or(&[][..], |f| &f.listed[..]);
+    let first = listed(forbidden).iter().map(|finding| (finding, false));
+    let all = first.chain(listed(allowed).iter().map(|finding| (finding, true)));
+    // One finding stands for all messages that were not seen.
+    let total = match name.kind {
+        Kind::Unseen => findings.total(name.kind).min(1),
+        kind => findings.total(kind),
+    };
+    let at = usize::try_from(name.number - 1).unwrap_or(usize::MAX);
+    let mut all = all;
+    if let Some((finding, allowed)) = all.nth(at) {
+        return Ok(Picked {
+            finding,
+            total,
+            allowed,
+        });
+    }
+    let what = name.kind.name();
+    let mut message = match total {
+        0 => format!("the history shows no {what}"),
+        1 => format!("there is one {what}: give {what}/1"),
+        n => format!("there are {n} {what}: give {what}/1 to {what}/{n}"),
+    };
+    if total == 0 {
+        let found = findings.forbidden().chain(findings.allowed());
+        let found: Vec<_> = found
+            .map(|(kind, found)| format!("{} ({})", kind.name(), found.total))
+            .collect();
+        message += &match found.is_empty() {
+            true => ", nor anything else".to_owned(),
+            false => format!("; it shows {}", found.join(", ")),
+        };
+        if takes_writes {
+            message += "; cycles of writes are looked for with --ww-deps";
+        }
+    }
+    Err(CheckError::Usage(message))
+}
+
+/// What an explanation is told from.
+struct Told<'a, 'h> {
+    history: &'h History,
+    facts: Option<&'a Facts<'h>>,
+    story: Option<Story>,
+    witness: Witness,
+}
+
+impl Told<'_, '_> {
+    fn explanation(
+        self,
+        name: &Name,
+        picked: &Picked,
+        profile: String,
+        clause: String,
+    ) -> Explanation {
+        let detail = Json::Object(picked.finding.details.clone());
+        let named = smallest::named(self.history, &detail, &self.witness);
+        let operations = Operations::new(self.history, &named);
+        let is_cycle = detail.get("cycle").is_some();
+        let witness = self.witness.indices(self.history);
+        let mut steps = match is_cycle {
+            true => steps::of_cycle(&operations, &detail, &witness),
+            false => steps::of_operations(&operations, &detail, &witness),
+        };
+        let picture = match is_cycle {
+            true => cycle::picture(name.kind, &operations, &detail, &steps),
+            false => self.picture(name.kind, &detail, &named),
+        };
+        let sentence = match &self.story {
+            Some(story) => story.sentence.clone(),
+            None if is_cycle => steps::contradiction(name.kind, &detail),
+            None => wording::sentence(name.kind.name(), &detail),
+        };
+        let hint = hint(self.history, name.kind, &[&picked.finding.details]);
+        steps.extend(hint.map(|says| Step {
+            says,
+            operations: Vec::new(),
+        }));
+        Explanation {
+            anomaly: name.kind.name().to_owned(),
+            number: name.number,
+            total: picked.total,
+            allowed: picked.allowed,
+            profile,
+            clause,
+            sentence,
+            steps,
+            operations: operations.all(&named),
+            witness,
+            witness_is_minimal: self.witness.minimal,
+            part: self.witness.history(self.history, name.kind),
+            evidence: self.story.map_or_else(Vec::new, |story| story.evidence),
+            detail,
+            picture,
+        }
+    }
+
+    /// The picture that shows a finding of that type best.
+    fn picture(&self, kind: Kind, detail: &Json, named: &[i64]) -> Scene {
+        let history = self.history;
+        let drawn = match kind {
+            Kind::DualLeader | Kind::EpochRegression => answers::picture(history, kind, detail),
+            Kind::DeletedTopicReturned | Kind::SettingForgotten => {
+                Some(topics::picture(history, kind, detail))
+            }
+            Kind::NotRecovered => recovery::picture(history, detail),
+            _ if self.facts.is_none() => lists::picture(history, kind, detail, named),
+            _ => None,
+        };
+        drawn.unwrap_or_else(|| {
+            order::picture(history, self.facts, Subject::Finding(kind), detail, named)
+        })
+    }
+}
+
+/// A finding made up of details, for pictures of what is no finding.
+fn detail_of(
+    history: &History,
+    key: checker_history::KeyId,
+    value: checker_history::Value,
+) -> Json {
+    Json::Object(Details::new(history).key(key).value(value).finish().details)
+}
+
+#[cfg(test)]
+mod tests;

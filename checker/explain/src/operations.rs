@@ -1,0 +1,114 @@
+//! The operations that an explanation names, as the history has them.
+
+use std::collections::BTreeMap;
+
+use checker_base::text::moment;
+use checker_history::{History, Op, OpId, Outcome};
+use serde::Serialize;
+use serde_json::{Map, Value as Json};
+
+/// An operation, as it was recorded.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct Operation {
+    /// `index` of its completion.
+    pub index: i64,
+    /// Who.
+    pub process: String,
+    /// `ok`, `fail`, `info`, or `open` where it has no completion.
+    #[serde(rename = "type")]
+    pub outcome: &'static str,
+    /// What it did.
+    pub f: &'static str,
+    /// When it was invoked, in ns; -1 where the history does not say.
+    pub invoked: i64,
+    /// When it completed, in ns.
+    pub completed: i64,
+    /// Its micro-ops.
+    pub value: Json,
+    /// What stands beside its value: `error`, `group`, `producer`, ...
+    #[serde(flatten)]
+    pub beside: Map<String, Json>,
+}
+
+/// Finds operations by the index of their completion.
+pub struct Operations<'h> {
+    pub history: &'h History,
+    by_index: BTreeMap<i64, OpId>,
+}
+
+impl<'h> Operations<'h> {
+    /// Prepares to find any of `wanted`.
+    pub fn new(history: &'h History, wanted: &[i64]) -> Operations<'h> {
+        let found = history.iter().filter(|(_, op)| wanted.contains(&op.index));
+        Operations {
+            history,
+            by_index: found.map(|(id, op)| (op.index, id)).collect(),
+        }
+    }
+
+    /// The operation whose completion has that index.
+    pub fn op(&self, index: i64) -> Option<&'h Op> {
+        self.by_index.get(&index).map(|&id| self.history.op(id))
+    }
+
+    /// Those named, each once, in order.
+    pub fn all(&self, named: &[i64]) -> Vec<Operation> {
+        let ids = self
+            .by_index
+            .iter()
+            .filter(|(index, _)| named.contains(index));
+        recorded(self.history, ids.map(|(_, &id)| id).collect())
+    }
+
+    /// `operation 7 (process 3, send, ok at 1.20 s)`.
+    pub fn name(&self, index: i64) -> String {
+        let Some(op) = self.op(index) else {
+            return format!("operation {index}");
+        };
+        let time = op.completed.time;
+        let at = match time {
+            0.. => format!(" at {}", moment(time)),
+            _ => String::new(),
+        };
+        format!(
+            "operation {index} ({}, {}, {}{at})",
+            self.history.process(op.process),
+            function(op),
+            outcome(op)
+        )
+    }
+}
+
+/// Operations as they were recorded, by index.
+pub fn recorded(history: &History, mut ids: Vec<OpId>) -> Vec<Operation> {
+    ids.sort_unstable();
+    let part = history.subset(&ids);
+    let values = part.values_written();
+    let shown = part.ops().iter().zip(values).map(|(op, value)| Operation {
+        index: op.index,
+        process: part.process(op.process).to_string(),
+        outcome: outcome(op),
+        f: function(op),
+        invoked: op.invoked.time,
+        completed: op.completed.time,
+        value,
+        beside: part.beside_value(op),
+    });
+    let mut shown: Vec<Operation> = shown.collect();
+    shown.sort_by_key(|operation| operation.index);
+    shown
+}
+
+pub fn outcome(op: &Op) -> &'static str {
+    match op.outcome {
+        Outcome::Ok => "ok",
+        Outcome::Fail => "fail",
+        Outcome::Info => "info",
+        Outcome::Open => "open",
+    }
+}
+
+pub fn function(op: &Op) -> &'static str {
+    op.function.name()
+}

@@ -1,0 +1,497 @@
+//! A finding step by step, in sentences.
+
+use checker_analysis::Kind;
+use checker_base::text::{clip, message_value, people};
+use checker_history::{Function, KeyId, Op, Outcome, Record, RunKind};
+use serde_json::Value as Json;
+
+use crate::Step;
+use crate::operations::Operations;
+use crate::passes::polls_of_passes;
+
+/// Why there can be no such cycle, and which operation has which short name.
+pub fn contradiction(kind: Kind, detail: &Json) -> String {
+    let cycle = numbers(detail.get("cycle"));
+    // The last one is the first again.
+    let once = &cycle[..cycle.len().saturating_sub(1)];
+    let names = once.iter().enumerate();
+    let names = names.map(|(at, index)| format!("{} (operation {index})", short(at)));
+    format!(
+        "{}: {} operations, each of which came before the next, and the last before the first: {}.",
+        kind.name(),
+        once.len(),
+        names.collect::<Vec<_>>().join(", ")
+    )
+}
+
+/// The short name of the n-th operation of a cycle.
+pub fn short(at: usize) -> String {
+    format!("T{}", at + 1)
+}
+
+/// A sentence for each edge: "T1 came before T2, because T2 read 3, which T1 sent to orders-0 at
+/// offset 7." And one for each operation of the witness that is not on the cycle: it saw the order
+/// of what others wrote.
+pub fn of_cycle(operations: &Operations, detail: &Json, witness: &[i64]) -> Vec<Step> {
+    let Some(steps) = detail.get("steps").and_then(Json::as_array) else {
+        return Vec::new();
+    };
+    let cycle: Vec<i64> = numbers(detail.get("cycle"));
+    let count = steps.len();
+    let edges = steps.iter().enumerate().filter_map(|(at, step)| {
+        let (&a, &b) = (cycle.get(at)?, cycle.get(at + 1)?);
+        let (first, second) = (short(at), short((at + 1) % count));
+        let because = because(operations, step, (a, &first), (b, &second));
+        Some(Step {
+            says: format!("{first} came before {second}, because {because}."),
+            operations: vec![a, b],
+        })
+    });
+    let about = About::of_cycle(steps);
+    let witnesses = witness.iter().filter(|index| !cycle.contains(index));
+    let seen = witnesses.map(|&index| Step {
+        says: format!(
+            "In which order they wrote is known from {}{}.",
+            operations.name(index),
+            did(operations, index, &about)
+        ),
+        operations: vec![index],
+    });
+    edges.chain(seen).collect()
+}
+
+fn because(operations: &Operations, step: &Json, a: (i64, &str), b: (i64, &str)) -> String {
+    let field = |name: &str| step.get(name).map_or_else(String::new, people);
+    let (key, value, next) = (field("key"), field("value"), field("value'"));
+    let lists = step.get("type").is_some() && is_list(operations, a.0);
+    let (sent, verb) = if lists {
+        ("appended", "appended")
+    } else {
+        ("sent", "sent")
+    };
+    let at = |op: i64, value: &str| {
+        let offset = operations
+            .op(op)
+            .and_then(|op| offset(operations, op, &key, value));
+        offset.map_or_else(String::new, |offset| format!(" at offset {offset}"))
+    };
+    match step.get("type").and_then(Json::as_str) {
+        Some("wr") => format!(
+            "{} read {value}, which {} {sent} to {key}{}",
+            b.1,
+            a.1,
+            // A reader knows where the message stands, even if its writer was not told.
+            Some(at(b.0, &value))
+                .filter(|at| !at.is_empty())
+                .unwrap_or_else(|| at(a.0, &value))
+        ),
+        Some("ww") => format!(
+            "{} {verb} {next} to {key}{}, after {value}, which {} {verb}{}",
+            b.1,
+            at(b.0, &next),
+            a.1,
+            at(a.0, &value)
+        ),
+        Some("rw") if value.is_empty() => format!(
+            "{} read {key} while it was empty, before {} {verb} {next}",
+            a.1, b.1
+        ),
+        Some("rw") => format!(
+            "{} read {key} up to {value} and did not see {next}, which {} {verb}{} next",
+            a.1,
+            b.1,
+            at(b.0, &next)
+        ),
+        Some("process") => {
+            let who = operations
+                .op(a.0)
+                .map(|op| operations.history.process(op.process).to_string());
+            format!("{} did one after the other", who.unwrap_or_default())
+        }
+        _ => realtime(operations, a, b),
+    }
+}
+
+fn realtime(operations: &Operations, a: (i64, &str), b: (i64, &str)) -> String {
+    let (Some(first), Some(second)) = (operations.op(a.0), operations.op(b.0)) else {
+        return format!("{} was over when {} began", a.1, b.1);
+    };
+    let between = second.invoked.time - first.completed.time;
+    let known = first.completed.time >= 0 && second.invoked.time >= 0 && between > 0;
+    let lead = match known {
+        true => format!("{} before ", checker_base::text::duration(between)),
+        false => "before ".to_owned(),
+    };
+    format!("{} was over {lead}{} began", a.1, b.1)
+}
+
+fn is_list(operations: &Operations, op: i64) -> bool {
+    let runs = operations.op(op).map(|op| operations.history.runs(op));
+    runs.into_iter().flatten().any(|run| {
+        matches!(
+            run.kind,
+            RunKind::Append | RunKind::Read | RunKind::ReadUnknown
+        )
+    })
+}
+
+/// Where a message of a key stands, by that operation.
+fn offset(operations: &Operations, op: &Op, key: &str, value: &str) -> Option<i64> {
+    let history = operations.history;
+    let runs = history
+        .runs(op)
+        .iter()
+        .filter(|run| history.keys().name(run.key) == key);
+    let mut records = runs.flat_map(|run| history.records(run));
+    records
+        .find(|record| people(&history.values().json(record.value)) == value)
+        .and_then(|record| record.offset())
+}
+
+/// Fields that name operations, and what each of them did.
+const ROLES: [(&str, &str); 6] = [
+    ("writer", "It was sent by"),
+    ("reader", "It was read by"),
+    ("max-read", "Its place was passed by"),
+    ("op", "It shows in"),
+    ("ops", "It shows in"),
+    ("txns", "It shows in"),
+];
+
+/// A sentence for each operation that the finding names, and for each of the others that it takes
+/// to show it: who it was, and what it did to the key. A complete pass is told with its polls.
+pub fn of_operations(operations: &Operations, detail: &Json, witness: &[i64]) -> Vec<Step> {
+    let roles = ROLES.iter().flat_map(|&(field, role)| {
+        numbers(detail.get(field))
+            .into_iter()
+            .map(move |index| (index, role))
+    });
+    let mut named: Vec<(i64, &str)> = Vec::new();
+    let commits = |index: i64| {
+        let op = operations.op(index);
+        op.is_some_and(|op| op.function == Function::CommitOffsets)
+    };
+    for (index, role) in roles {
+        let role = match role {
+            "It was sent by" if commits(index) => "It was to be committed by",
+            _ => role,
+        };
+        if named.iter().all(|&(known, _)| known != index) {
+            named.push((index, role));
+        }
+    }
+    // In the order in which they happened.
+    named.sort_by_key(|&(index, _)| operations.op(index).map(|op| op.completed.seq));
+    let role = match named.is_empty() {
+        true => "It shows in",
+        false => "It also takes",
+    };
+    let known: Vec<i64> = named.iter().map(|&(index, _)| index).collect();
+    let polls = polls_by_pass(operations, witness);
+    let of_pass = |index: &i64| polls.iter().any(|(_, polls)| polls.contains(index));
+    let others = witness
+        .iter()
+        .filter(|index| !known.contains(index) && !of_pass(index));
+    named.extend(others.map(|&index| (index, role)));
+    let about = About::of(detail);
+    let step = |(index, role): (i64, &str)| {
+        let polls = polls.iter().find(|(pass, _)| *pass == index);
+        let in_polls = match polls.map_or(0, |(_, polls)| polls.len()) {
+            0 => String::new(),
+            1 => ", in one poll".to_owned(),
+            many => format!(", in {many} polls"),
+        };
+        let did = did(operations, index, &about);
+        Step {
+            says: format!("{role} {}{did}{in_polls}.", operations.name(index)),
+            operations: vec![index],
+        }
+    };
+    named.into_iter().map(step).collect()
+}
+
+/// The complete passes of a witness, each with its polls.
+fn polls_by_pass(operations: &Operations, witness: &[i64]) -> Vec<(i64, Vec<i64>)> {
+    let index = |op| operations.history.op(op).index;
+    let passes = polls_of_passes(operations.history).into_iter();
+    let passes = passes.filter(|(pass, _)| witness.contains(&index(*pass)));
+    passes
+        .map(|(pass, polls)| (index(pass), polls.into_iter().map(index).collect()))
+        .collect()
+}
+
+/// Messages of one operation and key that a sentence lists, and keys.
+const LISTED: usize = 6;
+
+/// The messages that a finding is about, or its place.
+struct About {
+    /// Of these keys; of all, where it names none.
+    keys: Vec<String>,
+    /// Messages, each with its key where only its own counts.
+    values: Vec<(Option<String>, String)>,
+    offset: Option<i64>,
+    /// It is about producers or members of groups: who an operation was is a part of it.
+    who: bool,
+}
+
+impl About {
+    fn of(detail: &Json) -> About {
+        let fields = ["value", "values", "element", "duplicates", "skipped"];
+        let named = fields.iter().filter_map(|field| detail.get(*field));
+        let mut values = Vec::new();
+        for named in named {
+            match named {
+                Json::Null => {}
+                Json::Array(all) => values.extend(all.iter().map(|one| (None, people(one)))),
+                one => values.push((None, people(one))),
+            }
+        }
+        let mut keys: Vec<String> = detail.get("key").map(people).into_iter().collect();
+        for pairs in ["visible", "missing"] {
+            let pairs = detail.get(pairs).and_then(Json::as_array);
+            for pair in pairs.into_iter().flatten() {
+                let key = pair.get(0).map(people);
+                values.extend(pair.get(1).map(|value| (key.clone(), people(value))));
+                keys.extend(key);
+            }
+        }
+        About {
+            keys,
+            values,
+            offset: detail.get("offset").and_then(Json::as_i64),
+            who: ["producer", "generation"]
+                .iter()
+                .any(|field| detail.get(*field).is_some()),
+        }
+    }
+
+    /// What the steps of a cycle are about.
+    fn of_cycle(steps: &[Json]) -> About {
+        let key = |step: &Json| step.get("key").map(people);
+        let named = steps.iter().flat_map(|step| {
+            let values = ["value", "value'"].map(|field| step.get(field));
+            let values = values.into_iter().flatten();
+            values.map(move |value| (key(step), people(value)))
+        });
+        About {
+            keys: steps.iter().filter_map(key).collect(),
+            values: named.collect(),
+            offset: None,
+            who: false,
+        }
+    }
+
+    fn names(&self, key: &str, value: &str) -> bool {
+        let mut values = self.values.iter();
+        values.any(|(of, known)| known == value && of.as_ref().is_none_or(|of| of == key))
+    }
+
+    fn is_of(&self, key: &str) -> bool {
+        self.keys.is_empty() || self.keys.iter().any(|known| known == key)
+    }
+}
+
+/// What an operation did to the keys in question. Of many messages those around the one that it is
+/// `about` are listed.
+fn did(operations: &Operations, index: i64, about: &About) -> String {
+    let history = operations.history;
+    let Some(op) = operations.op(index) else {
+        return String::new();
+    };
+    let mut told: Vec<(&str, KeyId, Vec<Record>)> = Vec::new();
+    for run in history.runs(op) {
+        let name = history.keys().name(run.key);
+        if !about.is_of(name) {
+            continue;
+        }
+        let verb = match run.kind {
+            RunKind::Send => "sent",
+            RunKind::Poll => "was given",
+            RunKind::Append => "appended",
+            RunKind::Read => "read",
+            RunKind::Assign | RunKind::ReadUnknown => continue,
+        };
+        let records = history.records(run);
+        // A batch is a micro-op for each message; what a list showed each time is another matter.
+        let joins = matches!(run.kind, RunKind::Send | RunKind::Poll);
+        let known = told
+            .iter_mut()
+            .find(|(v, k, _)| (*v, *k) == (verb, run.key));
+        match known.filter(|_| joins) {
+            Some((.., all)) => all.extend(records),
+            None if records.is_empty() && joins => {}
+            None => told.push((verb, run.key, records.to_vec())),
+        }
+    }
+    let keys = told.len();
+    let told = told.into_iter().take(LISTED).map(|(verb, key, records)| {
+        let name = history.keys().name(key);
+        let shown = listed(operations, name, &records, about);
+        let name = clip(name, 60);
+        let to = if verb == "appended" { "to" } else { "of" };
+        format!("{verb} {shown} {to} {name}")
+    });
+    let mut parts: Vec<String> = told.collect();
+    if keys > LISTED {
+        parts.push(format!("and did so to {} more keys", keys - LISTED));
+    }
+    parts.extend(sampled(operations, index, about));
+    parts.extend(held(operations, index, about));
+    parts.extend(committed(operations, index, about));
+    parts.extend(crate::topics::did(history, op));
+    if about.who {
+        parts.extend(who(operations, op));
+    }
+    match parts.is_empty() {
+        true => String::new(),
+        false => format!(": it {}", parts.join("; ")),
+    }
+}
+
+/// Who sent it, or in whose name: what tells producers and members of groups apart.
+fn who(operations: &Operations, op: &Op) -> Option<String> {
+    let detail = operations.history.detail(op)?;
+    let text = |name: &str, text: &Option<String>| {
+        let text = text.as_ref().map(|text| clip(text, 40));
+        text.map(|text| format!("{name} {text}"))
+    };
+    let parts = [
+        detail
+            .producer
+            .map(|(id, epoch)| format!("producer {id} with epoch {epoch}")),
+        text("member", &detail.member),
+        detail.generation.map(|n| format!("generation {n}")),
+        text("group", &detail.group),
+    ];
+    let parts: Vec<String> = parts.into_iter().flatten().collect();
+    (!parts.is_empty()).then(|| format!("was {}", parts.join(", ")))
+}
+
+fn listed(operations: &Operations, key: &str, records: &[Record], about: &About) -> String {
+    if records.is_empty() {
+        return "nothing".to_owned();
+    }
+    let values = operations.history.values();
+    let value = |record: &Record| clip(&message_value(&values.json(record.value)), 60);
+    let named = |record: &Record| about.names(key, &people(&values.json(record.value)));
+    let there = |record: &Record| about.offset.is_some() && record.offset() == about.offset;
+    let place = records.iter().position(there);
+    let place = place.or_else(|| records.iter().position(named));
+    let last = records.len().saturating_sub(LISTED);
+    let first = place.unwrap_or(0).saturating_sub(LISTED / 2).min(last);
+    let shown = records.iter().skip(first).take(LISTED);
+    let shown = shown.map(|record| match record.offset() {
+        Some(offset) => format!("{} at {offset}", value(record)),
+        None => value(record),
+    });
+    let mut shown: Vec<String> = shown.collect();
+    if last > 0 {
+        shown.push(format!("{last} more"));
+    }
+    shown.join(", ")
+}
+
+/// What one replica holds at the place that the finding is about.
+fn held(operations: &Operations, index: i64, about: &About) -> Vec<String> {
+    let history = operations.history;
+    let audits = history.audits.iter().filter(|audit| {
+        about.is_of(history.keys().name(audit.key)) && history.op(audit.op).index == index
+    });
+    let held = audits.map(|audit| {
+        let value = |value| people(&history.values().json(value));
+        let mut records = audit.records.iter();
+        let asked = records.find(|record| {
+            let key = history.keys().name(audit.key);
+            Some(record.offset) == about.offset || about.names(key, &value(record.value))
+        });
+        let what = match (asked, about.offset) {
+            (Some(record), _) => format!(
+                "holds {} at offset {}, of epoch {}",
+                clip(&value(record.value), 60),
+                record.offset,
+                record.epoch
+            ),
+            (None, Some(offset)) => format!("holds nothing at offset {offset}"),
+            (None, None) => format!("holds {} records", audit.records.len()),
+        };
+        format!("found that broker {} {what}", audit.broker)
+    });
+    held.take(LISTED).collect()
+}
+
+/// The offsets that it committed, tried to commit or was told of.
+fn committed(operations: &Operations, index: i64, about: &About) -> Vec<String> {
+    let history = operations.history;
+    let Some(op) = operations.op(index) else {
+        return Vec::new();
+    };
+    let verb = match (op.function, op.outcome) {
+        (Function::FetchOffsets, _) => "was told",
+        (_, Outcome::Ok) => "committed",
+        (_, Outcome::Fail) => "failed to commit",
+        _ => "may have committed",
+    };
+    let told = history.group_offsets.iter();
+    let told = told.filter(|told| history.op(told.op).index == index);
+    let told = told.flat_map(|told| {
+        let offsets = told.offsets.iter();
+        offsets.map(|&(key, offset)| (told.group.as_str(), key, offset))
+    });
+    // What a transaction commits with its messages.
+    let sent = history.detail(op).map(|detail| detail.offsets_to_commit());
+    let sent = sent.into_iter().flatten();
+    let all = told.chain(sent.map(|(group, key, offset)| (group, key, Some(offset))));
+    let of_key = all.filter(|&(_, key, _)| about.is_of(history.keys().name(key)));
+    let says = of_key.map(|(group, key, offset)| {
+        let offset = offset.map_or_else(|| "none".to_owned(), |offset| offset.to_string());
+        let key = history.keys().name(key);
+        format!(
+            "{verb} offset {offset} of {key} for group {}",
+            clip(group, 40)
+        )
+    });
+    says.take(LISTED).collect()
+}
+
+/// What a sample or a pass said.
+fn sampled(operations: &Operations, index: i64, about: &About) -> Vec<String> {
+    let history = operations.history;
+    let of_key = |id, of: checker_history::KeyId| {
+        let op: &Op = history.op(id);
+        op.index == index && about.is_of(history.keys().name(of))
+    };
+    let samples = history
+        .samples
+        .iter()
+        .filter(|sample| of_key(sample.op, sample.key));
+    let answers = samples.map(|sample| {
+        let number = |name: &str, of: Option<i64>| of.map(|n| format!("{name} {n}"));
+        let fields = [
+            number("log start", sample.log_start.filter(|&start| start > 0)),
+            number("high watermark", sample.high_watermark),
+            number("last stable offset", sample.last_stable),
+            number("leader", sample.leader.filter(|&leader| leader >= 0)),
+            number("epoch", sample.epoch),
+        ];
+        let fields: Vec<_> = fields.into_iter().flatten().collect();
+        let who = sample
+            .asked
+            .map_or_else(String::new, |broker| format!(" broker {broker}"));
+        format!("asked{who}: {}", fields.join(", "))
+    });
+    let passes = history
+        .drains
+        .iter()
+        .filter(|drain| of_key(drain.op, drain.key));
+    let passes = passes.map(|drain| format!("read everything from {} to {}", drain.from, drain.to));
+    answers.chain(passes).take(LISTED).collect()
+}
+
+/// The numbers in a field: one, or a list.
+pub fn numbers(field: Option<&Json>) -> Vec<i64> {
+    match field {
+        Some(Json::Array(all)) => all.iter().filter_map(Json::as_i64).collect(),
+        Some(one) => one.as_i64().into_iter().collect(),
+        None => Vec::new(),
+    }
+}

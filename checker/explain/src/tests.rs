@@ -1,0 +1,216 @@
+//! Explanations: their names, their steps, and what they say where there is none.
+
+use checker_history::script::script;
+use serde_json::json;
+
+use super::*;
+
+const LOST: &str = "
+    0 ok send x=1@0 x=2@1 x=3@2
+    1 ok poll x:1@0,3@2
+";
+
+fn name(text: &str) -> Name {
+    text.parse().expect("a name")
+}
+
+fn explained(text: &str, finding: &str, options: &Options) -> Explanation {
+    explain(&script(text), options, &name(finding)).expect("a finding")
+}
+
+#[test]
+fn a_lost_write_step_by_step() {
+    let told = explained(LOST, "lost-write/1", &Options::default());
+    assert_eq!((told.number, told.total, told.allowed), (1, 1, false));
+    assert!(told.clause.contains("never lost"), "{}", told.clause);
+    assert!(
+        told.sentence
+            .starts_with("Message 2 of x was acknowledged at offset 1")
+    );
+    let says: Vec<_> = told.steps.iter().map(|step| step.says.as_str()).collect();
+    assert_eq!(
+        says,
+        [
+            "It was sent by operation 1 (process 0, send, ok): it sent 1 at 0, 2 at 1, 3 at 2 of x.",
+            "Its place was passed by operation 3 (process 1, poll, ok): it was given 1 at 0, 3 at 2 \
+             of x.",
+        ]
+    );
+    assert_eq!(
+        told.operations[1].value,
+        json!([["poll", {"x": [[0, 1], [2, 3]]}]])
+    );
+    assert!(told.picture.items.len() > 10);
+}
+
+#[test]
+fn of_a_large_batch_only_the_neighbours_are_told() {
+    // Two keys in turn, as a producer with a batch for several partitions writes them.
+    let sent: String = (0..500).map(|n| format!(" x={n}@{n} y={n}@{n}")).collect();
+    let read: String = (0..500)
+        .map(|n| format!("{n}@{n}"))
+        .filter(|one| one != "250@250")
+        .collect::<Vec<_>>()
+        .join(",");
+    let told = explained(
+        &format!("0 ok send{sent}\n1 ok poll x:{read}"),
+        "lost-write/1",
+        &Options::default(),
+    );
+    assert_eq!(
+        told.steps[0].says,
+        "It was sent by operation 1 (process 0, send, ok): it sent 247 at 247, 248 at 248, 249 at \
+         249, 250 at 250, 251 at 251, 252 at 252, 494 more of x."
+    );
+    // A finding that is about no message is about a place.
+    let text = format!("0 ok send{sent}\n1 ok poll x:7@250");
+    let told = explained(&text, "inconsistent-offsets/1", &Options::default());
+    let says: Vec<_> = told.steps.iter().map(|step| step.says.as_str()).collect();
+    assert!(
+        says[0].contains("it sent 247 at 247, 248 at 248"),
+        "{says:?}"
+    );
+}
+
+#[test]
+fn a_complete_pass_is_one_step_with_its_polls() {
+    let text = r#"
+        0 ok send x=1@0 x=2@1
+        1 ok poll x:1@0,2@1
+        {"process":2,"type":"invoke","f":"drain"}
+        2 ok poll x:1@0
+        2 ok poll x:
+        {"process":2,"type":"ok","f":"drain","value":{"x":[0,2]}}
+    "#;
+    let told = explained(text, "vanished/1", &Options::default());
+    let of_pass: Vec<_> = told
+        .steps
+        .iter()
+        .filter(|step| step.says.contains("process 2"))
+        .collect();
+    assert_eq!(of_pass.len(), 1, "{:#?}", told.steps);
+    assert!(
+        of_pass[0]
+            .says
+            .ends_with("it read everything from 0 to 2, in 2 polls."),
+        "{}",
+        of_pass[0].says
+    );
+    // Polls of the pass that were given other messages are no part of it.
+    assert_eq!(told.witness, [3, 9]);
+}
+
+#[test]
+fn a_cycle_says_why_each_came_before_the_next() {
+    let text = "
+        0> txn
+        1> txn
+        0< ok txn x=1@7 y:2@0
+        1< ok txn y=2 x:1@7
+    ";
+    let told = explained(text, "G1c", &Options::default());
+    assert_eq!(
+        told.steps[0].says,
+        "T1 came before T2, because T2 read 1, which T1 sent to x at offset 7."
+    );
+    assert_eq!(
+        told.steps[1].says,
+        "T2 came before T1, because T1 read 2, which T2 sent to y at offset 0."
+    );
+}
+
+#[test]
+fn every_operation_that_it_takes_has_its_sentence() {
+    let text = "
+        0 ok send x=1@0 x=2@1 x=3@2
+        1 ok poll x:1@0
+        1 ok poll x:3@2
+    ";
+    let told = explained(text, "poll-skip", &Options::default());
+    assert_eq!(told.witness, [1, 3, 5]);
+    assert_eq!(
+        told.steps[2].says,
+        "It also takes operation 1 (process 0, send, ok): it sent 1 at 0, 2 at 1, 3 at 2 of x."
+    );
+    // A finding that names no operation shows in those of its witness.
+    let text = "0 ok send x=1@3\n1 ok poll x:2@3,1@4\n2 ok send x=2@3";
+    let told = explained(text, "inconsistent-offsets", &Options::default());
+    assert!(!told.steps.is_empty() && told.steps.len() == told.witness.len());
+}
+
+#[test]
+fn what_counts_under_every_model_is_not_called_allowed() {
+    let text = r#"{"type":"ok","f":"txn","process":1,"value":[["r","x",[77]]]}"#;
+    let options = Options {
+        model: Model::ListAppend,
+        ..Options::default()
+    };
+    let told = explained(text, "unwritten-read", &options);
+    assert!(!told.allowed);
+    assert_eq!(
+        told.clause,
+        "only what was appended is read, under every model"
+    );
+}
+
+#[test]
+fn unseen_messages_are_named() {
+    let told = explained("0 ok send x=7@0 x=8@1 y=9@0", "unseen", &Options::default());
+    assert_eq!((told.number, told.total), (1, 1));
+    assert_eq!(
+        told.sentence,
+        "Never read: 2 messages of x (7, 8), 1 message of y (9)."
+    );
+}
+
+#[test]
+fn what_there_is_not_is_said_clearly() {
+    let history = script(LOST);
+    let error = |finding: &str| {
+        let error = finding
+            .parse::<Name>()
+            .and_then(|name| explain(&history, &Options::default(), &name).map(|_| ()))
+            .expect_err("no such finding");
+        assert_eq!(error.exit_code(), 64);
+        error.to_string()
+    };
+    assert!(error("lost-wirte/1").contains("did you mean `lost-write`?"));
+    assert_eq!(
+        error("lost-write/9"),
+        "there is one lost-write: give lost-write/1"
+    );
+    assert!(error("lost-write/0").contains("lost-write/1 for the first"));
+    assert_eq!(
+        error("duplicate/1"),
+        "the history shows no duplicate; it shows lost-write (1), int-poll-skip (1)"
+    );
+}
+
+#[test]
+fn a_message_from_end_to_end() {
+    let told = trace(&script(LOST), &Options::default(), "x", "2").expect("a message");
+    assert_eq!(told.findings, ["lost-write/1", "int-poll-skip/1"]);
+    let kinds: Vec<_> = told
+        .story
+        .evidence
+        .iter()
+        .map(|piece| piece.kind.as_str())
+        .collect();
+    assert_eq!(kinds, ["sent", "acknowledged", "fetch"]);
+    let told = trace(&script(LOST), &Options::default(), "x", "3").expect("a message");
+    assert!(
+        told.story
+            .sentence
+            .ends_with("every poll that went over its place was given it.")
+    );
+    let error = trace(&script(LOST), &Options::default(), "x", "9").expect_err("no message");
+    assert_eq!(error.to_string(), "x has no message 9 (3 messages)");
+    let error = trace(&script(LOST), &Options::default(), "y", "9").expect_err("no key");
+    assert!(error.to_string().contains("there is no key `y`"), "{error}");
+    let lists = Options {
+        model: Model::ListAppend,
+        ..Options::default()
+    };
+    let error = trace(&script(LOST), &lists, "x", "2").expect_err("no log");
+    assert!(error.to_string().contains("explain a finding"), "{error}");
+}

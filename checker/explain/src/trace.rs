@@ -1,0 +1,173 @@
+//! The whole story of one message: who sent it, what became of each attempt, which watermarks
+//! covered it, who was given it and who was not, what each replica holds.
+
+use checker_analysis::facts::{Facts, Message};
+use checker_analysis::profile::Bench;
+use checker_analysis::{Finding, Findings, Kind};
+use checker_base::text::people;
+use checker_base::{CheckError, Model, Options, suggest};
+use checker_draw::Scene;
+use checker_history::{History, KeyId, Op, OpId, RunKind, Value};
+use checker_verdict::{Story, story};
+use serde::Serialize;
+use serde_json::Value as Json;
+
+use crate::operations::recorded;
+use crate::order::{self, Subject};
+use crate::{Operation, detail_of};
+
+/// Operations shown in full.
+const OPERATIONS: usize = 64;
+
+/// A message's story.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct Trace {
+    /// The story.
+    pub story: Story,
+    /// The findings that are about it, as `explain` names them.
+    pub findings: Vec<String>,
+    /// The operations that sent it or were given it (the first of them, if there are many).
+    pub operations: Vec<Operation>,
+    /// Offsets by operation, around its own.
+    #[serde(skip)]
+    pub picture: Scene,
+}
+
+/// Traces a message.
+///
+/// # Errors
+/// [`CheckError::Usage`] for a key or value that the history does not mention.
+pub fn trace(
+    history: &History,
+    options: &Options,
+    key: &str,
+    value: &str,
+) -> Result<Trace, CheckError> {
+    if options.model == Model::ListAppend {
+        return Err(CheckError::Usage(
+            "only messages of logs have a story: for lists, explain a finding".to_owned(),
+        ));
+    }
+    let bench = Bench::new(history, options)?;
+    let facts = Facts::judged_by(history, &bench);
+    let key = history.keys().find(key).ok_or_else(|| {
+        let names: Vec<_> = history
+            .keys()
+            .iter()
+            .map(|key| history.keys().name(key))
+            .collect();
+        CheckError::Usage(suggest::unknown("key", key, &names))
+    })?;
+    let number = find(&facts, key, value)?;
+    let message = &facts.key(key).messages[number as usize];
+    let (findings, evidence) = checker_analysis::run(&facts, &bench, options);
+    let names = about(history, &findings, key, message.value);
+    let kinds = names
+        .iter()
+        .filter_map(|name| Kind::named(name.split('/').next()?));
+    let missing = kinds
+        .into_iter()
+        .find(|kind| *kind == Kind::Unseen || story::TOLD.contains(kind));
+    let operations = touching(history, key, message.value);
+    let named: Vec<i64> = operations.iter().map(|operation| operation.index).collect();
+    let detail = detail_of(history, key, message.value);
+    Ok(Trace {
+        story: story::trace(&facts, &evidence, missing, key, number),
+        findings: names,
+        picture: order::picture(history, Some(&facts), Subject::Message, &detail, &named),
+        operations,
+    })
+}
+
+/// The number of the message that is written like this.
+fn find(facts: &Facts, key: KeyId, value: &str) -> Result<u32, CheckError> {
+    let values = facts.history.values();
+    let of_key = &facts.key(key).messages;
+    // As it is printed, or as the history has it.
+    let asked = serde_json::from_str::<Json>(value).ok();
+    let is_it = |message: &Message| {
+        let json = values.json(message.value);
+        people(&json) == value || asked.as_ref() == Some(&json)
+    };
+    let found = of_key.iter().position(is_it);
+    if let Some(number) = found {
+        return Ok(number as u32);
+    }
+    let name = facts.history.keys().name(key);
+    let elsewhere = facts
+        .keys
+        .iter()
+        .find(|other| other.messages.iter().any(is_it));
+    let mut message = format!("{name} has no message {value} ({} messages)", of_key.len());
+    if let Some(other) = elsewhere {
+        message += &format!("; {} has one", facts.history.keys().name(other.key));
+    }
+    Err(CheckError::Usage(message))
+}
+
+/// Findings that name the message.
+fn about(history: &History, findings: &Findings, key: KeyId, value: Value) -> Vec<String> {
+    let (name, json) = (history.keys().name(key), history.values().json(value));
+    let names_it = |finding: &Finding| {
+        let of_key = finding.key == Some(key);
+        let values = ["values", "skipped"]
+            .iter()
+            .filter_map(|field| finding.details.get(*field));
+        let listed = values
+            .filter_map(Json::as_array)
+            .flatten()
+            .any(|other| *other == json);
+        let unseen = finding
+            .details
+            .get("messages")
+            .and_then(|messages| messages.get(name));
+        let unseen = unseen
+            .and_then(Json::as_array)
+            .is_some_and(|all| all.contains(&json));
+        of_key && (finding.value == Some(value) || listed) || unseen
+    };
+    // As `explain` numbers them: forbidden ones first, then those that are allowed.
+    let mut names = Vec::new();
+    for &kind in Kind::ALL {
+        let forbidden = findings.forbidden().filter(|&(of, _)| of == kind);
+        let allowed = findings.allowed().filter(|&(of, _)| of == kind);
+        let listed = forbidden
+            .chain(allowed)
+            .flat_map(|(_, found)| &found.listed);
+        let numbered = (1..).zip(listed).filter(|(_, finding)| names_it(finding));
+        names.extend(numbered.map(|(at, _)| format!("{}/{at}", kind.name())));
+    }
+    names
+}
+
+fn touching(history: &History, key: KeyId, value: Value) -> Vec<Operation> {
+    let touches = |&(_, op): &(OpId, &Op)| {
+        history.runs(op).iter().any(|run| {
+            matches!(run.kind, RunKind::Send | RunKind::Poll)
+                && run.key == key
+                && history
+                    .records(run)
+                    .iter()
+                    .any(|record| record.value == value)
+        })
+    };
+    let ops = history.iter().filter(touches).take(OPERATIONS);
+    recorded(history, ops.map(|(id, _)| id).collect())
+}
+
+/// The story behind a finding about one message that is missing.
+pub(super) fn of_finding(
+    facts: &Facts,
+    findings: &Findings,
+    evidence: &checker_analysis::Evidence,
+    kind: Kind,
+    finding: &Finding,
+) -> Option<Story> {
+    if !story::TOLD.contains(&kind) || findings.total(kind) == 0 {
+        return None;
+    }
+    let (key, value) = finding.key.zip(finding.value)?;
+    let number = facts.key(key).find(value)?;
+    Some(story::trace(facts, evidence, Some(kind), key, number))
+}

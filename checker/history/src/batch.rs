@@ -1,0 +1,365 @@
+//! Events as they stand in one piece of a history, before they are put together.
+//!
+//! Pieces are parsed independently of each other, on as many cores as there are, so everything in a
+//! batch is numbered within the batch: keys, values that are no small integers, and errors. The
+//! [`crate::build::Builder`] takes batches in the order of the file and renumbers.
+
+use std::collections::BTreeMap;
+
+use rustc_hash::FxHashMap;
+use serde_json::{Map, Value as Json};
+
+use crate::events::{Detail, Step};
+use crate::read::{AuditValue, ORDINARY, SampleValue, ShortText, Told};
+use crate::{Function, KeyId, Keys, Process, Record, Run, RunKind, Values};
+
+/// No error stands beside an event.
+pub(crate) const NO_ERROR: u32 = u32::MAX;
+
+/// The `type` of an event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum EventType {
+    Invoke,
+    Ok,
+    Fail,
+    Info,
+}
+
+/// The plain fields of an event.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Head {
+    pub(crate) index: Option<i64>,
+    pub(crate) time: Option<i64>,
+    pub(crate) process: Process,
+    pub(crate) kind: EventType,
+    pub(crate) function: Function,
+}
+
+/// An event's value, as far as it is not in the arenas already.
+#[derive(Debug)]
+pub(crate) enum Payload {
+    /// No value.
+    None,
+    /// Micro-ops or keys: at the end of the arenas.
+    Data,
+    /// Not yet looked at.
+    Json(Json),
+    Samples(Vec<SampleValue>),
+    Ranges(Vec<(KeyId, i64, i64)>),
+    Audits(Vec<AuditValue>),
+    Step {
+        fault: String,
+        id: String,
+        step: Step,
+        value: Json,
+    },
+    Phase(String),
+    Config(Map<String, Json>),
+    Offsets {
+        group: String,
+        offsets: Vec<(KeyId, Option<i64>)>,
+    },
+}
+
+/// What most events do not have.
+#[derive(Debug)]
+pub(crate) struct Extra {
+    pub(crate) payload: Payload,
+    pub(crate) detail: Option<Box<Detail>>,
+}
+
+/// One event.
+#[derive(Debug)]
+pub(crate) struct Event {
+    pub(crate) head: Head,
+    /// It has a value: micro-ops or keys in the arenas, or what [`Extra`] holds.
+    pub(crate) has_value: bool,
+    /// One of its polls does not say what it returned.
+    pub(crate) untold: bool,
+    /// Its error, as a number within the batch; [`NO_ERROR`] if it has none, or has more beside it
+    /// than an error.
+    pub(crate) error: u32,
+    /// Ends of its runs and records in the arenas.
+    pub(crate) ends: (u32, u32),
+    pub(crate) extra: Option<Box<Extra>>,
+}
+
+/// Keys met lately, by their text.
+#[derive(Debug, Default)]
+pub(crate) struct RecentKeys(Vec<Option<(ShortText, KeyId)>>);
+
+impl RecentKeys {
+    const BITS: u32 = 6;
+
+    /// The key of that text, if it was noted lately.
+    #[inline]
+    pub(crate) fn get(&self, text: ShortText) -> Option<KeyId> {
+        let (known, key) = (*self.0.get(text.slot(RecentKeys::BITS))?)?;
+        (known == text).then_some(key)
+    }
+
+    /// That text stands for the key.
+    pub(crate) fn note(&mut self, text: ShortText, key: KeyId) {
+        self.0.resize(1 << RecentKeys::BITS, None);
+        self.0[text.slot(RecentKeys::BITS)] = Some((text, key));
+    }
+}
+
+/// What the times of a batch's events say of their order.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Times {
+    /// The lowest and the highest; none where no event has a time.
+    pub(crate) span: Option<(i64, i64)>,
+    /// They go back by more than is ordinary.
+    pub(crate) go_back: bool,
+    /// An event has no index.
+    pub(crate) unnumbered: bool,
+}
+
+/// Consecutive events.
+#[derive(Debug, Default)]
+pub struct Batch {
+    pub(crate) keys: Keys,
+    pub(crate) values: Values,
+    pub(crate) runs: Vec<Run>,
+    pub(crate) records: Vec<Record>,
+    pub(crate) events: Vec<Event>,
+    /// Noted when all of its events are there.
+    pub(crate) times: Times,
+    /// Distinct errors.
+    pub(crate) errors: Vec<Json>,
+    /// How often each unknown operation occurred.
+    pub(crate) unknown: BTreeMap<String, u64>,
+    key_texts: FxHashMap<Vec<u8>, KeyId>,
+    /// Keys met lately.
+    pub(crate) recent_keys: RecentKeys,
+    /// By key, what was read of it lately.
+    told: Vec<Told>,
+    error_texts: FxHashMap<Vec<u8>, u32>,
+    runs_mark: usize,
+    records_mark: usize,
+    /// By key, the last micro-op that polled it, numbered from 1.
+    polled: Vec<u32>,
+    polls: u32,
+    corrupt: Vec<(u32, String)>,
+    sent_offsets: Vec<(String, Vec<(KeyId, i64)>)>,
+    /// The event has a poll without a map of records.
+    untold: bool,
+}
+
+impl Batch {
+    /// Marks where the event's micro-ops begin.
+    pub(crate) fn begin_event(&mut self) {
+        self.runs_mark = self.runs.len();
+        self.records_mark = self.records.len();
+        self.corrupt.clear();
+        self.sent_offsets.clear();
+        self.untold = false;
+    }
+
+    /// Forgets what the event has put into the arenas.
+    pub(crate) fn abandon_event(&mut self) {
+        self.runs.truncate(self.runs_mark);
+        self.forget_records(self.records_mark);
+        self.corrupt.clear();
+        self.sent_offsets.clear();
+    }
+
+    /// What one micro-op polled begins.
+    #[inline]
+    pub(crate) fn begin_poll(&mut self) {
+        self.polls += 1;
+    }
+
+    /// Whether it polled the key already; from now on it did.
+    #[inline]
+    pub(crate) fn polled_before(&mut self, key: KeyId) -> bool {
+        if key.at() >= self.polled.len() {
+            self.polled.resize(key.at() + 1, 0);
+        }
+        std::mem::replace(&mut self.polled[key.at()], self.polls) == self.polls
+    }
+
+    /// What was read of a key lately, in the same piece of the file.
+    #[inline]
+    pub(crate) fn told(&self, key: KeyId) -> Option<Told> {
+        self.told.get(key.at()).copied()
+    }
+
+    /// That was read of a key.
+    #[inline]
+    pub(crate) fn tell(&mut self, key: KeyId, told: Told) {
+        if key.at() >= self.told.len() {
+            self.told.resize(key.at() + 1, Told::default());
+        }
+        self.told[key.at()] = told;
+    }
+
+    /// Takes back the records from `from` on, and with them all that is known of their text.
+    pub(crate) fn forget_records(&mut self, from: usize) {
+        self.records.truncate(from);
+        self.forget_places();
+    }
+
+    /// Another piece of the file begins.
+    pub(crate) fn forget_places(&mut self) {
+        self.told.clear();
+    }
+
+    /// The key that stands in the file as these bytes, if it did so before.
+    #[must_use]
+    pub(crate) fn known_key(&self, text: &[u8]) -> Option<KeyId> {
+        self.key_texts.get(text).copied()
+    }
+
+    /// The key of that name, which stands in the file as these bytes.
+    pub(crate) fn intern_key(&mut self, text: &[u8], name: &str) -> KeyId {
+        let key = self.keys.intern(name);
+        self.key_texts.insert(text.to_owned(), key);
+        key
+    }
+
+    /// The number of the error that stands in the file as these bytes; parsed at first sight.
+    pub(crate) fn error<F>(
+        &mut self,
+        text: &[u8],
+        parse: impl FnOnce() -> Result<Json, F>,
+    ) -> Result<u32, F> {
+        if let Some(&error) = self.error_texts.get(text) {
+            return Ok(error);
+        }
+        let json = parse()?;
+        if json.is_null() {
+            return Ok(NO_ERROR);
+        }
+        let error = self.errors.len() as u32;
+        self.errors.push(json);
+        self.error_texts.insert(text.to_owned(), error);
+        Ok(error)
+    }
+
+    /// One message sent; joins the run before it where that is of the same key.
+    #[inline]
+    pub(crate) fn push_send(&mut self, key: KeyId, micro_op: u32, record: Record) {
+        let start = self.records.len();
+        self.records.push(record);
+        let in_event = self.runs.len() > self.runs_mark;
+        if let Some(last) = self.runs.last_mut().filter(|_| in_event) {
+            let next = last.micro_op() + last.len;
+            if last.kind == RunKind::Send && last.key == key && next == micro_op {
+                last.len += 1;
+                return;
+            }
+        }
+        self.push_run(RunKind::Send, key, micro_op, start);
+    }
+
+    /// The records from `start` on are one run.
+    #[inline]
+    pub(crate) fn push_run(&mut self, kind: RunKind, key: KeyId, micro_op: u32, start: usize) {
+        let len = (self.records.len() - start) as u32;
+        self.runs
+            .push(Run::new(kind, key, micro_op, start as u32, len));
+    }
+
+    /// The last record's payload did not match its checksum.
+    pub(crate) fn note_corrupt(&mut self, why: String) {
+        let position = self.records.len() - 1 - self.records_mark;
+        self.corrupt.push((position as u32, why));
+    }
+
+    /// A poll says nothing of what it returned.
+    #[inline]
+    pub(crate) fn note_untold(&mut self) {
+        self.untold = true;
+    }
+
+    /// Offsets were sent to the transaction.
+    pub(crate) fn note_sent_offsets(&mut self, group: String, offsets: Vec<(KeyId, i64)>) {
+        self.sent_offsets.push((group, offsets));
+    }
+
+    /// An operation that we do not know.
+    pub(crate) fn count_unknown(&mut self, name: &str) {
+        match self.unknown.get_mut(name) {
+            Some(count) => *count += 1,
+            None => {
+                self.unknown.insert(name.to_owned(), 1);
+            }
+        }
+    }
+
+    /// The event is complete.
+    pub(crate) fn finish_event(
+        &mut self,
+        head: Head,
+        payload: Payload,
+        mut error: u32,
+        mut detail: Option<Box<Detail>>,
+    ) {
+        if !self.corrupt.is_empty() || !self.sent_offsets.is_empty() {
+            let detail = detail.get_or_insert_default();
+            detail.corrupt = std::mem::take(&mut self.corrupt);
+            detail.sent_offsets = std::mem::take(&mut self.sent_offsets);
+        }
+        if let Some(detail) = &mut detail
+            && error != NO_ERROR
+        {
+            detail.error = Some(self.errors[error as usize].clone());
+            error = NO_ERROR;
+        }
+        let has_value = !matches!(payload, Payload::None);
+        let plain = matches!(payload, Payload::None | Payload::Data) && detail.is_none();
+        let extra = (!plain).then(|| Box::new(Extra { payload, detail }));
+        self.push_event(head, has_value, error, extra);
+    }
+
+    /// The event is complete, and has micro-ops and nothing else, if nothing was noted of them.
+    #[inline]
+    pub(crate) fn finish_data(&mut self, head: Head) {
+        match self.corrupt.is_empty() && self.sent_offsets.is_empty() {
+            true => self.push_event(head, true, NO_ERROR, None),
+            false => self.finish_event(head, Payload::Data, NO_ERROR, None),
+        }
+    }
+
+    #[inline]
+    fn push_event(&mut self, head: Head, has_value: bool, error: u32, extra: Option<Box<Extra>>) {
+        self.events.push(Event {
+            head,
+            has_value,
+            untold: self.untold,
+            error,
+            ends: (self.runs.len() as u32, self.records.len() as u32),
+            extra,
+        });
+    }
+
+    /// Looks at the times of its events: there will be no more of them.
+    pub(crate) fn note_times(&mut self) {
+        let mut times = Times::default();
+        for head in self.events.iter().map(|event| event.head) {
+            times.unnumbered |= head.index.is_none();
+            let Some(time) = head.time else { continue };
+            let (lowest, highest) = times.span.unwrap_or((time, time));
+            times.go_back |= time <= highest.saturating_sub(ORDINARY);
+            times.span = Some((time.min(lowest), time.max(highest)));
+        }
+        self.times = times;
+    }
+
+    /// Empties it, and keeps its memory and what it knows of texts.
+    pub(crate) fn clear(&mut self) {
+        *self = Batch {
+            runs: std::mem::take(&mut self.runs),
+            records: std::mem::take(&mut self.records),
+            events: std::mem::take(&mut self.events),
+            recent_keys: std::mem::take(&mut self.recent_keys),
+            ..Batch::default()
+        };
+        self.recent_keys.0.clear();
+        self.runs.clear();
+        self.records.clear();
+        self.events.clear();
+    }
+}

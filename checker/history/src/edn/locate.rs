@@ -1,0 +1,128 @@
+//! Where in the text of an operation a part of its event stands: for errors, which are found in the
+//! event.
+
+use super::Edn;
+use super::parse::Parser;
+use crate::read::scan::{Scan, Scanner};
+
+/// One step into an event.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    /// To a member of an object.
+    Member(String),
+    /// To an item of a list.
+    Item(usize),
+}
+
+/// The way to what stands at a byte of an event.
+pub(crate) fn way_to(event: &[u8], at: usize) -> Vec<Step> {
+    let mut way = Vec::new();
+    // As far as it is well formed.
+    let _ = walk(&mut Scanner::new(event), at, &mut way);
+    way
+}
+
+fn walk(scanner: &mut Scanner, at: usize, way: &mut Vec<Step>) -> Scan<()> {
+    let object = match scanner.peek() {
+        Some(b'{') => true,
+        Some(b'[') => false,
+        _ => return Ok(()),
+    };
+    let close = if object { b'}' } else { b']' };
+    scanner.eat(if object { b'{' } else { b'[' });
+    for item in 0.. {
+        let step = match object {
+            true => {
+                let name = scanner.text()?.into_owned();
+                scanner.expect(b':', "`:`")?;
+                Step::Member(name)
+            }
+            false => Step::Item(item),
+        };
+        let mut inside = scanner.clone();
+        if scanner.at() > at {
+            return Ok(());
+        }
+        if scanner.skip().is_err() || scanner.at() > at {
+            way.push(step);
+            return walk(&mut inside, at, way);
+        }
+        if !scanner.more(close, "`,` or the closing bracket")? {
+            return Ok(());
+        }
+    }
+    Ok(())
+}
+
+/// Where in the text of a form that way ends, as far as the form goes along with it.
+pub(crate) fn place(text: &[u8], way: &[Step]) -> usize {
+    let mut at = 0;
+    let mut left = way.iter();
+    loop {
+        let mut parser = Parser::new(&text[at..]);
+        let first = parser.peek().ok().flatten();
+        at += parser.at();
+        let tag = match first {
+            Some(b'#') => text[at..].iter().position(|byte| b"{[(".contains(byte)),
+            Some(b'{' | b'[' | b'(') => Some(0),
+            _ => None,
+        };
+        let inside = left.next().zip(tag);
+        let inside = inside.and_then(|(step, tag)| {
+            let begins = at + tag + 1;
+            Some(begins + within(&text[begins..], step)?)
+        });
+        match inside {
+            Some(inside) => at = inside,
+            None => return at,
+        }
+    }
+}
+
+/// Where the item, or the member's value, begins behind an opening bracket.
+fn within(text: &[u8], step: &Step) -> Option<usize> {
+    let mut parser = Parser::new(text);
+    match step {
+        Step::Item(item) => {
+            for _ in 0..*item {
+                parser.form().ok()?;
+            }
+        }
+        Step::Member(name) => {
+            let named = |key: &Edn| match key {
+                Edn::Keyword(word) | Edn::Text(word) | Edn::Word(word) => word == name,
+                other => other.to_string() == *name,
+            };
+            while !named(&parser.form().ok()?) {
+                parser.form().ok()?;
+            }
+        }
+    }
+    let next = parser.peek().ok()??;
+    (!b"}])".contains(&next)).then(|| parser.at())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_stands_in_an_event_stands_in_its_operation() {
+        let event = br#"{"f":"txn","value":[["append",1,1],["poll",{"7":[[0,true]]}],["w",2,2]]}"#;
+        let text = b"#jepsen.history.Op{:index 1, :value [[:append 1 1]\n [:poll {7 [[0 true]]}] \
+            ([:w 2 2])], :f :txn}";
+        let found = |part: &str| {
+            let whole = String::from_utf8_lossy(event);
+            let at = whole.find(part).expect("it is there");
+            let way = way_to(event, at);
+            let place = place(text, &way);
+            String::from_utf8_lossy(&text[place..]).into_owned()
+        };
+        assert!(found("true").starts_with("true]]}"), "{}", found("true"));
+        assert!(found("[0,").starts_with("[0 true]"));
+        assert!(found("\"txn").starts_with(":txn"));
+        // Where it does not go along, the last that does.
+        assert!(found("2,2").starts_with("([:w 2 2])"), "{}", found("2,2"));
+        assert_eq!(way_to(event, 0), []);
+    }
+}

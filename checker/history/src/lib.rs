@@ -1,0 +1,359 @@
+//! A history in memory: what happened, in columns.
+//!
+//! Everything that occurs often is a small fixed-size record in one of three arenas (operations,
+//! runs, records); names are interned; whatever is rare stands in side tables. A history is
+//! immutable once built, and nothing here judges it: that is the analyses' part.
+//!
+//! Reading order: [`Op`], [`Run`] and [`Record`], then [`events`].
+
+pub mod arena;
+pub mod batch;
+pub mod build;
+pub mod compression;
+pub mod edn;
+pub mod events;
+mod key;
+mod op;
+pub mod read;
+pub mod script;
+pub mod select;
+mod subset;
+mod value;
+mod write;
+
+pub use events::{
+    Audit, AuditRecord, Detail, Drain, GroupOffsets, NemesisStep, Phase, Sample, Step, TopicState,
+};
+pub use key::{KeyId, Keys};
+pub use op::{Function, Moment, Op, OpId, Outcome, Process, ProcessId, Record, Run, RunKind};
+pub use value::{Value, Values};
+
+use std::collections::BTreeMap;
+
+use serde_json::{Map, Value as Json};
+
+/// No [`Detail`] stands beside an operation.
+pub(crate) const NO_DETAIL: u32 = u32::MAX;
+
+/// The last operation with a time is looked for among so many.
+const TIMES_LOOKED_AT: usize = 10_000;
+
+/// How many events of each `type` clients caused.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Totals {
+    /// Invocations.
+    pub invoke: u64,
+    /// Completions that happened.
+    pub ok: u64,
+    /// Completions that certainly did not happen.
+    pub fail: u64,
+    /// Completions that may have happened.
+    pub info: u64,
+}
+
+/// Whose acknowledgement a producer asks for (`acks`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Acks {
+    /// All in-sync replicas'.
+    All,
+    /// The leader's alone.
+    Leader,
+    /// Nobody's.
+    Nobody,
+}
+
+/// The setting that says so: see [`History::excerpt_for`].
+#[doc(hidden)]
+pub const EXCERPT: &str = "excerpt";
+
+/// Everything that a history file says.
+#[derive(Clone, Debug, Default)]
+pub struct History {
+    pub(crate) keys: Keys,
+    pub(crate) values: Values,
+    pub(crate) processes: Vec<Process>,
+    pub(crate) ops: Vec<Op>,
+    pub(crate) runs: Vec<Run>,
+    #[doc(hidden)]
+    pub records: arena::Arena,
+    #[doc(hidden)]
+    pub details: Vec<Detail>,
+    /// Answers to `list-offsets`, in the order of their completions.
+    pub samples: Vec<Sample>,
+    /// Complete passes, in the order of their completions.
+    pub drains: Vec<Drain>,
+    /// Contents of replicas, in the order of their completions.
+    pub audits: Vec<Audit>,
+    /// Steps of faults, in order.
+    pub nemesis: Vec<NemesisStep>,
+    /// Phases of the run, in order.
+    pub phases: Vec<Phase>,
+    /// Commits and fetches of group offsets.
+    pub group_offsets: Vec<GroupOffsets>,
+    /// Only some of its keys are here.
+    #[doc(hidden)]
+    pub partial: bool,
+    /// Operations that do not say what their polls returned: see [`Op::untold`].
+    #[doc(hidden)]
+    pub untold: u32,
+    /// The times or the indices of its events do not go up from line to line.
+    pub(crate) disordered: bool,
+    /// Every event has an index, and these do.
+    pub(crate) indexed: bool,
+    /// What its reader has to say of it.
+    #[doc(hidden)]
+    pub remarks: Vec<String>,
+    /// The first `config` operation's value; empty where there is none.
+    pub config: Map<String, Json>,
+    /// By the run's settings, whatever is sent is sent in a transaction.
+    #[doc(hidden)]
+    pub in_transactions: bool,
+    /// How often each unknown operation occurred.
+    pub unknown_functions: BTreeMap<String, u64>,
+    /// Number of events (lines) read.
+    pub events: u32,
+    /// Those of clients by type: neither the sampler's nor the nemesis's.
+    pub totals: Totals,
+    /// The last line was half-written: everything before it counts.
+    pub truncated: bool,
+    /// Several events had one index, so operations are numbered by their place.
+    pub renumbered: bool,
+}
+
+impl History {
+    /// Names of keys.
+    #[must_use]
+    #[inline]
+    pub fn keys(&self) -> &Keys {
+        &self.keys
+    }
+
+    /// Table of values.
+    #[must_use]
+    #[inline]
+    pub fn values(&self) -> &Values {
+        &self.values
+    }
+
+    /// All operations, in the order of their completions; those without one come last.
+    #[must_use]
+    #[inline]
+    pub fn ops(&self) -> &[Op] {
+        &self.ops
+    }
+
+    /// One operation.
+    #[must_use]
+    #[inline]
+    pub fn op(&self, id: OpId) -> &Op {
+        &self.ops[id.at()]
+    }
+
+    /// All operations with their numbers.
+    #[inline]
+    pub fn iter(&self) -> impl Iterator<Item = (OpId, &Op)> {
+        self.ops
+            .iter()
+            .enumerate()
+            .map(|(at, op)| (OpId(at as u32), op))
+    }
+
+    /// The runs of records of one operation, in the order of its micro-ops.
+    #[must_use]
+    #[inline]
+    pub fn runs(&self, op: &Op) -> &[Run] {
+        let (start, len) = op.runs;
+        &self.runs[start as usize..start as usize + len as usize]
+    }
+
+    /// The records of one run.
+    #[must_use]
+    #[inline]
+    pub fn records(&self, run: &Run) -> &[Record] {
+        self.records.of(run)
+    }
+
+    /// By process, the last operation of each: what is known of a process's state may be forgotten
+    /// after it. Clients that time out are replaced, so there may be a process for every few
+    /// operations.
+    #[doc(hidden)]
+    pub fn last_ops(&self) -> Vec<OpId> {
+        let mut last = vec![OpId(0); self.processes.len()];
+        for (id, op) in self.iter() {
+            last[op.process.at()] = id;
+        }
+        last
+    }
+
+    /// Who a process is.
+    #[must_use]
+    pub fn process(&self, id: ProcessId) -> Process {
+        self.processes[id.at()]
+    }
+
+    /// The number of a process, if it is there.
+    #[must_use]
+    pub fn process_of(&self, process: Process) -> Option<ProcessId> {
+        let at = self.processes.iter().position(|&known| known == process)?;
+        Some(ProcessId(at as u32))
+    }
+
+    /// How many processes there are.
+    #[must_use]
+    pub fn process_count(&self) -> usize {
+        self.processes.len()
+    }
+
+    /// What stands beside an operation's value, if anything does.
+    #[must_use]
+    pub fn detail(&self, op: &Op) -> Option<&Detail> {
+        (op.detail != NO_DETAIL).then(|| &self.details[op.detail as usize])
+    }
+
+    /// Whether its producer went on under a new epoch while it ran.
+    #[must_use]
+    pub fn renewed(&self, op: &Op) -> bool {
+        self.detail(op).is_some_and(|detail| detail.epoch_bumped)
+    }
+
+    /// Whose acknowledgement producers asked for, if the run says so in words that Kafka knows.
+    #[must_use]
+    pub fn acks(&self) -> Option<Acks> {
+        let text = self.config.get("acks")?.to_string().to_lowercase();
+        match text.trim_matches('"') {
+            "all" | "-1" => Some(Acks::All),
+            "1" | "leader" => Some(Acks::Leader),
+            "0" | "none" => Some(Acks::Nobody),
+            _ => None,
+        }
+    }
+
+    /// `min.insync.replicas`, if the run says.
+    #[must_use]
+    pub fn min_isr(&self) -> Option<i64> {
+        let min_isr = self.config.get("min-isr")?;
+        let text = min_isr.as_str().map(str::parse);
+        min_isr.as_i64().or_else(|| text?.ok())
+    }
+
+    /// The type of anomaly for which operations were taken out of a longer history, if they were.
+    /// What is not in such an excerpt is not missing.
+    #[must_use]
+    pub fn excerpt_for(&self) -> Option<&str> {
+        self.config.get(EXCERPT)?.as_str()
+    }
+
+    /// Whether the run says that a group read beside consumers that took their keys by hand.
+    #[must_use]
+    pub fn has_members(&self) -> bool {
+        self.config.get("members").and_then(Json::as_u64) > Some(0)
+    }
+
+    /// What an operation made of a topic, or was told of one.
+    #[must_use]
+    pub fn topic_state(&self, op: &Op) -> Option<&TopicState> {
+        self.detail(op)?.topic.as_deref()
+    }
+
+    /// Whether consumers commit offsets by themselves, if the run says.
+    #[must_use]
+    pub fn auto_commits(&self) -> Option<bool> {
+        self.config.get("auto-commit")?.as_bool()
+    }
+
+    /// The stretches in which every broker was restarted: from the phase of that name to the next
+    /// one, if there is one.
+    pub fn restarts(&self) -> impl Iterator<Item = (u32, Option<u32>)> {
+        let phases = self.phases.iter().enumerate();
+        let restarts = phases.filter(|(_, phase)| phase.name.contains("restart"));
+        restarts.map(|(at, phase)| {
+            let next = self.phases.get(at + 1).map(|next| next.at.seq);
+            (phase.at.seq, next)
+        })
+    }
+
+    /// A transaction that its own client did not want: nobody refused it.
+    #[must_use]
+    pub fn aborted_on_purpose(&self, op: &Op) -> bool {
+        let error = self.detail(op).and_then(|detail| detail.error.as_ref());
+        let code = error.and_then(|error| error.get("code")?.as_str());
+        op.outcome == Outcome::Fail && code == Some("_ABORTED")
+    }
+
+    /// Whether a record may make way for a later one with its key, by the run's settings. What a
+    /// topic says goes before what brokers say.
+    #[must_use]
+    pub fn compacts(&self) -> bool {
+        let policy = |field: &str, name: &str| self.config.get(field)?.get(name);
+        let policy = policy("topic-config", "cleanup.policy")
+            .or_else(|| policy("broker-config", "log.cleanup.policy"));
+        policy.is_some_and(|policy| policy.to_string().contains("compact"))
+    }
+
+    /// Whether the run was cut off, so that its last word was not its end.
+    #[must_use]
+    pub fn cut_off(&self) -> bool {
+        let entered = |name: &str| self.phases.iter().any(|phase| phase.name.starts_with(name));
+        let planned = self.config.get("passes").and_then(Json::as_u64) > Some(0);
+        let drained = entered("drain") || !self.drains.is_empty();
+        self.truncated || entered("interrupted") || (planned && !drained)
+    }
+
+    /// Whether records may be gone that nobody lost: the run deletes or compacts them, or does not
+    /// say how its topics are set.
+    #[must_use]
+    pub fn deletes_records(&self) -> bool {
+        !self.config.contains_key("topic-config") || self.compacts() || self.expires_records()
+    }
+
+    /// Whether the run is known to delete records: what it retains is less than it wrote, by its
+    /// settings, or a client asked for a deletion. What a topic says goes before what brokers say.
+    #[must_use]
+    pub fn expires_records(&self) -> bool {
+        let of = |field: &str| self.config.get(field).and_then(Json::as_object);
+        let (topics, brokers) = (of("topic-config"), of("broker-config"));
+        let overridden = |name: &str| {
+            let kind = if name.ends_with("bytes") {
+                "retention.bytes"
+            } else {
+                "retention.ms"
+            };
+            topics.is_some_and(|topics| topics.contains_key(kind))
+        };
+        let brokers = brokers.into_iter().flatten();
+        let brokers = brokers.filter(|(name, _)| !overridden(name));
+        let mut all = topics.into_iter().flatten().chain(brokers);
+        all.any(|(name, value)| self.expires_by(name, value))
+            || self.unknown_functions.contains_key("delete-records")
+    }
+
+    /// Whether a setting makes records go before the run is over.
+    fn expires_by(&self, name: &str, value: &Json) -> bool {
+        let unit = match name.strip_prefix("log.").unwrap_or(name) {
+            "retention.bytes" => 0,
+            "retention.ms" => 1_000_000,
+            "retention.minutes" => 60_000_000_000,
+            "retention.hours" => 3_600_000_000_000,
+            _ => return false,
+        };
+        let number = || {
+            value
+                .as_i64()
+                .or_else(|| value.as_str()?.trim().parse().ok())
+        };
+        let Some(number) = number() else {
+            return !value.is_null();
+        };
+        let times = self.ops.iter().rev().map(|op| op.completed.time);
+        let last = times.take(TIMES_LOOKED_AT).find(|&time| time >= 0);
+        // -1 is for ever.
+        number >= 0 && last.is_none_or(|last| number.saturating_mul(unit) < last)
+    }
+
+    /// Whether consumers were allowed to see records of transactions that are not committed.
+    #[must_use]
+    pub fn reads_uncommitted(&self) -> bool {
+        let isolation = self.config.get("isolation").and_then(Json::as_str);
+        isolation.is_some_and(|level| level.replace('-', "_") == "read_uncommitted")
+    }
+}

@@ -1,0 +1,145 @@
+//! The `history.txt` beside a `history.edn`, which knows better what some operations returned.
+//!
+//! Jepsen writes an operation that has further fields (`:poll-ms`, `:seek-to-beginning?`) to
+//! `history.edn` with the value that it was asked with, whatever it returned. `history.txt` has the
+//! same operations line by line, with the values that they ended with.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use checker_base::text::plural;
+
+use super::printed::Printed;
+use crate::compression::decompressed;
+use crate::edn::Edn;
+
+/// Fields that every operation has.
+const USUAL: [&str; 6] = ["index", "time", "type", "process", "f", "value"];
+
+/// Such a file.
+pub(super) struct Beside {
+    path: PathBuf,
+    printed: Option<Printed<Box<dyn Read>>>,
+    /// Operations that were passed.
+    passed: u64,
+    /// Values that were put right.
+    corrected: u64,
+    /// Why it is of no use.
+    useless: Option<String>,
+}
+
+impl Beside {
+    /// The one beside a history, if there is one.
+    pub fn of(history: &Path) -> Option<Beside> {
+        let name = history.file_name()?.to_str()?;
+        let name = name.strip_suffix(".gz").unwrap_or(name);
+        let stem = name
+            .strip_suffix(".zst")
+            .unwrap_or(name)
+            .strip_suffix(".edn")?;
+        let all = ["", ".zst", ".gz"].map(|end| history.with_file_name(format!("{stem}.txt{end}")));
+        let path = all.into_iter().find(|path| path.is_file())?;
+        Some(Beside {
+            path,
+            printed: None,
+            passed: 0,
+            corrected: 0,
+            useless: None,
+        })
+    }
+
+    /// Gives an operation, the one at that place in the history, the value that it ended with.
+    pub fn correct(&mut self, place: u64, op: &mut Edn) {
+        if self.useless.is_none()
+            && may_be_as_asked(op)
+            && let Err(why) = self.look_up(place, op)
+        {
+            self.useless = Some(why);
+        }
+    }
+
+    fn look_up(&mut self, place: u64, op: &mut Edn) -> Result<(), String> {
+        let printed = match &mut self.printed {
+            Some(printed) => printed,
+            None => {
+                let file = File::open(&self.path).and_then(decompressed);
+                let file = file.map_err(|error| error.to_string())?;
+                let name = self.path.display().to_string();
+                self.printed.insert(Printed::new(file, &name))
+            }
+        };
+        let mut parts = None;
+        while self.passed <= place {
+            parts = printed.next_line().map_err(|error| error.to_string())?;
+            self.passed += 1;
+        }
+        let parts = parts.ok_or_else(|| format!("it ends before operation {place}"))?;
+        let same = [
+            ("process", &parts.process),
+            ("type", &parts.kind),
+            ("f", &parts.function),
+        ];
+        let same = same.iter().all(|(name, part)| {
+            let printed = &printed.text(0)[(*part).clone()];
+            op.get(name)
+                .is_some_and(|form| form.to_string().as_bytes() == printed)
+        });
+        if !same {
+            return Err(format!(
+                "its line {} is not operation {place} of the history",
+                printed.number
+            ));
+        }
+        let value = printed.form(&parts.value);
+        let value = value.map_err(|error| error.to_string())?;
+        if let Some(known) = value_of(op).filter(|known| **known != value) {
+            *known = value;
+            self.corrected += 1;
+        }
+        Ok(())
+    }
+
+    /// What is to be said of it.
+    pub fn remark(&self) -> Option<String> {
+        let path = self.path.display();
+        if let Some(why) = &self.useless {
+            return Some(format!("{path} was not made use of: {why}."));
+        }
+        (self.corrected > 0).then(|| {
+            let many = plural(
+                self.corrected,
+                "operation ended with is taken from",
+                "operations ended with is taken from",
+            );
+            format!("What {many} {path}: the other file has only what was asked for.")
+        })
+    }
+}
+
+/// Whether an operation that a client ended has further fields.
+fn may_be_as_asked(op: &Edn) -> bool {
+    let entries = match op {
+        Edn::Map(entries) => entries,
+        Edn::Tagged(_, form) => return may_be_as_asked(form),
+        _ => return false,
+    };
+    let ended = op.get("type") != Some(&Edn::keyword("invoke"));
+    let further = |key: &Edn| !matches!(key, Edn::Keyword(name) if USUAL.contains(&&**name));
+    ended && matches!(op.get("process"), Some(Edn::Int(_))) && {
+        let mut keys = entries.iter().map(|(key, _)| key);
+        keys.any(further)
+    }
+}
+
+fn value_of(op: &mut Edn) -> Option<&mut Edn> {
+    match op {
+        Edn::Map(entries) => {
+            let mut entries = entries.iter_mut();
+            let value = entries.find(|(key, _)| *key == Edn::keyword("value"));
+            value.map(|(_, value)| value)
+        }
+        Edn::Tagged(_, form) => value_of(form),
+        _ => None,
+    }
+}

@@ -1,0 +1,177 @@
+//! Reads Jepsen's histories: `history.edn`, one operation map a line, or one vector of maps; and
+//! `history.txt`, the same operations as they are printed.
+//!
+//! Each map is translated to an event and read like a line of `history.jsonl`, so that all formats
+//! mean the same. A file that ends in the middle of a map counts up to there; anything else that is
+//! no history is an error with its line and column.
+
+use std::io::{Cursor, Read};
+
+use checker_base::CheckError;
+
+use super::beside::Beside;
+use super::forms::{Form, Forms, shown};
+use super::printed::{Printed, is_printed};
+use super::scan::{Fault, Scanner};
+use super::{FIRST_BYTES, event, unreadable};
+use crate::History;
+use crate::batch::Batch;
+use crate::build::Builder;
+use crate::edn::locate::{Step, place, way_to};
+use crate::edn::{Edn, json};
+
+/// Reads a history in EDN; `name` is what errors call it.
+///
+/// # Errors
+/// [`CheckError`] names the file, and where the content is at fault its line and column.
+pub fn read_edn(reader: impl Read, name: &str) -> Result<History, CheckError> {
+    read_beside(reader, name, None)
+}
+
+/// The same, with what stands beside it.
+pub(super) fn read_beside(
+    reader: impl Read,
+    name: &str,
+    mut beside: Option<Beside>,
+) -> Result<History, CheckError> {
+    let mut builder = Builder::default();
+    let mut batch = Batch::default();
+    let whole = each_op(reader, name, beside.as_mut(), |op, place| {
+        let event = place.event(op)?;
+        if let Err(fault) = event::event(&mut batch, Scanner::new(event.as_bytes())) {
+            return Err(place.malformed(&event, *fault));
+        }
+        batch.note_times();
+        if !builder.has_room_for(&batch) {
+            return Err(place.too_large("events, micro-ops or records", u64::from(u32::MAX)));
+        }
+        builder.absorb(&mut batch);
+        Ok(())
+    })?;
+    builder.history.truncated = !whole;
+    let mut history = builder.finish();
+    history
+        .remarks
+        .extend(beside.and_then(|beside| beside.remark()));
+    Ok(history)
+}
+
+/// Where an operation stands.
+pub(super) struct Place<'a> {
+    /// From where it begins on, or from its value on.
+    text: &'a [u8],
+    line: u64,
+    column: usize,
+    /// It is the value that begins there.
+    at_value: bool,
+    file: &'a str,
+}
+
+impl Place<'_> {
+    /// The operation as an event, one line of JSON.
+    pub fn event(&self, op: &Edn) -> Result<String, CheckError> {
+        let event = json::event(op).map(|event| event.to_string());
+        event.ok_or_else(|| {
+            let (field, expected) = ("(operation)", "a map: one operation");
+            self.error(0, field.to_owned(), expected.to_owned())
+        })
+    }
+
+    /// What is wrong with its event is wrong with the part of it that the event was made of.
+    fn malformed(&self, event: &str, fault: Fault) -> CheckError {
+        let way = way_to(event.as_bytes(), fault.at);
+        let value = Step::Member("value".to_owned());
+        let way = match (self.at_value, way.split_first()) {
+            (true, Some((first, rest))) if *first == value => rest,
+            (true, _) => &[],
+            (false, _) => &way[..],
+        };
+        let at = place(self.text, way);
+        self.error(at, fault.field, fault.expected.into_owned())
+    }
+
+    fn error(&self, at: usize, field: String, expected: String) -> CheckError {
+        let before = &self.text[..at];
+        let lines = memchr::memchr_iter(b'\n', before).count() as u64;
+        let column = match memchr::memrchr(b'\n', before) {
+            Some(last) => at - last,
+            None => self.column + at,
+        };
+        CheckError::Malformed {
+            file: self.file.to_owned(),
+            line: self.line + lines,
+            column,
+            field,
+            expected,
+            found: shown(&self.text[at..]),
+        }
+    }
+
+    fn too_large(&self, what: &'static str, limit: u64) -> CheckError {
+        CheckError::TooLarge {
+            file: self.file.to_owned(),
+            line: self.line,
+            what,
+            limit,
+        }
+    }
+}
+
+/// Either way of writing.
+enum Ops<'n, R> {
+    Forms(Forms<'n, R>),
+    Printed(Printed<R>),
+}
+
+impl<R: Read> Ops<'_, R> {
+    fn next(&mut self) -> Result<Option<Form>, CheckError> {
+        match self {
+            Ops::Forms(forms) => forms.next(),
+            Ops::Printed(printed) => printed.next(),
+        }
+    }
+
+    fn text(&self, form: &Form) -> &[u8] {
+        match self {
+            Ops::Forms(forms) => forms.text(form),
+            Ops::Printed(printed) => printed.text(form.start),
+        }
+    }
+}
+
+/// Calls `take` with each operation. Returns whether the file was whole.
+pub(super) fn each_op<R: Read>(
+    mut reader: R,
+    name: &str,
+    mut beside: Option<&mut Beside>,
+    mut take: impl FnMut(&Edn, &Place) -> Result<(), CheckError>,
+) -> Result<bool, CheckError> {
+    let mut first = Vec::new();
+    let read = reader.by_ref().take(FIRST_BYTES).read_to_end(&mut first);
+    read.map_err(|reason| unreadable(name, reason))?;
+    let printed = is_printed(&first);
+    let reader = Cursor::new(first).chain(reader);
+    let mut ops = match printed {
+        true => Ops::Printed(Printed::new(reader, name)),
+        false => Ops::Forms(Forms::new(reader, name)),
+    };
+    let mut number = 0;
+    while let Some(mut form) = ops.next()? {
+        if let Some(beside) = &mut beside {
+            beside.correct(number, &mut form.edn);
+        }
+        number += 1;
+        let place = Place {
+            text: ops.text(&form),
+            line: form.line,
+            column: form.column,
+            at_value: printed,
+            file: name,
+        };
+        take(&form.edn, &place)?;
+    }
+    Ok(match ops {
+        Ops::Forms(forms) => forms.is_whole(),
+        Ops::Printed(printed) => printed.is_whole(),
+    })
+}

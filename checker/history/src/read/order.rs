@@ -1,0 +1,238 @@
+//! Events that stand in another order in the file than the one in which they happened: each
+//! client's log after the other's, for example.
+//!
+//! The order of a file is real-time order, so it shows when it is not: `time` goes back, or
+//! `index`. Then the events are put in the order that these say, unless that makes less sense: two
+//! runs in one file begin twice. Clocks are read a moment before an event is written, so times that
+//! go back by less than a millisecond are ordinary.
+
+use std::io::{self, Cursor, Read};
+use std::path::Path;
+
+use checker_base::CheckError;
+use rustc_hash::FxHashMap;
+
+use super::scan::Scanner;
+use super::{Format, Source, edn_file_to_jsonl, event, joined, read_from, unreadable};
+use crate::batch::{Batch, Head};
+use crate::{History, KeyId, Op, Process, ProcessId, RunKind, Value};
+
+/// Nanoseconds by which times may go back.
+pub(crate) const ORDINARY: i64 = 1_000_000;
+
+/// Bytes of events that are put in order, at most: they must be in memory all at once.
+const BYTES_MAX: u64 = 2 << 30;
+
+/// The history as it is in the order of its times, or of its indices, if that makes more sense than
+/// the one in which it was read from this file.
+pub(super) fn put_right(history: History, file: &Path) -> Result<History, CheckError> {
+    if !is_doubtful(&history) {
+        return Ok(history);
+    }
+    let name = file.display().to_string();
+    let text = events_of(file, &name)?;
+    if text.len() as u64 > BYTES_MAX {
+        return Ok(remark(
+            history,
+            "The times of the events go back, and there are too many to be put in order: sort them.",
+        ));
+    }
+    let Some(sorted) = sorted(&text) else {
+        return Ok(history);
+    };
+    let mut again = read_from(Cursor::new(sorted), &name)?;
+    let (before, after) = (flaws(&history), flaws(&again));
+    if after > before || (after == before && history.indexed) {
+        return Ok(history);
+    }
+    again.remarks = history.remarks;
+    Ok(remark(
+        again,
+        "The events stand in another order in the file than they happened in: they were put in the \
+         order of their times.",
+    ))
+}
+
+/// The same where the events cannot be read a second time: a history that cannot have happened in
+/// its order is refused.
+pub(super) fn hold(history: History, name: &str) -> Result<History, CheckError> {
+    if !is_doubtful(&history) {
+        return Ok(history);
+    }
+    if flaws(&history) == 0 {
+        return Ok(remark(history, "The times of the events go back."));
+    }
+    let reason = "its events stand in another order than they happened in: sort them by `time`, or \
+                  give a file, whose events are put in order";
+    let reason = io::Error::new(io::ErrorKind::InvalidData, reason);
+    Err(unreadable(name, reason))
+}
+
+fn remark(mut history: History, remark: &str) -> History {
+    history.remarks.push(remark.to_owned());
+    history
+}
+
+/// Whether the order of the events does not agree with itself: they cannot have happened in it, or
+/// no index says that they did.
+fn is_doubtful(history: &History) -> bool {
+    history.disordered && !history.partial && (!history.indexed || flaws(history) > 0)
+}
+
+/// The events of a file, one a line; a little more than is allowed where there are more.
+fn events_of(file: &Path, name: &str) -> Result<Vec<u8>, CheckError> {
+    let source = Source::open(file)?;
+    let mut text = Vec::new();
+    match source.format {
+        Format::Edn => {
+            edn_file_to_jsonl(file, source.reader, name, &mut text)?;
+        }
+        Format::JsonLines => {
+            joined::lines(source.reader, name, |reader| {
+                let read = reader.take(BYTES_MAX + 1).read_to_end(&mut text);
+                read.map_err(|reason| unreadable(name, reason))
+            })?;
+        }
+    }
+    Ok(text)
+}
+
+/// The events in order; `None` where they are, or nothing tells.
+fn sorted(text: &[u8]) -> Option<Vec<u8>> {
+    let mut batch = Batch::default();
+    let mut events: Vec<(&[u8], Head)> = Vec::new();
+    for line in text.split(|&byte| byte == b'\n') {
+        let content = line.trim_ascii();
+        // The last may be half an event.
+        if event::event(&mut batch, Scanner::new(content)).is_ok() {
+            events.extend(batch.events.pop().map(|event| (content, event.head)));
+        }
+        batch.clear();
+    }
+    let heads: Vec<Head> = events.iter().map(|&(_, head)| head).collect();
+    let order = order(&heads)?;
+    let mut sorted = Vec::with_capacity(text.len());
+    for at in order {
+        sorted.extend_from_slice(events[at].0);
+        sorted.push(b'\n');
+    }
+    Some(sorted)
+}
+
+/// The order in which events happened, if it is not the one in which they stand.
+fn order(heads: &[Head]) -> Option<Vec<usize>> {
+    let mut last = -1;
+    // An event without a time happened after the one before it.
+    let times = heads.iter().map(|head| {
+        last = head.time.filter(|&time| time >= 0).unwrap_or(last);
+        last
+    });
+    let times: Vec<i64> = times.collect();
+    let in_time = |order: &[usize]| {
+        let mut highest = i64::MIN;
+        order.iter().all(|&at| {
+            highest = highest.max(times[at]);
+            times[at] > highest - ORDINARY
+        })
+    };
+    let as_it_stands: Vec<usize> = (0..heads.len()).collect();
+    let timed = times.last() != Some(&-1);
+    if timed && in_time(&as_it_stands) {
+        return None;
+    }
+    let indices: Option<Vec<i64>> = heads.iter().map(|head| head.index).collect();
+    let by_index = indices.and_then(|indices| {
+        let mut order = as_it_stands.clone();
+        order.sort_by_key(|&at| indices[at]);
+        let unique = order
+            .windows(2)
+            .all(|two| indices[two[0]] < indices[two[1]]);
+        (unique && (!timed || in_time(&order))).then_some(order)
+    });
+    let order = by_index.or_else(|| {
+        let mut order = as_it_stands.clone();
+        order.sort_by_key(|&at| times[at]);
+        timed.then_some(order)
+    });
+    order.filter(|order| *order != as_it_stands)
+}
+
+/// What cannot have happened in the order of a history: messages that were read before anybody sent
+/// them, operations that ended before they began, and clients that did two things at once.
+fn flaws(history: &History) -> usize {
+    let data = || history.ops().iter().filter(|op| op.function.is_data());
+    let of = |op: &Op, kinds: [RunKind; 2]| -> Vec<(KeyId, Value)> {
+        let runs = history.runs(op).iter();
+        let runs = runs.filter(|run| kinds.contains(&run.kind));
+        let records = runs.flat_map(|run| history.records(run).iter().map(|r| (run.key, r.value)));
+        records.collect()
+    };
+    let mut sent: FxHashMap<(KeyId, Value), u32> = FxHashMap::default();
+    for op in data() {
+        for message in of(op, [RunKind::Send, RunKind::Append]) {
+            let first = sent.entry(message).or_insert(u32::MAX);
+            *first = op.invoked.seq.min(*first);
+        }
+    }
+    let mut busy: FxHashMap<ProcessId, u32> = FxHashMap::default();
+    let invoked = history.totals.invoke > 0;
+    let flaws = data().map(|op| {
+        let read = of(op, [RunKind::Poll, RunKind::Read]).into_iter();
+        let early = |message| {
+            sent.get(&message)
+                .is_some_and(|&sent| sent > op.completed.seq)
+        };
+        let early = read.filter(|&message| early(message)).count();
+        // Without an invocation an operation is taken to have begun before everything.
+        let (began, over) = (op.invoked, op.completed);
+        let never_began = invoked && began.seq == 0 && over.seq > 0 && began.time == over.time;
+        // In the order of completions; those that never ended come last.
+        let busy = busy.insert(op.process, over.seq).filter(|_| began.seq > 0);
+        let known = history.process(op.process) != Process::Unknown;
+        let at_once = known && busy.is_some_and(|until| began.seq < until);
+        early + usize::from(never_began) + usize::from(at_once)
+    });
+    flaws.sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn heads(told: &[(Option<i64>, Option<i64>)]) -> Vec<Head> {
+        let text = r#"{"process":0,"type":"ok","f":"send","value":[]}"#;
+        let mut batch = Batch::default();
+        event::event(&mut batch, Scanner::new(text.as_bytes())).expect("an event");
+        let head = batch.events[0].head;
+        let told = told.iter().map(|&(index, time)| Head {
+            index,
+            time,
+            ..head
+        });
+        told.collect()
+    }
+
+    #[test]
+    fn time_decides_and_else_the_index() {
+        let ms = |ms: i64| Some(ms * ORDINARY);
+        // Ordinary, and without anything that tells.
+        assert_eq!(
+            order(&heads(&[(None, Some(900_000)), (None, Some(5))])),
+            None
+        );
+        assert_eq!(order(&heads(&[(None, None), (None, None)])), None);
+        // Of another sort of index, times know better.
+        assert_eq!(order(&heads(&[(Some(7), ms(1)), (Some(3), ms(2))])), None);
+        let swapped = Some(vec![1, 0]);
+        assert_eq!(order(&heads(&[(None, ms(3)), (None, ms(1))])), swapped);
+        assert_eq!(order(&heads(&[(Some(1), None), (Some(0), None)])), swapped);
+        assert_eq!(
+            order(&heads(&[(Some(1), ms(3)), (Some(0), ms(1))])),
+            swapped
+        );
+        assert_eq!(
+            order(&heads(&[(Some(0), ms(3)), (Some(0), ms(1))])),
+            swapped
+        );
+    }
+}

@@ -1,0 +1,148 @@
+//! Lists that stand in the file a second time, found again by their text.
+//!
+//! Everybody who reads a growing list gets what was there before and a little more. So most
+//! elements of such a history were parsed a moment ago, and to compare their bytes with those takes
+//! a fraction of the time. (Polls of a log begin anywhere and are short: there it does not pay.)
+//!
+//! Places are places in a piece of the file: what is remembered is forgotten with it.
+
+use memchr::{memchr_iter, memrchr};
+
+use super::scan::Scanner;
+use crate::batch::Batch;
+use crate::{KeyId, Record};
+
+/// The longest list of one key that was read lately.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Told {
+    /// Where its text begins in the piece, behind the bracket.
+    text: usize,
+    /// How long that is, without the closing bracket; 0 where nothing was read yet.
+    length: usize,
+    /// Where its records begin in the batch.
+    records: usize,
+}
+
+/// Takes the integers of a list up to and with its closing bracket (`true`), or up to the first
+/// element that looks different.
+pub(super) fn elements(batch: &mut Batch, scanner: &mut Scanner, key: KeyId) -> bool {
+    let (start, text) = (batch.records.len(), scanner.place());
+    if let Some(told) = batch.told(key).filter(|told| told.length > 0) {
+        let same = same_elements(scanner.piece(), told, text);
+        if same > 0 {
+            let elements = memchr_iter(b',', &scanner.piece()[text..text + same]).count() + 1;
+            let known = told.records..told.records + elements;
+            batch.records.extend_from_within(known);
+            scanner.pass(same);
+            if scanner.eat_exact(b"]") {
+                return true;
+            }
+            scanner.pass(1);
+        }
+    }
+    let (records, values) = (&mut batch.records, &mut batch.values);
+    let done = scanner.plain_integers(|integer| {
+        records.push(Record {
+            offset: Record::NO_OFFSET,
+            value: values.integer(integer),
+        });
+    });
+    if done {
+        let told = Told {
+            text,
+            length: scanner.place() - 1 - text,
+            records: start,
+        };
+        batch.tell(key, told);
+    }
+    done
+}
+
+/// How many bytes of whole elements a list has in common with what was told; behind them stands a
+/// comma, or the closing bracket.
+fn same_elements(piece: &[u8], told: Told, text: usize) -> usize {
+    let same = same(piece, told.text, text, told.length);
+    let ends = |at: usize| matches!(piece.get(at), Some(b',' | b']'));
+    match ends(told.text + same) && ends(text + same) {
+        true => same,
+        false => memrchr(b',', &piece[text..text + same]).unwrap_or(0),
+    }
+}
+
+/// How many bytes of the piece are the same from two places on, up to `limit`.
+#[inline]
+fn same(piece: &[u8], one: usize, other: usize, limit: usize) -> usize {
+    let eight = |at: usize| {
+        let bytes = piece.get(at..)?.first_chunk();
+        bytes.map(|&bytes| u64::from_le_bytes(bytes))
+    };
+    let mut same = 0;
+    while same < limit {
+        let differ = match (eight(one + same), eight(other + same)) {
+            (Some(one), Some(other)) => one ^ other,
+            _ => break, // The end of the piece: parsed like anything else.
+        };
+        if differ != 0 {
+            same += differ.trailing_zeros() as usize / 8;
+            break;
+        }
+        same += 8;
+    }
+    same.min(limit)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use crate::read::read_from;
+
+    #[test]
+    fn a_list_that_was_taken_back_is_not_copied() {
+        let event = |list: &str| {
+            format!(
+                r#"{{"index":1,"time":1,"process":0,"type":"ok","f":"txn","value":[["r",4,{list}]]}}"#
+            )
+        };
+        // White space behind a list sends it back, to be read in the general way.
+        let text = [event("[9]"), event("[1,2,3] "), event("[1,2,3,4]")];
+        let history = read_from(text.join("\n").as_bytes(), "lists").expect("well formed");
+        let last = history.ops().last().expect("a transaction");
+        let records = history.records(&history.runs(last)[0]).iter();
+        let read: Vec<_> = records
+            .filter_map(|record| record.value.as_integer())
+            .collect();
+        assert_eq!(read, [1, 2, 3, 4]);
+    }
+
+    proptest! {
+        #[test]
+        fn lists_are_what_they_say_whatever_was_read_before(
+            lists in proptest::collection::vec(
+                (0u8..2, proptest::collection::vec(0u32..30, 0..6), any::<bool>()), 1..12),
+            spaces in proptest::collection::vec(any::<bool>(), 12),
+        ) {
+            // Most are states of one growing list, as they are in truth.
+            let grown = [7, 12, 3, 112, 45, 4, 1_000_000, 11];
+            let lists = lists.iter().map(|(key, list, own)| {
+                (key, if *own { list.clone() } else { grown[..list.len()].to_vec() })
+            });
+            let lists: Vec<_> = lists.collect();
+            let event = |((key, list), space): (&(&u8, Vec<u32>), &bool)| {
+                let space = if *space { " " } else { "" };
+                let list = format!("{list:?}").replace(' ', "");
+                format!(
+                    r#"{{"index":1,"time":1,"process":0,"type":"ok","f":"txn","value":[["r",{key},{list}{space}]]}}"#
+                )
+            };
+            let text: Vec<String> = lists.iter().zip(&spaces).map(event).collect();
+            let history = read_from(text.join("\n").as_bytes(), "lists").expect("well formed");
+            for (op, (_, list)) in history.ops().iter().zip(&lists) {
+                let records = history.records(&history.runs(op)[0]).iter();
+                let read: Vec<_> = records.map(|record| record.value.as_integer()).collect();
+                let said: Vec<_> = list.iter().map(|&value| Some(i64::from(value))).collect();
+                prop_assert_eq!(read, said);
+            }
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! A part of a history: some of its operations, at the places in time that they had, and of these
+//! some of the messages.
+
+use std::borrow::Cow;
+
+use crate::arena::Arena;
+use crate::{Detail, Function, History, KeyId, NO_DETAIL, OpId, Record, RunKind, Value};
+
+impl History {
+    /// The history of these operations alone (ascending), with the run's settings, phases and
+    /// faults. Keys, values, indices and moments are those of the whole.
+    #[must_use]
+    pub fn subset(&self, ops: &[OpId]) -> History {
+        self.excerpt(ops, |_, _| true)
+    }
+
+    /// The same as if nobody had ever sent any messages of logs but those that are kept.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn excerpt(&self, ops: &[OpId], keeps: impl Fn(KeyId, Value) -> bool) -> History {
+        let mut part = History {
+            keys: self.keys.clone(),
+            values: self.values.clone(),
+            processes: self.processes.clone(),
+            phases: self.phases.clone(),
+            nemesis: self.nemesis.clone(),
+            config: self.config.clone(),
+            events: self.events,
+            ..History::default()
+        };
+        for &id in ops {
+            part.untold += u32::from(self.op(id).untold);
+            self.copy_op(id, &mut part, &keeps);
+        }
+        // Rare as these are, each operation's stand together and in order.
+        let place = |id: OpId| ops.binary_search(&id).ok().map(|at| OpId(at as u32));
+        let samples = self.samples.iter();
+        part.samples = samples
+            .filter_map(|sample| place(sample.op).map(|op| crate::Sample { op, ..*sample }))
+            .collect();
+        let drains = self.drains.iter();
+        part.drains = drains
+            .filter_map(|drain| place(drain.op).map(|op| crate::Drain { op, ..*drain }))
+            .collect();
+        let audits = self.audits.iter();
+        part.audits = audits
+            .filter_map(|audit| {
+                let op = place(audit.op)?;
+                let mut audit = audit.clone();
+                let key = audit.key;
+                audit.records.retain(|record| keeps(key, record.value));
+                Some(crate::Audit { op, ..audit })
+            })
+            .collect();
+        let offsets = self.group_offsets.iter();
+        part.group_offsets = offsets
+            .filter_map(|told| {
+                let op = place(told.op)?;
+                Some(crate::GroupOffsets { op, ..told.clone() })
+            })
+            .collect();
+        part
+    }
+
+    fn copy_op(&self, id: OpId, part: &mut History, keeps: &impl Fn(KeyId, Value) -> bool) {
+        let mut op = *self.op(id);
+        let runs = part.runs.len() as u32;
+        // Which records are damaged is known by their places.
+        let damaged = self.detail(&op).is_some_and(|of| !of.corrupt.is_empty());
+        for run in self.runs(&op) {
+            let mut records = Cow::Borrowed(self.records(run));
+            if matches!(run.kind, RunKind::Send | RunKind::Poll) && !damaged {
+                let stays = |record: &Record| keeps(run.key, record.value);
+                if !records.iter().all(stays) {
+                    records = records.iter().copied().filter(stays).collect();
+                    if records.is_empty() {
+                        continue;
+                    }
+                }
+            }
+            let mut kept = *run;
+            kept.len = records.len() as u32;
+            kept.start = Arena::store(&mut part.records, &kept, &records);
+            part.runs.push(kept);
+        }
+        op.runs = (runs, part.runs.len() as u32 - runs);
+        if let Some(detail) = self.detail(&op) {
+            part.details.push(Detail::clone(detail));
+            op.detail = part.details.len() as u32 - 1;
+        } else {
+            op.detail = NO_DETAIL;
+        }
+        part.ops.push(op);
+    }
+
+    /// Operations that say how the run was set up and what was done to it, not what clients saw.
+    #[must_use]
+    pub fn is_context(&self, id: OpId) -> bool {
+        matches!(
+            self.op(id).function,
+            Function::Config | Function::Phase | Function::Nemesis
+        )
+    }
+}

@@ -1,0 +1,135 @@
+//! Lines over time, one for each partition, follower or consumer.
+
+use checker_draw::{Dash, Ink, Mark, Point, Shape, font};
+
+use super::scale::Scale;
+use super::{Chart, Head, Key, Picture, Readout, Sample, Timeline};
+use crate::data::Bins;
+
+/// A named series: values by bin.
+pub type Series = (String, Vec<Option<f64>>);
+
+/// How many have a line of their own: those with the highest values.
+const APART: usize = 8;
+const DASHES: [Dash; 4] = [Dash::Solid, Dash::Long, Dash::Short, Dash::Dots];
+
+/// Those with the highest values first.
+#[must_use]
+pub fn worst_first(mut series: Vec<Series>) -> Vec<Series> {
+    let worst = |series: &Series| {
+        let values = series.1.iter().flatten().copied();
+        values.fold(0.0, f64::max) as u64
+    };
+    series.sort_by(|a, b| worst(b).cmp(&worst(a)).then_with(|| a.0.cmp(&b.0)));
+    series
+}
+
+/// What a picture of lines says of itself.
+pub struct About<'a> {
+    /// Identifier within the page.
+    pub id: &'static str,
+    /// Its name in the page's navigation.
+    pub name: &'a str,
+    /// Title.
+    pub title: &'a str,
+    /// What to look for.
+    pub hint: &'a str,
+    /// Of the values.
+    pub unit: &'static str,
+    /// What it shows, in a sentence.
+    pub summary: String,
+    /// Why there is nothing to draw, where that is so.
+    pub empty: Option<&'a str>,
+}
+
+/// Draws the lines; of more than [`APART`] the first ones.
+#[must_use]
+pub fn lines(
+    time: Timeline<'_>,
+    bins: &Bins,
+    about: About<'_>,
+    mut series: Vec<Series>,
+) -> Picture {
+    let hidden = series.len().saturating_sub(APART);
+    series.truncate(APART);
+    series.sort_by(|a, b| (a.0.len(), &a.0).cmp(&(b.0.len(), &b.0)));
+    let values = || {
+        series
+            .iter()
+            .flat_map(|(_, values)| values.iter().flatten())
+    };
+    let high = values().copied().fold(0.0, f64::max);
+    let style = |at: usize| (Ink::Series(at), DASHES[at % DASHES.len()]);
+    let mut legend: Vec<Key> = Vec::new();
+    for (at, (name, _)) in series.iter().enumerate() {
+        let (ink, dash) = style(at);
+        let name = font::fit(name, 10.5, false, 170.0);
+        legend.push(Key::new(Sample::Line(ink, dash), name));
+    }
+    let hint = match hidden {
+        0 => about.hint.to_owned(),
+        hidden => format!("{}; {hidden} lines with less are not drawn", about.hint),
+    };
+    let head = Head {
+        title: about.title,
+        hint: &hint,
+        legend: if about.empty.is_some() {
+            Vec::new()
+        } else {
+            legend
+        },
+        height: if about.empty.is_some() { 60.0 } else { 110.0 },
+        scale: Some(Scale::linear(0.0, high)),
+    };
+    let mut chart = Chart::begin(time, head);
+    for (at, (_, values)) in series.iter().enumerate() {
+        let (ink, dash) = style(at);
+        draw(&mut chart, bins, values, ink, dash);
+    }
+    if let Some(why) = about.empty {
+        chart.empty(why);
+    }
+    let mut picture = chart.finish(about.id, about.name, about.summary);
+    picture.readout = Some(Readout {
+        bin: bins.width,
+        unit: about.unit,
+        series,
+    });
+    picture
+}
+
+/// A line goes on across a time without an answer of at most this many ns.
+const BRIDGE: i64 = 2_500_000_000;
+
+fn draw(chart: &mut Chart<'_>, bins: &Bins, values: &[Option<f64>], ink: Ink, dash: Dash) {
+    let mut parts: Vec<Vec<Point>> = Vec::new();
+    let mut last: Option<usize> = None;
+    let bridge = (BRIDGE / bins.width).max(1) as usize;
+    for (bin, value) in values.iter().enumerate() {
+        let Some(value) = value else {
+            continue;
+        };
+        let middle = i64::midpoint(bins.start(bin), bins.stop(bin));
+        let point = (chart.x(middle), chart.y(*value));
+        match parts.last_mut() {
+            Some(part) if last.is_some_and(|last| bin - last <= bridge) => part.push(point),
+            _ => parts.push(vec![point]),
+        }
+        last = Some(bin);
+    }
+    let (lines, single): (Vec<_>, Vec<_>) = parts.into_iter().partition(|part| part.len() > 1);
+    chart.scene.timed(Shape::Path {
+        parts: lines,
+        ink,
+        width: 1.5,
+        dash,
+    });
+    if !single.is_empty() {
+        chart.scene.timed(Shape::Marks {
+            points: single.into_iter().flatten().collect(),
+            mark: Mark::Dot,
+            ink,
+            radius: 1.8,
+        });
+    }
+}

@@ -1,0 +1,85 @@
+//! Watermark lag over time: what was acknowledged, and not below the high watermark that a
+//! broker answered; and how far followers are behind, by the brokers' own metrics.
+
+use checker_base::text::{count, plural};
+
+use super::lines::{About, Series, lines, worst_first};
+use super::{Picture, Timeline};
+use crate::data::Bins;
+use crate::data::names::Names;
+use crate::data::watermark::WatermarkLag;
+
+/// Lag behind acknowledgements, as answered to `list-offsets`.
+#[must_use]
+pub fn by_partition(
+    time: Timeline<'_>,
+    bins: &Bins,
+    names: &Names<'_>,
+    lag: &WatermarkLag,
+) -> Picture {
+    let asked = names
+        .keys
+        .iter()
+        .filter(|key| lag.keys[key.at()].iter().any(Option::is_some));
+    let series = asked.map(|key| {
+        let values = lag.keys[key.at()].iter();
+        let values = values
+            .map(|value| value.map(|value| value as f64))
+            .collect();
+        (names.short(key).to_owned(), values)
+    });
+    let series = worst_first(series.collect());
+    let summary = match lag.answers {
+        0 => "Watermark lag: no broker was asked for its watermark.".to_owned(),
+        answers => format!(
+            "Watermark lag over time, by partition: of {} answers {} did not cover a message \
+             acknowledged before; at worst {} were missing.",
+            count(answers),
+            count(lag.behind),
+            plural(lag.worst, "message", "messages")
+        ),
+    };
+    let empty = match (lag.answers, lag.behind) {
+        (0, _) => Some("no watermark was asked for"),
+        (_, 0) => Some("every answer covered every message acknowledged before it"),
+        _ => None,
+    };
+    let hint = match lag.deposed {
+        0 => "messages; zero for acks=all, whatever the faults".to_owned(),
+        n => format!("messages; zero for acks=all ({n} answers of deposed leaders left out)"),
+    };
+    let about = About {
+        id: "watermark-lag",
+        name: "Watermark lag",
+        title: "Acknowledged, but not below the answered high watermark",
+        hint: &hint,
+        unit: "messages",
+        summary,
+        empty,
+    };
+    lines(time, bins, about, series)
+}
+
+/// Watermark lag of followers, by the brokers' metrics.
+#[must_use]
+pub fn by_follower(time: Timeline<'_>, bins: &Bins, series: Vec<Series>) -> Picture {
+    let series = worst_first(series);
+    let worst = series
+        .iter()
+        .flat_map(|(_, values)| values.iter().flatten())
+        .copied()
+        .fold(0.0, f64::max);
+    let about = About {
+        id: "watermark-lag-followers",
+        name: "Watermark lag",
+        title: "Watermark lag by follower",
+        hint: "messages, from the brokers' metrics; grows while a follower is cut off",
+        unit: "messages",
+        summary: format!(
+            "Watermark lag by follower over time, from the brokers' metrics: at worst {} messages.",
+            count(worst as u64)
+        ),
+        empty: None,
+    };
+    lines(time, bins, about, series)
+}

@@ -1,0 +1,160 @@
+//! JUnit's XML, in the part of it that Jenkins, GitLab and GitHub's actions all read.
+//!
+//! What the broker did wrong is a `failure`: one test case for each type of anomaly, because GitLab
+//! shows one failure of a case alone. A run that says nothing of the broker is an `error`. There is
+//! no `system-out`: servers look for orders to attach files in it.
+
+use std::collections::BTreeMap;
+
+use checker_base::text::escape;
+use checker_verdict::Conclusion;
+
+use super::MARK;
+use crate::digest::Digest;
+
+/// The file's name.
+pub const FILE: &str = "junit.xml";
+
+/// Bytes of stories in one file; further failures have their first witness and their command.
+/// GitLab refuses a file of 30 MB.
+const STORIES: usize = 8_000_000;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Blame {
+    Failure,
+    Error,
+}
+
+struct Problem<'a> {
+    blame: Blame,
+    kind: &'a str,
+    message: String,
+    story: String,
+}
+
+#[derive(Default)]
+struct Sums {
+    tests: u64,
+    failures: u64,
+    errors: u64,
+    took_ms: u64,
+}
+
+impl Sums {
+    fn add(&mut self, blame: Option<Blame>, took_ms: u64) {
+        self.tests += 1;
+        self.failures += u64::from(blame == Some(Blame::Failure));
+        self.errors += u64::from(blame == Some(Blame::Error));
+        self.took_ms = self.took_ms.saturating_add(took_ms);
+    }
+
+    fn attributes(&self) -> String {
+        let (tests, failures, errors) = (self.tests, self.failures, self.errors);
+        let time = seconds(self.took_ms);
+        format!(r#"tests="{tests}" failures="{failures}" errors="{errors}" time="{time}""#)
+    }
+}
+
+/// The document for these suites, each a name and its runs.
+#[must_use]
+pub fn document(suites: &[(&str, Vec<&Digest>)]) -> String {
+    let (mut body, mut all, mut room) = (String::new(), Sums::default(), STORIES);
+    for (suite, runs) in suites {
+        let (mut cases, mut sums) = (String::new(), Sums::default());
+        // Jenkins takes what is before the last dot for a package.
+        let class = attribute(&format!("harness.{}", suite.replace('.', "_")));
+        let mut seen: BTreeMap<String, u32> = BTreeMap::new();
+        for run in runs {
+            // Of cases with one name GitLab keeps one.
+            let times = seen.entry(run.label()).and_modify(|n| *n += 1).or_insert(1);
+            let label = match *times {
+                1 => run.label(),
+                times => format!("{} (run {times})", run.label()),
+            };
+            let problems = problems(run);
+            for at in 0..problems.len().max(1) {
+                let (problem, took_ms) = (problems.get(at), if at == 0 { run.took_ms } else { 0 });
+                for sums in [&mut sums, &mut all] {
+                    sums.add(problem.map(|problem| problem.blame), took_ms);
+                }
+                let name = problem.map_or(label.clone(), |one| format!("{label}: {}", one.kind));
+                let inside = problem.map(|problem| element(run, problem, &mut room));
+                cases += &format!(
+                    "    <testcase classname=\"{class}\" name=\"{}\" time=\"{}\">{}</testcase>\n",
+                    attribute(&name),
+                    seconds(took_ms),
+                    inside.unwrap_or_default()
+                );
+            }
+        }
+        body += &format!(
+            "  <testsuite name=\"{}\" {} skipped=\"0\">\n{cases}  </testsuite>\n",
+            attribute(suite),
+            sums.attributes()
+        );
+    }
+    format!(
+        "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n{MARK}\n\
+         <testsuites name=\"harness\" {}>\n{body}</testsuites>\n",
+        all.attributes()
+    )
+}
+
+fn problems(run: &Digest) -> Vec<Problem<'_>> {
+    let found = run.findings.iter().map(|finding| Problem {
+        blame: Blame::Failure,
+        kind: &finding.name,
+        message: format!("{}. {}", finding.heading(), finding.first),
+        story: format!("{}\n\n{}", finding.story.join("\n"), run.sentence),
+    });
+    let blame = match run.verdict {
+        Conclusion::Valid => None,
+        Conclusion::Invalid | Conclusion::Stalled => {
+            run.findings.is_empty().then_some(Blame::Failure)
+        }
+        Conclusion::Infrastructure | Conclusion::Vacuous | Conclusion::Unknown => {
+            Some(Blame::Error)
+        }
+    };
+    let of_the_run = blame.map(|blame| Problem {
+        blame,
+        kind: run.verdict.word(),
+        message: run.sentence.clone(),
+        story: run.notes.join("\n"),
+    });
+    found.chain(of_the_run).collect()
+}
+
+fn element(run: &Digest, problem: &Problem<'_>, room: &mut usize) -> String {
+    let tag = match problem.blame {
+        Blame::Failure => "failure",
+        Blame::Error => "error",
+    };
+    let story = escape(&problem.story);
+    *room = room.saturating_sub(story.len());
+    let story = if *room > 0 {
+        &story
+    } else {
+        "The story is in the run's own junit.xml."
+    };
+    let folder = match run.name.as_str() {
+        "" => String::new(),
+        name => format!("\nFolder: {}", escape(name)),
+    };
+    // GitLab shows the text and not the message, so the text begins with it.
+    format!(
+        "<{tag} type=\"{}\" message=\"{}\">{}\n{story}\n\nRun it again: {}{folder}</{tag}>",
+        attribute(problem.kind),
+        attribute(&problem.message),
+        escape(&problem.message),
+        escape(&run.command),
+    )
+}
+
+fn attribute(text: &str) -> String {
+    escape(text).replace('\n', "&#10;").replace('\t', "&#9;")
+}
+
+fn seconds(ms: u64) -> String {
+    format!("{}.{:03}", ms / 1_000, ms % 1_000)
+}

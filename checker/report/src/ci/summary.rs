@@ -1,0 +1,58 @@
+//! One run as Markdown: the verdict, the command that repeats it, and the story of each anomaly.
+
+use checker_base::text::{count, millis};
+use checker_verdict::Conclusion;
+
+use super::markdown::{self, block, prose};
+use crate::digest::Digest;
+
+/// The file's name.
+pub const FILE: &str = "summary.md";
+
+/// The sign before a verdict's word.
+#[must_use]
+pub fn sign(verdict: Conclusion) -> &'static str {
+    match verdict {
+        Conclusion::Valid => "✅",
+        Conclusion::Invalid | Conclusion::Stalled => "❌",
+        Conclusion::Infrastructure | Conclusion::Vacuous | Conclusion::Unknown => "⚠️",
+    }
+}
+
+/// The summary of one run.
+#[must_use]
+pub fn document(run: &Digest) -> String {
+    let what = prose(&format!("{}, {}", run.title, run.label()));
+    let mut parts = vec![
+        format!("## {} {}: {what}", sign(run.verdict), run.verdict.word()),
+        prose(&run.sentence),
+        block("sh", &run.command),
+    ];
+    parts.extend(run.figures.iter().map(|figures| {
+        format!(
+            "| Acknowledged | Messages a second | Faults | Longest wait of writers |\n\
+             |--:|--:|--:|--:|\n| {} | {} | {} | {} |",
+            count(figures.acknowledged),
+            count(figures.throughput),
+            figures.faults.len(),
+            millis(figures.longest_gap_ms),
+        )
+    }));
+    parts.extend(run.findings.iter().map(|finding| {
+        let heading = prose(&format!("{} ({})", finding.heading(), finding.name));
+        format!("### {heading}\n\n{}", block("text", &finding.told()))
+    }));
+    if !run.notes.is_empty() {
+        parts.push(format!(
+            "### Notes\n\n{}",
+            block("text", &run.notes.join("\n"))
+        ));
+    }
+    if !run.name.is_empty() {
+        parts.push(prose(&format!(
+            "The whole report: {}/report.html",
+            run.name
+        )));
+    }
+    markdown::document(&parts, "report.html")
+}

@@ -1,0 +1,146 @@
+//! Both runs over one time, which begins with the main phase of each: schedules count from there,
+//! and clusters take different times to come up.
+
+use checker_base::text::count;
+
+use crate::chart::lanes::{self, Sighting};
+use crate::chart::lines::{About, lines};
+use crate::chart::{Picture, Timeline};
+use crate::data::faults::Fault;
+use crate::data::{self, Bins};
+use crate::digest::main_phase;
+use crate::facts::Facts;
+
+/// What the two are called.
+pub const NAMES: [&str; 2] = ["A", "B"];
+
+/// Few enough for a bin to hold several batches, so that two lines can be told apart.
+const COLUMNS: usize = 120;
+
+type Measure = fn(&Facts<'_>, &Bins) -> Vec<Option<f64>>;
+
+/// Identifier, title, unit, and how it is measured.
+const LINES: [(&str, &str, &str, Measure); 5] = [
+    ("rate", "Messages acknowledged", "msg/s", |facts, bins| {
+        per_second(&data::rate::rates(facts.history, bins).ok, bins)
+    }),
+    (
+        "latency",
+        "Latency of writes, 99th percentile",
+        "ms",
+        |facts, bins| {
+            let all = data::latency::latency(facts.history, bins).bins.into_iter();
+            all.map(|bin| Some(bin?.p99 as f64 / 1e6)).collect()
+        },
+    ),
+    (
+        "waiting",
+        "Partitions that make writers wait",
+        "partitions",
+        |facts, bins| {
+            let waiting = |bin: usize| {
+                let (from, until) = (bins.start(bin), bins.stop(bin));
+                let keys = facts.availability.keys.iter();
+                let keys =
+                    keys.filter(|gaps| gaps.iter().any(|gap| gap.from < until && gap.until > from));
+                Some(keys.count() as f64)
+            };
+            (0..bins.count).map(waiting).collect()
+        },
+    ),
+    (
+        "unseen",
+        "Acknowledged and not read yet",
+        "messages",
+        |facts, bins| {
+            let keys = data::unseen::unseen(facts.history, bins).keys;
+            let sum = |bin: usize| keys.iter().filter_map(|key| key.get(bin)).sum::<u64>();
+            (0..bins.count).map(|bin| Some(sum(bin) as f64)).collect()
+        },
+    ),
+    ("read", "Messages read", "msg/s", |facts, bins| {
+        per_second(&data::rate::rates(facts.history, bins).read, bins)
+    }),
+];
+
+fn per_second(counts: &[u64], bins: &Bins) -> Vec<Option<f64>> {
+    let rate = |count: &u64| Some(*count as f64 * 1e9 / bins.width as f64);
+    counts.iter().map(rate).collect()
+}
+
+/// The end of the common time, and the pictures over it.
+pub fn pictures(both: &[Facts<'_>; 2]) -> (i64, Vec<Picture>) {
+    let zeros = both.each_ref().map(|facts| main_phase(facts.history).0);
+    let end = (both[0].end - zeros[0]).max(both[1].end - zeros[1]).max(1);
+    let mut pictures = vec![
+        run(&both[0], zeros[0], end, ("run-a", "Run A")),
+        run(&both[1], zeros[1], end, ("run-b", "Run B")),
+    ];
+    // A main phase may begin long after its history did, and those bins are computed, too.
+    let width = Bins::of(both[0].end.max(both[1].end), COLUMNS).width;
+    let bins = |end: i64| Bins {
+        width,
+        count: (end / width + 1) as usize,
+        end: end.max(1),
+    };
+    let time = Timeline {
+        end,
+        faults: &[],
+        phases: &[],
+    };
+    for (id, name, unit, measure) in LINES {
+        let series = [0, 1].map(|at| {
+            let before = (zeros[at] as f64 / width as f64).round() as usize;
+            let values = measure(&both[at], &bins(both[at].end)).into_iter();
+            let values = values.skip(before).chain(std::iter::repeat(None));
+            (
+                NAMES[at].to_owned(),
+                values.take(bins(end).count).collect::<Vec<_>>(),
+            )
+        });
+        let [a, b] = series.each_ref().map(|(_, values)| {
+            count(values.iter().flatten().copied().fold(0.0, f64::max).ceil() as u64)
+        });
+        let about = About {
+            id,
+            name,
+            title: name,
+            hint: unit,
+            unit,
+            summary: format!("{name}: at most {a} {unit} in A, {b} in B."),
+            empty: None,
+        };
+        pictures.push(lines(time, &bins(end), about, series.into()));
+    }
+    (end, pictures)
+}
+
+/// Phases, faults and anomalies of one run, `zero` earlier.
+fn run(facts: &Facts<'_>, zero: i64, end: i64, called: (&'static str, &str)) -> Picture {
+    let moved = |time: Option<i64>| time.map(|time| time.saturating_sub(zero));
+    let faults = facts.timeline().faults.iter().map(|fault| Fault {
+        asked: moved(fault.asked),
+        effective: moved(fault.effective),
+        healed: moved(fault.healed),
+        verified: moved(fault.verified),
+        ..fault.clone()
+    });
+    let phases = facts.phases.iter().filter(|(from, _)| *from >= zero);
+    let mut phases: Vec<_> = phases
+        .map(|(from, name)| (from - zero, name.clone()))
+        .collect();
+    phases.push((facts.end - zero, "over".to_owned()));
+    let sightings = facts.sightings.iter().map(|sighting| Sighting {
+        time: sighting.time - zero,
+        anomaly: sighting.anomaly.clone(),
+    });
+    let time = Timeline {
+        end,
+        faults: &faults.collect::<Vec<_>>(),
+        phases: &phases,
+    };
+    let mut picture = lanes::called(called, time, &sightings.collect::<Vec<_>>());
+    let (bitten, all) = (facts.bitten(), facts.faults.len());
+    picture.scene.summary = format!("{}: {bitten} of {all} faults took effect.", called.1);
+    picture
+}

@@ -1,0 +1,199 @@
+//! What two runs say of the same things, side by side.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use checker_base::text::{clip, count, duration, millis, moment, people};
+use checker_history::{History, Op};
+use serde::Serialize;
+
+use crate::data::lookup;
+use crate::digest::{Digest, main_phase};
+use crate::facts::{DRAWN, Facts};
+use crate::glossary;
+
+/// One thing, in both runs.
+#[derive(Debug, Serialize)]
+pub struct Row {
+    /// What it is.
+    pub name: String,
+    /// In the first run.
+    pub a: String,
+    /// In the second.
+    pub b: String,
+    /// From the first to the second in percent, where they are numbers that differ.
+    pub change: String,
+}
+
+fn row(name: &str, both: [Option<String>; 2]) -> Row {
+    let [a, b] = both.map(|text| text.map_or_else(|| "—".to_owned(), |text| clip(&text, 300)));
+    Row {
+        name: clip(name, 100),
+        a,
+        b,
+        change: String::new(),
+    }
+}
+
+fn numbers(name: &str, both: [Option<u64>; 2], shown: fn(u64) -> String) -> Row {
+    let mut row = row(name, both.map(|number| number.map(shown)));
+    if let [Some(a @ 1..), Some(b)] = both
+        && a != b
+    {
+        row.change = format!("{:+.1} %", (b as f64 / a as f64 - 1.0) * 100.0);
+    }
+    row
+}
+
+pub fn settings(both: &[Facts<'_>; 2]) -> Vec<Row> {
+    let all = both.each_ref().map(|facts| {
+        let stored = |place| facts.folder.run.as_ref()?.pointer(place)?.as_object();
+        let mut all = BTreeMap::new();
+        for (prefix, fields) in [
+            ("", stored("/sort/settings")),
+            ("", Some(&facts.history.config)),
+            ("build of ", stored("/sort/builds")),
+            ("environment: ", stored("/environment")),
+        ] {
+            let fields = fields
+                .into_iter()
+                .flatten()
+                .filter(|(_, value)| !value.is_null());
+            all.extend(fields.map(|(name, value)| (format!("{prefix}{name}"), people(value))));
+        }
+        all
+    });
+    let names: BTreeSet<&String> = all.iter().flat_map(BTreeMap::keys).collect();
+    let differ = names
+        .into_iter()
+        .filter(|name| all[0].get(*name) != all[1].get(*name));
+    differ
+        .map(|name| row(name, all.each_ref().map(|one| one.get(name).cloned())))
+        .collect()
+}
+
+pub fn anomalies(both: [&Digest; 2]) -> Vec<Row> {
+    let found = both.iter().flat_map(|run| &run.findings);
+    let names: BTreeSet<_> = found
+        .map(|one| (glossary::severity(&one.name), &one.name))
+        .collect();
+    let rows = names.into_iter().map(|(_, name)| {
+        let total = |run: &Digest| {
+            let found = run.findings.iter().find(|one| one.name == *name);
+            run.checked.then(|| found.map_or(0, |one| one.total))
+        };
+        numbers(name, both.map(total), count)
+    });
+    rows.collect()
+}
+
+pub fn figures(both: &[Facts<'_>; 2], digests: [&Digest; 2]) -> Vec<Row> {
+    let (both, figures) = (both.each_ref(), digests.map(|run| run.figures.as_ref()));
+    let (totals, latency) = (
+        both.map(|run| run.rates.totals()),
+        both.map(|run| run.latency.whole),
+    );
+    let time = |ns: u64| duration(ns.cast_signed());
+    vec![
+        numbers(
+            "messages acknowledged",
+            totals.map(|all| Some(all[0])),
+            count,
+        ),
+        numbers("messages uncertain", totals.map(|all| Some(all[1])), count),
+        numbers("messages failed", totals.map(|all| Some(all[2])), count),
+        numbers(
+            "messages a second",
+            figures.map(|all| Some(all?.throughput)),
+            count,
+        ),
+        numbers(
+            "latency, median",
+            latency.map(|all| Some(all?.p50.unsigned_abs())),
+            time,
+        ),
+        numbers(
+            "latency, 99th percentile",
+            latency.map(|all| Some(all?.p99.unsigned_abs())),
+            time,
+        ),
+        numbers(
+            "longest wait of writers",
+            figures.map(|all| Some(all?.longest_gap_ms)),
+            millis,
+        ),
+        numbers(
+            "leader changes",
+            both.map(|run| Some(run.leader_changes())),
+            count,
+        ),
+    ]
+}
+
+pub fn faults(both: [&Digest; 2]) -> Vec<Row> {
+    let told = |at: usize| {
+        both.map(|run| {
+            let fault = run.figures.as_ref()?.faults.get(at)?;
+            let recovery = match fault.recovery_ms {
+                None => "writers gave up".to_owned(),
+                Some(0) => "nobody waited".to_owned(),
+                Some(ms) => format!("recovered after {}", millis(ms)),
+            };
+            Some(format!(
+                "{} for {}, {recovery}",
+                fault.kind,
+                millis(fault.lasted_ms)
+            ))
+        })
+    };
+    let all = (0..DRAWN)
+        .map(told)
+        .take_while(|both| *both != [None, None]);
+    all.zip(1..)
+        .map(|(both, number)| row(&format!("{number}."), both))
+        .collect()
+}
+
+/// The first operation with messages that differs. Simulated runs of one seed are the same up to
+/// the moment at which a change of the broker first matters to a client.
+pub fn parting(both: &[Facts<'_>; 2]) -> String {
+    let histories = both.each_ref().map(|facts| facts.history);
+    let [a, b] = histories.map(|all| all.ops().iter().filter(|op| op.function.is_data()));
+    let pairs = a.clone().zip(b.clone());
+    let same = pairs
+        .take_while(|(a, b)| gist(histories[0], a) == gist(histories[1], b))
+        .count();
+    let next = [a.clone().nth(same), b.clone().nth(same)];
+    let [a, b] = [0, 1].map(|at| match next[at] {
+        None => "nothing more".to_owned(),
+        Some(op) => format!(
+            "operation {}, a {} of {} at {}",
+            op.index,
+            op.function.name(),
+            lookup::process(histories[at].process(op.process)),
+            moment((op.invoked.time - main_phase(histories[at]).0).max(0)),
+        ),
+    });
+    match (next, same, count(same as u64)) {
+        ([None, None], _, all) => format!("All {all} sends and polls are the same in both."),
+        (_, 0, _) => "The histories differ from their first send or poll on.".to_owned(),
+        (_, _, same) => {
+            format!("The first {same} sends and polls are the same. Then A has {a}; B has {b}.")
+        }
+    }
+}
+
+/// An operation without what depends on how its history is held in memory.
+fn gist<'a>(history: &'a History, op: &Op) -> impl PartialEq + use<'a> {
+    let messages = history.runs(op).iter().flat_map(|run| {
+        let (key, records) = (history.keys().name(run.key), history.records(run).iter());
+        records.map(move |one| (run.kind, key, one.offset, history.values().json(one.value)))
+    });
+    let times = (op.invoked.time, op.completed.time);
+    (
+        history.process(op.process),
+        op.function,
+        op.outcome,
+        times,
+        messages.collect::<Vec<_>>(),
+    )
+}

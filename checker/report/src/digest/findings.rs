@@ -1,0 +1,126 @@
+//! Each forbidden type of anomaly with its story, as plain lines.
+
+use std::collections::BTreeSet;
+
+use checker_base::text::{clip, count, moment};
+use checker_history::History;
+use checker_verdict::Verdict;
+use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
+
+use crate::data::end_of;
+use crate::data::faults::faults;
+use crate::data::lookup::Lookup;
+use crate::{glossary, witness};
+
+/// Lines of evidence in a story.
+const EVIDENCE: usize = 14;
+
+/// One type of anomaly that was found.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Finding {
+    /// As in `verdict.json`.
+    pub name: String,
+    /// How many there are.
+    pub total: u64,
+    /// The first witness, in a sentence.
+    pub first: String,
+    /// The guarantee that it breaks, and the evidence in order of time.
+    pub story: Vec<String>,
+    /// Kinds of faults that were at work during an operation of the first witness.
+    pub during: BTreeSet<String>,
+}
+
+impl Finding {
+    /// `Lost writes: 40`
+    #[must_use]
+    pub fn heading(&self) -> String {
+        format!("{}: {}", glossary::title(&self.name), count(self.total))
+    }
+
+    /// Witness and story, a line each.
+    #[must_use]
+    pub fn told(&self) -> String {
+        format!("{}\n{}", self.first, self.story.join("\n"))
+    }
+}
+
+pub(super) fn of(verdict: &Verdict, history: Option<&History>) -> Vec<Finding> {
+    let nothing = History::default();
+    let history = history.unwrap_or(&nothing);
+    let types = verdict.anomalies.iter();
+    let mut found: Vec<Finding> = types
+        .map(|(name, details)| finding(verdict, history, name, details))
+        .collect();
+    found.sort_by_key(|finding| glossary::severity(&finding.name));
+    found
+}
+
+fn finding(verdict: &Verdict, history: &History, name: &str, details: &Json) -> Finding {
+    let first = witness::list(details).first().copied();
+    let mut named = first.map(witness::points_at).unwrap_or_default();
+    named.sort_unstable();
+    named.dedup();
+    let end = end_of(history);
+    let lookup = Lookup::new(history, &named, end);
+    let mut at_work = faults(Some(history), Some(verdict));
+    at_work.retain(|fault| {
+        let overlaps = |index: &i64| {
+            let (invoked, ended) = (lookup.op(*index)?.invoked.time, lookup.time(*index)?);
+            // A fault is at work before its effect is measured.
+            let from = fault.effective.and(fault.asked).or(fault.effective)?;
+            Some(from <= ended && invoked <= fault.over(end))
+        };
+        named.iter().any(|index| overlaps(index) == Some(true))
+    });
+    let clause = verdict.clauses.get(name);
+    let mut story = Vec::from_iter(clause.map(|clause| format!("Broken: {clause}")));
+    story.extend(at_work.iter().take(4).map(|fault| {
+        let (from, until) = (
+            fault.asked.or(fault.effective).unwrap_or(0),
+            fault.until(end),
+        );
+        let (label, whom) = (fault.label(), &fault.targets);
+        format!(
+            "During fault {label} ({whom}), {} to {}",
+            moment(from),
+            moment(until)
+        )
+    }));
+    let mut evidence: Vec<String> = match verdict.stories.iter().find(|told| told.anomaly == name) {
+        Some(told) => {
+            story.push(told.sentence.clone());
+            let pieces = told.evidence.iter();
+            pieces
+                .map(|one| format!("{:>9}  {}: {}", moment(one.time), one.actor, one.says))
+                .collect()
+        }
+        None => named
+            .iter()
+            .filter_map(|index| operation(&lookup, *index))
+            .collect(),
+    };
+    // How it began and how it ended say most.
+    if evidence.len() > EVIDENCE {
+        let middle = EVIDENCE / 2..evidence.len() - EVIDENCE / 2;
+        let note = format!("{:>9}  {} more in the report", "…", middle.len());
+        evidence.splice(middle, [note]);
+    }
+    story.extend(evidence);
+    Finding {
+        name: clip(name, 100),
+        total: witness::total(verdict, name, details),
+        first: first.map_or_else(String::new, |one| clip(&witness::sentence(name, one), 600)),
+        story: story.iter().map(|line| clip(line, 400)).collect(),
+        during: at_work.iter().map(|fault| clip(&fault.kind, 60)).collect(),
+    }
+}
+
+fn operation(lookup: &Lookup<'_>, index: i64) -> Option<String> {
+    let op = lookup.row(index)?;
+    let line = format!(
+        "{:>9}  {}: {} (operation {index}, {} after {}) {} {}",
+        op.invoked, op.process, op.function, op.outcome, op.took, op.did, op.error
+    );
+    Some(line.trim_end().to_owned())
+}

@@ -1,0 +1,160 @@
+//! A run in a few kilobytes: all that `junit.xml`, `summary.md` and an index of many runs say of
+//! it. It is stored as `digest.json`, so that ten thousand runs are read without their histories.
+
+mod figures;
+mod findings;
+
+use checker_base::text::{clip, people};
+use checker_history::History;
+use checker_verdict::{Conclusion, Verdict};
+use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
+
+pub use figures::{FaultCost, Figures, main_phase};
+pub use findings::Finding;
+
+/// The file in a run's folder.
+pub const FILE: &str = "digest.json";
+/// Version of its shape.
+pub const SCHEMA: u32 = 1;
+
+/// Notes that are kept; `verdict.json` has all.
+const NOTES: usize = 8;
+
+/// What is told of a run where there is no room for its report.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct Digest {
+    /// [`SCHEMA`].
+    pub schema: u32,
+    /// Name of the run's folder; empty where it has none.
+    pub name: String,
+    /// Its settings in a few words.
+    pub title: String,
+    /// When it began, as `2026-01-31T02:17:00Z`; empty where nothing says so.
+    pub started: String,
+    /// How long it took, in ms.
+    pub took_ms: u64,
+    /// Its seed.
+    pub seed: Option<u64>,
+    /// What it is worth; `unknown` where it was not checked.
+    pub verdict: Conclusion,
+    /// Whether it came as far as a verdict.
+    pub checked: bool,
+    /// Whether somebody ended it early.
+    pub interrupted: bool,
+    /// The verdict in a sentence.
+    pub sentence: String,
+    /// The command that repeats it.
+    pub command: String,
+    /// Forbidden anomalies, the most severe type first.
+    pub findings: Vec<Finding>,
+    /// Names of the demands on the run that were not met.
+    pub unmet: Vec<String>,
+    /// What else explains a verdict that is not valid.
+    pub notes: Vec<String>,
+    /// What was measured; nothing where there was no history.
+    pub figures: Option<Figures>,
+}
+
+impl Digest {
+    /// Of a run with this folder's name, `run.json`, verdict and history.
+    #[must_use]
+    pub fn of(
+        name: &str,
+        run: &Json,
+        verdict: Option<&Verdict>,
+        history: Option<&History>,
+    ) -> Digest {
+        let setting = |name: &str| {
+            let recorded = history.and_then(|history| history.config.get(name));
+            run["config"].get(name).or(recorded).unwrap_or(&Json::Null)
+        };
+        let bad = verdict.filter(|verdict| verdict.verdict != Conclusion::Valid);
+        let unmet = bad.iter().flat_map(|verdict| &verdict.criteria);
+        let unmet = unmet.filter(|criterion| !criterion.met);
+        let notes = bad.iter().flat_map(|verdict| &verdict.notes);
+        let notes = notes.chain(unmet.clone().map(|criterion| &criterion.says));
+        Digest {
+            schema: SCHEMA,
+            name: name.to_owned(),
+            title: title(setting),
+            started: started(name, run).unwrap_or_default(),
+            took_ms: (run["seconds"].as_f64().unwrap_or(0.0) * 1e3) as u64,
+            seed: run["seed"].as_u64().or(setting("seed").as_u64()),
+            verdict: verdict.map_or(Conclusion::Unknown, |verdict| verdict.verdict),
+            checked: verdict.is_some(),
+            interrupted: run["interrupted"] == true,
+            sentence: match verdict {
+                Some(verdict) => clip(&verdict.sentence, 1_000),
+                None => "No verdict: the run was cut off, or is still going.".to_owned(),
+            },
+            command: command(name, run),
+            findings: verdict.map_or_else(Vec::new, |verdict| findings::of(verdict, history)),
+            unmet: unmet.map(|criterion| criterion.name.clone()).collect(),
+            notes: notes.take(NOTES).map(|note| clip(note, 600)).collect(),
+            figures: history.map(Figures::of),
+        }
+    }
+
+    /// `seed 42`, or the folder's name where there is no seed.
+    #[must_use]
+    pub fn label(&self) -> String {
+        match (self.seed, self.name.as_str()) {
+            (Some(seed), _) => format!("seed {seed}"),
+            (None, "") => "all runs".to_owned(),
+            (None, name) => name.to_owned(),
+        }
+    }
+}
+
+/// The settings that tell most runs apart: `partition,kill on docker, seeded bug hw-is-leo`.
+fn title<'a>(setting: impl Fn(&str) -> &'a Json) -> String {
+    let text = |name: &str| clip(&people(setting(name)), 100);
+    let mut title = match text("nemesis").as_str() {
+        "" => "a run".to_owned(),
+        "none" => "no faults".to_owned(),
+        word @ ("all" | "random") => format!("{word} faults"),
+        named => named.to_owned(),
+    };
+    for (name, usual, words) in [
+        ("runtime", "", " on"),
+        ("target", "broker", ", target"),
+        ("workload", "batch", ", workload"),
+        ("acks", "all", ", acks"),
+        ("seeded-bug", "", ", seeded bug"),
+    ] {
+        let value = text(name);
+        if !value.is_empty() && value != usual {
+            title += &format!("{words} {value}");
+        }
+    }
+    title
+}
+
+/// A moment as digests hold it: in this form the order of texts is that of time.
+#[must_use]
+pub fn stamp(moment: jiff::Timestamp) -> String {
+    moment.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
+}
+
+/// As `run.json` says, or else the folder's name.
+fn started(name: &str, run: &Json) -> Option<String> {
+    let said = run["started"].as_str().and_then(|text| text.parse().ok());
+    said.or_else(|| name.split('-').next()?.parse().ok())
+        .map(stamp)
+}
+
+/// The command that repeats the run: one string in `run.json`, or a list of arguments.
+pub(super) fn command(name: &str, run: &Json) -> String {
+    let places = ["replay", "command", "replay-command"];
+    let written = match places.iter().find_map(|place| run.get(place)) {
+        Some(Json::Array(words)) => words.iter().map(people).collect::<Vec<_>>().join(" "),
+        Some(other) => people(other),
+        None => String::new(),
+    };
+    match written.is_empty() {
+        true => format!("cargo run -p checker -- check results/{name}"),
+        false => written,
+    }
+}

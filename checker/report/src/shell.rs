@@ -1,0 +1,41 @@
+//! What all pages have in common: colours of both themes, the style sheet, the script of theme and
+//! copy buttons, and the policy that allows these and nothing else.
+
+use checker_draw::{Theme, ink};
+
+use crate::csp;
+
+const STYLE: &str = include_str!("../templates/report.css");
+const SCRIPT: &str = include_str!("../templates/shell.js");
+
+/// What surrounds the content of a page.
+pub struct Shell {
+    /// Its content security policy.
+    pub policy: String,
+    /// Its one style sheet.
+    pub style: String,
+    /// Its one script.
+    pub script: String,
+}
+
+impl Shell {
+    /// For a page with further style and scripts of its own.
+    #[must_use]
+    pub fn new(style: &str, scripts: &[&str]) -> Shell {
+        let (light, dark) = (ink::variables(Theme::Light), ink::variables(Theme::Dark));
+        let style = format!(
+            ":root{{color-scheme:light dark;{light}}}\
+             @media(prefers-color-scheme:dark){{:root:not([data-theme=light]){{{dark}}}}}\
+             :root[data-theme=dark]{{color-scheme:dark;{dark}}}\
+             :root[data-theme=light]{{color-scheme:light}}\
+             @media print{{:root{{color-scheme:light;{light}}}}}\n{}\n{STYLE}{style}",
+            ink::classes()
+        );
+        let script = SCRIPT.to_owned() + &scripts.concat();
+        Shell {
+            policy: csp::policy(&script, &style),
+            style,
+            script,
+        }
+    }
+}

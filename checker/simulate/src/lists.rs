@@ -1,0 +1,354 @@
+//! Histories of list-append over a strictly serializable store: each transaction takes effect at
+//! one moment between its invocation and its completion, or after it where nobody was told.
+//!
+//! A few keys are in use at a time; after so many appends a key is retired for a fresh one, as
+//! Elle's own generator does, so that lists stay short and a history may be of any length.
+
+use std::collections::VecDeque;
+use std::fmt::Write as _;
+use std::io::{self, Write};
+
+use rand::Rng;
+
+use crate::record::Recorder;
+use crate::scripts::LISTS;
+use crate::{Injection, Injector, Plan, World, scene, tick};
+
+/// Appends to a key before it is retired.
+const APPENDS_MAX: usize = 32;
+
+/// With so few appends to go a key may not be read any more.
+const RETIRES_SOON: usize = 16;
+
+/// One micro-op; what a read saw, once it was carried out.
+#[derive(Clone, Debug)]
+enum MicroOp {
+    Append(u64, u64),
+    Read(u64, Option<Vec<u64>>),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Fate {
+    Ok,
+    Fail,
+    Info,
+}
+
+#[derive(Debug)]
+enum Doing {
+    Nothing,
+    Invoked(Fate),
+    Effected(Fate),
+}
+
+#[derive(Debug)]
+struct Client {
+    process: u64,
+    doing: Doing,
+    mops: Vec<MicroOp>,
+    /// When its last transaction took effect.
+    effect: u64,
+    /// Its transaction is one read, and whoever does not see this place of the list contradicts
+    /// real time, and nothing milder: see [`List::overdue`].
+    overdue: Option<usize>,
+}
+
+/// One list and its name.
+#[derive(Debug)]
+struct List {
+    key: u64,
+    given_out: usize,
+    elements: Vec<u64>,
+    /// Places of elements whose appends were acknowledged, and when those took effect.
+    acknowledged: Vec<(usize, u64)>,
+}
+
+impl List {
+    /// The first place that was acknowledged by now and took effect after that moment. A process
+    /// whose last transaction took effect then depends on nothing that came after the append, so
+    /// not to see it from now on contradicts real time alone. None where the list is soon retired:
+    /// nobody else might read the element, and only a read proves where it stands.
+    fn overdue(&self, after: u64) -> Option<usize> {
+        if self.given_out + RETIRES_SOON > APPENDS_MAX {
+            return None;
+        }
+        let places = self.acknowledged.iter();
+        let later = places.filter(|(_, effect)| *effect > after);
+        later.map(|(place, _)| *place).min()
+    }
+}
+
+/// The store and its clients.
+struct Store {
+    /// The keys in use, and those retired while somebody may still touch them.
+    lists: VecDeque<List>,
+    next_key: u64,
+    next_process: u64,
+    late: VecDeque<Vec<MicroOp>>,
+}
+
+impl Store {
+    fn with_keys(keys: u32) -> Store {
+        let mut store = Store {
+            lists: VecDeque::new(),
+            next_key: 0,
+            next_process: 0,
+            late: VecDeque::new(),
+        };
+        (0..keys).for_each(|_| store.fresh_key());
+        store
+    }
+
+    fn fresh_key(&mut self) {
+        self.lists.push_back(List {
+            key: self.next_key,
+            given_out: 0,
+            elements: Vec::new(),
+            acknowledged: Vec::new(),
+        });
+        self.next_key += 1;
+    }
+
+    fn list(&mut self, key: u64) -> Option<&mut List> {
+        self.lists.iter_mut().find(|list| list.key == key)
+    }
+
+    /// Remembers when appends took effect that were acknowledged just now.
+    fn acknowledge(&mut self, mops: &[MicroOp], effect: u64) {
+        for mop in mops {
+            if let MicroOp::Append(key, element) = mop
+                && let Some(list) = self.list(*key)
+                && let Some(place) = list.elements.iter().position(|one| one == element)
+            {
+                list.acknowledged.push((place, effect));
+            }
+        }
+    }
+
+    /// What a client must see that does no more than read one key from now on.
+    fn overdue(&mut self, client: &Client) -> Option<usize> {
+        match client.mops[..] {
+            [MicroOp::Read(key, _)] => self.list(key)?.overdue(client.effect),
+            _ => None,
+        }
+    }
+
+    /// Carries out a transaction at this moment. One that aborts reads, and leaves nothing behind.
+    fn take_effect(&mut self, mops: &mut [MicroOp], commits: bool) {
+        let before: Vec<(u64, usize)> = mops
+            .iter()
+            .filter_map(|mop| match *mop {
+                MicroOp::Append(key, _) => Some((key, self.list(key)?.elements.len())),
+                MicroOp::Read(..) => None,
+            })
+            .collect();
+        for mop in &mut *mops {
+            match mop {
+                MicroOp::Append(key, element) => {
+                    if let Some(list) = self.list(*key) {
+                        list.elements.push(*element);
+                    }
+                }
+                MicroOp::Read(key, seen) => {
+                    *seen = self.list(*key).map(|list| list.elements.clone());
+                }
+            }
+        }
+        for (key, length) in before.into_iter().rev().filter(|_| !commits) {
+            if let Some(list) = self.list(key) {
+                list.elements.truncate(length);
+            }
+        }
+    }
+}
+
+/// Writes a list-append history.
+pub(super) fn generate(plan: &Plan, world: &mut World, out: &mut impl Write) -> io::Result<()> {
+    let mut recorder = Recorder::new(out);
+    let mut store = Store::with_keys(plan.partitions.max(1));
+    let mut clients: Vec<Client> = Vec::new();
+    clients.resize_with(plan.clients.max(1) as usize, || fresh(&mut store));
+    let mut started = 0;
+    let mut busy = 0;
+    let mut moment = 0;
+    while started < plan.operations || busy > 0 {
+        moment += 1;
+        if world.chance(0.05)
+            && let Some(mut mops) = store.late.pop_front()
+        {
+            store.take_effect(&mut mops, true);
+        }
+        play_due(&mut world.injector, &mut store, &mut recorder)?;
+        let at = world.pick(clients.len());
+        match clients[at].doing {
+            Doing::Nothing if started < plan.operations => {
+                clients[at].mops = transaction(plan, world, &mut store);
+                clients[at].overdue = store.overdue(&clients[at]);
+                clients[at].doing = Doing::Invoked(fate(plan, world));
+                write(&mut recorder, &clients[at], "invoke", false)?;
+                (started, busy) = (started + 1, busy + 1);
+                tick(world);
+            }
+            Doing::Nothing => {}
+            Doing::Invoked(fate) => {
+                let mut mops = std::mem::take(&mut clients[at].mops);
+                match fate {
+                    Fate::Info if world.chance(0.3) => store.late.push_back(mops.clone()),
+                    Fate::Info if world.chance(0.3) => {}
+                    _ => {
+                        let appends = mops.iter().any(|mop| matches!(mop, MicroOp::Append(..)));
+                        let stays = appends
+                            && fate == Fate::Fail
+                            && world.injector.take(Injection::AbortedRead);
+                        store.take_effect(&mut mops, fate != Fate::Fail || stays);
+                    }
+                }
+                if fate == Fate::Ok && !world.injector.idle() {
+                    damage(&mut mops, clients[at].overdue, &mut world.injector);
+                }
+                clients[at].mops = mops;
+                clients[at].effect = moment;
+                clients[at].doing = Doing::Effected(fate);
+            }
+            Doing::Effected(fate) => {
+                let kind = match fate {
+                    Fate::Ok => "ok",
+                    Fate::Fail => "fail",
+                    Fate::Info => "info",
+                };
+                write(&mut recorder, &clients[at], kind, fate == Fate::Ok)?;
+                if fate == Fate::Ok {
+                    store.acknowledge(&clients[at].mops, clients[at].effect);
+                }
+                match fate {
+                    Fate::Info => clients[at] = fresh(&mut store),
+                    _ => clients[at].doing = Doing::Nothing,
+                }
+                busy -= 1;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Plays the scenes that are due, on keys that nobody else uses.
+fn play_due(
+    injector: &mut Injector,
+    store: &mut Store,
+    recorder: &mut Recorder<impl Write>,
+) -> io::Result<()> {
+    if injector.idle() {
+        return Ok(());
+    }
+    for &(injection, script) in LISTS {
+        if injector.take(injection) {
+            let (key, process) = (store.next_key, store.next_process);
+            store.next_key += scene::KEYS;
+            store.next_process += scene::PROCESSES;
+            scene::play_lists(recorder, script, (key, process))?;
+        }
+    }
+    Ok(())
+}
+
+/// Puts faults into what a transaction read.
+fn damage(mops: &mut [MicroOp], overdue: Option<usize>, injector: &mut Injector) {
+    if mops.len() > 1 {
+        return; // Two reads of one key would contradict each other in other ways too.
+    }
+    for mop in mops {
+        let MicroOp::Read(_, Some(seen)) = mop else {
+            continue;
+        };
+        let count = seen.len();
+        if let Some(place) = overdue
+            && injector.take(Injection::StaleRead)
+        {
+            seen.truncate(place);
+        } else if count >= 3 && injector.take(Injection::IncompatibleOrder) {
+            seen.swap(count - 1, count - 2);
+        } else if count >= 3 && injector.take(Injection::DuplicateElements) {
+            seen.push(seen[count - 1]);
+        }
+    }
+}
+
+fn fresh(store: &mut Store) -> Client {
+    store.next_process += 1;
+    Client {
+        process: store.next_process - 1,
+        doing: Doing::Nothing,
+        mops: Vec::new(),
+        effect: 0,
+        overdue: None,
+    }
+}
+
+fn fate(plan: &Plan, world: &mut World) -> Fate {
+    match () {
+        () if world.chance(plan.trouble) => Fate::Info,
+        () if world.chance(plan.trouble) => Fate::Fail,
+        () => Fate::Ok,
+    }
+}
+
+fn transaction(plan: &Plan, world: &mut World, store: &mut Store) -> Vec<MicroOp> {
+    let active = plan.partitions.max(1) as usize;
+    let length = world.random.random_range(1..=plan.batch.max(1));
+    let mut mops = Vec::new();
+    for _ in 0..length {
+        let at = store.lists.len() - active + world.pick(active);
+        let list = &mut store.lists[at];
+        let key = list.key;
+        if world.chance(0.5) {
+            mops.push(MicroOp::Read(key, None));
+            continue;
+        }
+        list.given_out += 1;
+        mops.push(MicroOp::Append(key, list.given_out as u64));
+        if list.given_out == APPENDS_MAX {
+            // Retired, but kept as long as a transaction in flight may touch it.
+            let list = store.lists.remove(at).expect("it was just picked");
+            let retired = store.lists.len() + 1 - active;
+            store.lists.insert(retired, list);
+            store.fresh_key();
+            if store.lists.len() > active + 256 {
+                store.lists.pop_front();
+            }
+        }
+    }
+    mops
+}
+
+fn write(
+    recorder: &mut Recorder<impl Write>,
+    client: &Client,
+    kind: &str,
+    told: bool,
+) -> io::Result<()> {
+    let line = recorder.begin(client.process, kind, "txn");
+    line.push('[');
+    for (at, mop) in client.mops.iter().enumerate() {
+        if at > 0 {
+            line.push(',');
+        }
+        let written = match mop {
+            MicroOp::Append(key, element) => write!(line, r#"["append",{key},{element}]"#),
+            MicroOp::Read(key, Some(seen)) if told => write_read(line, *key, seen),
+            MicroOp::Read(key, _) => write!(line, r#"["r",{key},null]"#),
+        };
+        written.expect("writing to a string cannot fail");
+    }
+    line.push(']');
+    recorder.end("")
+}
+
+fn write_read(line: &mut String, key: u64, seen: &[u64]) -> std::fmt::Result {
+    write!(line, r#"["r",{key},["#)?;
+    for (at, element) in seen.iter().enumerate() {
+        let comma = if at > 0 { "," } else { "" };
+        write!(line, "{comma}{element}")?;
+    }
+    line.push_str("]]");
+    Ok(())
+}

@@ -1,0 +1,85 @@
+//! One check from end to end: read, derive, analyse, judge.
+
+use checker_analysis::facts::Facts;
+use checker_analysis::list_append::Demand;
+use checker_analysis::list_append::index::Lists;
+use checker_analysis::profile::Bench;
+use checker_analysis::{Findings, Kind};
+use checker_base::{CheckError, Model, Options, parallel};
+use checker_history::History;
+
+use crate::{Verdict, conclude, lists};
+
+/// Of an excerpt, only what it was made to show is judged.
+fn heed_excerpt(history: &History, findings: &mut Findings) {
+    if let Some(kind) = history.excerpt_for().and_then(Kind::named) {
+        findings.keep_only(kind);
+    }
+}
+
+/// Checks a history in memory.
+///
+/// # Errors
+/// [`CheckError::Usage`] where an option names something that does not exist.
+pub fn check(history: &History, options: &Options) -> Result<Verdict, CheckError> {
+    if options.model == Model::ListAppend {
+        let demand = Demand::new(options)?;
+        let facts = Lists::derive(history);
+        let mut findings = checker_analysis::list_append::find(&facts, &demand, options);
+        heed_excerpt(history, &mut findings);
+        // To give the facts back takes as long as to write the verdict.
+        let ((), verdict) = parallel::both(
+            || drop(facts),
+            || {
+                checker_analysis::recheck::lists(history, &findings)?;
+                Ok(lists::conclude(history, &demand, &findings))
+            },
+        );
+        return verdict;
+    }
+    // Who asks for cycles of writes asks for what they are made of. (Under the profile `jepsen`
+    // that would allow others, as `--ww-deps` does.)
+    let of_writes = |name: &String| name.starts_with("G0") || name.contains("PL-1-");
+    let asks = options.profile != "jepsen" && options.anomalies.iter().any(of_writes);
+    let asked = Options {
+        ww_deps: options.ww_deps || asks,
+        ..options.clone()
+    };
+    let options = &asked;
+    let bench = Bench::new(history, options)?;
+    let facts = Facts::judged_by(history, &bench);
+    let (mut findings, evidence) = checker_analysis::run(&facts, &bench, options);
+    heed_excerpt(history, &mut findings);
+    let (rechecked, verdict) = parallel::both(
+        || checker_analysis::recheck::kafka(history, &findings),
+        || conclude::conclude(&facts, &bench, &findings, &evidence, options),
+    );
+    rechecked.map(|()| verdict)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use checker_history::script::script;
+
+    #[test]
+    fn of_an_excerpt_only_what_it_was_made_to_show_is_judged() {
+        let judged = |excerpt: &str| {
+            let history = script(&format!(
+                r#"
+                {{"process":"sampler","type":"ok","f":"config","value":{{"excerpt":"{excerpt}"}}}}
+                0 ok send x=1@0
+                1 ok poll x:1@0,2@1
+            "#
+            ));
+            let verdict = check(&history, &Options::default()).expect("a verdict");
+            let said = |words: &str| verdict.notes.iter().any(|note| note.contains(words));
+            let everything = said("no type of anomaly: everything was judged");
+            assert_ne!(everything, said("nothing else was judged"));
+            (verdict.anomalies.contains_key("unwritten-read"), everything)
+        };
+        assert_eq!(judged("unwritten-read"), (true, false));
+        assert_eq!(judged("duplicate"), (false, false));
+        assert_eq!(judged("duplicates"), (true, true));
+    }
+}

@@ -1,0 +1,61 @@
+//! A check of a file or a stream: as a whole where it fits into memory, and else in parts.
+
+use std::io::Read;
+use std::path::Path;
+
+use checker_base::{CheckError, Options, memory};
+use checker_history::History;
+use checker_history::read::{STDIN, read_parallel, read_part};
+use checker_history::select::Selection;
+
+use crate::{Verdict, check, divided};
+
+/// Checks a history file, the history of a run's folder, or standard input (`-`). A file that does
+/// not fit into memory ([`Options::memory`]) is read several times, some of its keys at a time;
+/// what spans such parts is left open, and the verdict says so.
+///
+/// # Errors
+/// [`CheckError`] where the history cannot be read or an option names something that does not
+/// exist. Whatever is wrong with what the history *says* is part of the verdict.
+pub fn check_path(path: &Path, options: &Options) -> Result<Verdict, CheckError> {
+    let bound = bound(options);
+    let part = read_part(path, Selection::new(bound, None))?;
+    let again = (path != Path::new(STDIN)).then_some(path);
+    check_parts(part, again, options, bound)
+}
+
+/// Checks a history from any reader; `name` is what errors call it. Of one that does not fit into
+/// memory only some of the keys are checked, and the verdict says which are not.
+///
+/// # Errors
+/// As [`check_path`].
+pub fn check_reader(
+    reader: impl Read,
+    name: &str,
+    options: &Options,
+) -> Result<Verdict, CheckError> {
+    let bound = bound(options);
+    let part = read_parallel(reader, name, Selection::new(bound, None))?;
+    check_parts(part, None, options, bound)
+}
+
+/// Bytes that a check may take.
+#[must_use]
+pub fn bound(options: &Options) -> usize {
+    let bound = options.memory.unwrap_or_else(memory::available);
+    usize::try_from(bound).unwrap_or(usize::MAX)
+}
+
+/// Checks what was read, and the rest if there is a file to read it from again.
+fn check_parts(
+    (history, selection): (History, Selection),
+    again: Option<&Path>,
+    options: &Options,
+    bound: usize,
+) -> Result<Verdict, CheckError> {
+    if selection.whole() {
+        return check(&history, options);
+    }
+    let first = divided::Part { history, selection };
+    divided::check_rest(first, again, options, bound)
+}

@@ -1,0 +1,521 @@
+//! From findings to a verdict.
+//!
+//! Where several conclusions hold, the order of history.md decides: invalid, infrastructure,
+//! stalled, vacuous, unknown, valid. Under `--profile jepsen` there are only invalid and valid, as
+//! in the checker that it stands for, and unknown where the history does not say enough for either.
+
+use std::collections::BTreeMap;
+
+use checker_analysis::facts::{Dialect, Facts, KeyFacts, Message, NONE};
+use checker_analysis::profile::{self, Allowed, Bench, PROTOCOL, Profile};
+use checker_analysis::read_skew::{Looked, OPERATIONS_MAX};
+use checker_analysis::{Evidence, Findings, Found, Kind, NamedEnds, final_end};
+use checker_base::Options;
+use checker_base::text::plural;
+use checker_history::{History, KeyId, Outcome, Process, RunKind};
+use rustc_hash::FxHashSet;
+use serde_json::{Map, Value as Json};
+
+use crate::cut_short::{broken_off, cut_short};
+use crate::faults::{Fault, faults};
+use crate::sentence::{self, Said};
+use crate::untold::{mend, untold};
+use crate::{Conclusion, Counts, Criterion, Lag, Verdict, hints, settings, story, vacuity};
+
+/// Types that prove nothing wrong: alone, they make a run stalled.
+const LIVENESS: [Kind; 2] = [Kind::Unseen, Kind::NotRecovered];
+
+/// Operations that are known without being read: one is there for the reader of a history, of the
+/// other it counts that it happened.
+const NOTED: [&str; 2] = ["recovered", "delete-records"];
+
+/// Said of a history whose last line is not whole.
+pub(super) const CUT_OFF: &str = "The history ends in a half-written line: it was cut off there.";
+
+/// Allowed findings are for information: this many of each are listed.
+const ALLOWED_LISTED: usize = 32;
+
+/// Distinct errors of undecided operations that are listed.
+const CAUSES_LISTED: usize = 32;
+
+/// Puts the verdict together.
+#[must_use]
+pub fn conclude(
+    facts: &Facts,
+    bench: &Bench,
+    findings: &Findings,
+    evidence: &Evidence,
+    options: &Options,
+) -> Verdict {
+    let history = facts.history;
+    let own = facts.dialect == Dialect::Own;
+    let faults = faults(history, &evidence.watermarks);
+    let criteria = if own {
+        vacuity::criteria(history, &faults, &evidence.watermarks)
+    } else {
+        Vec::new()
+    };
+    let counts = count(facts, evidence);
+    let troubles = if own {
+        infrastructure(history, &faults)
+    } else {
+        Vec::new()
+    };
+    let cut = cut_short(history, &faults, &counts, findings).filter(|_| own);
+    let shortage = untold(history).or_else(|| shortage(&counts, findings));
+    let undecided = || undecided(facts, bench, findings, evidence).filter(|_| own);
+    let cut = cut.or_else(|| broken_off(history, findings).filter(|_| own));
+    let excused = cut.as_ref().is_some_and(|cut| cut.excuses);
+    let shortage = cut.map(|cut| cut.says).or(shortage).or_else(undecided);
+    let verdict = match own {
+        true => rank(findings, &troubles, &criteria, shortage.as_deref(), excused),
+        false if findings.forbidden().any(|(kind, _)| !vain(kind, &counts)) => Conclusion::Invalid,
+        false if shortage.is_some() => Conclusion::Unknown,
+        false => Conclusion::Valid,
+    };
+    let said = Said {
+        verdict,
+        findings,
+        counts: &counts,
+        criteria: &criteria,
+        faults: &faults,
+        troubles: &troubles,
+        shortage: shortage.as_deref(),
+    };
+    let listed = if own { ALLOWED_LISTED } else { usize::MAX };
+    let notes = notes(history).into_iter();
+    let notes = notes.chain(mend(history));
+    let notes = notes.chain(unlooked(evidence));
+    let notes = notes.chain(of_lists(history, &counts));
+    let notes = notes.chain(excuse(history, bench, findings));
+    let notes = notes.chain(hints::hints(history, findings));
+    let notes = notes.chain(renewed(history, findings));
+    let notes = notes.chain(nameless(history).filter(|_| own)).collect();
+    Verdict {
+        schema: 1,
+        verdict,
+        sentence: excerpt(history, &said).unwrap_or_else(|| sentence::sentence(&said)),
+        anomalies: list(findings.forbidden(), usize::MAX),
+        allowed: list(findings.allowed(), listed),
+        totals: totals(findings),
+        counts,
+        worst_realtime_lag: lag(facts, evidence),
+        info_txn_causes: causes(history),
+        profile: bench.profile.name.to_owned(),
+        clauses: clauses(bench, findings),
+        stories: story::tell(facts, findings, evidence, &faults, options.stories),
+        criteria,
+        faults: faults.into_iter().map(|fault| fault.window).collect(),
+        not: Vec::new(),
+        also_not: Vec::new(),
+        standing: Vec::new(),
+        notes,
+    }
+}
+
+/// What is said of an excerpt in which nothing is forbidden: what it leaves out is not praised.
+fn excerpt(history: &History, said: &Said) -> Option<String> {
+    let kind = history.excerpt_for().and_then(Kind::named)?.name();
+    let shown = said.findings.allowed().next().is_some();
+    (said.verdict == Conclusion::Valid).then(|| match shown {
+        true => format!("Valid: this excerpt shows `{kind}`, which the profile allows."),
+        false => format!("Valid: this excerpt was to show `{kind}`, and does not."),
+    })
+}
+
+/// The clause that each type breaks; for what the protocol itself permits, that it does.
+fn clauses(bench: &Bench, findings: &Findings) -> BTreeMap<String, String> {
+    let text = |kind: Kind, allowed| bench.explain(kind, allowed);
+    let forbidden = findings
+        .forbidden()
+        .map(|(kind, _)| (kind.name().to_owned(), text(kind, false)));
+    let allowed = findings
+        .allowed()
+        .filter(|&(kind, _)| bench.profile.clause(kind).allowed == Allowed::BeforeKip890);
+    let permitted = allowed.map(|(kind, _)| {
+        (
+            kind.name().to_owned(),
+            format!("{PROTOCOL}: {}", text(kind, true)),
+        )
+    });
+    permitted.chain(forbidden).collect()
+}
+
+/// Which of the conclusions that hold stands.
+fn rank(
+    findings: &Findings,
+    troubles: &[String],
+    criteria: &[Criterion],
+    shortage: Option<&str>,
+    excused: bool,
+) -> Conclusion {
+    let found = |kinds: &dyn Fn(Kind) -> bool| findings.forbidden().any(|(kind, _)| kinds(kind));
+    let proves_nothing = |kind: Kind| kind == Kind::NonUniqueWrite;
+    if found(&|kind| !LIVENESS.contains(&kind) && !proves_nothing(kind)) {
+        Conclusion::Invalid
+    } else if !troubles.is_empty() {
+        Conclusion::Infrastructure
+    } else if found(&|kind| LIVENESS.contains(&kind)) && !excused {
+        Conclusion::Stalled
+    } else if !excused && criteria.iter().any(|criterion| !criterion.met) {
+        Conclusion::Vacuous
+    } else if shortage.is_some() || found(&proves_nothing) {
+        Conclusion::Unknown
+    } else {
+        Conclusion::Valid
+    }
+}
+
+pub(super) fn list<'f>(
+    found: impl Iterator<Item = (Kind, &'f Found)>,
+    limit: usize,
+) -> Map<String, Json> {
+    let types = found.map(|(kind, found)| {
+        let details = found.listed.iter().take(limit);
+        let mut details = details.map(|finding| Json::Object(finding.details.clone()));
+        let json = match kind {
+            Kind::Unseen => details.next().unwrap_or(Json::Null),
+            Kind::EmptyTransactionGraph => Json::Bool(true),
+            _ => Json::Array(details.collect()),
+        };
+        (kind.name().to_owned(), json)
+    });
+    types.collect()
+}
+
+pub(super) fn totals(findings: &Findings) -> BTreeMap<String, u64> {
+    let mut totals = BTreeMap::new();
+    for (kind, found) in findings.forbidden().chain(findings.allowed()) {
+        *totals.entry(kind.name().to_owned()).or_insert(0) += found.total;
+    }
+    totals
+}
+
+fn count(facts: &Facts, evidence: &Evidence) -> Counts {
+    let history = facts.history;
+    let messages = || facts.keys.iter().flat_map(|key| &key.messages);
+    let mut indeterminate = 0;
+    for (_, op) in facts.data_ops() {
+        if matches!(op.outcome, Outcome::Info | Outcome::Open) {
+            let runs = history
+                .runs(op)
+                .iter()
+                .filter(|run| run.kind == RunKind::Send);
+            let records = runs.flat_map(|run| history.records(run));
+            let acknowledged = |record| checker_analysis::facts::acknowledged(op, record);
+            indeterminate += records.filter(|&&record| !acknowledged(record)).count() as u64;
+        }
+    }
+    let holds_data = |key: &&checker_analysis::facts::KeyFacts| {
+        key.messages.iter().any(|message| message.acknowledged())
+    };
+    let passes = facts.keys.iter().filter(holds_data).map(|key| {
+        let answers = &evidence.watermarks.of(key.key).answers;
+        let of_key = evidence.passes.of(key.key).iter();
+        // A pass that was cut short covers less than what was known to be there when it began.
+        let complete = of_key.clone().filter(|pass| {
+            let mut earlier = of_key.clone().filter(|one| one.completed < pass.invoked);
+            let further = earlier.all(|one| one.drain.to <= pass.drain.to);
+            let before = answers
+                .iter()
+                .filter(|answer| answer.completed < pass.invoked);
+            let end = before
+                .filter_map(|answer| answer.sample.high_watermark)
+                .max();
+            further && end.is_none_or(|end| pass.drain.to >= end)
+        });
+        complete.count() as u64
+    });
+    // The harness itself restarts every broker in the end: those elections are no fault's.
+    let restart = history.phases.iter().find(|p| p.name == "restart");
+    let restart = restart.map_or(u32::MAX, |phase| phase.at.seq);
+    Counts {
+        acknowledged: messages().filter(|message| message.acknowledged()).count() as u64,
+        polled: messages().filter(|message| message.read_ok()).count() as u64,
+        deleted: deleted(facts, evidence),
+        lost: evidence.claims.len() as u64,
+        indeterminate,
+        passes: passes.min().unwrap_or(0),
+        leader_changes: evidence
+            .watermarks
+            .iter()
+            .map(|(_, key)| key.epochs_begun(restart))
+            .sum(),
+        ..client_counts(history)
+    }
+}
+
+/// Acknowledged, never read, and below where the log begins now.
+fn deleted(facts: &Facts, evidence: &Evidence) -> u64 {
+    let of_key = |key: &KeyFacts| {
+        let start = evidence.watermarks.of(key.key).log_start.unwrap_or(0);
+        let gone = |message: &&Message| {
+            let last = key.last(message);
+            let unread = message.acknowledged() && !message.read();
+            unread && last != NONE && key.log.offsets.at(last) < start
+        };
+        match start > 0 {
+            true => key.messages.iter().filter(gone).count() as u64,
+            false => 0,
+        }
+    };
+    facts.keys.iter().map(of_key).sum()
+}
+
+/// Counts of events alone.
+pub(super) fn client_counts(history: &History) -> Counts {
+    Counts {
+        ops: u64::from(history.events),
+        ok: history.totals.ok,
+        fail: history.totals.fail,
+        info: history.totals.info,
+        ..Counts::default()
+    }
+}
+
+/// Why operations that carry messages were left undecided, as jepsen.tests.kafka lists it.
+pub(super) fn causes(history: &History) -> Vec<Json> {
+    // Most operations share what they say of their errors.
+    let mut looked_at = FxHashSet::default();
+    let mut causes: Vec<Json> = Vec::new();
+    let undecided = history.ops().iter();
+    let undecided = undecided.filter(|op| op.function.is_data() && op.outcome == Outcome::Info);
+    for op in undecided.filter(|op| looked_at.insert(op.detail)) {
+        let error = history.detail(op).and_then(|detail| detail.error.as_ref());
+        if let Some(error) = error.filter(|error| !causes.contains(error)) {
+            causes.push(error.clone());
+        }
+        if causes.len() == CAUSES_LISTED {
+            break;
+        }
+    }
+    causes
+}
+
+/// What kept the cluster or the faults from working as they should.
+fn infrastructure(history: &History, faults: &[Fault]) -> Vec<String> {
+    let mut troubles = Vec::new();
+    // Only a run that went on after its faults must have seen them healed.
+    let went_on = history.phases.iter().any(|phase| {
+        ["healed", "drain", "restart"]
+            .iter()
+            .any(|name| phase.name.starts_with(name))
+    });
+    for fault in faults.iter().filter(|fault| !fault.skipped) {
+        if let Some(why) = &fault.unhealed {
+            troubles.push(format!(
+                "the fault {} could not be healed: {why}",
+                fault.name()
+            ));
+        } else if fault.effective.is_some() && fault.verified.is_none() && went_on {
+            troubles.push(format!(
+                "the fault {} was never seen to be healed",
+                fault.name()
+            ));
+        }
+    }
+    let attempted = history.ops().iter().any(|op| op.function.is_data());
+    let began = history.phases.iter().any(|phase| phase.name == "main");
+    let set_up = history.phases.iter().any(|phase| phase.name == "setup");
+    if set_up && !began && !attempted && !history.truncated {
+        troubles.push("the cluster never came up: the main phase did not begin".to_owned());
+    }
+    troubles
+}
+
+/// What the history leaves open although something was read and acknowledged.
+fn undecided(
+    facts: &Facts,
+    bench: &Bench,
+    findings: &Findings,
+    evidence: &Evidence,
+) -> Option<String> {
+    let mut compacted = findings.allowed();
+    if compacted.any(|(kind, _)| bench.may_be_compacted(kind)) {
+        let why = "messages are missing from a log that is compacted, and a history does not say \
+                   which of them had made way for a later one with the same record key";
+        return Some(why.to_owned());
+    }
+    let name = |key: KeyId| facts.history.keys().name(key);
+    let (key, end, offset) = short_pass(facts, evidence)?;
+    Some(format!(
+        "the last complete pass over {} ended at offset {end}, before a message that had been \
+         there at offset {offset}, and nobody knows whether the log ended there: no leader was \
+         asked after that, or those that were name ends that lag",
+        name(key)
+    ))
+}
+
+/// A key whose last complete pass ended early, if nobody knows whether the log did: with that end,
+/// and the offset of a message behind it.
+fn short_pass(facts: &Facts, evidence: &Evidence) -> Option<(KeyId, i64, i64)> {
+    let ends = NamedEnds::new(facts, &evidence.watermarks);
+    facts.keys.iter().find_map(|key| {
+        let last = evidence.passes.of(key.key).last()?;
+        let highest = key.log.offsets.iter().last()?;
+        if highest < last.drain.to {
+            return None;
+        }
+        let behind = (0..).zip(&key.messages).find_map(|(number, message)| {
+            let first = key.first(message);
+            let proven = evidence.passes.proven_at(key.key, number) < last.invoked;
+            let offset = (first != NONE && proven).then(|| key.log.offsets.at(first))?;
+            let open = offset >= last.drain.to
+                && !evidence.claims.holds(key.key, number)
+                && !ends.given_since(last.invoked, key.key, number);
+            open.then_some(offset)
+        });
+        let offset = behind?;
+        let told = final_end(key.key, &evidence.passes, &evidence.watermarks).is_some();
+        let known = told && (last.asked_on || !ends.lag(key.key));
+        (!known).then_some((key.key, last.drain.to, offset))
+    })
+}
+
+/// Why an idempotent producer's message may be there twice.
+fn renewed(history: &History, findings: &Findings) -> Option<String> {
+    let mut allowed = findings.allowed();
+    let twice = allowed.find(|&(kind, _)| kind == Kind::Duplicate)?.1.total;
+    let renewed = history.ops().iter().any(|op| history.renewed(op));
+    renewed.then(|| {
+        let messages = plural(twice, "message is", "messages are");
+        format!(
+            "{messages} there twice, whose producer went on under a new epoch after an answer that \
+             left it in doubt: what it sends again then is new to every broker."
+        )
+    })
+}
+
+/// Where nothing was acknowledged, nothing could flow, and that says nothing of the broker.
+fn vain(kind: Kind, counts: &Counts) -> bool {
+    kind == Kind::EmptyTransactionGraph && counts.acknowledged == 0
+}
+
+/// Too little data to say anything.
+fn shortage(counts: &Counts, findings: &Findings) -> Option<String> {
+    if findings
+        .forbidden()
+        .any(|(kind, _)| kind != Kind::NonUniqueWrite && !vain(kind, counts))
+    {
+        return None;
+    }
+    match (counts.acknowledged, counts.polled) {
+        _ if counts.ops == 0 => Some("the history is empty".to_owned()),
+        (0, _) => Some("no message was acknowledged".to_owned()),
+        (_, 0) => Some("no message was read".to_owned()),
+        _ => None,
+    }
+}
+
+fn lag(facts: &Facts, evidence: &Evidence) -> Option<Lag> {
+    Some(evidence.worst_lag.as_ref().map_or(
+        Lag {
+            key: None,
+            process: None,
+            time: 0,
+            lag: 0,
+        },
+        |worst| Lag {
+            key: Some(facts.history.keys().name(worst.key).to_owned()),
+            process: Some(facts.history.process(worst.process).json()),
+            time: worst.time,
+            lag: worst.lag,
+        },
+    ))
+}
+
+/// What was left out because of a bound.
+fn unlooked(evidence: &Evidence) -> Option<String> {
+    let how = match evidence.read_skew {
+        Looked::Throughout => return None,
+        Looked::Within => "were looked for within a bound: there may be more, or shorter ones",
+        Looked::Not => {
+            &format!("were not looked for: there are more than {OPERATIONS_MAX} operations")
+        }
+    };
+    Some(format!(
+        "rw cycles on polls, which the profile allows, {how} (--strict-reads looks in any case)."
+    ))
+}
+
+/// Another profile that may excuse what is forbidden, by the run's settings.
+fn excuse(history: &History, bench: &Bench, findings: &Findings) -> Option<String> {
+    let name = bench.profile.name;
+    let excused = |by: Allowed, profile: &str| {
+        let profile = Profile::named(profile).ok()?;
+        let mut kinds = findings.forbidden().map(|(kind, _)| profile.clause(kind));
+        kinds.any(|clause| clause.allowed == by).then_some(())
+    };
+    let alone = history.min_isr().is_some_and(|min| min < 2);
+    if name == "safe" && alone && excused(Allowed::LeaderChanged, "one-copy").is_some() {
+        return Some(
+            "min.insync.replicas is 1, so that one broker alone may have had what is lost: \
+             `--profile one-copy` allows what a broken disk explains."
+                .to_owned(),
+        );
+    }
+    let old = name == "safe" && profile::before_kip_890(history);
+    (old && excused(Allowed::BeforeKip890, "txn").is_some()).then(|| {
+        "transaction-version is below 2, with which the protocol itself may tear transactions: \
+         `--profile txn` tells that apart."
+            .to_owned()
+    })
+}
+
+/// What was not judged, where there is nothing else.
+fn of_lists(history: &History, counts: &Counts) -> Option<String> {
+    let nothing = counts.acknowledged == 0 && counts.polled == 0;
+    let lists = |kind| matches!(kind, RunKind::Append | RunKind::Read | RunKind::ReadUnknown);
+    let mut ops = history.ops().iter().filter(|_| nothing);
+    let any = ops.any(|op| history.runs(op).iter().any(|run| lists(run.kind)));
+    any.then(|| {
+        "The history is about lists, which were not looked at: `--model list-append` judges them."
+            .to_owned()
+    })
+}
+
+pub(super) fn notes(history: &History) -> Vec<String> {
+    let mut notes = settings::passed_over(history);
+    notes.extend(history.remarks.iter().cloned());
+    if history.truncated {
+        notes.push(CUT_OFF.to_owned());
+    }
+    if let Some(name) = history.excerpt_for() {
+        notes.push(match Kind::named(name) {
+            Some(_) => format!(
+                "An excerpt of a longer history, made to show `{name}`: nothing else was judged."
+            ),
+            None => format!(
+                "An excerpt made to show `{name}`, which is no type of anomaly: everything was \
+                 judged."
+            ),
+        });
+    }
+    if history.renumbered {
+        notes.push(
+            "Several events have the same index: operations are numbered by their place in the \
+             history, from 0."
+                .to_owned(),
+        );
+    }
+    let unknown = history.unknown_functions.iter();
+    for (name, count) in unknown.filter(|(name, _)| !NOTED.contains(&name.as_str())) {
+        notes.push(format!(
+            "{} of the unknown operation `{name}` passed over.",
+            plural(*count, "event was", "events were")
+        ));
+    }
+    notes
+}
+
+/// That nobody knows whose some operations are, where that is so.
+fn nameless(history: &History) -> Option<String> {
+    let unknown = history.process_of(Process::Unknown)?;
+    let ops = history.ops().iter();
+    let ops = ops.filter(|op| op.process == unknown && op.function.is_data());
+    let count = Some(ops.count() as u64).filter(|&count| count > 0)?;
+    Some(format!(
+        "{} without a `process`: whether each client saw things in order was not judged there.",
+        plural(count, "operation is", "operations are")
+    ))
+}

@@ -1,0 +1,150 @@
+//! Runs that did not come to their own end: interrupted ones, cut histories, and complete passes
+//! that could not read everything.
+
+use checker_analysis::{Findings, Kind};
+use checker_history::History;
+use serde_json::Value as Json;
+
+use crate::Counts;
+use crate::faults::Fault;
+use crate::sentence::is_grave;
+
+/// Passes that ended early of which the sentence tells.
+const SHORTFALLS_TOLD: usize = 2;
+
+/// A run that did not come to its own end.
+pub(super) struct CutShort {
+    /// What it came to.
+    pub says: String,
+    /// Somebody stopped it: it is held neither to what it was to exercise nor to what was still to
+    /// be read.
+    pub excuses: bool,
+}
+
+/// Whether the run says that it was interrupted, or made fewer complete passes than its `config`
+/// promises.
+pub(super) fn cut_short(
+    history: &History,
+    faults: &[Fault],
+    counts: &Counts,
+    findings: &Findings,
+) -> Option<CutShort> {
+    let promised = |what: &str| history.config.get(what).and_then(Json::as_u64);
+    let mut phases = history.phases.iter();
+    if let Some(phase) = phases.find(|phase| phase.name == "interrupted") {
+        let seconds = phase.at.time.max(0) as f64 / 1e9;
+        let mut says = format!("the run was interrupted after {seconds:.1} s");
+        if let Some(scheduled) = promised("faults").filter(|n| *n > 0) {
+            says += &format!(", with {} of {scheduled} faults begun", faults.len());
+        }
+        says += match findings.allowed().any(|(kind, _)| is_grave(kind)) {
+            true => "; up to there nothing was found that these settings do not allow",
+            false => "; up to there nothing was lost, duplicated, reordered or invented",
+        };
+        let excuses = true;
+        return Some(CutShort { says, excuses });
+    }
+    let passes = promised("passes").filter(|promised| counts.passes < *promised)?;
+    let made = counts.passes;
+    let says = match (history.truncated, shortfalls(history)) {
+        (true, _) => format!(
+            "the history ends in a half-written line, after {made} of {passes} complete passes"
+        ),
+        (false, short) if short.is_empty() => {
+            format!("{made} of {passes} complete passes were made")
+        }
+        (false, short) => {
+            let short = short.join("; ");
+            format!("{made} of {passes} complete passes were made: {short}")
+        }
+    };
+    let excuses = history.truncated;
+    Some(CutShort { says, excuses })
+}
+
+/// A file that breaks off before everything was read, of a run that did not say what was to come.
+pub(super) fn broken_off(history: &History, findings: &Findings) -> Option<CutShort> {
+    let unseen = findings.get(Kind::Unseen).filter(|_| history.truncated)?;
+    let (left, noun) = match unseen.total {
+        1 => ("1".to_owned(), "message"),
+        more => (more.to_string(), "messages"),
+    };
+    Some(CutShort {
+        says: format!(
+            "the history ends in a half-written line, before {left} acknowledged {noun} had been read"
+        ),
+        excuses: true,
+    })
+}
+
+/// What the passes that ended early say of it; some of it, where there is much.
+fn shortfalls(history: &History) -> Vec<String> {
+    let mut told: Vec<String> = Vec::new();
+    for drain in &history.drains {
+        let detail = history.detail(history.op(drain.op));
+        let error = detail.and_then(|detail| detail.error.as_ref());
+        let message = error.and_then(|error| error.get("message")?.as_str());
+        if let Some(message) = message.filter(|&message| !told.iter().any(|one| one == message)) {
+            told.push(message.to_owned());
+        }
+    }
+    let more = told.len().saturating_sub(SHORTFALLS_TOLD);
+    if more > 0 {
+        told.truncate(SHORTFALLS_TOLD);
+        told.push(format!("and {more} more readers had the like"));
+    }
+    told
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Cursor;
+
+    use crate::Conclusion;
+    use crate::check;
+    use checker_base::Options;
+    use checker_history::read::read_from;
+
+    #[test]
+    fn a_pass_that_met_its_end_early_says_where_and_why() {
+        let drain = |process: u32, to: u32, error: &str| {
+            let reads: String = (0..to).map(|at| format!("[{at},{at}],")).collect();
+            let reads = reads.trim_end_matches(',');
+            format!(
+                r#"{{"process":{process},"type":"invoke","f":"drain"}}
+                {{"process":{process},"type":"invoke","f":"poll"}}
+                {{"process":{process},"type":"ok","f":"poll","value":[["poll",{{"x":[{reads}]}}]]}}
+                {{"process":{process},"type":"ok","f":"drain","value":{{"x":[0,{to}]}}{error}}}"#
+            )
+        };
+        let history = |first: String| {
+            let text = [
+                r#"{"process":"sampler","type":"ok","f":"config","value":{"passes":2}}
+                {"process":0,"type":"invoke","f":"send","value":[["send","x",0],["send","x",1]]}
+                {"process":0,"type":"ok","f":"send","value":[["send","x",[0,0]],["send","x",[1,1]]]}
+                {"process":"sampler","type":"invoke","f":"list-offsets"}
+                {"process":"sampler","type":"ok","f":"list-offsets","value":{"x":{"high-watermark":2,"epoch":0,"asked":1}}}"#
+                    .to_owned(),
+                first,
+                drain(2, 2, ""),
+            ];
+            let lines = text.join("\n");
+            let lines: String = lines
+                .lines()
+                .map(|line| format!("{}\n", line.trim()))
+                .collect();
+            let history = read_from(Cursor::new(lines), "test").expect("a good history");
+            check(&history, &Options::default()).expect("a verdict")
+        };
+        let whole = history(drain(1, 2, ""));
+        assert_eq!(whole.counts.passes, 2);
+        let error = r#","error":{"code":"_SHORT","message":"partition 0 was read up to offset 1 of 2: a bad message"}"#;
+        let short = history(drain(1, 1, error));
+        assert_eq!(short.verdict, Conclusion::Unknown);
+        assert_eq!(
+            short.sentence,
+            "Unknown: 1 of 2 complete passes were made: partition 0 was read up to offset 1 of 2: \
+             a bad message."
+        );
+    }
+}

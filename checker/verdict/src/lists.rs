@@ -1,0 +1,249 @@
+//! The verdict on a list-append history: which consistency models are ruled out, and which of those
+//! that had to hold.
+
+use std::collections::BTreeMap;
+
+use checker_analysis::cycles::elle::exists::model_of;
+use checker_analysis::list_append::{Demand, models};
+use checker_analysis::{Findings, Kind};
+use checker_history::{History, RunKind};
+use serde_json::Value as Json;
+
+use crate::conclude::{causes, client_counts, list, notes, totals};
+use crate::phrase::grouped;
+use crate::{Conclusion, Verdict, hints};
+
+/// Types that leave the question open.
+const OPEN: [Kind; 2] = [Kind::EmptyTransactionGraph, Kind::NonUniqueWrite];
+
+/// Types that are no matter of models, and why they count under every one.
+const UNDER_EVERY_MODEL: [(Kind, &str); 3] = [
+    (
+        Kind::EmptyTransactionGraph,
+        "without dependencies nothing can be said of any model",
+    ),
+    (
+        Kind::NonUniqueWrite,
+        "elements differ; else nothing can be told apart",
+    ),
+    (
+        Kind::UnwrittenRead,
+        "only what was appended is read, under every model",
+    ),
+];
+
+/// Why a type counts whatever is demanded; `None` where it is for the models to say.
+pub fn under_every_model(kind: Kind) -> Option<&'static str> {
+    let known = UNDER_EVERY_MODEL.iter().find(|(known, _)| *known == kind);
+    known.map(|&(_, why)| why)
+}
+
+/// Puts the verdict together.
+#[must_use]
+pub fn conclude(history: &History, demand: &Demand, findings: &Findings) -> Verdict {
+    let found = |kind: Kind| findings.total(kind) > 0;
+    let phantom = found(Kind::UnwrittenRead);
+    let broken = findings.forbidden().next().is_some() || phantom;
+    let open = OPEN.into_iter().find(|&kind| found(kind));
+    let verdict = match (broken, open) {
+        (_, Some(Kind::NonUniqueWrite)) => Conclusion::Unknown,
+        (true, _) => Conclusion::Invalid,
+        (false, _) if no_lists(history) => Conclusion::Unknown,
+        (false, Some(_)) => Conclusion::Unknown,
+        (false, None) => Conclusion::Valid,
+    };
+    let all = findings.forbidden().chain(findings.allowed());
+    let (weakest, stronger) = models::ruled_out(all.map(|(kind, _)| kind.name()));
+    let standing = match verdict {
+        Conclusion::Unknown => Vec::new(),
+        // No model has room for what nobody appended.
+        _ if phantom => Vec::new(),
+        _ => demand.standing(findings),
+    };
+    let (not, also_not) = match verdict {
+        Conclusion::Valid => Default::default(),
+        _ => (weakest, stronger),
+    };
+    let mut anomalies = list(findings.forbidden(), usize::MAX);
+    let mut allowed = list(findings.allowed(), usize::MAX);
+    for (kind, _) in UNDER_EVERY_MODEL {
+        if let Some(details) = allowed.remove(kind.name()) {
+            anomalies.insert(kind.name().to_owned(), details);
+        }
+    }
+    let mut totals = totals(findings);
+    let mut clauses = clauses(findings, demand);
+    for name in repeated(findings, &anomalies) {
+        anomalies.remove(name);
+        allowed.remove(name);
+        totals.remove(name);
+        clauses.remove(name);
+    }
+    let not: Vec<String> = not.into_iter().map(str::to_owned).collect();
+    Verdict {
+        schema: 1,
+        verdict,
+        sentence: sentence(history, demand, verdict, open, phantom, &not),
+        clauses,
+        anomalies,
+        allowed,
+        totals,
+        counts: client_counts(history),
+        worst_realtime_lag: None,
+        info_txn_causes: causes(history),
+        profile: demand.named(", "),
+        criteria: Vec::new(),
+        faults: Vec::new(),
+        stories: Vec::new(),
+        not,
+        also_not: also_not.into_iter().map(str::to_owned).collect(),
+        notes: standing_note(&standing)
+            .into_iter()
+            .chain(notes(history))
+            .chain(hints::hints(history, findings))
+            .collect(),
+        standing,
+    }
+}
+
+fn standing_note(standing: &[String]) -> Option<String> {
+    let models = standing.join(", ");
+    (!models.is_empty()).then(|| format!("The strongest models that still stand: {models}."))
+}
+
+fn no_lists(history: &History) -> bool {
+    let of_logs = |kind| matches!(kind, RunKind::Send | RunKind::Poll);
+    let runs = history.ops().iter().flat_map(|op| history.runs(op));
+    // What consumers are given says nothing of what was done.
+    let mut runs = runs.filter(|run| run.kind != RunKind::Assign);
+    // The first says it: who mixes them is told of an unknown operation.
+    runs.next().is_none_or(|run| of_logs(run.kind))
+}
+
+/// Types `*-cycle-exists` that add nothing: the others that are reported contradict the same model,
+/// or nobody asked for it.
+fn repeated(findings: &Findings, anomalies: &serde_json::Map<String, Json>) -> Vec<&'static str> {
+    let reported = || {
+        Kind::ALL
+            .iter()
+            .filter(|kind| anomalies.contains_key(kind.name()))
+    };
+    let others = reported().filter(|&&kind| model_of(kind).is_none());
+    let (weakest, stronger) = models::ruled_out(others.map(|kind| kind.name()));
+    let adds_nothing = |kind: Kind| {
+        let model = model_of(kind)?;
+        let asked = findings.get(kind).is_some();
+        (!asked || weakest.contains(model) || stronger.contains(model)).then_some(kind.name())
+    };
+    Kind::ALL.iter().copied().filter_map(adds_nothing).collect()
+}
+
+fn clauses(findings: &Findings, demand: &Demand) -> BTreeMap<String, String> {
+    let allowed = findings.allowed();
+    let counted = allowed.filter(|&(kind, _)| under_every_model(kind).is_some());
+    let found = findings.forbidden().chain(counted);
+    found
+        .map(|(kind, _)| (kind.name().to_owned(), clause(kind, demand)))
+        .collect()
+}
+
+/// Why a type is forbidden where these models must hold: them, and the weakest that rule it out.
+pub fn clause(kind: Kind, demand: &Demand) -> String {
+    if let Some(why) = under_every_model(kind) {
+        return why.to_owned();
+    }
+    if demand.models.is_empty() {
+        return "--anomalies forbids it".to_owned();
+    }
+    let models = demand.named(", ");
+    let (weakest, _) = models::ruled_out([kind.name()]);
+    let weakest: Vec<_> = weakest.into_iter().collect();
+    let weakest = weakest.join(", ");
+    match weakest.is_empty() || weakest == models {
+        true => format!("contradicts {models}, which had to hold"),
+        false => format!("{models} had to hold, and this contradicts even {weakest}"),
+    }
+}
+
+fn sentence(
+    history: &History,
+    demand: &Demand,
+    verdict: Conclusion,
+    open: Option<Kind>,
+    phantom: bool,
+    not: &[String],
+) -> String {
+    let models = demand.models.join(" and ");
+    let transactions = grouped(history.totals.ok + history.totals.info + history.totals.fail);
+    match (verdict, open) {
+        (Conclusion::Valid, _) if demand.models.is_empty() => {
+            let none = demand.named(" and ");
+            format!("Valid: {transactions} transactions, and {none} in them.")
+        }
+        (Conclusion::Valid, _) => {
+            format!("Valid: {transactions} transactions, and nothing in them contradicts {models}.")
+        }
+        (Conclusion::Invalid, _) if phantom => {
+            "Invalid: an element was read that nobody appended.".to_owned()
+        }
+        (Conclusion::Invalid, _) => {
+            let (these, they_are) = match transactions.as_str() {
+                "1" => ("this transaction".to_owned(), "it is"),
+                many => (format!("these {many} transactions"), "they are"),
+            };
+            // What had to hold may be the weakest that does not.
+            let even = not.iter().filter(|model| !demand.models.contains(&model.as_str()));
+            let even: Vec<&str> = even.map(String::as_str).collect();
+            let even = match even.is_empty() {
+                true => String::new(),
+                false => format!("; {they_are} not even {}", even.join(", nor ")),
+            };
+            if demand.models.is_empty() {
+                return format!("Invalid: {these} show what --anomalies forbids{even}.");
+            }
+            let hold = if demand.models.len() == 1 { "does" } else { "do" };
+            format!("Invalid: {models} {hold} not hold over {these}{even}.")
+        }
+        (_, Some(Kind::NonUniqueWrite)) => {
+            "Unknown: the workload appended one element twice, so nothing can be told apart."
+                .to_owned()
+        }
+        _ if no_lists(history) => {
+            "Unknown: nothing is appended to a list, and none is read; for a history of a log leave \
+             out --model list-append."
+                .to_owned()
+        }
+        _ => "Unknown: the transactions have nothing to do with each other.".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::check;
+    use checker_base::{Model, Options};
+    use checker_history::read::read_from;
+
+    #[test]
+    fn a_log_is_no_list_though_its_consumers_took_keys_first() {
+        let text = r#"{"process":1,"type":"ok","f":"assign","value":["x"]}
+            {"process":0,"type":"ok","f":"send","value":[["send","x",[0,1]]]}
+            {"process":1,"type":"ok","f":"poll","value":[["poll",{"x":[[0,1]]}]]}"#;
+        let history = read_from(std::io::Cursor::new(text), "test").expect("a history");
+        let options = Options {
+            model: Model::ListAppend,
+            ..Options::default()
+        };
+        let verdict = check(&history, &options).expect("a verdict");
+        assert_eq!(verdict.verdict.word(), "unknown");
+    }
+
+    #[test]
+    fn events_with_one_index_are_told_apart_by_their_place() {
+        let event = r#"{"index":3,"process":0,"type":"ok","f":"txn","value":[["append","x",1]]}"#;
+        let read = r#"{"index":3,"process":1,"type":"ok","f":"txn","value":[["r","x",[1]]]}"#;
+        let text = format!("{event}\n{read}");
+        let history = read_from(std::io::Cursor::new(text), "test").expect("a history");
+        let indices: Vec<i64> = history.ops().iter().map(|op| op.index).collect();
+        assert_eq!((indices, history.renumbered), (vec![0, 1], true));
+    }
+}

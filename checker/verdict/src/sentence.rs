@@ -1,0 +1,217 @@
+//! The verdict in one sentence, for a person who has never heard of any of this.
+
+use checker_analysis::{Findings, Kind};
+
+use crate::faults::Fault;
+use crate::phrase::{LOSSES, grouped, phrase};
+use crate::{Conclusion, Counts, Criterion};
+
+/// Everything that the sentence may be about.
+pub(super) struct Said<'a, 'j> {
+    pub verdict: Conclusion,
+    pub findings: &'a Findings<'j>,
+    pub counts: &'a Counts,
+    pub criteria: &'a [Criterion],
+    pub faults: &'a [Fault],
+    pub troubles: &'a [String],
+    pub shortage: Option<&'a str>,
+}
+
+/// The sentence.
+pub(super) fn sentence(said: &Said) -> String {
+    match said.verdict {
+        Conclusion::Invalid => invalid(said),
+        Conclusion::Infrastructure => {
+            format!(
+                "Infrastructure: {}; the run says nothing about the broker.",
+                said.troubles[0]
+            )
+        }
+        Conclusion::Stalled => stalled(said),
+        Conclusion::Vacuous => {
+            let unmet: Vec<_> = said
+                .criteria
+                .iter()
+                .filter(|c| !c.met)
+                .map(|c| &*c.says)
+                .collect();
+            format!(
+                "Vacuous: nothing wrong was found, but the run proves little: {}.",
+                unmet.join("; ")
+            )
+        }
+        Conclusion::Unknown => format!(
+            "Unknown: {}.",
+            said.shortage.unwrap_or(
+                "the workload sent the same value twice, so its messages cannot be told apart"
+            )
+        ),
+        Conclusion::Valid => valid(said),
+    }
+}
+
+const GRAVE: [Kind; 7] = [
+    Kind::Unseen,
+    Kind::InconsistentOffsets,
+    Kind::Duplicate,
+    Kind::G1a,
+    Kind::StaleWatermark,
+    Kind::NonmonotonicSend,
+    Kind::IntNonmonotonicSend,
+];
+
+fn invalid(said: &Said) -> String {
+    let mut parts = Vec::new();
+    let losses: u64 = LOSSES
+        .iter()
+        .filter_map(|&kind| said.findings.get(kind))
+        .map(|f| f.total)
+        .sum();
+    if losses > 0 {
+        // One message may be lost by several definitions at once.
+        let lost = said.counts.lost.min(losses);
+        let verb = if lost == 1 {
+            "message was"
+        } else {
+            "messages were"
+        };
+        parts.push(format!(
+            "{} acknowledged or delivered {verb} lost",
+            grouped(lost)
+        ));
+    }
+    for (kind, found) in said.findings.forbidden() {
+        if !LOSSES.contains(&kind) && kind != Kind::Unseen {
+            parts.push(phrase(kind, found.total));
+        }
+    }
+    if parts.is_empty() {
+        parts.push(phrase(Kind::Unseen, said.findings.total(Kind::Unseen)));
+    }
+    let more = parts.len().saturating_sub(4);
+    parts.truncate(4);
+    let mut text = format!("Invalid: {}", joined(&parts));
+    if more > 0 {
+        let kinds = if more == 1 { "kind" } else { "kinds" };
+        text += &format!(", and {more} more {kinds} of anomaly");
+    }
+    if losses > 0 && said.counts.acknowledged > 0 {
+        text += &format!(" (of {} acknowledged)", grouped(said.counts.acknowledged));
+    }
+    text + "."
+}
+
+fn stalled(said: &Said) -> String {
+    let parts: Vec<_> = [Kind::Unseen, Kind::NotRecovered]
+        .into_iter()
+        .filter_map(|kind| {
+            said.findings
+                .get(kind)
+                .map(|found| phrase(kind, found.total))
+        })
+        .collect();
+    let mut allowed = said.findings.allowed();
+    let proven = match allowed.any(|(kind, _)| LOSSES.contains(&kind)) {
+        true => "nothing is proven lost that may not be",
+        false => "nothing is proven lost",
+    };
+    format!("Stalled: {proven}, but {}.", joined(&parts))
+}
+
+fn valid(said: &Said) -> String {
+    let counts = said.counts;
+    let read_back = match counts.passes {
+        0 => "read",
+        1 => "read back",
+        2 => "read back, twice",
+        _ => "read back, again and again",
+    };
+    let were = if counts.acknowledged == 1 {
+        "was"
+    } else {
+        "were"
+    };
+    let mut losses = said.findings.allowed();
+    let mut text = match losses.any(|(kind, _)| LOSSES.contains(&kind) || kind == Kind::Unseen) {
+        // Not all of them, then; how many is said at the end.
+        true => format!(
+            "Valid: {} messages were acknowledged",
+            grouped(counts.acknowledged)
+        ),
+        false => format!(
+            "Valid: {} {were} {read_back}{}",
+            match counts.acknowledged {
+                1 => "the one acknowledged message".to_owned(),
+                many => format!("all {} acknowledged messages", grouped(many)),
+            },
+            match counts.deleted {
+                0 => String::new(),
+                1 => ", but for 1 that was deleted before".to_owned(),
+                more => format!(", but for {} that were deleted before", grouped(more)),
+            }
+        ),
+    };
+    let faults = said
+        .faults
+        .iter()
+        .filter(|fault| fault.effective.is_some())
+        .count();
+    if faults > 0 {
+        let changes = counts.leader_changes;
+        let plural = if faults == 1 { "" } else { "s" };
+        text += &format!(", through {faults} fault{plural}");
+        if changes > 0 {
+            text += &format!(
+                " and {} change{} of leader",
+                grouped(changes),
+                if changes == 1 { "" } else { "s" }
+            );
+        }
+    }
+    let allowed = allowed(said);
+    match allowed.is_empty() {
+        true => text + "; nothing was lost, duplicated, reordered or invented.",
+        false => text + &format!("; allowed by these settings: {}.", joined(&allowed)),
+    }
+}
+
+/// Whether findings of that type are grave, unless the settings allow them.
+pub(super) fn is_grave(kind: Kind) -> bool {
+    LOSSES.contains(&kind) || GRAVE.contains(&kind)
+}
+
+/// What would be grave, had the settings promised otherwise.
+fn allowed(said: &Said) -> Vec<String> {
+    let mut parts = Vec::new();
+    if said
+        .findings
+        .allowed()
+        .any(|(kind, _)| LOSSES.contains(&kind))
+    {
+        parts.push(format!("{} messages were lost", grouped(said.counts.lost)));
+    }
+    for (kind, found) in said.findings.allowed() {
+        if GRAVE.contains(&kind) {
+            parts.push(phrase(kind, found.total));
+        }
+    }
+    parts
+}
+
+fn joined(parts: &[String]) -> String {
+    match parts {
+        [] => "nothing".to_owned(),
+        [one] => one.clone(),
+        [init @ .., last] => format!("{} and {last}", init.join(", ")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parts_are_joined() {
+        assert_eq!(joined(&["a".into(), "b".into(), "c".into()]), "a, b and c");
+    }
+}

@@ -1,0 +1,141 @@
+//! The run's settings that a verdict depends on (its `config` event, docs/history.md), and a word
+//! on those that say nothing: passed over in silence, a slip of the pen would have a history judged
+//! by the wrong profile.
+
+use checker_base::suggest::distance;
+use checker_history::History;
+use serde_json::Value as Json;
+
+/// A setting that is read.
+pub struct Setting {
+    /// Its name.
+    pub name: &'static str,
+    /// What it may say.
+    pub says: &'static str,
+    understood: fn(&History, &Json) -> bool,
+}
+
+const fn setting(
+    name: &'static str,
+    says: &'static str,
+    understood: fn(&History, &Json) -> bool,
+) -> Setting {
+    Setting {
+        name,
+        says,
+        understood,
+    }
+}
+
+/// All of them.
+pub static SETTINGS: [Setting; 16] = [
+    setting("acks", "0, 1 or \"all\"", |run, _| run.acks().is_some()),
+    setting("idempotence", "true or false", |_, it| it.is_boolean()),
+    setting(
+        "isolation",
+        "\"read_committed\" or \"read_uncommitted\"",
+        |_, it| {
+            let level = it.as_str().unwrap_or_default().replace('-', "_");
+            ["read_committed", "read_uncommitted"].contains(&&*level)
+        },
+    ),
+    setting("min-isr", "a number", |run, _| run.min_isr().is_some()),
+    setting("replication-factor", "a number", |_, it| it.is_u64()),
+    setting("sub-via", "\"assign\" or \"subscribe\"", |_, it| {
+        ["assign", "subscribe"]
+            .iter()
+            .any(|via| it.to_string().contains(via))
+    }),
+    setting("members", "a number", |_, it| it.is_u64()),
+    setting("auto-commit", "true or false", |_, it| it.is_boolean()),
+    setting("transaction-version", "0, 1 or 2", |_, it| {
+        it.as_u64().is_some_and(|version| version <= 2)
+    }),
+    setting("recovery-limit-seconds", "a number", |_, it| it.is_number()),
+    setting("passes", "a number", |_, it| it.is_u64()),
+    setting("faults", "a number", |_, it| it.is_u64()),
+    setting("nemesis", "a text such as \"kill,partition\"", |_, it| {
+        it.is_string()
+    }),
+    setting("topic-config", "an object", |_, it| it.is_object()),
+    setting("broker-config", "an object", |_, it| it.is_object()),
+    setting("excerpt", "a type of anomaly", |_, it| it.is_string()),
+];
+
+/// What the history says of its run that was passed over although it was meant to count.
+pub(super) fn passed_over(history: &History) -> Vec<String> {
+    let said = history.config.iter().filter(|(_, value)| !value.is_null());
+    let notes = said.filter_map(|(name, value)| {
+        let known = SETTINGS.iter().find(|setting| setting.name == name);
+        if let Some(setting) = known {
+            let understood = (setting.understood)(history, value);
+            return (!understood).then(|| {
+                let says = setting.says;
+                format!("The run's setting `{name}` was passed over: {value} is not {says}.")
+            });
+        }
+        let mut settings = SETTINGS.iter().map(|setting| setting.name);
+        let meant = settings.find(|known| is_meant(name, known))?;
+        Some(format!(
+            "The run's setting `{name}` was passed over: did it mean `{meant}`?"
+        ))
+    });
+    notes.collect()
+}
+
+/// Whether an unknown name is a setting's with a slip of the pen, or as Kafka writes it.
+fn is_meant(given: &str, setting: &str) -> bool {
+    let given = given.to_lowercase().replace(['.', '_'], "-");
+    let slips = if setting.len() > 8 { 2 } else { 1 };
+    let kafkas = given == "min-insync-replicas" && setting == "min-isr";
+    kafkas || given.contains(setting) || distance(&given, setting) <= slips
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use checker_history::script::script;
+
+    fn notes(config: &str) -> Vec<String> {
+        let event = format!(r#"{{"process":"sampler","type":"ok","f":"config","value":{config}}}"#);
+        passed_over(&script(&event))
+    }
+
+    #[test]
+    fn what_is_meant_to_count_and_does_not_is_told() {
+        let said = notes(r#"{"acks":"quorum","idempotence":"no","isolaton":"read_committed"}"#);
+        let all = said.join("\n");
+        assert!(
+            all.contains(r#"`acks` was passed over: "quorum" is not 0, 1 or "all""#),
+            "{all}"
+        );
+        assert!(all.contains("`idempotence` was passed over"), "{all}");
+        assert!(all.contains("did it mean `isolation`?"), "{all}");
+        assert_eq!(said.len(), 3);
+        for name in [
+            "idempotent",
+            "enable.idempotence",
+            "Acks",
+            "isolation-level",
+        ] {
+            assert_eq!(notes(&format!(r#"{{"{name}":true}}"#)).len(), 1, "{name}");
+        }
+    }
+
+    #[test]
+    fn what_is_understood_or_about_something_else_is_not() {
+        let config = r#"{"acks":-1,"idempotence":true,"isolation":"read-committed","min-isr":"2",
+            "sub-via":["subscribe"],"auto-commit":null,"seed":7,"hot":0.5,"brokers":3,"simulation":"","size":[1,2],"batch":5,
+            "rate":1,"workload":"batch","transactions":false,"partitions":6,"messages":9}"#;
+        assert!(notes(&config.replace('\n', " ")).is_empty());
+    }
+
+    #[test]
+    fn the_page_about_histories_names_them_all() {
+        let page = include_str!("../../../docs/history.md");
+        for setting in &SETTINGS {
+            let row = format!("| `{}` |", setting.name);
+            assert!(page.contains(&row), "{}", setting.name);
+        }
+    }
+}
