@@ -56,8 +56,8 @@ pub mod history {
 pub mod analysis {
     pub use checker_analysis::{
         About, Answer, Claims, Details, Evidence, Finding, Findings, Found, Judge, KeyAnswers,
-        Kind, NamedEnds, Pass, Passes, Watermarks, consume_counts, cycles, facts, final_end,
-        list_append, read_skew, realtime_lag, recheck, run,
+        Kind, NamedEnds, Pass, Passes, Watermarks, anomalies, consume_counts, cycles, definition,
+        facts, final_end, list_append, promise, read_skew, realtime_lag, recheck, run,
     };
 }
 

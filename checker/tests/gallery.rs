@@ -12,15 +12,15 @@ use std::io::Cursor;
 use std::path::Path;
 
 use checker::analysis::Kind;
+use checker::analysis::list_append::models;
 use checker::explain::{Explanation, explain};
 use checker::history::OpId;
 use checker::history::read::{read_from, read_path};
-use checker::report::glossary;
-use checker::report::scene::{Scene, Shape, Words, svg};
-use checker::report::scene::{Theme, png};
+use checker::report::scene::{Scene, Shape, Theme, Words, png, svg};
 use checker::simulate::{Injection, Plan, generate};
 use checker::verdict::profile::Profile;
 use checker::{History, Model, Options, Verdict, check};
+
 use table::{Case, cases};
 
 fn history(case: &Case, which: &str) -> History {
@@ -302,58 +302,75 @@ fn passes_are_whole(history: &History, chosen: &[OpId]) -> bool {
     })
 }
 
-/// The table of `docs/anomalies.md`.
+/// `docs/anomalies.md`.
 fn documented() -> String {
     let mut text = String::from(DOC);
-    for (model, heading) in [
-        (Model::Kafka, "Kafka-like logs"),
-        (Model::ListAppend, "Lists (`--model list-append`)"),
+    for (model, heading, last) in [
+        (Model::Kafka, "Kafka-like logs", "under the profile `safe`"),
+        (
+            Model::ListAppend,
+            "Lists (`--model list-append`)",
+            "weakest models ruled out",
+        ),
     ] {
-        text += &format!(
-            "\n## {heading}\n\n| type | what it is | shown by | `safe` |\n|---|---|---|---|\n"
-        );
-        let safe = Profile::named("safe").expect("the base profile");
-        for case in cases().into_iter().filter(|case| case.model == model) {
-            let name = case.kind.name();
-            let term = glossary::anomaly(name);
-            let what = term.map_or("", |term| term.what);
-            assert!(!what.is_empty(), "the glossary knows {name}");
-            let clause = match model {
-                Model::Kafka => safe.clause(case.kind).allowed.says(),
-                Model::ListAppend => "by the models demanded",
-            };
-            let folder = case
-                .place("bad")
-                .replace("tests/gallery/", "")
-                .replace("/bad.jsonl", "");
-            let arguments = case.arguments();
-            let by = arguments.replace(" --model list-append", "");
-            let by = if by.is_empty() {
-                by
-            } else {
-                format!("`{}`", by.trim())
-            };
-            let file = case.file();
-            let short = file.trim_start_matches("checker/analysis/src/");
-            text += &format!(
-                "| `{name}` | {what} ([definition](../{file} \"{short}\")) | `{folder}` {by} | {clause} |\n"
-            );
+        text += &format!("\n## {heading}\n\n| type | what it is | usual cause | example | ");
+        text += &format!("{last} |\n|---|---|---|---|---|\n");
+        for case in cases().iter().filter(|case| case.model == model) {
+            text += &row(case);
         }
-        for &kind in Kind::ALL {
-            if let Some(why) = table::why_not(kind, model) {
-                text += &format!("| `{}` | never named here: {why} | | |\n", kind.name());
-            }
+        let all = Kind::ALL.iter();
+        let absent = all.filter_map(|&kind| Some((kind.name(), table::why_not(kind, model)?)));
+        for same in absent.collect::<Vec<_>>().chunk_by(|a, b| a.1 == b.1) {
+            let names: Vec<_> = same.iter().map(|(name, _)| *name).collect();
+            text += &format!(
+                "\n`{}` have no example: {}.\n",
+                names.join("`, `"),
+                same[0].1
+            );
         }
     }
     text
 }
 
+fn row(case: &Case) -> String {
+    let anomaly = case.kind.definition();
+    let name = anomaly.name;
+    let (meaning, cause) = match name.rsplit_once('-') {
+        Some((class, "process")) => (format!("`{class}` with the order of one process."), ""),
+        Some((class, "realtime")) => (format!("`{class}` with the order of real time."), ""),
+        _ => (anomaly.meaning.to_owned(), anomaly.cause),
+    };
+    let judged = match case.model {
+        Model::Kafka => {
+            let clause = Profile::named("safe").expect("a profile").clause(case.kind);
+            format!(
+                "**{}**: {} ({})",
+                clause.allowed.says(),
+                clause.why,
+                clause.source
+            )
+        }
+        Model::ListAppend => match anomaly.lists.and_then(|lists| lists.under_every_model) {
+            Some(why) => format!("always reported: {why}"),
+            None => Vec::from_iter(models::ruled_out([name]).0).join(", "),
+        },
+    };
+    let link = |which| format!("[{which}](../checker/{})", case.place(which));
+    let mut example = format!("{}, {}", link("bad"), link("good"));
+    let arguments = case.arguments().replace(" --model list-append", "");
+    if !arguments.is_empty() {
+        example += &format!(" with `{}`", arguments.trim());
+    }
+    let file = case.file();
+    format!("| [`{name}`](../{file}) | {meaning} | {cause} | {example} | {judged} |\n")
+}
+
 const DOC: &str = "\
 # Everything that the checker finds
 
-Written by `UPDATE_DOCS=1 cargo test -p checker --test gallery` from the analyses, the glossary and
-the profiles; that test fails when this page is out of date, and when a type has no definition, no
-bad history or no good one.
+The name of each type leads to its exact definition. `checker profiles` says what the other profiles
+allow. `UPDATE_DOCS=1 cargo test -p checker --test gallery` writes this page from the definitions;
+see [how to add one](dev/add-an-anomaly.md).
 
 Each type has a bad history that shows it, small enough to be read, and a good one beside it that
 looks alike and does not: `checker/tests/gallery/MODEL/TYPE/{bad,good}.jsonl`. To see one explained,
@@ -372,17 +389,6 @@ out is not missing, so a check of it looks for that one type alone.
 #[test]
 fn the_page_about_anomalies_is_true() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/anomalies.md");
-    for case in cases() {
-        let file = Path::new(env!("CARGO_MANIFEST_DIR"))
-            .join("..")
-            .join(case.file());
-        let source = std::fs::read_to_string(&file)
-            .unwrap_or_else(|error| panic!("{}: {error}", file.display()));
-        let stem = case.kind.name().trim_end_matches("-realtime");
-        let stem = stem.trim_end_matches("-process").trim_end_matches("-item");
-        let defined = source.contains(stem) || source.contains(&format!("{:?}", case.kind));
-        assert!(defined, "{} is defined in {}", case.name(), file.display());
-    }
     let expected = documented();
     if std::env::var_os("UPDATE_DOCS").is_some() {
         std::fs::write(&path, &expected).expect("it can be written");

@@ -288,3 +288,8 @@ impl<'h> Details<'h> {
         self.finding
     }
 }
+
+/// Fields of a detail that hold indexes of operations.
+pub(crate) const OPERATIONS: [&str; 8] = [
+    "op", "ops", "txns", "writer", "reader", "max-read", "cycle", "readers",
+];

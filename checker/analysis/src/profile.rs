@@ -1,81 +1,99 @@
 //! Profiles: which anomalies a configuration allows, and why, with the source of each row.
 //!
-//! A profile is a table over all types. The base table is `safe`: what a broker owes to producers
-//! with acks=all and idempotence where min.insync.replicas is at least 2. Every other profile says
-//! where it differs. `jepsen` allows exactly what jepsen.tests.kafka allows.
+//! A profile is a table over all types, made from their definitions. The base table is `safe`: what
+//! a broker owes to producers with acks=all and idempotence where min.insync.replicas is at least
+//! 2. Each anomaly says where other profiles differ. `jepsen` allows exactly what
+//! jepsen.tests.kafka allows.
 
-mod table;
-
-pub use table::PROFILES;
+use std::sync::LazyLock;
 
 use checker_base::{CheckError, Options, SubVia};
 use checker_history::{Acks, History};
 
+use crate::Judge;
+use crate::definition::Tag;
 use crate::facts::{Dialect, Facts};
+use crate::findings::About;
+use crate::kind::Kind;
 use crate::list_append::models;
-use crate::{About, Judge, Kind};
+use crate::promise::{ProfileId, source};
 
-/// When a type is allowed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Allowed {
-    /// Never.
-    Never,
-    /// Always.
-    Always,
-    /// Consumers were attached by subscription.
-    Subscribed,
-    /// The same, and a rebalance may have moved the consumer: it is not shown that none did.
-    Rebalanced,
-    /// Write dependencies were inferred from offsets (`--ww-deps`).
-    WriteDependencies,
-    /// It takes a write dependency (`--ww-deps`), or consumers read uncommitted records, by the
-    /// run's settings.
-    NotIsolated,
-    /// Producers were not idempotent, by the run's settings.
-    NotIdempotent,
-    /// A transaction sent it, and consumers read uncommitted records, by the run's settings.
-    ReadUncommitted,
-    /// The message was never delivered and left no hole, and its partition changed its leader (or
-    /// nobody sampled).
-    LeaderChangedUnread,
-    /// The partition changed its leader (or nobody sampled).
-    LeaderChanged,
-    /// The partition changed its leader (or nobody sampled), or a rebalance may have moved the
-    /// consumer.
-    LeaderChangedOrRebalanced,
-    /// The message was never delivered.
-    Unread,
-    /// Reads of polls were not asked to be snapshots (`--strict-reads`).
-    UnlessStrictReads,
-    /// A transaction sent it, by the protocol before KIP-890, which itself permits it: the run's
-    /// settings say `transaction-version` 0 or 1.
-    BeforeKip890,
-}
+pub use crate::promise::Allowed;
 
-impl Allowed {
-    /// In words, as `checker profiles` prints it.
-    #[must_use]
-    pub fn says(self) -> &'static str {
-        match self {
-            Allowed::Never => "forbidden",
-            Allowed::Always => "allowed",
-            Allowed::Subscribed => "allowed under subscribe",
-            Allowed::Rebalanced => "allowed where a rebalance may explain it",
-            Allowed::WriteDependencies => "allowed with --ww-deps",
-            Allowed::NotIsolated => "allowed with a write dependency, or under read_uncommitted",
-            Allowed::NotIdempotent => "allowed without idempotence",
-            Allowed::ReadUncommitted => "allowed under read_uncommitted",
-            Allowed::LeaderChangedUnread => "allowed if the leader changed and nobody read it",
-            Allowed::LeaderChanged => "allowed if the leader changed",
-            Allowed::LeaderChangedOrRebalanced => {
-                "allowed if the leader changed, or where a rebalance may explain it"
-            }
-            Allowed::Unread => "allowed if nobody read it",
-            Allowed::UnlessStrictReads => "allowed without --strict-reads",
-            Allowed::BeforeKip890 => "forbidden; the protocol's own before KIP-890",
-        }
-    }
-}
+/// Every profile.
+pub static PROFILES: &[Profile] = &[
+    Profile {
+        name: "safe",
+        says: "acks=all, min.insync.replicas >= 2, idempotent producers",
+        id: ProfileId::Safe,
+    },
+    Profile {
+        name: "acks1",
+        says: "acks=1: what only the leader had may be lost with it",
+        id: ProfileId::Acks1,
+    },
+    Profile {
+        name: "at-most-once",
+        says: "acks=0: any message may be lost that nobody has read",
+        id: ProfileId::AtMostOnce,
+    },
+    Profile {
+        name: "one-copy",
+        says: "acks=all, min.insync.replicas = 1: what one broker alone had may be lost with its disk",
+        id: ProfileId::OneCopy,
+    },
+    Profile {
+        name: "txn",
+        says: "transactions, consumers at read_committed",
+        id: ProfileId::Txn,
+    },
+    Profile {
+        name: "jepsen",
+        says: "exactly what jepsen.tests.kafka allows, by its definitions",
+        id: ProfileId::Jepsen,
+    },
+];
+
+/// What is promised where a row says only why it may be broken.
+static PROMISES: &[(Allowed, &str, &str)] = &[
+    (
+        Allowed::Rebalanced,
+        "a consumer reads on where it stopped, and after a rebalance where its group had committed",
+        source::GROUPS,
+    ),
+    (
+        Allowed::NotIsolated,
+        "without writes between them, operations do not learn from each other in a circle",
+        source::G1C,
+    ),
+    (
+        Allowed::UnlessStrictReads,
+        "what polls see is of one moment",
+        "asked for with --strict-reads; Kafka does not promise it",
+    ),
+];
+
+/// By profile and type, out of the definitions; `None` for what logs cannot show.
+static CLAUSES: LazyLock<Vec<Vec<Option<Clause>>>> = LazyLock::new(|| {
+    let clause = |profile: &Profile, kind: Kind| {
+        let logs = kind.definition().logs?;
+        let own = logs.exceptions.iter().find(|(id, _)| *id == profile.id);
+        let rule = own.map_or(logs.promise, |&(_, rule)| rule);
+        Some(Clause {
+            kind,
+            allowed: rule.allowed,
+            why: rule.why,
+            source: rule.source,
+        })
+    };
+    let table = |profile| {
+        Kind::ALL
+            .iter()
+            .map(|&kind| clause(profile, kind))
+            .collect()
+    };
+    PROFILES.iter().map(table).collect()
+});
 
 /// How the clause of what the protocol itself permits begins in a verdict.
 pub const PROTOCOL: &str = "the protocol's own";
@@ -100,23 +118,22 @@ pub struct Profile {
     pub name: &'static str,
     /// For which runs it is.
     pub says: &'static str,
-    differs: &'static [Clause],
+    id: ProfileId,
 }
 
 impl Profile {
     /// Whether it has anything to say of a type: jepsen.tests.kafka does not know ours.
     #[must_use]
     pub fn judges(&self, kind: Kind) -> bool {
-        self.name != "jepsen" || !kind.is_ours()
+        self.id != ProfileId::Jepsen || !kind.is_ours()
     }
 
     /// The clause for a type.
     #[must_use]
     pub fn clause(&self, kind: Kind) -> &'static Clause {
-        let own = self.differs.iter().find(|clause| clause.kind == kind);
-        let base = || table::SAFE.iter().find(|clause| clause.kind == kind);
-        own.or_else(base)
-            .expect("the base table has a row for every type")
+        CLAUSES[self.id as usize][kind as usize]
+            .as_ref()
+            .expect("profiles are asked about anomalies of logs alone")
     }
 
     /// The clause that a finding breaks, or that allows it, with its source. Where the profile has
@@ -127,9 +144,8 @@ impl Profile {
         if allowed || clause.allowed == Allowed::Never {
             return format!("{} ({})", clause.why, clause.source);
         }
-        let base = table::SAFE.iter().find(|clause| clause.kind == kind);
-        let base = base.unwrap_or(clause);
-        let promise = table::PROMISES.iter().find(|one| one.0 == base.allowed);
+        let base = PROFILES[ProfileId::Safe as usize].clause(kind);
+        let promise = PROMISES.iter().find(|one| one.0 == base.allowed);
         let (why, source) = promise.map_or((base.why, base.source), |one| (one.1, one.2));
         if base.why == clause.why {
             return format!("{why} ({source})");
@@ -160,15 +176,12 @@ impl Profile {
     /// with a word on them.
     #[must_use]
     pub fn fitting(history: &History) -> &'static Profile {
-        let name = match history.acks() {
-            Some(Acks::Nobody) => "at-most-once",
-            Some(Acks::Leader) => "acks1",
-            Some(Acks::All) | None => "safe",
+        let id = match history.acks() {
+            Some(Acks::Nobody) => ProfileId::AtMostOnce,
+            Some(Acks::Leader) => ProfileId::Acks1,
+            Some(Acks::All) | None => ProfileId::Safe,
         };
-        PROFILES
-            .iter()
-            .find(|profile| profile.name == name)
-            .expect("these profiles exist")
+        &PROFILES[id as usize]
     }
 }
 
@@ -222,10 +235,10 @@ impl Bench {
                 kind.name()
             )));
         }
-        let acks = history.acks().unwrap_or(match profile.name {
-            "at-most-once" => Acks::Nobody,
-            "acks1" => Acks::Leader,
-            _ => Acks::All,
+        let acks = history.acks().unwrap_or(match profile.id {
+            ProfileId::AtMostOnce => Acks::Nobody,
+            ProfileId::Acks1 => Acks::Leader,
+            ProfileId::Safe | ProfileId::OneCopy | ProfileId::Txn | ProfileId::Jepsen => Acks::All,
         });
         Ok(Bench {
             profile,
@@ -241,20 +254,7 @@ impl Bench {
             compacts: history.compacts(),
         })
     }
-}
 
-/// What of a compacted log may be missing: a later record with its key took its place.
-const COMPACTED: [Kind; 7] = [
-    Kind::LostWrite,
-    Kind::Vanished,
-    Kind::PollSkip,
-    Kind::IntPollSkip,
-    Kind::Unseen,
-    Kind::TornTransaction,
-    Kind::CommittedOffsetOverrun,
-];
-
-impl Bench {
     /// The same for a run that is still going on: whether a leader changed may be heard later.
     #[must_use]
     pub fn while_it_runs(mut self) -> Bench {
@@ -271,14 +271,14 @@ impl Bench {
     /// missing that nobody was ever given.
     #[must_use]
     pub fn excuses_aborts(&self) -> bool {
-        self.before_kip_890 && self.profile.name == "txn"
+        self.before_kip_890 && self.profile.id == ProfileId::Txn
     }
 
     /// Whether findings of that type may be the work of compaction: a history does not say which
     /// records share a key.
     #[must_use]
     pub fn may_be_compacted(&self, kind: Kind) -> bool {
-        self.compacts && COMPACTED.contains(&kind) && self.profile.name != "jepsen"
+        self.compacts && kind.is(Tag::Compaction) && self.profile.id != ProfileId::Jepsen
     }
 
     /// What a finding breaks, or what allows it: as [`Profile::explain`], but where somebody asked
@@ -395,7 +395,7 @@ impl Dialect {
     /// The dialect that a profile speaks.
     #[must_use]
     pub fn of(bench: &Bench) -> Dialect {
-        if bench.profile.name == "jepsen" {
+        if bench.profile.id == ProfileId::Jepsen {
             Dialect::Jepsen
         } else {
             Dialect::Own
@@ -423,15 +423,15 @@ mod tests {
 
     #[test]
     fn every_profile_has_one_row_for_every_type() {
-        for kind in Kind::of_logs() {
-            let rows = table::SAFE
-                .iter()
-                .filter(|clause| clause.kind == kind)
-                .count();
-            assert_eq!(rows, 1, "{}", kind.name());
-        }
-        for profile in PROFILES {
+        for (at, profile) in PROFILES.iter().enumerate() {
+            assert_eq!(profile.id as usize, at);
             for kind in Kind::of_logs() {
+                let exceptions = kind.definition().logs.unwrap().exceptions.iter();
+                let own = exceptions.filter(|(id, _)| *id == profile.id).count();
+                assert!(
+                    own <= usize::from(profile.id != ProfileId::Safe),
+                    "{kind:?}"
+                );
                 let clause = profile.clause(kind);
                 assert!(!clause.why.is_empty() && !clause.source.is_empty());
             }

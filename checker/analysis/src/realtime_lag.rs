@@ -13,7 +13,7 @@ use rustc_hash::FxHashMap;
 
 use crate::facts::Dialect;
 
-pub(super) use in_time::WorstInTime;
+pub(super) use in_time::{Reach, WorstInTime};
 
 /// How stale one poll was on one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,8 +5,10 @@ use checker_history::History;
 use checker_history::script::script;
 
 use crate::facts::{Dialect, Facts};
+use crate::findings::{About, Findings};
+use crate::kind::Kind;
 use crate::profile::Bench;
-use crate::{About, Findings, Judge, Kind, recheck, run};
+use crate::{Judge, recheck, run};
 
 /// Forbids everything.
 struct Strict;

@@ -43,6 +43,18 @@ pub fn both<A: Send, B: Send>(one: impl FnOnce() -> A + Send, other: impl FnOnce
     })
 }
 
+/// As [`both`] where the work is `worth` a thread, and else one after the other.
+pub fn both_if<A: Send, B: Send>(
+    worth: bool,
+    one: impl FnOnce() -> A + Send,
+    other: impl FnOnce() -> B,
+) -> (A, B) {
+    match worth {
+        true => both(one, other),
+        false => (one(), other()),
+    }
+}
+
 /// Deals items out in turn to so many hands.
 pub fn dealt<T>(items: impl IntoIterator<Item = T>, hands: usize) -> Vec<Vec<T>> {
     let mut dealt: Vec<Vec<T>> = Vec::new();

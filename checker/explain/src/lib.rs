@@ -20,10 +20,11 @@ mod table;
 mod topics;
 mod trace;
 
+use checker_analysis::definition::Picture;
 use checker_analysis::facts::{Dialect, Facts};
 use checker_analysis::list_append::Demand;
 use checker_analysis::profile::Bench;
-use checker_analysis::{Details, Finding, Findings, Kind, wording};
+use checker_analysis::{Details, Finding, Findings, Kind, anomalies};
 use checker_base::{CheckError, Model, Options, suggest};
 use checker_draw::Scene;
 use checker_history::History;
@@ -252,7 +253,7 @@ impl Told<'_, '_> {
         let sentence = match &self.story {
             Some(story) => story.sentence.clone(),
             None if is_cycle => steps::contradiction(name.kind, &detail),
-            None => wording::sentence(name.kind.name(), &detail),
+            None => anomalies::sentence(name.kind.name(), &detail),
         };
         let hint = hint(self.history, name.kind, &[&picked.finding.details]);
         steps.extend(hint.map(|says| Step {
@@ -281,14 +282,13 @@ impl Told<'_, '_> {
     /// The picture that shows a finding of that type best.
     fn picture(&self, kind: Kind, detail: &Json, named: &[i64]) -> Scene {
         let history = self.history;
-        let drawn = match kind {
-            Kind::DualLeader | Kind::EpochRegression => answers::picture(history, kind, detail),
-            Kind::DeletedTopicReturned | Kind::SettingForgotten => {
-                Some(topics::picture(history, kind, detail))
-            }
-            Kind::NotRecovered => recovery::picture(history, detail),
-            _ if self.facts.is_none() => lists::picture(history, kind, detail, named),
-            _ => None,
+        let logs = self.facts.and(kind.definition().logs);
+        let drawn = match logs.map(|logs| logs.picture) {
+            Some(Picture::Answers) => answers::picture(history, kind, detail),
+            Some(Picture::Topic) => Some(topics::picture(history, kind, detail)),
+            Some(Picture::Recovery) => recovery::picture(history, detail),
+            Some(Picture::Offsets | Picture::WrongMessage) => None,
+            None => lists::picture(history, kind, detail, named),
         };
         drawn.unwrap_or_else(|| {
             order::picture(history, self.facts, Subject::Finding(kind), detail, named)

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use checker_analysis::Kind;
+use checker_analysis::definition::Picture;
 use checker_analysis::facts::{Facts, NONE};
 use checker_base::text::{clip, people};
 use checker_draw::{Ink, Scene, Words};
@@ -135,19 +136,10 @@ fn table(
 
 /// The message that should not have been there, where a finding is about one.
 fn wrong_message(history: &History, subject: Subject, detail: &Json) -> Option<Value> {
-    let wrong = matches!(
-        subject,
-        Subject::Finding(
-            Kind::G1a
-                | Kind::Duplicate
-                | Kind::UnwrittenRead
-                | Kind::InvalidOffset
-                | Kind::ZombieWrite
-                | Kind::PrecommittedRead
-                | Kind::DoubleConsume
-                | Kind::NonUniqueWrite
-        )
-    );
+    let Subject::Finding(kind) = subject else {
+        return None;
+    };
+    let wrong = kind.definition().logs?.picture == Picture::WrongMessage;
     let value = detail.get("value").filter(|_| wrong)?;
     // What could not be read has no value to be found by.
     let value = history.values().find(value);

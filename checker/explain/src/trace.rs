@@ -1,6 +1,7 @@
 //! The whole story of one message: who sent it, what became of each attempt, which watermarks
 //! covered it, who was given it and who was not, what each replica holds.
 
+use checker_analysis::definition::Tag;
 use checker_analysis::facts::{Facts, Message};
 use checker_analysis::profile::Bench;
 use checker_analysis::{Finding, Findings, Kind};
@@ -68,7 +69,7 @@ pub fn trace(
         .filter_map(|name| Kind::named(name.split('/').next()?));
     let missing = kinds
         .into_iter()
-        .find(|kind| *kind == Kind::Unseen || story::TOLD.contains(kind));
+        .find(|kind| *kind == Kind::Unseen || kind.is(Tag::Loss));
     let operations = touching(history, key, message.value);
     let named: Vec<i64> = operations.iter().map(|operation| operation.index).collect();
     let detail = detail_of(history, key, message.value);
@@ -164,7 +165,7 @@ pub(super) fn of_finding(
     kind: Kind,
     finding: &Finding,
 ) -> Option<Story> {
-    if !story::TOLD.contains(&kind) || findings.total(kind) == 0 {
+    if !kind.is(Tag::Loss) || findings.total(kind) == 0 {
         return None;
     }
     let (key, value) = finding.key.zip(finding.value)?;

@@ -166,6 +166,16 @@ impl History {
         &self.runs[start as usize..start as usize + len as usize]
     }
 
+    /// Those of one kind among them.
+    #[inline]
+    pub fn runs_of<'h>(
+        &'h self,
+        op: &Op,
+        kind: RunKind,
+    ) -> impl Iterator<Item = &'h Run> + use<'h> {
+        self.runs(op).iter().filter(move |run| run.kind == kind)
+    }
+
     /// The records of one run.
     #[must_use]
     #[inline]
@@ -183,6 +193,14 @@ impl History {
             last[op.process.at()] = id;
         }
         last
+    }
+
+    /// Whether a walk through it takes longer than to start a thread. The search for a smallest
+    /// witness checks thousands of histories of a few operations.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_worth_threads(&self) -> bool {
+        self.runs.len() > 1_000
     }
 
     /// Who a process is.

@@ -5,7 +5,8 @@ use serde_json::Value as Json;
 
 use crate::chart::lanes::Sighting;
 
-pub use checker_analysis::wording::{cells, points_at, sentence};
+pub use checker_analysis::anomalies::sentence;
+pub use checker_analysis::wording::{cells, points_at};
 
 /// Witnesses shown per type.
 pub const SHOWN: usize = 32;

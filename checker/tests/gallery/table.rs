@@ -71,39 +71,16 @@ impl Case {
 
     /// The file with its definition.
     pub fn file(&self) -> String {
-        let name = self.kind.name();
-        let of_class = ["G0", "G1c", "G-single", "G-nonadjacent", "G2"]
-            .iter()
-            .any(|class| name.starts_with(class));
-        let file = match (self.model, self.kind) {
-            (Model::Kafka, Kind::GNonadjacentItem | Kind::G2Item) => "read_skew",
-            (Model::Kafka, Kind::EmptyTransactionGraph) => "cycles/mod",
-            (Model::Kafka, Kind::DeletedTopicReturned | Kind::SettingForgotten) => "topics",
-            (Model::Kafka, _) if of_class => "cycles/mod",
-            (Model::Kafka, _) => &snake(name),
-            (_, Kind::G1a | Kind::G1b) => "list_append/g1",
-            (_, Kind::Internal | Kind::FutureRead) => "list_append/internal",
-            (_, Kind::DuplicateElements | Kind::IncompatibleOrder) => "list_append/orders",
-            (_, Kind::UnwrittenRead | Kind::NonUniqueWrite | Kind::EmptyTransactionGraph) => {
-                "list_append/mod"
-            }
-            (_, Kind::DirtyUpdate | Kind::LostUpdate) => &format!("list_append/{}", snake(name)),
-            _ if name.ends_with("-cycle-exists") => "cycles/elle/exists",
-            _ => "list_append/classes",
-        };
-        format!("checker/analysis/src/{file}.rs")
+        format!("checker/analysis/src/anomalies/{}", self.kind.file())
     }
-}
-
-fn snake(name: &str) -> String {
-    name.to_lowercase().replace('-', "_")
 }
 
 /// Types that no history can show in that model, and why.
 pub fn why_not(kind: Kind, model: Model) -> Option<&'static str> {
     match (model, kind) {
         (Model::Kafka, Kind::G0Process | Kind::G1cProcess) => Some(
-            "a process's order lies within real-time order, which logs always have: named -realtime",
+            "the order of a process lies within real-time order, which logs always have, so such \
+             a cycle is named `-realtime`",
         ),
         (
             Model::ListAppend,
@@ -115,8 +92,8 @@ pub fn why_not(kind: Kind, model: Model) -> Option<&'static str> {
             | Kind::ExistsSessionSerializable
             | Kind::ExistsPlSs,
         ) => Some(
-            "a class of cycles always shows it, and is named instead (but where a component has \
-             more than two million paths, or only `--anomalies` asks for it)",
+            "a class of cycles always shows the same and is named instead, unless a component has \
+             more than two million paths or only `--anomalies` asks for them",
         ),
         _ => None,
     }
@@ -128,23 +105,11 @@ pub fn cases() -> Vec<Case> {
         kind,
         model: Model::Kafka,
     });
-    let lists = Kind::ALL.iter().filter(|kind| of_lists(**kind));
-    let lists = lists.map(|&kind| Case {
+    let lists = Kind::of_lists().map(|kind| Case {
         kind,
         model: Model::ListAppend,
     });
     logs.chain(lists)
         .filter(|case| why_not(case.kind, case.model).is_none())
         .collect()
-}
-
-fn of_lists(kind: Kind) -> bool {
-    let of_both = [
-        Kind::G1a,
-        Kind::UnwrittenRead,
-        Kind::NonUniqueWrite,
-        Kind::EmptyTransactionGraph,
-    ];
-    let cycle = kind >= Kind::G0 && kind <= Kind::G1cRealtime;
-    of_both.contains(&kind) || cycle || kind > Kind::NotRecovered
 }

@@ -28,7 +28,8 @@ pub fn check(history: &History, options: &Options) -> Result<Verdict, CheckError
         let mut findings = checker_analysis::list_append::find(&facts, &demand, options);
         heed_excerpt(history, &mut findings);
         // To give the facts back takes as long as to write the verdict.
-        let ((), verdict) = parallel::both(
+        let ((), verdict) = parallel::both_if(
+            history.is_worth_threads(),
             || drop(facts),
             || {
                 checker_analysis::recheck::lists(history, &findings)?;
@@ -50,7 +51,8 @@ pub fn check(history: &History, options: &Options) -> Result<Verdict, CheckError
     let facts = Facts::judged_by(history, &bench);
     let (mut findings, evidence) = checker_analysis::run(&facts, &bench, options);
     heed_excerpt(history, &mut findings);
-    let (rechecked, verdict) = parallel::both(
+    let (rechecked, verdict) = parallel::both_if(
+        history.is_worth_threads(),
         || checker_analysis::recheck::kafka(history, &findings),
         || conclude::conclude(&facts, &bench, &findings, &evidence, options),
     );

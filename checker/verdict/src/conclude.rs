@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use checker_analysis::definition::Tag;
 use checker_analysis::facts::{Dialect, Facts, KeyFacts, Message, NONE};
 use checker_analysis::profile::{self, Allowed, Bench, PROTOCOL, Profile};
 use checker_analysis::read_skew::{Looked, OPERATIONS_MAX};
@@ -21,9 +22,6 @@ use crate::faults::{Fault, faults};
 use crate::sentence::{self, Said};
 use crate::untold::{mend, untold};
 use crate::{Conclusion, Counts, Criterion, Lag, Verdict, hints, settings, story, vacuity};
-
-/// Types that prove nothing wrong: alone, they make a run stalled.
-const LIVENESS: [Kind; 2] = [Kind::Unseen, Kind::NotRecovered];
 
 /// Operations that are known without being read: one is there for the reader of a history, of the
 /// other it counts that it happened.
@@ -151,11 +149,11 @@ fn rank(
 ) -> Conclusion {
     let found = |kinds: &dyn Fn(Kind) -> bool| findings.forbidden().any(|(kind, _)| kinds(kind));
     let proves_nothing = |kind: Kind| kind == Kind::NonUniqueWrite;
-    if found(&|kind| !LIVENESS.contains(&kind) && !proves_nothing(kind)) {
+    if found(&|kind| !kind.is(Tag::Liveness) && !proves_nothing(kind)) {
         Conclusion::Invalid
     } else if !troubles.is_empty() {
         Conclusion::Infrastructure
-    } else if found(&|kind| LIVENESS.contains(&kind)) && !excused {
+    } else if found(&|kind| kind.is(Tag::Liveness)) && !excused {
         Conclusion::Stalled
     } else if !excused && criteria.iter().any(|criterion| !criterion.met) {
         Conclusion::Vacuous

@@ -9,6 +9,7 @@
 use std::path::Path;
 
 use checker_analysis::Kind;
+use checker_analysis::definition::Tag;
 use checker_analysis::list_append::models;
 use checker_base::{CheckError, Model, Options};
 use checker_history::History;
@@ -17,14 +18,11 @@ use checker_history::select::{self, Selection};
 use rustc_hash::FxHashSet;
 use serde_json::{Map, Value as Json};
 
-use crate::phrase::{LOSSES, grouped, phrase};
+use crate::phrase::{grouped, phrase};
 use crate::{Conclusion, Criterion, Verdict, check};
 
 /// What is only known of a history as a whole.
 const OF_THE_WHOLE: [Kind; 1] = [Kind::EmptyTransactionGraph];
-
-/// These are about no key: every part finds the same.
-const OF_NO_KEY: [Kind; 2] = [Kind::DeletedTopicReturned, Kind::SettingForgotten];
 
 /// A part leaves room for keys that turn out larger than it seems.
 const FILLED: f64 = 0.85;
@@ -106,7 +104,7 @@ impl Sum {
             return Ok(None);
         }
         let mut verdict = check(&history, options)?;
-        let known = OF_NO_KEY.into_iter().filter(|_| self.parts > 0);
+        let known = Kind::tagged(Tag::Keyless).filter(|_| self.parts > 0);
         for kind in known.chain(OF_THE_WHOLE) {
             verdict.anomalies.remove(kind.name());
             verdict.allowed.remove(kind.name());
@@ -195,7 +193,7 @@ fn found(verdict: &Verdict, model: Model) -> Vec<String> {
         return counted.map(|(n, name)| format!("{n} {name}")).collect();
     }
     let (losses, others): (Vec<Kind>, Vec<Kind>) =
-        found.into_iter().partition(|kind| LOSSES.contains(kind));
+        found.into_iter().partition(|kind| kind.is(Tag::Loss));
     // The same messages may be lost by each of these definitions.
     let lost = losses.iter().map(|&kind| total(kind)).max();
     let least = if losses.len() > 1 { "at least " } else { "" };

@@ -1,26 +1,8 @@
 //! What a finding may come from other than the broker, and how such a history is mended.
 
 use checker_analysis::{Findings, Kind};
-use checker_history::{History, Outcome};
-use rustc_hash::FxHashSet;
+use checker_history::History;
 use serde_json::{Map, Value as Json};
-
-/// Parts of errors, by their letters alone, after which nobody knows whether a message was stored:
-/// no answer came, or one that brokers give for what they have stored, too.
-const LEAVE_OPEN: [&str; 12] = [
-    "timedout",
-    "timeout",
-    "afterappend",
-    "networkexception",
-    "disconnect",
-    "transport",
-    "connectionreset",
-    "brokenpipe",
-    "unknownserver",
-    "notleader",
-    "storageerror",
-    "destroybroker",
-];
 
 /// One for each type that needs it.
 pub(super) fn hints(history: &History, findings: &Findings) -> Vec<String> {
@@ -34,50 +16,7 @@ pub(super) fn hints(history: &History, findings: &Findings) -> Vec<String> {
 
 /// What is to be said of findings of one type.
 pub fn hint(history: &History, kind: Kind, details: &[&Map<String, Json>]) -> Option<String> {
-    match kind {
-        Kind::G1a => called_failed(history, details),
-        Kind::InconsistentOffsets => made_again(history, details),
-        _ => None,
-    }
-}
-
-/// A send that is said to have failed, by an error that does not prove it.
-fn called_failed(history: &History, details: &[&Map<String, Json>]) -> Option<String> {
-    let writers = details.iter().filter_map(|one| one.get("writer")?.as_i64());
-    let writers: FxHashSet<i64> = writers.collect();
-    let failed = history.ops().iter();
-    let mut failed = failed.filter(|op| op.outcome == Outcome::Fail && writers.contains(&op.index));
-    failed.find_map(|op| {
-        let error = history.detail(op)?.error.as_ref()?;
-        let text = error.get("code").unwrap_or(error).to_string();
-        let letters = text.chars().filter(char::is_ascii_alphabetic);
-        let letters = letters.collect::<String>().to_lowercase();
-        let open = LEAVE_OPEN.iter().any(|part| letters.contains(part));
-        open.then(|| {
-            let error: String = text.trim_matches('"').chars().take(80).collect();
-            format!(
-                "`G1a`: operation {} is called failed, but {error} leaves open whether it happened. \
-                 Unless its client knew more, write `info`, not `fail`.",
-                op.index
-            )
-        })
-    })
-}
-
-/// Two logs, one after the other, under one key.
-fn made_again(history: &History, details: &[&Map<String, Json>]) -> Option<String> {
-    let mut functions = history.unknown_functions.keys();
-    let told = functions.any(|name| name.contains("topic"));
-    let from_the_start = || {
-        details
-            .iter()
-            .any(|one| one.get("offset") == Some(&0.into()))
-    };
-    (told || from_the_start()).then(|| {
-        "`inconsistent-offsets`: a topic that was deleted and made again is another log. If that was \
-         done here, give its partitions new keys from then on."
-            .to_owned()
-    })
+    kind.definition().hint?(history, details)
 }
 
 #[cfg(test)]

@@ -16,26 +16,9 @@ use crate::{Conclusion, Verdict, hints};
 /// Types that leave the question open.
 const OPEN: [Kind; 2] = [Kind::EmptyTransactionGraph, Kind::NonUniqueWrite];
 
-/// Types that are no matter of models, and why they count under every one.
-const UNDER_EVERY_MODEL: [(Kind, &str); 3] = [
-    (
-        Kind::EmptyTransactionGraph,
-        "without dependencies nothing can be said of any model",
-    ),
-    (
-        Kind::NonUniqueWrite,
-        "elements differ; else nothing can be told apart",
-    ),
-    (
-        Kind::UnwrittenRead,
-        "only what was appended is read, under every model",
-    ),
-];
-
 /// Why a type counts whatever is demanded; `None` where it is for the models to say.
 pub fn under_every_model(kind: Kind) -> Option<&'static str> {
-    let known = UNDER_EVERY_MODEL.iter().find(|(known, _)| *known == kind);
-    known.map(|&(_, why)| why)
+    kind.definition().lists?.under_every_model
 }
 
 /// Puts the verdict together.
@@ -66,7 +49,7 @@ pub fn conclude(history: &History, demand: &Demand, findings: &Findings) -> Verd
     };
     let mut anomalies = list(findings.forbidden(), usize::MAX);
     let mut allowed = list(findings.allowed(), usize::MAX);
-    for (kind, _) in UNDER_EVERY_MODEL {
+    for kind in Kind::of_lists().filter(|&kind| under_every_model(kind).is_some()) {
         if let Some(details) = allowed.remove(kind.name()) {
             anomalies.insert(kind.name().to_owned(), details);
         }

@@ -1,9 +1,10 @@
 //! The verdict in one sentence, for a person who has never heard of any of this.
 
+use checker_analysis::definition::Tag;
 use checker_analysis::{Findings, Kind};
 
 use crate::faults::Fault;
-use crate::phrase::{LOSSES, grouped, phrase};
+use crate::phrase::{grouped, phrase};
 use crate::{Conclusion, Counts, Criterion};
 
 /// Everything that the sentence may be about.
@@ -50,21 +51,10 @@ pub(super) fn sentence(said: &Said) -> String {
     }
 }
 
-const GRAVE: [Kind; 7] = [
-    Kind::Unseen,
-    Kind::InconsistentOffsets,
-    Kind::Duplicate,
-    Kind::G1a,
-    Kind::StaleWatermark,
-    Kind::NonmonotonicSend,
-    Kind::IntNonmonotonicSend,
-];
-
 fn invalid(said: &Said) -> String {
     let mut parts = Vec::new();
-    let losses: u64 = LOSSES
-        .iter()
-        .filter_map(|&kind| said.findings.get(kind))
+    let losses: u64 = Kind::tagged(Tag::Loss)
+        .filter_map(|kind| said.findings.get(kind))
         .map(|f| f.total)
         .sum();
     if losses > 0 {
@@ -81,7 +71,7 @@ fn invalid(said: &Said) -> String {
         ));
     }
     for (kind, found) in said.findings.forbidden() {
-        if !LOSSES.contains(&kind) && kind != Kind::Unseen {
+        if !kind.is(Tag::Loss) && kind != Kind::Unseen {
             parts.push(phrase(kind, found.total));
         }
     }
@@ -102,8 +92,7 @@ fn invalid(said: &Said) -> String {
 }
 
 fn stalled(said: &Said) -> String {
-    let parts: Vec<_> = [Kind::Unseen, Kind::NotRecovered]
-        .into_iter()
+    let parts: Vec<_> = Kind::tagged(Tag::Liveness)
         .filter_map(|kind| {
             said.findings
                 .get(kind)
@@ -111,7 +100,7 @@ fn stalled(said: &Said) -> String {
         })
         .collect();
     let mut allowed = said.findings.allowed();
-    let proven = match allowed.any(|(kind, _)| LOSSES.contains(&kind)) {
+    let proven = match allowed.any(|(kind, _)| kind.is(Tag::Loss)) {
         true => "nothing is proven lost that may not be",
         false => "nothing is proven lost",
     };
@@ -132,7 +121,7 @@ fn valid(said: &Said) -> String {
         "were"
     };
     let mut losses = said.findings.allowed();
-    let mut text = match losses.any(|(kind, _)| LOSSES.contains(&kind) || kind == Kind::Unseen) {
+    let mut text = match losses.any(|(kind, _)| kind.is(Tag::Loss) || kind == Kind::Unseen) {
         // Not all of them, then; how many is said at the end.
         true => format!(
             "Valid: {} messages were acknowledged",
@@ -177,21 +166,17 @@ fn valid(said: &Said) -> String {
 
 /// Whether findings of that type are grave, unless the settings allow them.
 pub(super) fn is_grave(kind: Kind) -> bool {
-    LOSSES.contains(&kind) || GRAVE.contains(&kind)
+    kind.is(Tag::Loss) || kind.is(Tag::Grave)
 }
 
 /// What would be grave, had the settings promised otherwise.
 fn allowed(said: &Said) -> Vec<String> {
     let mut parts = Vec::new();
-    if said
-        .findings
-        .allowed()
-        .any(|(kind, _)| LOSSES.contains(&kind))
-    {
+    if said.findings.allowed().any(|(kind, _)| kind.is(Tag::Loss)) {
         parts.push(format!("{} messages were lost", grouped(said.counts.lost)));
     }
     for (kind, found) in said.findings.allowed() {
-        if GRAVE.contains(&kind) {
+        if kind.is(Tag::Grave) {
             parts.push(phrase(kind, found.total));
         }
     }

@@ -8,6 +8,7 @@
 mod fetches;
 mod whereabouts;
 
+use checker_analysis::definition::Tag;
 use checker_analysis::facts::{Facts, Message, NONE};
 use checker_analysis::{Evidence, Findings, Kind};
 use checker_base::text::clip;
@@ -16,9 +17,6 @@ use checker_history::{KeyId, Op, Outcome, RunKind, Value};
 use crate::faults::{Fault, faults};
 use crate::{Evidence as Piece, Story, Whereabouts};
 use fetches::Fetches;
-
-/// Types whose messages have a story, the gravest first.
-pub const TOLD: [Kind; 3] = [Kind::LostWrite, Kind::LostTail, Kind::Vanished];
 
 /// Evidence of one sort is cut after this many.
 const PIECES_MAX: usize = 4;
@@ -101,7 +99,7 @@ fn subjects(facts: &Facts, findings: &Findings, evidence: &Evidence, limit: usiz
             subjects.push(subject(facts, Some(kind), key, number));
         }
     };
-    for kind in TOLD {
+    for kind in Kind::tagged(Tag::Loss) {
         for finding in findings
             .get(kind)
             .into_iter()

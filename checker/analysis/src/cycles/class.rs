@@ -6,7 +6,7 @@
 //! ([`crate::list_append::models`]).
 
 use super::graph::Rels;
-use crate::Kind;
+use crate::kind::Kind;
 
 /// How often a cycle takes rw edges.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

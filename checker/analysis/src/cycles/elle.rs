@@ -24,7 +24,7 @@ use super::class::{Class, Turns};
 use super::graph::{Graph, Rels};
 use super::scc::Components;
 use super::search::{Cycle, shortest};
-use crate::Kind;
+use crate::kind::Kind;
 use crate::list_append::models;
 use path::Rules;
 use tangle::Tangle;

@@ -22,6 +22,7 @@ pub mod class;
 pub mod elle;
 pub mod graph;
 pub mod points;
+pub mod read_skew;
 pub mod scc;
 pub mod search;
 
@@ -159,12 +160,7 @@ fn build(facts: &Facts, ww_deps: bool) -> Graph {
         .data_ops()
         .filter(|(_, op)| op.outcome != Outcome::Open)
     {
-        for run in facts
-            .history
-            .runs(op)
-            .iter()
-            .filter(|run| run.kind == RunKind::Poll)
-        {
+        for run in facts.history.runs_of(op, RunKind::Poll) {
             for (_, number) in facts.messages_of(run).filter(|&(_, number)| number != NONE) {
                 let writer = facts.key(run.key).messages[number as usize].writer;
                 if writer != NONE {
@@ -189,25 +185,14 @@ fn neighbours(facts: &Facts, key: KeyId, number: u32) -> Option<(OpId, OpId)> {
 }
 
 fn detail(facts: &Facts, cycle: &Cycle) -> crate::findings::Finding {
-    let mut ops: Vec<OpId> = cycle.steps.iter().map(|&(node, _)| OpId(node)).collect();
-    ops.extend(ops.first().copied());
-    let steps = cycle
-        .steps
-        .iter()
-        .zip(ops.windows(2))
-        .map(|(&(_, rel), pair)| {
-            let step = match rel {
-                Rels::WW => ww_step(facts, pair[0], pair[1]),
-                Rels::WR => wr_step(facts, pair[0], pair[1]),
-                _ => None,
-            };
-            step.unwrap_or_else(|| realtime_step(facts, pair[0], pair[1]))
-        });
-    let steps: Vec<Json> = steps.collect();
-    Details::new(facts.history)
-        .ops("cycle", &ops)
-        .json("steps", steps)
-        .finish()
+    cycle.finding(facts.history, |rel, a, b| {
+        let step = match rel {
+            Rels::WW => ww_step(facts, a, b),
+            Rels::WR => wr_step(facts, a, b),
+            _ => None,
+        };
+        step.unwrap_or_else(|| realtime_step(facts, a, b))
+    })
 }
 
 /// The records of one kind in an operation, with their keys, micro-ops and messages.

@@ -12,12 +12,15 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use checker_history::{History, OpId};
 use rustc_hash::FxHashMap;
+use serde_json::Value as Json;
 
 use super::class::{Class, Turns};
 use super::graph::{Graph, Rels};
 use super::scc::Components;
-use crate::Kind;
+use crate::findings::{Details, Finding};
+use crate::kind::Kind;
 use crate::list_append::models;
 
 /// Edges looked at for one class in one part, beyond which the best cycle so far is good enough.
@@ -31,6 +34,24 @@ pub struct Cycle {
     pub kind: Kind,
     /// Operation, and the relation that leads on from it.
     pub steps: Vec<(u32, Rels)>,
+}
+
+impl Cycle {
+    /// As a finding, with each edge as `explain` tells it.
+    pub(crate) fn finding(
+        &self,
+        history: &History,
+        explain: impl Fn(Rels, OpId, OpId) -> Json,
+    ) -> Finding {
+        let mut ops: Vec<OpId> = self.steps.iter().map(|&(node, _)| OpId(node)).collect();
+        ops.extend(ops.first().copied());
+        let edges = self.steps.iter().zip(ops.windows(2));
+        let steps = edges.map(|(&(_, rel), pair)| explain(rel, pair[0], pair[1]));
+        Details::new(history)
+            .ops("cycle", &ops)
+            .json("steps", steps.collect::<Json>())
+            .finish()
+    }
 }
 
 impl Cycle {

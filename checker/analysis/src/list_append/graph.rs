@@ -14,12 +14,12 @@ use std::cell::Cell;
 use checker_history::{KeyId, Op, OpId, Outcome, Process, Run, RunKind};
 use serde_json::{Value as Json, json};
 
+use super::detail::element;
 use super::index::Lists;
-use super::internal::element;
 use crate::cycles::graph::{Graph, GraphBuilder, Rels};
 use crate::cycles::points;
 use crate::cycles::search::Cycle;
-use crate::{Details, Finding};
+use crate::findings::Finding;
 
 /// Which order of time counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -118,29 +118,17 @@ fn writer(lists: &Lists, key: KeyId, number: u32) -> Option<OpId> {
 /// A cycle as details show it.
 #[must_use]
 pub fn detail(lists: &Lists, cycle: &Cycle) -> Finding {
-    let mut ops: Vec<OpId> = cycle.steps.iter().map(|&(node, _)| OpId(node)).collect();
-    ops.extend(ops.first().copied());
-    let steps = cycle
-        .steps
-        .iter()
-        .zip(ops.windows(2))
-        .map(|(&(_, rel), pair)| {
-            let (a, b) = (pair[0], pair[1]);
-            let step = match rel {
-                Rels::WW => ww_step(lists, a, b),
-                Rels::WR => wr_step(lists, a, b),
-                Rels::RW => rw_step(lists, a, b),
-                Rels::PROCESS => Some(json!({"type": "process"})),
-                _ => None,
-            };
-            let index = |op: OpId| lists.history.op(op).index;
-            step.unwrap_or_else(|| json!({"type": "realtime", "a'": index(a), "b'": index(b)}))
-        });
-    let steps: Vec<Json> = steps.collect();
-    Details::new(lists.history)
-        .ops("cycle", &ops)
-        .json("steps", steps)
-        .finish()
+    cycle.finding(lists.history, |rel, a, b| {
+        let step = match rel {
+            Rels::WW => ww_step(lists, a, b),
+            Rels::WR => wr_step(lists, a, b),
+            Rels::RW => rw_step(lists, a, b),
+            Rels::PROCESS => Some(json!({"type": "process"})),
+            _ => None,
+        };
+        let index = |op: OpId| lists.history.op(op).index;
+        step.unwrap_or_else(|| json!({"type": "realtime", "a'": index(a), "b'": index(b)}))
+    })
 }
 
 fn runs<'l>(lists: &'l Lists, op: OpId, kind: RunKind) -> impl Iterator<Item = &'l Run> + 'l {

@@ -115,6 +115,34 @@ impl<'h> Lists<'h> {
             .filter(|(_, op)| matches!(op.outcome, Outcome::Ok | Outcome::Info))
     }
 
+    /// Transactions that ended ok.
+    pub(crate) fn committed(&self) -> impl Iterator<Item = (OpId, &'h Op)> + use<'h> {
+        self.txns().filter(|(_, op)| op.outcome == Outcome::Ok)
+    }
+
+    /// Those of them that come back to a key: no others can contradict themselves.
+    pub(crate) fn revisiting(&self) -> Vec<OpId> {
+        let revisits = |(_, op): &(OpId, &Op)| {
+            let runs = self.history.runs(op);
+            (1..runs.len()).any(|at| runs[..at].iter().any(|run| run.key == runs[at].key))
+        };
+        self.committed()
+            .filter(revisits)
+            .map(|(id, _)| id)
+            .collect()
+    }
+
+    /// By key: whether a read that may have happened is no prefix of the longest.
+    pub(crate) fn contradicted(&self) -> Vec<bool> {
+        let mut contradicted = vec![false; self.keys.len()];
+        for (_, op) in self.possible() {
+            for run in self.history.runs_of(op, RunKind::Read) {
+                contradicted[run.key.at()] |= !self.is_prefix(run);
+            }
+        }
+        contradicted
+    }
+
     /// The key's facts.
     #[must_use]
     pub fn key(&self, key: KeyId) -> &KeyLists {

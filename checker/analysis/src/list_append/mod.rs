@@ -7,17 +7,13 @@
 
 mod classes;
 pub use classes::ALL as ALL_CLASSES;
-mod dirty_update;
-mod g1;
+pub(crate) mod detail;
 pub mod graph;
 pub mod index;
-mod internal;
-mod lost_update;
 pub mod models;
-mod orders;
 mod readers;
 #[cfg(test)]
-mod testing;
+pub(crate) mod testing;
 
 use std::collections::BTreeSet;
 
@@ -25,6 +21,7 @@ use checker_base::{CheckError, Options, parallel};
 use checker_history::History;
 
 use crate::cycles::elle;
+use crate::definition::{ListContext, ListSearch};
 use crate::findings::{About, Details, Findings, Judge};
 use crate::kind::Kind;
 use graph::Clock;
@@ -127,7 +124,8 @@ pub fn run<'d>(history: &History, demand: &'d Demand, options: &Options) -> Find
 #[must_use]
 pub fn find<'d>(lists: &Lists, demand: &'d Demand, options: &Options) -> Findings<'d> {
     let none = || Findings::new(demand, options.limit);
-    let (cycles, mut findings) = parallel::both(
+    let (cycles, mut findings) = parallel::both_if(
+        lists.history.is_worth_threads(),
         || {
             let mut findings = none();
             cycles(lists, demand, &mut findings);
@@ -135,13 +133,18 @@ pub fn find<'d>(lists: &Lists, demand: &'d Demand, options: &Options) -> Finding
         },
         || {
             let mut findings = none();
-            let first_failed = lists.first_failed();
-            internal::find(lists, &mut findings);
-            g1::find(lists, &first_failed, &mut findings);
-            orders::find(lists, &mut findings);
-            dirty_update::find(lists, &first_failed, &mut findings);
-            lost_update::find(lists, &mut findings);
-            phantoms(lists, &mut findings);
+            let context = ListContext {
+                lists,
+                first_failed: &lists.first_failed(),
+                contradicted: &lists.contradicted(),
+                revisiting: &lists.revisiting(),
+            };
+            for anomaly in Kind::ALL.iter().filter_map(|kind| kind.definition().lists) {
+                match anomaly.search {
+                    ListSearch::Alone(find) => find(&context, &mut findings),
+                    ListSearch::Cycles => {}
+                }
+            }
             findings
         },
     );
@@ -164,25 +167,5 @@ fn cycles(lists: &Lists, demand: &Demand, findings: &mut Findings) {
     let cycles = elle::search(ops, &graph, classes::ALL, timed);
     for cycle in cycles.named.into_iter().chain(cycles.exist) {
         findings.add_whole(cycle.kind, 1, || graph::detail(lists, &cycle));
-    }
-}
-
-/// Elements appended twice, and elements read that nobody appended: where Elle refuses or stops.
-fn phantoms(lists: &Lists, findings: &mut Findings) {
-    for key in &lists.keys {
-        for element in &key.elements {
-            let kind = match element.appends {
-                1 => continue,
-                0 => Kind::UnwrittenRead,
-                _ => Kind::NonUniqueWrite,
-            };
-            findings.add(kind, key.key, || {
-                Details::new(lists.history)
-                    .key(key.key)
-                    .value(element.value)
-                    .op("writer", element.writer())
-                    .finish()
-            });
-        }
     }
 }

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use checker_base::CheckError;
 
-use crate::Kind;
+use crate::kind::Kind;
 
 type Edges = &'static [(&'static str, &'static [&'static str])];
 

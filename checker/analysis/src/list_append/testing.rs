@@ -23,7 +23,7 @@ fn script(text: &str) -> History {
 }
 
 /// What is found where a model must hold, by name.
-pub(super) fn found_as(text: &str, model: &str) -> BTreeMap<String, u64> {
+pub(crate) fn found_as(text: &str, model: &str) -> BTreeMap<String, u64> {
     let options = Options {
         consistency_models: vec![model.to_owned()],
         ..Options::default()
@@ -37,11 +37,11 @@ pub(super) fn found_as(text: &str, model: &str) -> BTreeMap<String, u64> {
 }
 
 /// What is found under strict serializability.
-pub(super) fn found(text: &str) -> BTreeMap<String, u64> {
+pub(crate) fn found(text: &str) -> BTreeMap<String, u64> {
     found_as(text, "strict-serializable")
 }
 
 /// The names of what is found under strict serializability.
-pub(super) fn names(text: &str) -> Vec<String> {
+pub(crate) fn names(text: &str) -> Vec<String> {
     found(text).into_keys().collect()
 }

@@ -1,5 +1,5 @@
 //! The worst lag where time never goes back, in one walk, whoever walks
-//! ([`crate::reach`]).
+//! ([`crate::evidence::reach`]).
 //!
 //! What becomes known after a poll does not make it stale, and the offset after a position became
 //! known no sooner than the one after an earlier position. So when it did is looked up only where
@@ -9,7 +9,6 @@ use checker_history::{Function, History, KeyId, Op, OpId, Outcome, ProcessId};
 use rustc_hash::FxHashMap;
 
 use super::{Known, RealtimeLag};
-use crate::reach::Reach;
 
 /// Whether time never goes back from one completion to the next, nor from an invocation to its own.
 fn is_in_time(history: &History) -> bool {
@@ -181,11 +180,21 @@ fn advance(positions: &mut Vec<Earliest>, offsets: impl Iterator<Item = (KeyId, 
     }
 }
 
+/// The highest offset of one run.
+pub(crate) struct Reach {
+    /// Of which key.
+    pub key: KeyId,
+    /// Sent, or polled.
+    pub sent: bool,
+    /// None where no offset is known, or there is no record.
+    pub offset: Option<i64>,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::evidence::reach;
     use crate::facts::Dialect;
-    use crate::reach;
     use crate::realtime_lag::worst;
     use checker_history::read::read_from;
     use checker_simulate::{Plan, generate};

@@ -6,8 +6,10 @@ use checker_history::{History, KeyId, Value};
 use serde_json::{Value as Json, json};
 
 use crate::facts::{Dialect, Facts};
+use crate::findings::{About, Details, Finding, Findings};
+use crate::kind::Kind;
 use crate::list_append::Demand;
-use crate::{About, Details, Finding, Findings, Judge, Kind, recheck};
+use crate::{Judge, recheck};
 
 struct Strict;
 

@@ -1,6 +1,8 @@
 //! Guarantees: every anomaly that is looked for, what was found, and on how much evidence. Rows
 //! without a finding matter as much as the others: they say what was verified.
 
+use checker_analysis::anomalies;
+use checker_analysis::promise::Guarantee;
 use checker_base::text::{count, plural};
 use checker_history::{Function, History};
 
@@ -51,14 +53,23 @@ struct Amounts {
     healed: u64,
 }
 
-/// Of which amount a promise lives: in words, and whether it is there at all.
-type Evidence = fn(&Amounts) -> (String, bool);
+fn heading(guarantee: Guarantee) -> &'static str {
+    match guarantee {
+        Guarantee::Durability => "What is acknowledged stays, and can be read",
+        Guarantee::UniqueOffsets => "One offset, one message",
+        Guarantee::Replication => "All replicas hold the same log",
+        Guarantee::Order => "Reads and writes keep their order",
+        Guarantee::Integrity => "Nothing is read that was not written",
+        Guarantee::Watermarks => "Watermarks and leaders are what they claim",
+        Guarantee::TransactionsAndGroups => "Transactions and groups",
+        Guarantee::Recovery => "After faults it goes on",
+    }
+}
 
-const PROMISES: [(&str, &[&str], Evidence); 8] = [
-    (
-        "What is acknowledged stays, and can be read",
-        &["lost-write", "vanished", "lost-tail", "unseen"],
-        |a| {
+/// Of which amount a promise lives: in words, and whether it is there at all.
+fn evidence(guarantee: Guarantee, a: &Amounts) -> (String, bool) {
+    match guarantee {
+        Guarantee::Durability => {
             let text = format!(
                 "{} against {} and {}",
                 plural(
@@ -70,121 +81,74 @@ const PROMISES: [(&str, &[&str], Evidence); 8] = [
                 plural(a.passes, "complete pass", "complete passes")
             );
             (text, a.acknowledged > 0)
-        },
-    ),
-    (
-        "One offset, one message",
-        &["inconsistent-offsets", "duplicate"],
-        |a| {
+        }
+        Guarantee::UniqueOffsets => {
             let text = format!(
                 "offsets of {} and {}",
                 plural(a.acknowledged, "acknowledgement", "acknowledgements"),
                 plural(a.delivered, "delivery", "deliveries")
             );
             (text, a.acknowledged + a.delivered > 0)
-        },
-    ),
-    (
-        "All replicas hold the same log",
-        &["replica-divergence"],
-        |a| {
+        }
+        Guarantee::Replication => {
             let text = plural(
                 a.audits,
                 "replica read from disk",
                 "replicas read from disk",
             );
             (text, a.audits > 1)
-        },
-    ),
-    (
-        "Reads and writes keep their order",
-        &[
-            "nonmonotonic-poll",
-            "int-nonmonotonic-poll",
-            "poll-skip",
-            "int-poll-skip",
-            "nonmonotonic-send",
-            "int-nonmonotonic-send",
-        ],
-        |a| {
+        }
+        Guarantee::Order => {
             let text = format!(
                 "{} and {} in sequence",
                 plural(a.delivered, "delivery", "deliveries"),
                 plural(a.acknowledged, "acknowledgement", "acknowledgements")
             );
             (text, a.delivered > 0)
-        },
-    ),
-    (
-        "Nothing is read that was not written",
-        &["unwritten-read", "invalid-offset", "G1a"],
-        |a| {
+        }
+        Guarantee::Integrity => {
             let text = plural(a.delivered, "delivery", "deliveries");
             (format!("{text}, each with its checksum"), a.delivered > 0)
-        },
-    ),
-    (
-        "Watermarks and leaders are what they claim",
-        &[
-            "wrong-log-start",
-            "stale-watermark",
-            "watermark-regression",
-            "visible-above-watermark",
-            "dual-leader",
-            "epoch-regression",
-        ],
-        |a| {
+        }
+        Guarantee::Watermarks => {
             let text = plural(a.answers, "answer about offsets", "answers about offsets");
             (text, a.answers > 0)
-        },
-    ),
-    (
-        "Transactions and groups",
-        &[
-            "torn-transaction",
-            "precommitted-read",
-            "zombie-write",
-            "G1c",
-            "double-ownership",
-            "double-consume",
-            "committed-offset-regression",
-            "committed-offset-overrun",
-        ],
-        |a| {
+        }
+        Guarantee::TransactionsAndGroups => {
             let text = format!(
                 "{}, {}",
                 plural(a.transactions, "transaction", "transactions"),
                 plural(a.group_operations, "group operation", "group operations")
             );
             (text, a.transactions + a.group_operations > 0)
-        },
-    ),
-    ("After faults it goes on", &["not-recovered"], |a| {
-        let text = plural(a.healed, "fault healed", "faults healed");
-        (text, a.healed > 0)
-    }),
-];
+        }
+        Guarantee::Recovery => {
+            let text = plural(a.healed, "fault healed", "faults healed");
+            (text, a.healed > 0)
+        }
+    }
+}
 
 /// Builds the section.
 #[must_use]
 pub fn guarantees(facts: &Facts<'_>) -> Guarantees {
     let amounts = amounts(facts);
-    let mut groups: Vec<Group> = PROMISES
-        .iter()
-        .map(|(promise, names, evidence)| {
-            let (evidence, exercised) = evidence(&amounts);
-            let rows = names.iter().map(|name| row(facts, name, exercised));
-            Group {
-                promise,
-                evidence,
-                rows: rows.collect(),
-            }
-        })
-        .collect();
-    let listed = |name: &str| {
-        let mut all = PROMISES.iter().flat_map(|(_, names, _)| names.iter());
-        all.any(|known| *known == name)
-    };
+    let all = anomalies::ALL.iter();
+    let promised = all.filter_map(|one| Some((one.logs?.guarantee?, one.rank, one.name)));
+    let mut promised: Vec<_> = promised.collect();
+    promised.sort_unstable();
+    let groups = promised.chunk_by(|a, b| a.0 == b.0).map(|of_one| {
+        let guarantee = of_one[0].0;
+        let (evidence, exercised) = evidence(guarantee, &amounts);
+        let rows = of_one.iter().map(|(.., name)| row(facts, name, exercised));
+        Group {
+            promise: heading(guarantee),
+            evidence,
+            rows: rows.collect(),
+        }
+    });
+    let mut groups: Vec<Group> = groups.collect();
+    let listed = |name: &str| promised.iter().any(|&(.., known)| known == name);
     let others = facts.verdict.iter().flat_map(|verdict| {
         let found = verdict.anomalies.keys().chain(verdict.allowed.keys());
         found.filter(|name| !listed(name))

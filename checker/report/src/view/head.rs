@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use checker_analysis::Kind;
+use checker_analysis::definition::Tag;
 use checker_base::text::{clip, count, duration, people, plural};
 use serde_json::Value as Json;
 
@@ -217,9 +219,6 @@ fn worst_gap(facts: &Facts<'_>) -> (String, String, bool) {
     }
 }
 
-/// Types whose details name one missing message each.
-const MISSING: [&str; 3] = ["lost-write", "lost-tail", "vanished"];
-
 /// How many distinct messages are missing, and whether all of them are listed.
 #[must_use]
 pub fn missing(facts: &Facts<'_>) -> (u64, bool) {
@@ -234,7 +233,7 @@ pub fn missing(facts: &Facts<'_>) -> (u64, bool) {
     let mut most = 0;
     let mut complete = true;
     for (name, details) in verdict.anomalies.iter().chain(&verdict.allowed) {
-        if !MISSING.contains(&name.as_str()) {
+        if !Kind::named(name).is_some_and(|kind| kind.is(Tag::Loss)) {
             continue;
         }
         let listed = witness::list(details);

@@ -1,7 +1,7 @@
 //! The page: what each section shows, as plain strings that the template escapes.
 //!
-//! The template in `checker/report/templates/report.html` holds the markup and no decisions; pictures
-//! come as SVG that [`checker_draw::svg`] has escaped.
+//! The template in `checker/report/templates/report.html` holds the markup and no decisions;
+//! pictures come as SVG that [`checker_draw::svg`] has escaped.
 
 mod attention;
 mod brokers;

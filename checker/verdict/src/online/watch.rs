@@ -158,11 +158,7 @@ impl Watch {
 
     fn sent(&mut self, look: &mut Look) {
         let (history, op) = (&look.builder.history, look.op);
-        for run in history
-            .runs(op)
-            .iter()
-            .filter(|run| run.kind == RunKind::Send)
-        {
+        for run in history.runs_of(op, RunKind::Send) {
             for &record in history.records(run).iter().filter(|r| !r.value.is_null()) {
                 let known = self.know(run.key, record.value);
                 known.sends += 1;
@@ -191,11 +187,7 @@ impl Watch {
             detail.is_some_and(|detail| detail.rebalanced.contains(&key))
         };
         let mut positions = self.positions.remove(&op.process).unwrap_or_default();
-        for run in history
-            .runs(op)
-            .iter()
-            .filter(|run| run.kind == RunKind::Poll)
-        {
+        for run in history.runs_of(op, RunKind::Poll) {
             let known = positions.iter().position(|&(key, _)| key == run.key);
             let mut last = known
                 .map(|at| positions[at].1)

@@ -43,12 +43,7 @@ impl Fetches {
             .data_ops()
             .filter(|(_, op)| op.outcome != Outcome::Open)
         {
-            for run in facts
-                .history
-                .runs(op)
-                .iter()
-                .filter(|run| run.kind == RunKind::Poll)
-            {
+            for run in facts.history.runs_of(op, RunKind::Poll) {
                 if subjects.iter().all(|subject| subject.key != run.key) {
                     continue;
                 }

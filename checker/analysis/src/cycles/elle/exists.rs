@@ -7,10 +7,10 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use super::tangle::Tangle;
-use crate::Kind;
 use crate::cycles::graph::{GraphBuilder, Rels};
 use crate::cycles::scc::Components;
 use crate::cycles::search::Cycle;
+use crate::kind::Kind;
 use crate::list_append::models;
 
 /// A model and the part of the graph that has no cycle where it holds.

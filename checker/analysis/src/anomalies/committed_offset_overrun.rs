@@ -1,0 +1,577 @@
+//! `committed-offset-overrun`: a group's committed offset is ahead of what was delivered to it.
+//!
+//! A member commits the position after what it was given, so a committed offset with a message
+//! before it that no poll of the group had returned makes the group pass that message by. Judged
+//! against polls invoked before the commit or the answer was over. A log into which transactions
+//! write has control records, which polls pass over in silence: there, a message must be known to
+//! lie in between. What was deleted before is not passed by. Groups of which the history shows no
+//! poll of the key are not judged, nor what is committed after a poll that nobody knows the result
+//! of.
+//!
+//! Where a group began is its own affair (at the end, or where it was before the history began).
+//! From its first known offset on it has to go on where it stopped, whoever its members are: then
+//! a message that others were given and it was not is passed by, even if it was given later ones.
+//!
+//! An offset that is answered although the only attempt to commit it certainly failed is ahead,
+//! too: what that client was given is to be given to somebody again. So is one above everything
+//! that anybody tried to commit, where clients commit by hand.
+
+use std::collections::BTreeMap;
+
+use checker_history::{KeyId, OpId, ProcessId};
+use rustc_hash::{FxHashMap, FxHashSet};
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::group_offsets::{Entry, Given, GroupOffsets, Source};
+use crate::evidence::passes::read_is_proof;
+use crate::evidence::watermarks::KeyAnswers;
+use crate::facts::Facts;
+use crate::findings::{Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::groups::{began_at, offsets_told};
+use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
+use crate::wording::{field, has};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "committed-offset-overrun",
+    title: "Committed offsets ahead of delivery",
+    meaning: "A group's committed offset is above everything delivered to it.",
+    cause: "Offsets were committed for somebody else.",
+    sketch: "delivered up to 6  ·  committed 9",
+    rank: 240,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "what is committed was delivered",
+        source::GROUPS,
+    ),
+    exceptions: &[rule(
+        Allowed::LeaderChanged,
+        "a committed offset may lie behind what took the place of the lost",
+        source::KIP_966,
+    )
+    .under(ProfileId::OneCopy)],
+    guarantee: Some(Guarantee::TransactionsAndGroups),
+    tags: &[Tag::Compaction],
+    counted: Counted::Each(
+        "time a group was ahead of what it had been given and had committed",
+        "times a group was ahead of what it had been given and had committed",
+    ),
+    picture: Picture::Offsets,
+    search: Search::Groups(find),
+    recheck,
+};
+
+/// Finds committed offsets that are ahead.
+fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
+    let (facts, watermarks) = (context.facts, context.watermarks);
+    if facts.history.group_offsets.is_empty() && offsets.iter().next().is_none() {
+        return;
+    }
+    for (group, key, entries) in offsets.iter() {
+        let polls = offsets.given(group, key);
+        if polls.is_empty() {
+            continue;
+        }
+        let refusals = entries.iter().filter(|one| one.source == Source::Refused);
+        let refusals: FxHashSet<i64> = refusals.map(|one| one.offset).collect();
+        let attempts = Attempts::of(entries);
+        let mut progress = Progress {
+            facts,
+            key,
+            answers: watermarks.of(key),
+            transactional: facts.in_transactions(key),
+            polls: polls.iter().peekable(),
+            given: BTreeMap::new(),
+            of_process: FxHashMap::default(),
+            committed: None,
+            latest: None,
+            looked_through: 0,
+        };
+        let mut answered = Answered::default();
+        for (at, entry) in entries.iter().enumerate() {
+            if let Some(before) = at.checked_sub(1) {
+                answered.add(&entries[before]);
+            }
+            let told = entry.proven || entry.source == Source::Resumed;
+            if !told || entry.over >= offsets.doubt(group) || entry.offset < 0 {
+                continue;
+            }
+            let ahead = progress.judge(entry);
+            let began_before = progress.given_below(entry.offset) >= 0;
+            let refused = refused((entries, &refusals), at, offsets, &progress, (group, key));
+            let refused = refused.filter(|_| began_before && ahead.is_none());
+            let above = (ahead.is_none() && refused.is_none() && !offsets.may_commit_by_itself())
+                .then(|| above_all_commits(entry, (&answered, &attempts), offsets, &progress))
+                .flatten();
+            if ahead.is_none() && refused.is_none() && above.is_none() {
+                continue;
+            }
+            let passed_by = ahead.flatten().or(above.map(|(_, first)| first));
+            let given = progress.given_below(passed_by.unwrap_or(entry.offset));
+            findings.add(Kind::CommittedOffsetOverrun, key, || {
+                let details = Details::new(facts.history)
+                    .key(key)
+                    .json("group", group)
+                    .json("offset", entry.offset)
+                    .json("delivered", given.min(entry.offset - 1))
+                    .json("passed-by", passed_by)
+                    .json("committed", above.map(|(committed, _)| committed))
+                    .op("op", Some(entry.op));
+                match refused {
+                    Some(refused) => details.op("writer", Some(refused)).finish(),
+                    None => details.finish(),
+                }
+            });
+        }
+    }
+}
+
+/// How far a group has come with a key.
+struct Progress<'a, 'h> {
+    facts: &'a Facts<'h>,
+    key: KeyId,
+    answers: &'a KeyAnswers,
+    transactional: bool,
+    /// Not looked at yet.
+    polls: std::iter::Peekable<std::slice::Iter<'a, Given>>,
+    /// Ranges of offsets that polls went over: first, and the one after the last.
+    given: BTreeMap<i64, i64>,
+    /// By process, the offset after the last that it was given.
+    of_process: FxHashMap<ProcessId, i64>,
+    /// The lowest offset that was known to be committed so far.
+    committed: Option<i64>,
+    /// The highest such offset.
+    latest: Option<i64>,
+    /// Nothing below was passed by, or it was told.
+    looked_through: i64,
+}
+
+impl Progress<'_, '_> {
+    /// `None` if the offset is not ahead; else the first message that is passed by, if one is
+    /// known.
+    fn judge(&mut self, entry: &Entry) -> Option<Option<i64>> {
+        let before = |poll: &&Given| poll.invoked < entry.over;
+        while let Some(poll) = self.polls.next_if(before) {
+            if poll.begins_anew() {
+                self.of_process.remove(&poll.process);
+                continue;
+            }
+            self.give(poll.first, poll.next);
+            let reached = self.of_process.entry(poll.process).or_default();
+            *reached = poll.next.max(*reached);
+        }
+        let deleted = self.answers.deleted_below(entry.over).unwrap_or(0);
+        if self.latest.is_some_and(|latest| latest < deleted) {
+            // What was committed is gone from the log: the group begins anew.
+            (self.committed, self.latest) = (None, None);
+        }
+        // Without a committed offset a consumer begins where it likes.
+        if entry.source == Source::Resumed && self.committed.is_none() {
+            return None;
+        }
+        let process = self.facts.history.op(entry.op).process;
+        let own = self.of_process.get(&process).copied();
+        // Whose position was deleted goes on where its settings say.
+        let own = own.filter(|&own| entry.source != Source::Answer && own >= deleted);
+        let (from, reached) = match self.committed {
+            Some(committed) => {
+                let highest = self.given.last_key_value().map_or(0, |(_, &next)| next);
+                (committed.max(self.looked_through), highest.max(committed))
+            }
+            // Nobody but who commits knows yet where the group begins; others may have gone
+            // further.
+            None => {
+                let highest = self.given.last_key_value().map(|(_, &next)| next);
+                let from = own.unwrap_or(entry.offset);
+                (
+                    from,
+                    own.max(highest.filter(|_| own.is_some())).unwrap_or(from),
+                )
+            }
+        };
+        let passed_by = self.first_missed(from.max(deleted), entry.offset);
+        let ahead = !self.transactional
+            && entry.source != Source::Resumed
+            && entry.offset > reached.max(deleted);
+        self.looked_through = self.looked_through.max(entry.offset);
+        if entry.proven {
+            let lowest = self.committed.unwrap_or(entry.offset);
+            self.committed = Some(lowest.min(entry.offset));
+            self.latest = self.latest.max(Some(entry.offset));
+        }
+        (passed_by.is_some() || ahead).then_some(passed_by)
+    }
+
+    fn give(&mut self, mut first: i64, mut next: i64) {
+        let before = self.given.range(..=first).next_back();
+        if let Some((&from, &to)) = before.filter(|&(_, &to)| to >= first) {
+            (first, next) = (from, next.max(to));
+        }
+        while let Some((&from, &to)) = self.given.range(first..=next).next() {
+            self.given.remove(&from);
+            next = next.max(to);
+        }
+        self.given.insert(first, next);
+    }
+
+    /// The first offset from `from` on and below `to` at which others were given a message, and
+    /// the group was given none.
+    fn first_missed(&self, from: i64, to: i64) -> Option<i64> {
+        let mut at = from;
+        while at < to {
+            let before = self.given.range(..=at).next_back();
+            if let Some((_, &next)) = before.filter(|&(_, &next)| next > at) {
+                at = next;
+                continue;
+            }
+            at = self.next_read(at, to)?;
+            let given = self.given.range(..=at).next_back();
+            if given.is_none_or(|(_, &next)| next <= at) {
+                return Some(at);
+            }
+            at += 1;
+        }
+        None
+    }
+
+    /// The first offset from `from` on and below `to` at which others were given a message.
+    fn next_read(&self, from: i64, to: i64) -> Option<i64> {
+        let facts = self.facts.key(self.key);
+        let mut at = from;
+        loop {
+            at = facts.log.offsets.after(at - 1).filter(|&at| at < to)?;
+            let number = facts.log.order[facts.log.index_of(at)? as usize];
+            let message = &facts.messages[number as usize];
+            if message.read() && read_is_proof(self.facts, self.key, number) {
+                return Some(at);
+            }
+            at += 1;
+        }
+    }
+
+    /// Whether a consumer read on where it was, over what nobody is given, and so had asked nobody
+    /// where to go on.
+    fn reads_on(&self, entry: &Entry) -> bool {
+        let over_nothing = |reached: i64| {
+            reached <= entry.offset && self.next_read(reached, entry.offset).is_none()
+        };
+        entry.reached.is_some_and(over_nothing)
+    }
+
+    /// The highest offset below `limit` that the group was given; -1 if none.
+    fn given_below(&self, limit: i64) -> i64 {
+        let given = self.given.range(..limit).next_back();
+        given.map_or(-1, |(_, &next)| next.min(limit) - 1)
+    }
+}
+
+/// Attempts to commit an offset that may have succeeded: when each was invoked, in order, and the
+/// highest offset until then.
+struct Attempts(Vec<(u32, i64)>);
+
+impl Attempts {
+    fn of(entries: &[Entry]) -> Self {
+        let attempts = entries.iter().filter(|one| one.source == Source::Attempt);
+        let mut all: Vec<_> = attempts.map(|one| (one.invoked, one.offset)).collect();
+        all.sort_unstable();
+        let mut highest = -1;
+        for (_, offset) in &mut all {
+            highest = highest.max(*offset);
+            *offset = highest;
+        }
+        Self(all)
+    }
+
+    /// The highest offset that anybody had tried to commit by then; -1 if none.
+    fn highest_before(&self, moment: u32) -> i64 {
+        let until = self.0.partition_point(|&(invoked, _)| invoked < moment);
+        until.checked_sub(1).map_or(-1, |last| self.0[last].1)
+    }
+}
+
+/// What is known to have been committed so far.
+#[derive(Default)]
+struct Answered {
+    /// The highest offset, and when the last that proves one was asked for.
+    highest: Option<(i64, u32)>,
+    /// When the last answer came that there is none.
+    none: u32,
+}
+
+impl Answered {
+    fn add(&mut self, entry: &Entry) {
+        if !entry.proven {
+            return;
+        }
+        if entry.offset < 0 {
+            self.none = self.none.max(entry.over);
+            return;
+        }
+        let (highest, since) = self.highest.unwrap_or_default();
+        self.highest = Some((highest.max(entry.offset), since.max(entry.invoked)));
+    }
+}
+
+/// Where an entry is above everything that was committed, the highest of that and the first message
+/// behind it.
+fn above_all_commits(
+    entry: &Entry,
+    (answered, attempts): (&Answered, &Attempts),
+    offsets: &GroupOffsets<'_>,
+    progress: &Progress<'_, '_>,
+) -> Option<(i64, i64)> {
+    let told = matches!(entry.source, Source::Answer | Source::Resumed);
+    // Without a committed offset a group begins where it likes.
+    let (most, since) = answered.highest?;
+    if !told || answered.none >= since || offsets.unknown_between(0, entry.over) {
+        return None;
+    }
+    if progress.reads_on(entry) {
+        return None;
+    }
+    let committed = attempts.highest_before(entry.over).max(most);
+    let deleted = progress.answers.deleted_below(entry.over).unwrap_or(0);
+    if deleted > committed {
+        return None; // It is no more in the log, and the consumer's own settings say what then.
+    }
+    let first = progress.next_read(committed, entry.offset)?;
+    Some((committed, first))
+}
+
+/// The attempt that certainly failed and was the only one to commit what is answered there.
+fn refused<'h>(
+    (entries, refusals): (&[Entry], &FxHashSet<i64>),
+    at: usize,
+    offsets: &GroupOffsets<'h>,
+    progress: &Progress<'_, '_>,
+    of: (&'h str, KeyId),
+) -> Option<OpId> {
+    let answer = entries[at];
+    if !refusals.contains(&answer.offset) {
+        return None;
+    }
+    let known = match answer.source {
+        Source::Answer => true,
+        // Without a committed offset a consumer begins where it likes.
+        Source::Resumed => entries[..at].iter().any(|entry| entry.proven),
+        _ => false,
+    };
+    if !known || offsets.unknown_between(0, answer.over) {
+        return None;
+    }
+    if progress.reads_on(&answer) {
+        return None;
+    }
+    // What had been committed was deleted, and the consumer began anew where the log begins.
+    let deleted = progress.answers.deleted_below(answer.over);
+    if answer.source == Source::Resumed && deleted.is_some_and(|start| start >= answer.offset) {
+        return None;
+    }
+    let same = |entry: &&Entry| entry.offset == answer.offset && entry.invoked < answer.over;
+    // A consumer that goes on behind a committed offset passes over what nobody is given.
+    let leads_there = |entry: &&Entry| {
+        let behind = answer.source == Source::Resumed && (0..answer.offset).contains(&entry.offset);
+        let next = || progress.next_read(entry.offset, answer.offset);
+        entry.invoked < answer.over && (same(entry) || (behind && next().is_none()))
+    };
+    let mut others = entries.iter().filter(leads_there);
+    let explained = others.any(|entry| {
+        entry.source == Source::Attempt
+            || (entry.source == Source::Answer && entry.op != answer.op && entry.over < answer.over)
+    });
+    let mut refused = entries[..at].iter().filter(same);
+    let refused = refused.find(|entry| entry.source == Source::Refused)?;
+    let since = (refused.over, answer.over);
+    // Who does commit by itself does so wherever it stands, whenever it came there.
+    let stood = |poll: &Given| poll.invoked < answer.over && poll.next == answer.offset;
+    let (group, key) = of;
+    let by_itself = offsets.may_auto_commit(of, since, |next| next == answer.offset)
+        || offsets.commits_by_itself() && offsets.given(group, key).iter().any(stood);
+    (!explained && !by_itself).then_some(refused.op)
+}
+
+/// The committed offset is above everything that the group was given before.
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let op = raw.op(finding, "op").ok_or("somebody committed it")?;
+    let offset = integer(finding, "offset");
+    let told = offsets_told(raw, op, finding).contains(&offset)
+        || (op.function.is_data() && began_at(raw, op, finding) == offset);
+    claim(
+        told && offset.is_some(),
+        "that is what was committed, or where somebody went on",
+    )?;
+    let (delivered, passed) = (integer(finding, "delivered"), integer(finding, "passed-by"));
+    claim(delivered < offset, "it is above what was given")?;
+    claim(
+        passed.is_none_or(|passed| delivered < Some(passed) && Some(passed) < offset),
+        "what was passed by lies in between",
+    )
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    let key = is("key");
+    if has(witness, "writer") {
+        return format!(
+            "the offset of group {} for {key} is {} (operation {}), although the attempt to commit \
+             that had failed (operation {}).",
+            is("group"),
+            is("offset"),
+            is("op"),
+            is("writer")
+        );
+    }
+    if has(witness, "committed") {
+        return format!(
+            "group {} is at offset {} of {key} (operation {}), although nobody tried to commit more \
+             than {}: it passes by the message at offset {}.",
+            is("group"),
+            is("offset"),
+            is("op"),
+            is("committed"),
+            is("passed-by")
+        );
+    }
+    if has(witness, "passed-by") {
+        return format!(
+            "group {} is at offset {} of {key} (operation {}), although it was never given the \
+             message at offset {}.",
+            is("group"),
+            is("offset"),
+            is("op"),
+            is("passed-by")
+        );
+    }
+    format!(
+        "group {} committed offset {} of {key} (operation {}), although it had been given \
+         nothing above {}.",
+        is("group"),
+        is("offset"),
+        is("op"),
+        is("delivered")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{names, own};
+
+    fn script(sends: &str, committed: i64) -> Findings<'static> {
+        own(&format!(
+            r#"
+            {sends}
+            {{"process":1,"type":"ok","f":"poll","group":"g","value":[["poll",{{"x":[[0,1],[1,2]]}}]]}}
+            {{"process":1,"type":"ok","f":"commit-offsets","value":{{"group":"g","offsets":{{"x":{committed}}}}}}}
+            2 ok poll x:1@0,2@1,3@4
+        "#
+        ))
+    }
+
+    #[test]
+    fn a_message_is_passed_by() {
+        let findings = script("0 ok send x=1@0 x=2@1 x=3@4", 5);
+        let found = &findings
+            .get(Kind::CommittedOffsetOverrun)
+            .expect("found")
+            .listed[0];
+        assert_eq!(found.details["delivered"], json!(1));
+        assert_eq!(found.details["passed-by"], json!(4));
+    }
+
+    #[test]
+    fn what_was_deleted_or_may_have_been_given_is_not_passed_by() {
+        let sends = "0 ok send x=1@0 x=2@1 x=3@4";
+        let findings = script(
+            &format!("{sends}\nsample x start=5 hw=5 epoch=0 asked=1"),
+            5,
+        );
+        assert_eq!(findings.total(Kind::CommittedOffsetOverrun), 0);
+        let unknown = r#"{"process":1,"type":"info","f":"poll","group":"g","value":[["poll"]]}"#;
+        let findings = script(&format!("{sends}\n{unknown}"), 5);
+        assert_eq!(findings.total(Kind::CommittedOffsetOverrun), 0);
+    }
+
+    fn group(kind: &str, f: &str, process: u32, offset: i64) -> String {
+        format!(
+            r#"{{"process":{process},"type":"{kind}","f":"{f}","value":{{"group":"g","offsets":{{"x":{offset}}}}}}}"#
+        )
+    }
+
+    fn polled(process: u32, offsets: std::ops::Range<i64>) -> String {
+        let records: Vec<_> = offsets.map(|at| json!([at, at])).collect();
+        let value = json!([["poll", {"x": records}]]);
+        format!(r#"{{"process":{process},"type":"ok","f":"poll","group":"g","value":{value}}}"#)
+    }
+
+    const SIX: &str = "0 ok send x=0@0 x=1@1 x=2@2 x=3@3 x=4@4 x=5@5
+        9 ok poll x:0@0,1@1,2@2,3@3,4@4,5@5";
+
+    #[test]
+    fn the_next_member_does_not_go_on_where_the_last_one_stopped() {
+        let lines = |resumed: i64| {
+            [
+                SIX.to_owned(),
+                polled(1, 0..2),
+                group("ok", "commit-offsets", 1, 2),
+                polled(2, resumed..6),
+                group("ok", "commit-offsets", 2, 6),
+            ]
+            .join("\n")
+        };
+        let findings = own(&lines(4));
+        let found = findings.get(Kind::CommittedOffsetOverrun).expect("found");
+        let details = &found.listed[0].details;
+        let (passed, given) = (&details["passed-by"], &details["delivered"]);
+        assert_eq!((passed, given), (&json!(2), &json!(1)));
+        assert_eq!(found.total, 1);
+        assert!(names(&own(&lines(2))).is_empty());
+    }
+
+    #[test]
+    fn where_a_group_begins_is_its_own_affair() {
+        for first in [
+            group("ok", "commit-offsets", 1, 4),
+            group("ok", "fetch-offsets", 1, 4),
+        ] {
+            let findings = own(&[SIX.to_owned(), first, polled(1, 4..6)].join("\n"));
+            assert!(names(&findings).is_empty(), "{:?}", names(&findings));
+        }
+    }
+
+    #[test]
+    fn a_refused_commit_took_effect() {
+        let lines = |kind: &str| {
+            [
+                SIX.to_owned(),
+                polled(1, 0..2),
+                group(kind, "commit-offsets", 1, 2),
+                group("ok", "fetch-offsets", 2, 2),
+            ]
+            .join("\n")
+        };
+        let findings = own(&lines("fail"));
+        let found = findings.get(Kind::CommittedOffsetOverrun).expect("found");
+        assert_eq!(found.listed[0].details["offset"], json!(2));
+        assert!(names(&own(&lines("info"))).is_empty());
+    }
+
+    #[test]
+    fn up_to_the_end_of_what_was_given_or_over_a_marker() {
+        let findings = script("0 ok send x=1@0 x=2@1 x=3@4", 2);
+        assert!(names(&findings).is_empty(), "{:?}", names(&findings));
+        let findings = script("0 ok txn x=1@0 x=2@1\n0 ok txn x=3@4", 4);
+        assert_eq!(findings.total(Kind::CommittedOffsetOverrun), 0);
+    }
+}

@@ -1,0 +1,260 @@
+//! `committed-offset-regression`: a group's committed offset went back, though nobody reset it.
+//!
+//! An answer to `fetch-offsets`, or the offset at which a subscribed consumer went on, is lower
+//! than an offset that is known to have been in force before it was asked for, and no attempt to
+//! commit the lower one can have come in between: none that was still under way, or undecided,
+//! after the higher one was asked for. (A client that seeks back and commits is such an attempt.)
+//! Nor may a consumer have committed it by itself: unless the run says that none does
+//! (`auto-commit`), one that was given records up to there in between, or nobody knows what.
+
+use checker_history::{Function, KeyId, Outcome};
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
+use crate::evidence::group_offsets::{Entry, GroupOffsets, Source};
+use crate::findings::{About, Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::groups::{began_at, offsets_told};
+use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
+use crate::wording::{field, has, operations_of};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "committed-offset-regression",
+    title: "Committed offsets that go back",
+    meaning: "A group's committed offset went back, though nobody reset it.",
+    cause: "Lost at a move of the coordinator.",
+    sketch: "committed 9  ·  later 4",
+    rank: 230,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "a committed offset stays until another one is committed",
+        source::GROUPS,
+    ),
+    exceptions: &[
+        rule(
+            Allowed::Always,
+            "a group's offsets may have been on the lost disk, too",
+            source::KIP_966,
+        )
+        .under(ProfileId::OneCopy),
+        rule(
+            Allowed::BeforeKip890,
+            "a delayed abort of an earlier transaction may abort a later one, offsets included",
+            source::KIP_890,
+        )
+        .under(ProfileId::Txn),
+    ],
+    guarantee: Some(Guarantee::TransactionsAndGroups),
+    tags: &[],
+    counted: Counted::Each(
+        "time a group's committed offset went back",
+        "times a group's committed offset went back",
+    ),
+    picture: Picture::Offsets,
+    search: Search::Groups(find),
+    recheck,
+};
+
+/// How many proofs back are compared: an offset that went back does so between neighbours.
+const REACH: usize = 64;
+
+/// Finds committed offsets that went back.
+fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
+    let facts = context.facts;
+    for (group, key, entries) in offsets.iter() {
+        for (at, answer) in entries.iter().enumerate() {
+            if matches!(answer.source, Source::Attempt | Source::Refused) {
+                continue;
+            }
+            let proofs = entries[..at].iter().rev().filter(|entry| entry.proven);
+            let higher = proofs.take(REACH).find(|proof| {
+                proof.offset > answer.offset
+                    && proof.over < answer.invoked
+                    && !explained(entries, proof, answer)
+                    && !offsets.unknown_between(proof.invoked, answer.over)
+                    && !by_itself(offsets, (group, key), (proof, answer))
+            });
+            let Some(higher) = higher else { continue };
+            let by_transaction = facts.history.op(higher.op).transactional;
+            let about = About::from(key).transactional(by_transaction);
+            findings.add(Kind::CommittedOffsetRegression, about, || {
+                Details::new(facts.history)
+                    .key(key)
+                    .json("group", group)
+                    .json("from", higher.offset)
+                    .json("to", (answer.offset >= 0).then_some(answer.offset))
+                    .ops("ops", &[higher.op, answer.op])
+                    .finish()
+            });
+        }
+    }
+}
+
+fn explained(entries: &[Entry], proof: &Entry, answer: &Entry) -> bool {
+    entries.iter().any(|attempt| {
+        // A consumer goes on at the first record behind what was committed.
+        let that = match answer.source {
+            Source::Answer => attempt.offset == answer.offset,
+            _ => attempt.offset <= answer.offset,
+        };
+        attempt.op != proof.op && that && attempt.may_commit(proof.invoked, answer.over)
+    })
+}
+
+/// Whether a consumer that was given older records again, or nobody knows what, may have committed
+/// the lower offset without an operation of its own.
+fn by_itself<'h>(
+    offsets: &GroupOffsets<'h>,
+    of: (&'h str, KeyId),
+    (proof, answer): (&Entry, &Entry),
+) -> bool {
+    offsets.may_auto_commit(of, (proof.invoked, answer.over), |next| {
+        match answer.source {
+            Source::Answer => next == answer.offset,
+            _ => next <= answer.offset,
+        }
+    })
+}
+
+/// A committed offset was known, and a lower one was answered to who asked after that, or a
+/// consumer went on at a lower one.
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let [earlier, later] = raw.ops(finding, "ops")[..] else {
+        return Err("it names two operations");
+    };
+    claim(
+        earlier.outcome == Outcome::Ok && earlier.completed.seq < later.completed.seq,
+        "the first was over before the second was asked",
+    )?;
+    let (from, to) = (integer(finding, "from"), integer(finding, "to"));
+    claim(
+        from.is_some() && offsets_told(raw, earlier, finding).contains(&from),
+        "the first has that offset",
+    )?;
+    let asked = later.function == Function::FetchOffsets && earlier.precedes(later);
+    let told = offsets_told(raw, later, finding).into_iter();
+    let mut told = told.map(|told| told.filter(|&offset| offset >= 0));
+    let answered = asked && later.outcome == Outcome::Ok && told.any(|told| told == to);
+    let went_on = later.function.is_data() && began_at(raw, later, finding) == to;
+    claim(
+        answered || (went_on && to.is_some()),
+        "it was answered, or somebody went on there",
+    )?;
+    claim(to < from, "it is lower")
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    let key = is("key");
+    format!(
+        "the offset of group {} for {key} went back from {} to {} ({}).",
+        is("group"),
+        is("from"),
+        match has(witness, "to") {
+            true => is("to"),
+            false => "none".to_owned(),
+        },
+        operations_of(witness)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{names, own};
+
+    fn op(kind: &str, f: &str, offset: &str) -> String {
+        format!(
+            r#"{{"process":1,"type":"{kind}","f":"{f}","value":{{"group":"g","offsets":{{"x":{offset}}}}}}}"#
+        )
+    }
+
+    fn script(steps: &[(&str, &str, &str)]) -> Findings<'static> {
+        let steps = steps.iter().map(|(kind, f, offset)| {
+            format!("{}\n{}\n", op("invoke", f, offset), op(kind, f, offset))
+        });
+        let polled = r#"{"process":1,"type":"ok","f":"poll","group":"g","value":[["poll",{"x":[[0,1],[1,2],[2,3]]}]]}"#;
+        own(&format!(
+            "0 ok send x=1@0 x=2@1 x=3@2\n{polled}\n{}",
+            steps.collect::<String>()
+        ))
+    }
+
+    #[test]
+    fn the_answer_is_older_than_the_commit() {
+        let findings = script(&[
+            ("ok", "commit-offsets", "1"),
+            ("ok", "commit-offsets", "3"),
+            ("ok", "fetch-offsets", "1"),
+        ]);
+        let found = findings
+            .get(Kind::CommittedOffsetRegression)
+            .expect("found");
+        assert_eq!(found.listed[0].details["from"], json!(3));
+        assert_eq!(found.listed[0].details["to"], json!(1));
+        let findings = script(&[
+            ("ok", "fetch-offsets", "2"),
+            ("ok", "fetch-offsets", "null"),
+        ]);
+        assert_eq!(findings.total(Kind::CommittedOffsetRegression), 1);
+    }
+
+    #[test]
+    fn what_failed_explains_nothing() {
+        let findings = script(&[
+            ("ok", "commit-offsets", "3"),
+            ("fail", "commit-offsets", "1"),
+            ("ok", "fetch-offsets", "1"),
+        ]);
+        assert_eq!(findings.total(Kind::CommittedOffsetRegression), 1);
+    }
+
+    #[test]
+    fn a_consumer_may_have_committed_what_nobody_knows_that_it_was_given() {
+        let poll = |kind: &str| {
+            format!(r#"{{"process":2,"type":"{kind}","f":"poll","group":"g","value":[["poll"]]}}"#)
+        };
+        let polled = [poll("invoke"), poll("info")].join("\n");
+        let answers = ["3", "1"].map(|offset| {
+            ["invoke", "ok"]
+                .map(|kind| op(kind, "fetch-offsets", offset) + "\n")
+                .concat()
+        });
+        let found = |steps: [&str; 4]| {
+            let findings = own(&steps.join("\n"));
+            findings.total(Kind::CommittedOffsetRegression)
+        };
+        let by_hand =
+            r#"{"process":"sampler","type":"ok","f":"config","value":{"auto-commit":false}}"#;
+        let [high, low] = &answers;
+        assert_eq!(found(["", high, &polled, low]), 0);
+        assert_eq!(found(["", &polled, high, low]), 1, "it was before");
+        assert_eq!(
+            found([by_hand, high, &polled, low]),
+            1,
+            "it commits by hand"
+        );
+    }
+
+    #[test]
+    fn somebody_committed_the_lower_one() {
+        for kind in ["ok", "info"] {
+            let findings = script(&[
+                ("ok", "commit-offsets", "3"),
+                (kind, "commit-offsets", "1"),
+                ("ok", "fetch-offsets", "1"),
+            ]);
+            assert!(names(&findings).is_empty(), "{:?}", names(&findings));
+        }
+    }
+}

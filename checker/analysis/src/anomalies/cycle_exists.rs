@@ -1,0 +1,41 @@
+//! `*-cycle-exists`: a cycle of whatever class that one consistency model rules out.
+//!
+//! Elle's names for what is left where no class of cycles shows it:
+//! [`crate::cycles::elle::exists`].
+
+use crate::definition::{Anomaly, InLists, ListSearch};
+use crate::lookup::cycles::of_lists;
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "cycle-exists",
+    title: "A cycle that a model rules out",
+    meaning: "Transactions depend on each other in a circle that a consistency model rules out; \
+              no class of cycles names it.",
+    cause: "Isolation weaker than was promised.",
+    sketch: "T1 → T2 → T1",
+    rank: 510,
+    describe: None,
+    hint: None,
+    logs: None,
+    lists: Some(InLists {
+        under_every_model: None,
+        search: ListSearch::Cycles,
+        recheck: of_lists,
+    }),
+};
+
+pub(super) const PL1: Anomaly = ANOMALY.variant("PL-1-cycle-exists");
+pub(super) const PL2: Anomaly = ANOMALY.variant("PL-2-cycle-exists");
+pub(super) const PL_SI: Anomaly = ANOMALY.variant("PL-SI-cycle-exists");
+pub(super) const PL299: Anomaly = ANOMALY.variant("PL-2.99-cycle-exists");
+pub(super) const PL3: Anomaly = ANOMALY.variant("PL-3-cycle-exists");
+pub(super) const SESSION_PL1: Anomaly = ANOMALY.variant("strong-session-PL-1-cycle-exists");
+pub(super) const SESSION_PL2: Anomaly = ANOMALY.variant("strong-session-PL-2-cycle-exists");
+pub(super) const SESSION_SI: Anomaly =
+    ANOMALY.variant("strong-session-snapshot-isolation-cycle-exists");
+pub(super) const SESSION_SERIALIZABLE: Anomaly =
+    ANOMALY.variant("strong-session-serializable-cycle-exists");
+pub(super) const STRONG_PL1: Anomaly = ANOMALY.variant("strong-PL-1-cycle-exists");
+pub(super) const STRONG_PL2: Anomaly = ANOMALY.variant("strong-PL-2-cycle-exists");
+pub(super) const STRONG_SI: Anomaly = ANOMALY.variant("strong-snapshot-isolation-cycle-exists");
+pub(super) const PL_SS: Anomaly = ANOMALY.variant("PL-SS-cycle-exists");

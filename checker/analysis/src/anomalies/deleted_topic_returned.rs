@@ -1,0 +1,73 @@
+//! `deleted-topic-returned`: a topic is there although its deletion was acknowledged.
+//!
+//! When a change is settled, and how long a broker must deny it: [`crate::evidence::topics`].
+
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::topics;
+use crate::findings::{Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::logs::denial_holds;
+use crate::lookup::{Claim, Lookup};
+use crate::promise::{Allowed, rule};
+use crate::wording::{field, operations_of};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "deleted-topic-returned",
+    title: "Deleted topic is back",
+    meaning: "A broker keeps saying that a topic is there whose deletion was acknowledged.",
+    cause: "The deletion did not outlive a restart, or never reached that broker.",
+    sketch: "deleted, restarted, there",
+    rank: 200,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "a topic that was deleted stays so until it is made again",
+        "Kafka protocol, DeleteTopics",
+    ),
+    exceptions: &[],
+    guarantee: None,
+    tags: &[Tag::Keyless],
+    counted: Counted::Each("deleted topic came back", "deleted topics came back"),
+    picture: Picture::Topic,
+    search: Search::Alone(find),
+    recheck,
+};
+
+/// One finding for each change, by the first broker that shows it.
+fn find(context: &Context, findings: &mut Findings) {
+    let history = context.facts.history;
+    for (name, topic) in topics::collect(history).unwrap_or_default() {
+        if let Some((change, state)) = topic.last(history, |state| state.exists.is_some())
+            && state.exists == Some(false)
+            && let Some(denial) = topic.denial(history, change, |told| told.exists == Some(true))
+        {
+            findings.add_whole(Kind::DeletedTopicReturned, 1, || {
+                topics::details(history, name, denial).finish()
+            });
+        }
+    }
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    denial_holds(raw, finding, |wanted, told| {
+        (wanted.exists, told.exists) == (Some(false), Some(true))
+    })
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    format!(
+        "topic {} was deleted, and broker {} keeps saying that it is there ({}).",
+        is("topic"),
+        is("asked"),
+        operations_of(witness)
+    )
+}

@@ -1,0 +1,196 @@
+//! `double-consume`: two committed transactions of one group consumed the same record.
+//!
+//! A transaction that sends offsets of its group commits them with its writes, so a record below
+//! them is consumed once (KIP-98, consume-transform-produce). A transaction consumed what its
+//! polls returned below the offset that it sent; it committed if it ended ok, or if one of its own
+//! messages was read. Where somebody may have set the group's offset back in between, it was to be
+//! consumed again.
+
+use checker_history::{Function, KeyId, Op, OpId, RunKind};
+use rustc_hash::FxHashMap;
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
+use crate::evidence::group_offsets::GroupOffsets;
+use crate::facts::NONE;
+use crate::findings::{About, Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::{Claim, Lookup, claim, integers};
+use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
+use crate::wording::{field, message, operations_of};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "double-consume",
+    title: "Consumed twice",
+    meaning: "Two committed transactions of one group consumed the same record.",
+    cause: "Offsets of an aborted or fenced transaction counted.",
+    sketch: "txn 1 takes A  ·  txn 2 takes A",
+    rank: 220,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "a group's transactions consume each record once",
+        source::KIP_447,
+    ),
+    exceptions: &[
+        rule(
+            Allowed::Always,
+            "a group's offsets may have been on the lost disk, too",
+            source::KIP_966,
+        )
+        .under(ProfileId::OneCopy),
+        rule(
+            Allowed::BeforeKip890,
+            "a delayed end of an earlier transaction may end a later one, offsets included",
+            source::KIP_890,
+        )
+        .under(ProfileId::Txn),
+    ],
+    guarantee: Some(Guarantee::TransactionsAndGroups),
+    tags: &[],
+    counted: Counted::Each(
+        "message was consumed by two committed transactions",
+        "messages were consumed by two committed transactions",
+    ),
+    picture: Picture::WrongMessage,
+    search: Search::Groups(find),
+    recheck,
+};
+
+/// Finds records that were consumed twice; once for each record.
+fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
+    let facts = context.facts;
+    let history = facts.history;
+    let mut consumed: FxHashMap<(&str, KeyId, i64, u32), Vec<OpId>> = FxHashMap::default();
+    for (id, op) in facts.data_ops() {
+        let detail = history.detail(op).filter(|_| op.function == Function::Txn);
+        let Some(detail) = detail.filter(|_| facts.must_have_committed(id)) else {
+            continue;
+        };
+        for (group, key, end) in detail.offsets_to_commit() {
+            let runs = history.runs(op).iter();
+            for run in runs.filter(|run| run.kind == RunKind::Poll && run.key == key) {
+                let messages = facts.messages_of(run).filter(|&(_, n)| n != NONE);
+                for (record, number) in messages.filter(|(record, _)| record.offset < end) {
+                    let by = consumed
+                        .entry((group, key, record.offset, number))
+                        .or_default();
+                    if by.last() != Some(&id) {
+                        by.push(id);
+                    }
+                }
+            }
+        }
+    }
+    let invoked = |id: &OpId| history.op(*id).invoked.seq;
+    let mut twice: Vec<_> = consumed
+        .into_iter()
+        .filter(|(_, by)| by.len() > 1)
+        .map(|(record, mut by)| {
+            // A transaction whose answer was lost may be over long after it committed.
+            by.sort_by_key(invoked);
+            (record, by)
+        })
+        .filter(|((group, key, offset, _), by)| {
+            by.windows(2).any(|pair| {
+                let [first, second] = [pair[0], pair[1]].map(|op| history.op(op));
+                let (from, to) = (
+                    first.invoked.seq,
+                    first.completed.seq.max(second.completed.seq),
+                );
+                let others = offsets.of(group, *key).iter();
+                let mut between =
+                    others.filter(|entry| !by.contains(&entry.op) && entry.may_commit(from, to));
+                !between.any(|entry| entry.offset <= *offset)
+            })
+        })
+        .collect();
+    twice.sort_by_key(|((_, key, offset, number), by)| (by[1], *key, *offset, *number));
+    for ((group, key, offset, number), by) in twice {
+        let about = About::from(key).transactional(true);
+        findings.add(Kind::DoubleConsume, about, || {
+            Details::new(history)
+                .key(key)
+                .value(facts.key(key).messages[number as usize].value)
+                .json("offset", offset)
+                .json("group", group)
+                .ops("ops", &by)
+                .finish()
+        });
+    }
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let seen = raw.message(finding)?;
+    let listed = finding
+        .details
+        .get("ops")
+        .map_or(0, |ops| integers(ops).count());
+    let ops = raw.ops(finding, "ops");
+    claim(
+        ops.len() > 1 && ops.len() == listed,
+        "several operations consumed it",
+    )?;
+    let given = |op: &&Op| {
+        seen.polls
+            .iter()
+            .any(|&(id, _)| raw.history.op(id).index == op.index)
+    };
+    claim(ops.iter().all(given), "each was given it")
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    format!(
+        "{} was consumed by several committed transactions of group {} ({}).",
+        message(witness),
+        is("group"),
+        operations_of(witness)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{names, own};
+
+    fn txn(process: i64, kind: &str, end: i64) -> String {
+        format!(
+            r#"{{"process":{process},"type":"{kind}","f":"txn","value":[["poll",{{"x":[[0,1],[1,2]]}}],["send","y",[null,{process}]],["offsets","g",{{"x":{end}}}]]}}"#
+        )
+    }
+
+    #[test]
+    fn two_transactions_took_one_record() {
+        let findings = own(&format!(
+            "9 ok send x=1@0 x=2@1\n{}\n{}",
+            txn(0, "ok", 1),
+            txn(1, "ok", 2)
+        ));
+        let found = &findings.get(Kind::DoubleConsume).expect("found").listed;
+        assert_eq!(found.len(), 1, "the first left the second record alone");
+        assert_eq!(
+            (&found[0].details["value"], &found[0].details["offset"]),
+            (&json!(1), &json!(0))
+        );
+    }
+
+    #[test]
+    fn an_aborted_transaction_consumed_nothing() {
+        let findings = own(&format!(
+            "9 ok send x=1@0 x=2@1\n{}\n{}",
+            txn(0, "fail", 2),
+            txn(1, "ok", 2)
+        ));
+        assert_eq!(findings.total(Kind::DoubleConsume), 0);
+        assert_eq!(names(&findings), ["unseen"]);
+    }
+}

@@ -1,0 +1,216 @@
+//! `double-ownership`: in one generation of a group, a key has two owners.
+//!
+//! An assignment gives each partition to one member (KIP-62, KIP-848). Who was given records of a
+//! key, or had offsets of it committed, as a member in a generation, owned it then; so does who
+//! says so in an `assign` that carries group, member and generation.
+
+use checker_history::{Function, KeyId, Op, OpId, Outcome, ProcessId, RunKind};
+use rustc_hash::{FxHashMap, FxHashSet};
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
+use crate::findings::{Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::groups::offsets_told;
+use crate::lookup::{Claim, Lookup, claim, integer, text};
+use crate::promise::{Allowed, Guarantee, rule, source};
+use crate::wording::{field, operations_of};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "double-ownership",
+    title: "Two owners in one generation",
+    meaning: "Two members of a group owned one partition in the same generation.",
+    cause: "An assignment was handed out twice.",
+    sketch: "generation 3: member 1 and member 2",
+    rank: 180,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "in one generation a partition has one owner",
+        source::OWNERS,
+    ),
+    exceptions: &[],
+    guarantee: Some(Guarantee::TransactionsAndGroups),
+    tags: &[],
+    counted: Counted::Each(
+        "time two members of a group owned one partition",
+        "times two members of a group owned one partition",
+    ),
+    picture: Picture::Offsets,
+    search: Search::Alone(find),
+    recheck,
+};
+
+/// Who first owned a key in a generation of a group, and by which operation.
+type Owners<'h> = FxHashMap<(&'h str, i64, KeyId), Vec<(&'h str, OpId)>>;
+
+/// Finds keys with two owners.
+fn find(context: &Context, findings: &mut Findings) {
+    let facts = context.facts;
+    let history = facts.history;
+    let mut owners: Owners = FxHashMap::default();
+    let mut commits = history.group_offsets.iter().peekable();
+    let mut had: FxHashSet<(ProcessId, KeyId)> = FxHashSet::default();
+    for (id, op) in history.iter() {
+        while commits.next_if(|commit| commit.op < id).is_some() {}
+        let Some(detail) = history.detail(op) else {
+            continue;
+        };
+        // Given before or after a rebalance, and nobody knows in which generation: unless it is the
+        // first of that consumer, which can but have given it the key.
+        let mut unclear: Vec<KeyId> = Vec::new();
+        for (at, &key) in detail.rebalanced.iter().enumerate() {
+            let again = detail.rebalanced[at + 1..].contains(&key);
+            if !had.insert((op.process, key)) || again || !detail.assigned.contains(&key) {
+                unclear.push(key);
+            }
+        }
+        let commit = commits.peek().filter(|commit| commit.op == id);
+        let group = detail.group.as_ref().or(commit.map(|commit| &commit.group));
+        let (Some(group), Some(member), Some(generation)) =
+            (group, &detail.member, detail.generation)
+        else {
+            continue;
+        };
+        // Who is in no generation says -1.
+        if generation < 0 {
+            continue;
+        }
+        let mut own = |key: KeyId| {
+            let of_key = owners.entry((group, generation, key)).or_default();
+            if of_key.iter().all(|&(known, _)| known != member) {
+                of_key.push((member, id));
+            }
+        };
+        for run in history
+            .runs(op)
+            .iter()
+            .filter(|run| shows_ownership(op, run.kind, run.len))
+            .filter(|run| !unclear.contains(&run.key))
+        {
+            own(run.key);
+        }
+        if op.function == Function::CommitOffsets && op.outcome == Outcome::Ok {
+            commit
+                .iter()
+                .flat_map(|commit| &commit.offsets)
+                .for_each(|&(key, _)| own(key));
+        }
+    }
+    let mut doubly: Vec<_> = owners
+        .into_iter()
+        .filter(|(_, owners)| owners.len() > 1)
+        .collect();
+    doubly.sort_by_key(|(_, owners)| owners[1].1);
+    for ((group, generation, key), owners) in doubly {
+        findings.add(Kind::DoubleOwnership, key, || {
+            let members: Vec<_> = owners.iter().map(|&(member, _)| member).collect();
+            let ops: Vec<_> = owners.iter().map(|&(_, op)| op).collect();
+            Details::new(history)
+                .key(key)
+                .json("group", group)
+                .json("generation", generation)
+                .json("members", members)
+                .ops("ops", &ops)
+                .finish()
+        });
+    }
+}
+
+fn shows_ownership(op: &Op, kind: RunKind, len: u32) -> bool {
+    match kind {
+        RunKind::Poll => len > 0,
+        RunKind::Assign => op.function == Function::Assign && op.outcome == Outcome::Ok,
+        _ => false,
+    }
+}
+
+/// Two members were given a key, or committed offsets of it, in one generation.
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let members = finding.details.get("members").and_then(Json::as_array);
+    let members = members.ok_or("it has members")?;
+    let generation = integer(finding, "generation");
+    let ops = raw.ops(finding, "ops");
+    claim(
+        members.len() > 1 && ops.len() == members.len(),
+        "it names an operation for each of several members",
+    )?;
+    let distinct = (1..members.len()).all(|at| !members[..at].contains(&members[at]));
+    claim(distinct, "they are different members")?;
+    let owns = members.iter().zip(ops).all(|(member, op)| {
+        let told = offsets_told(raw, op, finding);
+        let said = raw.history.detail(op).is_some_and(|detail| {
+            let group = detail.group.as_deref();
+            detail.member.as_deref() == member.as_str()
+                && detail.generation == generation
+                && group.map_or(!told.is_empty(), |group| group == text(finding, "group"))
+        });
+        let concerned = [RunKind::Poll, RunKind::Assign]
+            .iter()
+            .any(|&kind| raw.touches(op, kind, finding.key));
+        said && (concerned || !told.is_empty())
+    });
+    claim(
+        owns,
+        "each acted for the key as a member of that generation",
+    )
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    let key = is("key");
+    format!(
+        "in generation {} of group {}, {key} belonged to members {} ({}).",
+        is("generation"),
+        is("group"),
+        is("members"),
+        operations_of(witness)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{names, own};
+
+    fn poll(member: &str, generation: i64, value: i64) -> String {
+        format!(
+            r#"{{"process":{value},"type":"ok","f":"poll","group":"g","member":"{member}","generation":{generation},"value":[["poll",{{"x":[[{value},{value}]]}}]]}}"#
+        )
+    }
+
+    const SENDS: &str = "9 ok send x=0@0 x=1@1 x=2@2";
+
+    #[test]
+    fn two_members_read_one_key_in_one_generation() {
+        let findings = own(&format!(
+            "{SENDS}\n{}\n{}\n{}",
+            poll("a", 1, 0),
+            poll("b", 1, 1),
+            poll("b", 1, 2)
+        ));
+        let found = &findings.get(Kind::DoubleOwnership).expect("found").listed;
+        assert_eq!(found.len(), 1);
+        assert_eq!(found[0].details["members"], json!(["a", "b"]));
+        assert_eq!(found[0].details["generation"], json!(1));
+    }
+
+    #[test]
+    fn the_next_generation_may_have_another_owner() {
+        let findings = own(&format!(
+            "{SENDS}\n{}\n{}\n{}",
+            poll("a", 1, 0),
+            poll("b", 2, 1),
+            poll("a", 3, 2)
+        ));
+        assert!(names(&findings).is_empty(), "{:?}", names(&findings));
+    }
+}

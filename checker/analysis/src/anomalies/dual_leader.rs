@@ -1,0 +1,152 @@
+//! `dual-leader`: two brokers claim to lead one partition in one epoch.
+//!
+//! An epoch belongs to one leader for ever, so the answers need not be near each other in time.
+//! Who answers as a leader claims it; an answer that names another broker claims it for that one,
+//! one that names none (-1) claims nothing.
+
+use std::collections::BTreeMap;
+
+use checker_history::OpId;
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
+use crate::findings::{Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::logs::samples;
+use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::promise::{Allowed, Guarantee, rule, source};
+use crate::wording::{field, operations_of};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "dual-leader",
+    title: "Two leaders in one epoch",
+    meaning: "Two brokers claimed to lead one partition in the same leader epoch.",
+    cause: "An epoch was granted twice, or a broker took leadership without asking.",
+    sketch: "epoch 4: broker 1  ·  epoch 4: broker 2",
+    rank: 60,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(Allowed::Never, "an epoch has one leader", source::KIP_320),
+    exceptions: &[],
+    guarantee: Some(Guarantee::Watermarks),
+    tags: &[],
+    counted: Counted::Each(
+        "partition had two leaders at once",
+        "times a partition had two leaders at once",
+    ),
+    picture: Picture::Answers,
+    search: Search::Alone(find),
+    recheck,
+};
+
+/// Finds epochs with two leaders.
+fn find(context: &Context, findings: &mut Findings) {
+    let (facts, watermarks) = (context.facts, context.watermarks);
+    for (key, answers) in watermarks.iter() {
+        let mut leaders: BTreeMap<i64, Vec<(i64, OpId)>> = BTreeMap::new();
+        for answer in &answers.answers {
+            let sample = &answer.sample;
+            let leader = sample.leader.or(sample.asked).filter(|&leader| leader >= 0);
+            let (Some(epoch), Some(leader)) = (sample.epoch, leader) else {
+                continue;
+            };
+            let claims = leaders.entry(epoch).or_default();
+            if claims.iter().all(|&(known, _)| known != leader) {
+                claims.push((leader, sample.op));
+            }
+        }
+        for (epoch, claims) in leaders.into_iter().filter(|(_, claims)| claims.len() > 1) {
+            findings.add(Kind::DualLeader, key, || {
+                let ops: Vec<_> = claims.iter().map(|&(_, op)| op).collect();
+                let leaders: Vec<_> = claims.iter().map(|&(leader, _)| leader).collect();
+                Details::new(facts.history)
+                    .key(key)
+                    .json("epoch", epoch)
+                    .json("leaders", leaders)
+                    .ops("ops", &ops)
+                    .finish()
+            });
+        }
+    }
+}
+
+/// Two answers name different leaders for one epoch.
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let epoch = integer(finding, "epoch").ok_or("it has an epoch")?;
+    let leaders = finding.details.get("leaders").and_then(Json::as_array);
+    let leaders = leaders.ok_or("it has leaders")?;
+    let ops = raw.ops(finding, "ops");
+    claim(
+        leaders.len() > 1 && ops.len() == leaders.len(),
+        "it names an answer for each of several leaders",
+    )?;
+    let distinct = (1..leaders.len()).all(|at| !leaders[..at].contains(&leaders[at]));
+    claim(distinct, "they are different brokers")?;
+    let says = leaders.iter().zip(ops).all(|(leader, op)| {
+        samples(raw, op, finding).any(|sample| {
+            let leads = sample.leader.or(sample.asked);
+            sample.epoch == Some(epoch) && leads == leader.as_i64()
+        })
+    });
+    claim(says, "that is what was answered")
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    let key = is("key");
+    format!(
+        "brokers {} claim to lead {key} in one epoch, {} ({}).",
+        is("leaders"),
+        is("epoch"),
+        operations_of(witness)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{names, own};
+
+    #[test]
+    fn two_brokers_in_one_epoch() {
+        let findings = own("
+            sample x hw=0 epoch=3 leader=1 asked=1
+            sample x hw=0 epoch=3 leader=2 asked=2
+        ");
+        let found = &findings.get(Kind::DualLeader).expect("found").listed[0].details;
+        assert_eq!(
+            (&found["epoch"], &found["leaders"]),
+            (&json!(3), &json!([1, 2]))
+        );
+    }
+
+    #[test]
+    fn who_answers_that_nobody_leads_claims_nothing() {
+        let answer = |leader: i64, asked: i64| {
+            format!(
+                r#"{{"process":"sampler","type":"ok","f":"list-offsets","value":{{"x":{{"epoch":4,"leader":{leader},"asked":{asked}}}}}}}"#
+            )
+        };
+        let findings = own(&[answer(1, 1), answer(-1, 2)].join("\n"));
+        assert_eq!(findings.total(Kind::DualLeader), 0);
+        let findings = own(&[answer(1, 1), answer(2, 2)].join("\n"));
+        assert_eq!(findings.total(Kind::DualLeader), 1);
+    }
+
+    #[test]
+    fn a_deposed_leader_claims_an_older_epoch() {
+        let findings = own("
+            sample x hw=0 epoch=4 leader=2 asked=2
+            sample x hw=0 epoch=3 leader=1 asked=1
+            sample y hw=0 epoch=3 leader=2 asked=2
+        ");
+        assert!(names(&findings).is_empty(), "{:?}", names(&findings));
+    }
+}

@@ -1,0 +1,173 @@
+//! `duplicate`: one message stands at two or more offsets of its key.
+//!
+//! An offset counts wherever it comes from: seen by any poll, or told to the producer. So an
+//! acknowledgement with one offset and a read with another is a duplicate too. In our own dialect
+//! a message that the workload sent twice may stand twice (`non-unique-write`), and so may one
+//! whose producer went on under a new epoch (`epoch-bumped`): what it sends again then is new to a
+//! broker.
+
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::facts::Dialect;
+use crate::findings::{About, Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::logs::stands_at;
+use crate::lookup::{Claim, Lookup, claim};
+use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
+use crate::wording::{field, value};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "duplicate",
+    title: "Duplicates",
+    meaning: "One message stands at more than one offset.",
+    cause: "A retry was appended again: deduplication by producer id and sequence is missing, or \
+            was lost at a change of leader.",
+    sketch: "offset 5: A  ·  offset 9: A",
+    rank: 80,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::NotIdempotent,
+        "an idempotent producer's message is stored once",
+        source::KIP_98,
+    ),
+    exceptions: &[
+        rule(
+            Allowed::NotIdempotent,
+            "idempotence takes acks=all: without it a retry may be stored again",
+            source::IDEMPOTENCE,
+        )
+        .under(ProfileId::Acks1),
+        rule(
+            Allowed::Never,
+            "nobody waits for an answer, so nothing is sent again",
+            source::ACKS,
+        )
+        .under(ProfileId::AtMostOnce),
+        rule(Allowed::Never, "no duplicates", source::JEPSEN_KAFKA).under(ProfileId::Jepsen),
+    ],
+    guarantee: Some(Guarantee::UniqueOffsets),
+    tags: &[Tag::Jepsen, Tag::Grave],
+    counted: Counted::Each(
+        "message was seen at two offsets",
+        "messages were seen at two offsets",
+    ),
+    picture: Picture::WrongMessage,
+    search: Search::Alone(find),
+    recheck,
+};
+
+/// Finds duplicates.
+fn find(context: &Context, findings: &mut Findings) {
+    let facts = context.facts;
+    for key in &facts.keys {
+        // Nearly no message is one, so the log is searched only for those that are.
+        let mut twice: Vec<u32> = (0..key.messages.len() as u32)
+            .filter(|&number| {
+                let message = &key.messages[number as usize];
+                key.first(message) != key.last(message)
+                    && (message.sends < 2 || facts.dialect == Dialect::Jepsen)
+            })
+            .collect();
+        if twice.is_empty() {
+            continue;
+        }
+        twice.sort_by_key(|&number| (key.first(&key.messages[number as usize]), number));
+        let mut offsets: Vec<(u32, i64)> = key
+            .log
+            .entries()
+            .filter(|&(_, number)| {
+                let message = &key.messages[number as usize];
+                key.first(message) != key.last(message)
+            })
+            .map(|(index, number)| (number, key.log.offsets.at(index)))
+            .collect();
+        offsets.sort_unstable();
+        for number in twice {
+            let from = offsets.partition_point(|&(other, _)| other < number);
+            let to = offsets.partition_point(|&(other, _)| other <= number);
+            let offsets: Vec<_> = offsets[from..to]
+                .iter()
+                .map(|&(_, offset)| offset)
+                .collect();
+            let message = &key.messages[number as usize];
+            let writer = message.writer().map(|writer| facts.history.op(writer));
+            let about = About {
+                renewed: writer.is_some_and(|writer| facts.history.renewed(writer)),
+                ..About::from(key.key)
+            };
+            findings.add(Kind::Duplicate, about, || {
+                Details::new(facts.history)
+                    .key(key.key)
+                    .value(message.value)
+                    .json("count", offsets.len())
+                    .json("offsets", offsets.clone())
+                    .finish()
+            });
+        }
+    }
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let seen = raw.message(finding)?;
+    let offsets: Vec<i64> = finding.details["offsets"]
+        .as_array()
+        .map_or_else(Vec::new, |all| {
+            all.iter().filter_map(Json::as_i64).collect()
+        });
+    claim(offsets.len() > 1, "it has several offsets")?;
+    claim(
+        offsets.iter().all(|&offset| stands_at(seen, offset)),
+        "it was seen at each of them",
+    )
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    let key = is("key");
+    format!(
+        "Message {} of {key} stands at {} offsets: {}.",
+        value(witness),
+        is("count"),
+        is("offsets")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{names, own};
+
+    #[test]
+    fn acknowledged_here_and_read_there() {
+        let findings = own("
+            0 ok send x=1@0 x=2@1
+            1 ok poll x:1@0,2@1,1@2
+        ");
+        let duplicate = &findings.get(Kind::Duplicate).expect("found").listed[0].details;
+        assert_eq!(duplicate["value"], json!(1));
+        assert_eq!(
+            (&duplicate["count"], &duplicate["offsets"]),
+            (&json!(2), &json!([0, 2]))
+        );
+    }
+
+    #[test]
+    fn read_by_two_consumers_is_no_duplicate() {
+        let findings = own("
+            0 ok send x=1@0
+            0 ok send y=1@0
+            1 ok poll x:1@0 y:1@0
+            2 ok poll x:1@0
+        ");
+        assert!(names(&findings).is_empty());
+    }
+}

@@ -1,0 +1,91 @@
+//! `duplicate-elements`: a read shows an element twice.
+//!
+//! An element is appended once. Reads of transactions that may have happened count.
+
+use checker_history::RunKind;
+use rustc_hash::FxHashSet;
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, InLists, ListContext, ListSearch};
+use crate::findings::{Finding, Findings};
+use crate::kind::Kind;
+use crate::list_append::detail::{detail, element};
+use crate::list_append::index::KeyLists;
+use crate::lookup::lists::named_read;
+use crate::lookup::{Claim, Lookup, claim};
+use crate::wording::{field, micro_op, some};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "duplicate-elements",
+    title: "Elements twice",
+    meaning: "One read of a list shows an element twice.",
+    cause: "A write was applied twice.",
+    sketch: "[1 2 1]",
+    rank: 470,
+    describe: Some(describe),
+    hint: None,
+    logs: None,
+    lists: Some(InLists {
+        under_every_model: None,
+        search: ListSearch::Alone(find),
+        recheck,
+    }),
+};
+
+fn find(context: &ListContext, findings: &mut Findings) {
+    let lists = context.lists;
+    // The version order is the longest read without its repetitions.
+    let longest_repeats = |key: &KeyLists| {
+        key.longest
+            .is_some_and(|(_, longest)| longest.len as usize != key.order.len())
+    };
+    if !context.contradicted.contains(&true) && !lists.keys.iter().any(longest_repeats) {
+        return;
+    }
+    for (id, op) in lists.possible() {
+        for run in lists.history.runs_of(op, RunKind::Read) {
+            let seen = lists.numbers(run);
+            // A prefix of a list without repetitions has none.
+            if (!lists.is_prefix(run) || longest_repeats(lists.key(run.key))) && repeats(seen) {
+                findings.add(Kind::DuplicateElements, run.key, || {
+                    let repeated = repeated(seen).into_iter();
+                    let repeated: Vec<_> = repeated
+                        .map(|number| element(lists, run.key, number))
+                        .collect();
+                    detail(lists, id, run).json("duplicates", repeated).finish()
+                });
+            }
+        }
+    }
+}
+
+fn repeats(seen: &[u32]) -> bool {
+    !repeated(seen).is_empty()
+}
+
+fn repeated(seen: &[u32]) -> Vec<u32> {
+    let mut known = FxHashSet::default();
+    seen.iter()
+        .copied()
+        .filter(|&number| !known.insert(number))
+        .collect()
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let read = named_read(raw, finding)?;
+    let list = read.list.as_array().ok_or("it is a list")?;
+    let twice = list
+        .iter()
+        .any(|one| list.iter().filter(|other| *other == one).count() > 1);
+    claim(twice, "an element stands in it twice")
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    format!(
+        "operation {} read {} more than once: {}.",
+        is("op"),
+        some(witness, "duplicates", "an element"),
+        micro_op(witness)
+    )
+}

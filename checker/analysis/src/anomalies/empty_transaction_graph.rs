@@ -1,0 +1,89 @@
+//! `empty-transaction-graph`: no operation depends on another one.
+//!
+//! The search for cycles reports it where its graph has no edge: [`crate::cycles`].
+
+use checker_history::{KeyId, OpId, Outcome, RunKind, Value};
+use rustc_hash::FxHashMap;
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Counted, InLists, InLogs, ListSearch, Picture, Search, Tag};
+use crate::findings::Finding;
+use crate::lookup::{Claim, Lookup, claim};
+use crate::promise::{Allowed, ProfileId, rule, source};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "empty-transaction-graph",
+    title: "Nothing depends on anything",
+    meaning: "No transaction read what another wrote: there is nothing in which a cycle could be.",
+    cause: "Nothing was read, or nothing was written.",
+    sketch: "T1  ·  T2",
+    rank: 490,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: Some(InLists {
+        under_every_model: Some("without dependencies nothing can be said of any model"),
+        search: ListSearch::Cycles,
+        recheck: recheck_in_lists,
+    }),
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Always,
+        "counts say whether there was enough data",
+        "this checker",
+    ),
+    exceptions: &[rule(
+        Allowed::Never,
+        "a run without data flow is not valid",
+        source::JEPSEN_KAFKA,
+    )
+    .under(ProfileId::Jepsen)],
+    guarantee: None,
+    tags: &[Tag::Jepsen],
+    counted: Counted::Once("no message flowed from a producer to a consumer"),
+    picture: Picture::Offsets,
+    search: Search::Cycles,
+    recheck,
+};
+
+fn recheck(raw: &Lookup, _: &Finding) -> Claim {
+    no_flow(raw, RunKind::Send, RunKind::Poll)
+}
+
+fn recheck_in_lists(raw: &Lookup, _: &Finding) -> Claim {
+    no_flow(raw, RunKind::Append, RunKind::Read)
+}
+
+/// No ok operation was given what another ok operation wrote, as far as one alone wrote it.
+fn no_flow(raw: &Lookup, write: RunKind, read: RunKind) -> Claim {
+    let history = raw.history;
+    let ok = || history.iter().filter(|(_, op)| op.outcome == Outcome::Ok);
+    let mut writers: FxHashMap<(KeyId, Value), Option<OpId>> = FxHashMap::default();
+    for (id, op) in ok() {
+        for run in history.runs(op).iter().filter(|run| run.kind == write) {
+            for record in history
+                .records(run)
+                .iter()
+                .filter(|one| !one.value.is_null())
+            {
+                let known = writers.entry((run.key, record.value)).or_insert(Some(id));
+                *known = known.filter(|&known| known == id);
+            }
+        }
+    }
+    let flows = ok().any(|(id, op)| {
+        let mut runs = history.runs(op).iter().filter(|run| run.kind == read);
+        runs.any(|run| {
+            let last = history.records(run).last();
+            let writer = last.and_then(|record| writers.get(&(run.key, record.value)));
+            writer.is_some_and(|writer| writer.is_some_and(|writer| writer != id))
+        })
+    });
+    claim(!flows, "nobody was given what another one wrote")
+}
+
+fn describe(_: &Json) -> String {
+    "no operation depends on another one: nothing can be said about their order.".to_owned()
+}

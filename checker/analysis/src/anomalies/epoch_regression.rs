@@ -1,0 +1,228 @@
+//! `epoch-regression`: one broker's leader epoch for a partition went back.
+//!
+//! Judged for each broker asked and within one incarnation of it: answers on both sides of a fault
+//! that may take that broker down are not compared (any broker, unless the fault is a kill of some
+//! by their ids), nor any from within a phase named `restart`: it begins before the first broker
+//! is stopped.
+
+use checker_history::{History, NemesisStep, Step};
+use rustc_hash::FxHashMap;
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
+use crate::evidence::watermarks::Answer;
+use crate::findings::{Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::logs::regression_holds;
+use crate::lookup::{Claim, Lookup};
+use crate::promise::{Allowed, Guarantee, rule, source};
+use crate::wording::{field, operations_of};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "epoch-regression",
+    title: "Epochs that go back",
+    meaning: "A broker answered with a lower leader epoch than before.",
+    cause: "Metadata was applied out of order, or lost at a restart.",
+    sketch: "epoch 5  ·  later epoch 4",
+    rank: 140,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(Allowed::Never, "leader epochs only grow", source::KIP_320),
+    exceptions: &[],
+    guarantee: Some(Guarantee::Watermarks),
+    tags: &[],
+    counted: Counted::Each(
+        "time a broker fell back to an older leadership",
+        "times a broker fell back to an older leadership",
+    ),
+    picture: Picture::Answers,
+    search: Search::Alone(find),
+    recheck,
+};
+
+/// Finds epochs that went back.
+fn find(context: &Context, findings: &mut Findings) {
+    let (facts, watermarks) = (context.facts, context.watermarks);
+    let restarts = Restarts::of(facts.history);
+    for (key, answers) in watermarks.iter() {
+        let (mut seen, mut highest) = (0, None);
+        answers.after_settled(|answer, settled| {
+            let arrived = settled[seen..].iter();
+            highest = arrived
+                .map(|earlier| earlier.sample.epoch)
+                .max()
+                .max(highest);
+            seen = settled.len();
+            if highest.is_none_or(|highest| answer.sample.epoch >= highest) {
+                return; // Nobody has seen a higher one.
+            }
+            let own = settled.iter().rev().take(REACH).filter(|earlier| {
+                earlier.sample.asked.is_some() && earlier.sample.asked == answer.sample.asked
+            });
+            let earlier = own.take(OWN_REACH).find(|earlier| {
+                earlier.sample.epoch > answer.sample.epoch
+                    && answer.sample.epoch.is_some()
+                    && !restarts.any_between(earlier, answer)
+            });
+            if let Some(earlier) = earlier {
+                findings.add(Kind::EpochRegression, key, || {
+                    Details::new(facts.history)
+                        .key(key)
+                        .json("asked", answer.sample.asked)
+                        .json("from", earlier.sample.epoch)
+                        .json("to", answer.sample.epoch)
+                        .ops("ops", &[earlier.sample.op, answer.sample.op])
+                        .finish()
+                });
+            }
+        });
+    }
+}
+
+/// How many answers back are looked at, and how many of one broker are compared: an epoch that went
+/// back does so between neighbours.
+const REACH: usize = 4096;
+const OWN_REACH: usize = 64;
+
+/// Faults during which every broker stays the process that it was.
+fn leaves_brokers_up(fault: &str) -> bool {
+    const SLOW: [&str; 12] = [
+        "delay-watermark",
+        "one-way",
+        "latency",
+        "reorder",
+        "loss",
+        "bandwidth",
+        "trickle",
+        "reset",
+        "half-open",
+        "cpu",
+        "memory",
+        "slow-disk",
+    ];
+    let words = [
+        "partition",
+        "pause",
+        "clock",
+        "client",
+        "response",
+        "request",
+    ];
+    SLOW.contains(&fault) || words.iter().any(|word| fault.contains(word))
+}
+
+/// When a broker may have become another incarnation.
+struct Restarts {
+    /// Steps of faults, ascending.
+    moments: Vec<(u32, Aim)>,
+    /// Phases, and faults until they are known to have taken effect: several brokers may have been
+    /// restarted by then.
+    stretches: Vec<(u32, u32, Aim)>,
+}
+
+/// The brokers that were meant; all of them, where nobody says.
+#[derive(Clone)]
+struct Aim(Option<Vec<i64>>);
+
+impl Aim {
+    fn of(step: &NemesisStep) -> Aim {
+        // Others may hit more than they were aimed at: a chase goes on to the next leaders.
+        let precise = ["kill", "pause"].contains(&step.fault.as_str());
+        let targets = step.targets.as_array();
+        let targets = targets.filter(|all| precise && !all.is_empty());
+        Aim(targets.and_then(|all| all.iter().map(Json::as_i64).collect()))
+    }
+
+    fn may_be(&self, broker: Option<i64>) -> bool {
+        let meant = self.0.as_ref().zip(broker);
+        meant.is_none_or(|(all, broker)| all.contains(&broker))
+    }
+}
+
+impl Restarts {
+    fn of(history: &History) -> Self {
+        let steps = history.nemesis.iter();
+        let steps = steps.filter(|step| !leaves_brokers_up(&step.fault));
+        let moments = steps.clone().map(|step| (step.at.seq, Aim::of(step)));
+        let mut moments: Vec<_> = moments.collect();
+        moments.sort_by_key(|&(at, _)| at);
+        let mut begun = FxHashMap::default();
+        let mut stretches: Vec<_> = history
+            .restarts()
+            .map(|(from, to)| (from, to.unwrap_or(u32::MAX), Aim(None)))
+            .collect();
+        for step in steps {
+            let fault = (&step.fault, &step.id);
+            if step.step == Step::Asked {
+                begun.insert(fault, step.at.seq);
+            } else if let Some(asked) = begun.remove(&fault) {
+                stretches.push((asked, step.at.seq, Aim::of(step)));
+            }
+        }
+        Self { moments, stretches }
+    }
+
+    fn any_between(&self, earlier: &Answer, later: &Answer) -> bool {
+        let (from, to) = (earlier.invoked, later.completed);
+        let broker = later.sample.asked;
+        let next = self.moments.partition_point(|&(moment, _)| moment < from);
+        let between = self.moments[next..].iter();
+        let mut between = between.take_while(|&&(moment, _)| moment <= to);
+        let mut stretches = self.stretches.iter();
+        between.any(|(_, aim)| aim.may_be(broker))
+            || stretches.any(|(begin, end, aim)| *begin <= to && *end >= from && aim.may_be(broker))
+    }
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    regression_holds(raw, finding, |sample| sample.epoch)
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    let key = is("key");
+    format!(
+        "broker {} went back from leader epoch {} of {key} to {} ({}).",
+        is("asked"),
+        is("from"),
+        is("to"),
+        operations_of(witness)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{names, own};
+
+    #[test]
+    fn one_broker_goes_back() {
+        let findings = own("
+            sample x hw=1 epoch=4 asked=1
+            sample x hw=1 epoch=3 asked=1
+        ");
+        let found = &findings.get(Kind::EpochRegression).expect("found").listed[0].details;
+        assert_eq!(
+            (&found["from"], &found["to"], &found["asked"]),
+            (&json!(4), &json!(3), &json!(1))
+        );
+    }
+
+    #[test]
+    fn another_broker_or_another_incarnation_may() {
+        let findings = own(r#"
+            sample x hw=1 epoch=4 asked=1
+            sample x hw=1 epoch=2 asked=2
+            {"process":"nemesis","type":"info","f":"kill","value":{"fault":"kill","id":"1","step":"effective","targets":[1]}}
+            sample x hw=1 epoch=3 asked=1
+        "#);
+        assert!(names(&findings).is_empty(), "{:?}", names(&findings));
+    }
+}

@@ -1,0 +1,92 @@
+//! `future-read`: a read shows an element that its own transaction appends only later.
+//!
+//! Judged for transactions that ended ok; the first such read of each is reported.
+
+use checker_history::{Op, Run, RunKind};
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, InLists, ListContext, ListSearch};
+use crate::findings::{Finding, Findings};
+use crate::kind::Kind;
+use crate::list_append::detail::{detail, element};
+use crate::list_append::index::Lists;
+use crate::lookup::lists::named_read;
+use crate::lookup::{Claim, Lookup, claim};
+use crate::wording::{field, micro_op};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "future-read",
+    title: "Reads of the future",
+    meaning: "A transaction read what it wrote only later.",
+    cause: "Operations of a transaction are reordered.",
+    sketch: "T1 reads [1]  ·  T1 appends 1",
+    rank: 430,
+    describe: Some(describe),
+    hint: None,
+    logs: None,
+    lists: Some(InLists {
+        under_every_model: None,
+        search: ListSearch::Alone(find),
+        recheck,
+    }),
+};
+
+fn find(context: &ListContext, findings: &mut Findings) {
+    let lists = context.lists;
+    for &id in context.revisiting {
+        let op = lists.history.op(id);
+        if let Some((run, number)) = future(lists, op) {
+            findings.add(Kind::FutureRead, run.key, || {
+                detail(lists, id, &run)
+                    .json("element", element(lists, run.key, number))
+                    .finish()
+            });
+        }
+    }
+}
+
+fn future(lists: &Lists, op: &Op) -> Option<(Run, u32)> {
+    let runs = lists.history.runs(op);
+    runs.iter()
+        .enumerate()
+        .filter(|(_, run)| run.kind == RunKind::Append)
+        .find_map(|(at, append)| {
+            let number = lists.appended(append);
+            let earlier = runs[..at].iter();
+            let read = earlier
+                .filter(|run| run.kind == RunKind::Read && run.key == append.key)
+                .find(|run| lists.numbers(run).contains(&number))?;
+            Some((*read, number))
+        })
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let read = named_read(raw, finding)?;
+    claim(
+        read.shows_element() && read.element_is_of(raw, read.op),
+        "it read what it appends",
+    )
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    format!(
+        "operation {} read {}, which it appended only later: {}.",
+        is("op"),
+        is("element"),
+        micro_op(witness)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::list_append::testing::found;
+
+    #[test]
+    fn a_read_sees_what_the_transaction_appends_later() {
+        assert_eq!(
+            found(r#"ok [["r","x",[1]],["append","x",1]]"#)["future-read"],
+            1
+        );
+    }
+}

@@ -1,0 +1,39 @@
+//! `G0`, write cycle (Adya, 1999): a cycle of ww edges.
+//!
+//! With `-process` the cycle takes the order of one process, too, with `-realtime` that of real
+//! time. All classes of cycles are found by one search, in one graph: [`crate::cycles`].
+
+use crate::definition::{Anomaly, Counted, InLists, InLogs, ListSearch, Picture, Search, Tag};
+use crate::lookup::cycles::{of_lists, of_logs};
+use crate::promise::{Allowed, rule, source};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "G0",
+    title: "Write cycles",
+    meaning: "Transactions' writes interleave: each precedes the other somewhere.",
+    cause: "Writes of transactions are not isolated; Kafka does not promise that they are.",
+    sketch: "T1 < T2 on x  ·  T2 < T1 on y",
+    rank: 360,
+    describe: None,
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: Some(InLists {
+        under_every_model: None,
+        search: ListSearch::Cycles,
+        recheck: of_lists,
+    }),
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(Allowed::Always, "writes are not isolated", source::REDPANDA),
+    exceptions: &[],
+    guarantee: None,
+    tags: &[Tag::Jepsen],
+    counted: Counted::Cycles,
+    picture: Picture::Offsets,
+    search: Search::Cycles,
+    recheck: of_logs,
+};
+
+pub(super) const PROCESS: Anomaly = ANOMALY.variant("G0-process");
+pub(super) const REALTIME: Anomaly = ANOMALY.variant("G0-realtime");

@@ -1,0 +1,258 @@
+//! `G1a`, aborted read: an ok poll returned a message whose send certainly failed.
+//!
+//! (Adya, 2000.) A send that failed did not happen. In our own dialect a value that was sent twice
+//! proves nothing: the other send may have happened (`non-unique-write`).
+//!
+//! Of lists: an ok transaction read an element that a failed one appended.
+
+use checker_history::{History, OpId, Outcome, RunKind};
+use rustc_hash::FxHashSet;
+use serde_json::{Map, Value as Json};
+
+use crate::definition::{
+    Anomaly, Context, Counted, InLists, InLogs, ListContext, ListSearch, Picture, Search, Tag,
+};
+use crate::evidence::presence::by_transaction;
+use crate::facts::{Dialect, Message, NONE};
+use crate::findings::{About, Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::list_append::detail::{detail, element};
+use crate::list_append::index::Lists;
+use crate::lookup::lists::named_read;
+use crate::lookup::logs::among;
+use crate::lookup::{Claim, Lookup, claim};
+use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
+use crate::wording::{field, has, message, micro_op};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "G1a",
+    title: "Aborted reads",
+    meaning: "Something was read whose write had certainly failed.",
+    cause: "An aborted or refused write stayed visible.",
+    sketch: "send A fails  ·  read A",
+    rank: 90,
+    describe: Some(describe),
+    hint: Some(hint),
+    logs: Some(IN_LOGS),
+    lists: Some(InLists {
+        under_every_model: None,
+        search: ListSearch::Alone(find_in_lists),
+        recheck: recheck_in_lists,
+    }),
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::ReadUncommitted,
+        "what certainly was not written is not read",
+        "Adya 1999, G1a",
+    ),
+    exceptions: &[
+        rule(
+            Allowed::BeforeKip890,
+            "a delayed commit of an earlier transaction may commit a later one that is then \
+             aborted",
+            source::KIP_890,
+        )
+        .under(ProfileId::Txn),
+        rule(Allowed::Never, "no aborted reads", source::JEPSEN_KAFKA).under(ProfileId::Jepsen),
+    ],
+    guarantee: Some(Guarantee::Integrity),
+    tags: &[Tag::Jepsen, Tag::Grave],
+    counted: Counted::Each(
+        "message was delivered although its send had failed",
+        "messages were delivered although their sends had failed",
+    ),
+    picture: Picture::WrongMessage,
+    search: Search::Alone(find),
+    recheck,
+};
+
+/// Finds aborted reads.
+fn find(context: &Context, findings: &mut Findings) {
+    let facts = context.facts;
+    let aborted = |message: &Message| {
+        message.failed() && (message.sends == 1 || facts.dialect == Dialect::Jepsen)
+    };
+    let mut messages = facts.keys.iter().flat_map(|key| &key.messages);
+    if !messages.any(|message| aborted(message) && message.read_ok()) {
+        return;
+    }
+    for (id, op) in facts.data_ops().filter(|(_, op)| op.outcome == Outcome::Ok) {
+        for run in facts.history.runs_of(op, RunKind::Poll) {
+            for (_, number) in facts.messages_of(run).filter(|&(_, number)| number != NONE) {
+                let message = &facts.key(run.key).messages[number as usize];
+                if aborted(message) {
+                    let about = About::from(run.key).transactional(by_transaction(facts, message));
+                    findings.add(Kind::G1a, about, || {
+                        Details::new(facts.history)
+                            .key(run.key)
+                            .value(message.value)
+                            .op("writer", message.writer())
+                            .op("reader", Some(id))
+                            .finish()
+                    });
+                }
+            }
+        }
+    }
+}
+
+/// Finds reads of elements that a failed transaction appended.
+fn find_in_lists(context: &ListContext, findings: &mut Findings) {
+    let lists = context.lists;
+    let first_failed = context.first_failed;
+    // Every read begins the version order then, and no aborted element is in that.
+    if !context.contradicted.contains(&true) && first_failed.iter().all(|&at| at == NONE) {
+        return;
+    }
+    let aborted = aborted(lists);
+    for (id, op) in lists.committed() {
+        for run in lists.history.runs_of(op, RunKind::Read) {
+            let aborted = &aborted[run.key.at()];
+            // What shows only the beginning of the version order, before any aborted element, need
+            // not be looked through.
+            let clean =
+                aborted.is_empty() || run.len <= first_failed[run.key.at()] && lists.is_prefix(run);
+            for &number in lists.numbers(run).iter().filter(|_| !clean) {
+                if aborted[number as usize] != NONE {
+                    findings.add(Kind::G1a, run.key, || {
+                        detail(lists, id, run)
+                            .op("writer", Some(OpId(aborted[number as usize])))
+                            .json("element", element(lists, run.key, number))
+                            .finish()
+                    });
+                }
+            }
+        }
+    }
+}
+
+/// By key and element: the failed transaction that appended it, or [`NONE`]; empty where there is
+/// none.
+fn aborted(lists: &Lists) -> Vec<Vec<u32>> {
+    let mut aborted: Vec<Vec<u32>> = vec![Vec::new(); lists.keys.len()];
+    for (id, op) in lists.txns().filter(|(_, op)| op.outcome == Outcome::Fail) {
+        for run in lists.history.runs_of(op, RunKind::Append) {
+            let of_key = &mut aborted[run.key.at()];
+            of_key.resize(lists.key(run.key).elements.len(), NONE);
+            of_key[lists.appended(run) as usize] = id.0;
+        }
+    }
+    aborted
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let seen = raw.message(finding)?;
+    let failed = seen
+        .sends
+        .iter()
+        .any(|&(id, _)| raw.history.op(id).outcome == Outcome::Fail);
+    claim(failed, "a send of it failed")?;
+    let reader = raw.op(finding, "reader");
+    claim(
+        reader.is_some_and(|op| op.outcome == Outcome::Ok),
+        "the reader ended ok",
+    )?;
+    claim(among(raw, reader, &seen.polls), "the reader was given it")
+}
+
+fn recheck_in_lists(raw: &Lookup, finding: &Finding) -> Claim {
+    let read = named_read(raw, finding)?;
+    let writer = raw.op(finding, "writer").ok_or("somebody appended it")?;
+    claim(
+        writer.outcome == Outcome::Fail && read.element_is_of(raw, writer),
+        "it was aborted",
+    )?;
+    claim(
+        read.shows_element() && read.op.outcome == Outcome::Ok,
+        "and read",
+    )
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    if has(witness, "element") {
+        return format!(
+            "Operation {} read {}, which operation {} appended before it aborted: {}.",
+            is("op"),
+            is("element"),
+            is("writer"),
+            micro_op(witness)
+        );
+    }
+    format!(
+        "Operation {} read {}, which operation {} certainly failed to write.",
+        is("reader"),
+        message(witness),
+        is("writer")
+    )
+}
+
+/// Parts of errors, by their letters alone, after which nobody knows whether a message was stored:
+/// no answer came, or one that brokers give for what they have stored, too.
+const LEAVE_OPEN: [&str; 12] = [
+    "timedout",
+    "timeout",
+    "afterappend",
+    "networkexception",
+    "disconnect",
+    "transport",
+    "connectionreset",
+    "brokenpipe",
+    "unknownserver",
+    "notleader",
+    "storageerror",
+    "destroybroker",
+];
+
+/// A send that is said to have failed, by an error that does not prove it.
+fn hint(history: &History, details: &[&Map<String, Json>]) -> Option<String> {
+    let writers = details.iter().filter_map(|one| one.get("writer")?.as_i64());
+    let writers: FxHashSet<i64> = writers.collect();
+    let failed = history.ops().iter();
+    let mut failed = failed.filter(|op| op.outcome == Outcome::Fail && writers.contains(&op.index));
+    failed.find_map(|op| {
+        let error = history.detail(op)?.error.as_ref()?;
+        let text = error.get("code").unwrap_or(error).to_string();
+        let letters = text.chars().filter(char::is_ascii_alphabetic);
+        let letters = letters.collect::<String>().to_lowercase();
+        let open = LEAVE_OPEN.iter().any(|part| letters.contains(part));
+        open.then(|| {
+            let error: String = text.trim_matches('"').chars().take(80).collect();
+            format!(
+                "`G1a`: operation {} is called failed, but {error} leaves open whether it happened. \
+                 Unless its client knew more, write `info`, not `fail`.",
+                op.index
+            )
+        })
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{names, own};
+
+    #[test]
+    fn a_failed_send_was_read() {
+        let findings = own("
+            0 fail send x=1
+            1 ok poll x:1@0
+        ");
+        let found = &findings.get(Kind::G1a).expect("found").listed[0].details;
+        assert_eq!((&found["writer"], &found["reader"]), (&json!(1), &json!(3)));
+    }
+
+    #[test]
+    fn reading_what_may_have_happened_is_fine() {
+        let findings = own("
+            0 info send x=1
+            1 ok poll x:1@0
+            2 fail send x=2
+        ");
+        assert!(names(&findings).is_empty());
+    }
+}

@@ -1,0 +1,114 @@
+//! `G1b`, intermediate read (Adya, 1999).
+//!
+//! An ok transaction read a list whose last element was appended by another transaction which went
+//! on to append to the same list: a state that existed only in the middle of that transaction.
+
+use checker_history::RunKind;
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, InLists, ListContext, ListSearch};
+use crate::findings::{Finding, Findings};
+use crate::kind::Kind;
+use crate::list_append::detail::{detail, element};
+use crate::lookup::lists::{appends, named_read};
+use crate::lookup::{Claim, Lookup, claim};
+use crate::wording::{field, micro_op};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "G1b",
+    title: "Intermediate reads",
+    meaning: "A transaction read a state from the middle of another.",
+    cause: "Open transactions are visible.",
+    sketch: "T1 writes 1 2  ·  T2 reads 1",
+    rank: 370,
+    describe: Some(describe),
+    hint: None,
+    logs: None,
+    lists: Some(InLists {
+        under_every_model: None,
+        search: ListSearch::Alone(find),
+        recheck,
+    }),
+};
+
+fn find(context: &ListContext, findings: &mut Findings) {
+    let lists = context.lists;
+    for (id, op) in lists.committed() {
+        for run in lists.history.runs_of(op, RunKind::Read) {
+            let key = lists.key(run.key);
+            let Some(&last) = lists.numbers(run).last() else {
+                continue;
+            };
+            let last_element = &key.elements[last as usize];
+            if last_element.intermediate && last_element.writer != id.0 {
+                findings.add(Kind::G1b, run.key, || {
+                    detail(lists, id, run)
+                        .op("writer", last_element.writer())
+                        .json("element", element(lists, run.key, last))
+                        .finish()
+                });
+            }
+        }
+    }
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let read = named_read(raw, finding)?;
+    let writer = raw.op(finding, "writer").ok_or("somebody appended it")?;
+    let of_key = raw
+        .history
+        .runs(writer)
+        .iter()
+        .filter(|run| appends(raw, run, read.key));
+    claim(
+        read.element_is_of(raw, writer) && of_key.count() > 1,
+        "its writer appended more than that",
+    )?;
+    claim(read.shows_element(), "it was read")
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    format!(
+        "operation {} read {} as the last element, after which its writer, operation {}, \
+         appended more: {}.",
+        is("op"),
+        is("element"),
+        is("writer"),
+        micro_op(witness)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::list_append::testing::{found, names};
+
+    #[test]
+    fn aborted_and_intermediate_reads() {
+        let found = found(
+            r#"
+            fail [["append","x",1]]
+            ok [["r","x",[1]]]
+            ok [["append","y",1],["append","y",2]]
+            ok [["r","y",[1]]]
+        "#,
+        );
+        assert_eq!((found["G1a"], found["G1b"]), (1, 1));
+    }
+
+    #[test]
+    fn reading_final_and_own_states_is_fine() {
+        let names = names(
+            r#"
+            ok [["append","y",1],["r","y",[1]],["append","y",2]]
+            ok [["r","y",[1,2]]]
+            info [["append","x",1]]
+            ok [["r","x",[1]]]
+        "#,
+        );
+        assert!(
+            names.iter().all(|name| !name.starts_with("G1")),
+            "{names:?}"
+        );
+    }
+}

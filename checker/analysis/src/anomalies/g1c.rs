@@ -1,0 +1,59 @@
+//! `G1c`, circular flow of information (Adya, 1999): a cycle of ww and wr edges with at least one
+//! wr edge.
+//!
+//! With `-process` the cycle takes the order of one process, too, with `-realtime` that of real
+//! time. All classes of cycles are found by one search, in one graph: [`crate::cycles`].
+
+use crate::definition::{Anomaly, Counted, InLists, InLogs, ListSearch, Picture, Search, Tag};
+use crate::lookup::cycles::{of_lists, of_logs};
+use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "G1c",
+    title: "Circular flow of information",
+    meaning: "Transactions read from each other in a circle.",
+    cause: "Open transactions are visible.",
+    sketch: "T1 reads T2  ·  T2 reads T1",
+    rank: 380,
+    describe: None,
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: Some(InLists {
+        under_every_model: None,
+        search: ListSearch::Cycles,
+        recheck: of_lists,
+    }),
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::NotIsolated,
+        "information flows in a circle only by writes, which are not isolated",
+        source::G1C,
+    ),
+    exceptions: &[rule(
+        Allowed::WriteDependencies,
+        "normal once write dependencies are drawn",
+        source::JEPSEN_KAFKA,
+    )
+    .under(ProfileId::Jepsen)],
+    guarantee: Some(Guarantee::TransactionsAndGroups),
+    tags: &[Tag::Jepsen],
+    counted: Counted::Cycles,
+    picture: Picture::Offsets,
+    search: Search::Cycles,
+    recheck: of_logs,
+};
+
+pub(super) const PROCESS: Anomaly = ANOMALY.variant("G1c-process");
+pub(super) const REALTIME: Anomaly = Anomaly {
+    logs: Some(InLogs {
+        promise: rule(
+            Allowed::NotIsolated,
+            "information flows back in time only by writes, which are not isolated",
+            source::G1C,
+        ),
+        ..IN_LOGS
+    }),
+    ..ANOMALY.variant("G1c-realtime")
+};

@@ -1,0 +1,50 @@
+//! `G-nonadjacent-item`: a cycle with several rw edges, never two in a row.
+//!
+//! With `-process` the cycle takes the order of one process, too, with `-realtime` that of real
+//! time. All classes of cycles are found by one search, in one graph: [`crate::cycles`].
+
+use crate::definition::{Anomaly, Counted, InLists, InLogs, ListSearch, Picture, Search, Tag};
+use crate::lookup::cycles::{of_lists, of_logs};
+use crate::promise::{Allowed, rule, source};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "G-nonadjacent-item",
+    title: "Long fork",
+    meaning: "Transactions saw each other's writes in orders that no one state of the lists \
+              explains.",
+    cause: "Snapshots are not of one moment.",
+    sketch: "T1 misses T2  ·  T3 misses T4",
+    rank: 400,
+    describe: None,
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: Some(InLists {
+        under_every_model: None,
+        search: ListSearch::Cycles,
+        recheck: of_lists,
+    }),
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::UnlessStrictReads,
+        "polls are no snapshots",
+        source::REDPANDA,
+    ),
+    exceptions: &[],
+    guarantee: None,
+    tags: &[Tag::Jepsen],
+    counted: Counted::Cycles,
+    picture: Picture::Offsets,
+    search: Search::Cycles,
+    recheck: of_logs,
+};
+
+pub(super) const PROCESS: Anomaly = Anomaly {
+    logs: None,
+    ..ANOMALY.variant("G-nonadjacent-item-process")
+};
+pub(super) const REALTIME: Anomaly = Anomaly {
+    logs: None,
+    ..ANOMALY.variant("G-nonadjacent-item-realtime")
+};

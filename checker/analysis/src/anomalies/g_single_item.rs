@@ -1,0 +1,28 @@
+//! `G-single-item` (Adya, 1999): a cycle with exactly one rw edge. Of polls it is called
+//! `read-skew`.
+//!
+//! With `-process` the cycle takes the order of one process, too, with `-realtime` that of real
+//! time. All classes of cycles are found by one search, in one graph: [`crate::cycles`].
+
+use crate::definition::{Anomaly, InLists, ListSearch};
+use crate::lookup::cycles::of_lists;
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "G-single-item",
+    title: "Read skew",
+    meaning: "A transaction saw one write of another and missed an earlier one.",
+    cause: "Reads are no snapshot.",
+    sketch: "T1 sees y, not x, of T2",
+    rank: 390,
+    describe: None,
+    hint: None,
+    logs: None,
+    lists: Some(InLists {
+        under_every_model: None,
+        search: ListSearch::Cycles,
+        recheck: of_lists,
+    }),
+};
+
+pub(super) const PROCESS: Anomaly = ANOMALY.variant("G-single-item-process");
+pub(super) const REALTIME: Anomaly = ANOMALY.variant("G-single-item-realtime");

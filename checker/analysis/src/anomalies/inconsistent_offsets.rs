@@ -1,0 +1,178 @@
+//! `inconsistent-offsets`: one offset of a key holds two or more different messages.
+//!
+//! Polls of any outcome count: a consumer must never be handed unsafe data, whether or not its own
+//! transaction commits. Two acknowledgements with one offset count before anything is read.
+
+use checker_history::History;
+use serde_json::{Map, Value as Json};
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::facts::Message;
+use crate::findings::{About, Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::logs::stands_at;
+use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
+use crate::wording::field;
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "inconsistent-offsets",
+    title: "Two messages at one offset",
+    meaning: "Different messages were seen at the same offset of the same partition.",
+    cause: "Two leaders wrote the same offsets, a replica kept records that it should have \
+            truncated, or a consumer was given records above the high watermark: look who saw \
+            which.",
+    sketch: "offset 7: A  ·  offset 7: B",
+    rank: 40,
+    describe: Some(describe),
+    hint: Some(hint),
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "an offset holds one message, for everybody and for ever",
+        source::KIP_101,
+    ),
+    exceptions: &[
+        rule(
+            Allowed::LeaderChangedUnread,
+            "a lost message's offset is given out again",
+            source::ACKS,
+        )
+        .under(ProfileId::Acks1),
+        rule(
+            Allowed::LeaderChangedUnread,
+            "a lost message's offset is given out again",
+            source::ACKS,
+        )
+        .under(ProfileId::AtMostOnce),
+        rule(
+            Allowed::LeaderChanged,
+            "a lost message's offset is given out again",
+            source::KIP_966,
+        )
+        .under(ProfileId::OneCopy),
+    ],
+    guarantee: Some(Guarantee::UniqueOffsets),
+    tags: &[Tag::Jepsen, Tag::Grave],
+    counted: Counted::Each(
+        "offset held two different messages",
+        "offsets held two different messages each",
+    ),
+    picture: Picture::Offsets,
+    search: Search::Alone(find),
+    recheck,
+};
+
+/// Finds inconsistent offsets.
+fn find(context: &Context, findings: &mut Findings) {
+    let facts = context.facts;
+    let table = facts.history.values();
+    for key in &facts.keys {
+        for conflict in key.log.conflicts.chunk_by(|a, b| a.0 == b.0) {
+            let index = conflict[0].0;
+            let others = conflict.iter().map(|&(_, number)| number);
+            let numbers = std::iter::once(key.log.order[index as usize]).chain(others);
+            let messages = numbers.map(|number| &key.messages[number as usize]);
+            let mut values: Vec<_> = messages.clone().map(|message| message.value).collect();
+            values.sort_by(|&a, &b| table.compare(a, b));
+            // What was delivered had been replicated: no new leader gives its place to another.
+            // (One that was sent again may have been delivered from another place.)
+            let here =
+                |message: &&Message| message.read() && key.first(message) == key.last(message);
+            let delivered = messages.clone().filter(here).count();
+            let stored = messages.filter_map(|message| Some(facts.history.op(message.writer()?)));
+            let stored = stored.map(|writer| writer.completed.seq).min();
+            let about = About::message(key.key, delivered > 1).stored(stored.unwrap_or(u32::MAX));
+            findings.add(Kind::InconsistentOffsets, about, || {
+                Details::new(facts.history)
+                    .key(key.key)
+                    .json("offset", key.log.offsets.at(index))
+                    .json("index", index)
+                    .values("values", values)
+                    .finish()
+            });
+        }
+    }
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let offset = integer(finding, "offset").ok_or("it has an offset")?;
+    let values = finding.details["values"]
+        .as_array()
+        .ok_or("it has values")?;
+    let seen = values.iter().map(|value| {
+        let value = raw.history.values().find(value)?;
+        raw.seen.get(&(finding.key?, value))
+    });
+    let all = seen
+        .collect::<Option<Vec<_>>>()
+        .ok_or("its values are in the history")?;
+    claim(all.len() > 1, "there are several of them")?;
+    claim(
+        all.into_iter().all(|seen| stands_at(seen, offset)),
+        "each was seen there",
+    )
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    let key = is("key");
+    format!(
+        "Offset {} of {key} holds different messages: {}.",
+        is("offset"),
+        is("values")
+    )
+}
+
+/// Two logs, one after the other, under one key.
+fn hint(history: &History, details: &[&Map<String, Json>]) -> Option<String> {
+    let mut functions = history.unknown_functions.keys();
+    let told = functions.any(|name| name.contains("topic"));
+    let from_the_start = || {
+        details
+            .iter()
+            .any(|one| one.get("offset") == Some(&0.into()))
+    };
+    (told || from_the_start()).then(|| {
+        "`inconsistent-offsets`: a topic that was deleted and made again is another log. If that was \
+         done here, give its partitions new keys from then on."
+            .to_owned()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{names, own};
+
+    #[test]
+    fn two_acknowledgements_of_one_offset() {
+        let findings = own("
+            0 ok send x=5@3
+            1 info send x=4@3 x=6
+        ");
+        let found = &findings
+            .get(Kind::InconsistentOffsets)
+            .expect("found")
+            .listed[0]
+            .details;
+        assert_eq!((&found["offset"], &found["index"]), (&json!(3), &json!(0)));
+        assert_eq!(found["values"], json!([4, 5]));
+    }
+
+    #[test]
+    fn an_offset_of_a_message_that_was_not_acknowledged_claims_nothing() {
+        let findings = own("
+            0 ok send x=1@0
+            1 info txn x=2@0
+            2 ok poll x:1@0
+        ");
+        assert!(names(&findings).is_empty(), "{:?}", names(&findings));
+    }
+}

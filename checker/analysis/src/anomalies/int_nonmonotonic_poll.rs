@@ -1,0 +1,108 @@
+//! `int-nonmonotonic-poll`: one operation's polls went back.
+//!
+//! As `int-poll-skip`, but the later message stands at or before the earlier one; reading one
+//! message twice is a step of zero.
+
+use checker_history::RunKind;
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::rebalances::Rebalances;
+use crate::evidence::steps::Steps;
+use crate::findings::{Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::logs::step_holds;
+use crate::lookup::{Claim, Lookup};
+use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
+use crate::wording::{field, operations_of, pair};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "int-nonmonotonic-poll",
+    title: "Reads that go back within one poll",
+    meaning: "Within one poll messages came out of order, or twice.",
+    cause: "Batches are delivered out of order.",
+    sketch: "poll 7 9 8",
+    rank: 270,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "one poll returns records in the log's order",
+        source::DESIGN,
+    ),
+    exceptions: &[rule(
+        Allowed::LeaderChanged,
+        "a consumer whose position is gone begins anew",
+        source::KIP_966,
+    )
+    .under(ProfileId::OneCopy)],
+    guarantee: Some(Guarantee::Order),
+    tags: &[Tag::Jepsen],
+    counted: Counted::Each(
+        "time a poll returned messages out of order",
+        "times a poll returned messages out of order",
+    ),
+    picture: Picture::Offsets,
+    search: Search::Steps(find),
+    recheck,
+};
+
+/// Finds them among the steps.
+fn find(context: &Context, steps: &Steps, _: &Rebalances, findings: &mut Findings) {
+    let facts = context.facts;
+    for step in steps.within_polls.iter().filter(|step| step.delta() < 1) {
+        findings.add(Kind::IntNonmonotonicPoll, step.key, || step.within(facts));
+    }
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    step_holds(raw, finding, RunKind::Poll, |delta| delta < 1)
+}
+
+fn describe(witness: &Json) -> String {
+    let key = field(witness, "key");
+    format!(
+        "On {key}, a consumer went from message {} ({}).",
+        pair(witness, "values", "to"),
+        operations_of(witness)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{names, own};
+
+    #[test]
+    fn one_poll_goes_back() {
+        let findings = own("
+            0 ok send x=1@0 x=2@1
+            1 ok poll x:2@1,1@0
+        ");
+        let found = &findings
+            .get(Kind::IntNonmonotonicPoll)
+            .expect("found")
+            .listed[0]
+            .details;
+        assert_eq!(
+            (&found["delta"], &found["values"]),
+            (&json!(-1), &json!([2, 1]))
+        );
+    }
+
+    #[test]
+    fn other_keys_do_not_matter() {
+        let findings = own("
+            0 ok send x=1@0 x=2@1 y=1@0
+            1 ok poll x:1@0,2@1 y:1@0
+        ");
+        assert!(names(&findings).is_empty(), "{:?}", names(&findings));
+    }
+}

@@ -1,0 +1,120 @@
+//! `int-nonmonotonic-send`: one operation's sends stand in the log in another order.
+//!
+//! Within one completion of any type, two consecutive sends to a key stand in the log the other
+//! way round (or at one offset).
+
+use checker_history::RunKind;
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::rebalances::Rebalances;
+use crate::evidence::steps::Steps;
+use crate::findings::{Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::logs::step_holds;
+use crate::lookup::{Claim, Lookup};
+use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
+use crate::wording::{field, operations_of, pair};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "int-nonmonotonic-send",
+    title: "Writes out of order within one batch",
+    meaning: "Within one operation a later message got a lower offset.",
+    cause: "Messages were reordered on their way.",
+    sketch: "sent at 5 7 6",
+    rank: 310,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::NotIdempotent,
+        "a batch's messages stand in the order in which they were sent",
+        source::IN_FLIGHT,
+    ),
+    exceptions: &[
+        rule(
+            Allowed::NotIdempotent,
+            "without sequence numbers an earlier message may be sent again behind later ones",
+            source::IN_FLIGHT,
+        )
+        .under(ProfileId::Acks1),
+        rule(
+            Allowed::LeaderChanged,
+            "an earlier message's place may be lost, and a later one's be before it",
+            source::KIP_966,
+        )
+        .under(ProfileId::OneCopy),
+        rule(
+            Allowed::Never,
+            "an operation's messages stand in the order in which they were sent",
+            source::JEPSEN_KAFKA,
+        )
+        .under(ProfileId::Jepsen),
+    ],
+    guarantee: Some(Guarantee::Order),
+    tags: &[Tag::Jepsen, Tag::Grave],
+    counted: Counted::Each(
+        "time the messages of one batch were stored out of order",
+        "times the messages of one batch were stored out of order",
+    ),
+    picture: Picture::Offsets,
+    search: Search::Steps(find),
+    recheck,
+};
+
+/// Finds them among the steps.
+fn find(context: &Context, steps: &Steps, _: &Rebalances, findings: &mut Findings) {
+    let facts = context.facts;
+    for step in steps.within_sends.iter().filter(|step| step.delta() < 1) {
+        findings.add(Kind::IntNonmonotonicSend, step.key, || step.within(facts));
+    }
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    step_holds(raw, finding, RunKind::Send, |delta| delta < 1)
+}
+
+fn describe(witness: &Json) -> String {
+    let key = field(witness, "key");
+    format!(
+        "On {key}, a producer's messages {} got offsets in the wrong order ({}).",
+        pair(witness, "values", "and"),
+        operations_of(witness)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{names, own};
+
+    #[test]
+    fn the_second_message_stands_first() {
+        let findings = own("0 ok send x=1@1 x=2@0");
+        let found = &findings
+            .get(Kind::IntNonmonotonicSend)
+            .expect("found")
+            .listed[0]
+            .details;
+        assert_eq!(
+            (&found["delta"], &found["values"]),
+            (&json!(-1), &json!([1, 2]))
+        );
+        assert_eq!(found["op"], json!(1));
+    }
+
+    #[test]
+    fn in_order_with_other_keys_between() {
+        let findings = own("
+            0 ok send x=1@0 y=1@0 x=2@1
+            1 ok poll x:1@0,2@1 y:1@0
+        ");
+        assert!(names(&findings).is_empty(), "{:?}", names(&findings));
+    }
+}

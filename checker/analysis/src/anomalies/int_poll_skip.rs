@@ -1,0 +1,109 @@
+//! `int-poll-skip`: one operation's polls passed over messages.
+//!
+//! Within one operation of any type, two consecutive messages of a key, over all its polls, stand
+//! more than one index apart. Not judged for keys that were rebalanced meanwhile.
+
+use checker_history::RunKind;
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::rebalances::Rebalances;
+use crate::evidence::steps::Steps;
+use crate::findings::{Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::logs::step_holds;
+use crate::lookup::{Claim, Lookup};
+use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
+use crate::wording::{field, operations_of, some};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "int-poll-skip",
+    title: "Reads that skip within one poll",
+    meaning: "Within one poll messages that exist were jumped over.",
+    cause: "A batch was left out of the answer.",
+    sketch: "poll 5 6 9",
+    rank: 290,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "one poll returns a contiguous piece of the log",
+        source::DESIGN,
+    ),
+    exceptions: &[rule(
+        Allowed::LeaderChanged,
+        "a consumer's position may lie behind what took the place of the lost",
+        source::KIP_966,
+    )
+    .under(ProfileId::OneCopy)],
+    guarantee: Some(Guarantee::Order),
+    tags: &[Tag::Jepsen, Tag::Compaction],
+    counted: Counted::Each(
+        "time a poll left out messages between others",
+        "times a poll left out messages between others",
+    ),
+    picture: Picture::Offsets,
+    search: Search::Steps(find),
+    recheck,
+};
+
+/// Finds them among the steps.
+fn find(context: &Context, steps: &Steps, _: &Rebalances, findings: &mut Findings) {
+    let facts = context.facts;
+    for step in steps.within_polls.iter().filter(|step| step.delta() > 1) {
+        findings.add(Kind::IntPollSkip, step.key, || step.within(facts));
+    }
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    step_holds(raw, finding, RunKind::Poll, |delta| delta > 1)
+}
+
+fn describe(witness: &Json) -> String {
+    let key = field(witness, "key");
+    format!(
+        "On {key}, a consumer skipped {} ({}).",
+        some(witness, "skipped", "messages"),
+        operations_of(witness)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{names, own};
+
+    #[test]
+    fn one_poll_skips_a_message() {
+        let findings = own("
+            0 ok send x=1@0 x=2@1 x=3@2
+            1 ok poll x:1@0,3@2
+        ");
+        let found = &findings.get(Kind::IntPollSkip).expect("found").listed[0].details;
+        assert_eq!(
+            (&found["delta"], &found["skipped"]),
+            (&json!(2), &json!([2]))
+        );
+        assert_eq!(
+            (&found["values"], &found["op"]),
+            (&json!([1, 3]), &json!(3))
+        );
+    }
+
+    #[test]
+    fn a_rebalance_explains_it() {
+        let findings = own(r#"
+            0 ok send x=1@0 x=2@1 x=3@2
+            {"process":1,"type":"ok","f":"poll","value":[["poll",{"x":[[0,1],[2,3]]}]],"rebalance-log":[{"keys":["x"]}]}
+            2 ok poll x:1@0,2@1 | x:3@2
+        "#);
+        assert!(names(&findings).is_empty(), "{:?}", names(&findings));
+    }
+}

@@ -1,0 +1,107 @@
+//! `int-send-skip`: others' messages stand between one operation's sends.
+//!
+//! Within one completion of any type, two consecutive sends to a key stand more than one index
+//! apart. Kafka does not isolate writes, so every profile allows it; it is reported because it
+//! shows how much the producers interleaved.
+
+use checker_history::RunKind;
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::rebalances::Rebalances;
+use crate::evidence::steps::Steps;
+use crate::findings::{Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::logs::step_holds;
+use crate::lookup::{Claim, Lookup};
+use crate::promise::{Allowed, rule, source};
+use crate::wording::{field, operations_of, pair, some};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "int-send-skip",
+    title: "Interleaved writes",
+    meaning: "Between two messages of one operation lie messages of others. Kafka does not forbid \
+              it.",
+    cause: "Several producers write to one partition.",
+    sketch: "sent at 5 and 9",
+    rank: 320,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Always,
+        "writes are not isolated: other producers' messages may come between",
+        source::REDPANDA,
+    ),
+    exceptions: &[],
+    guarantee: None,
+    tags: &[Tag::Jepsen],
+    counted: Counted::Each(
+        "time other messages came between those of one batch",
+        "times other messages came between those of one batch",
+    ),
+    picture: Picture::Offsets,
+    search: Search::Steps(find),
+    recheck,
+};
+
+/// Finds them among the steps.
+fn find(context: &Context, steps: &Steps, _: &Rebalances, findings: &mut Findings) {
+    let facts = context.facts;
+    for step in steps.within_sends.iter().filter(|step| step.delta() > 1) {
+        findings.add(Kind::IntSendSkip, step.key, || step.within(facts));
+    }
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    step_holds(raw, finding, RunKind::Send, |delta| delta > 1)
+}
+
+fn describe(witness: &Json) -> String {
+    let key = field(witness, "key");
+    format!(
+        "On {key}, between messages {} of one operation stands {} ({}).",
+        pair(witness, "values", "and"),
+        some(witness, "skipped", "another one"),
+        operations_of(witness)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{names, own};
+
+    #[test]
+    fn another_producer_came_between() {
+        let findings = own("
+            0 ok send x=1@0 x=2@2
+            1 ok send x=3@1
+            2 ok poll x:1@0,3@1,2@2
+        ");
+        let found = &findings.get(Kind::IntSendSkip).expect("found").listed[0].details;
+        assert_eq!(
+            (&found["delta"], &found["skipped"]),
+            (&json!(2), &json!([3]))
+        );
+        assert_eq!(
+            (&found["values"], &found["op"]),
+            (&json!([1, 2]), &json!(1))
+        );
+    }
+
+    #[test]
+    fn a_gap_without_messages_is_none() {
+        let findings = own("
+            0 ok send x=1@0 x=2@2
+            1 ok poll x:1@0,2@2
+        ");
+        assert!(names(&findings).is_empty(), "{:?}", names(&findings));
+    }
+}

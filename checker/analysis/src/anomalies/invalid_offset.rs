@@ -1,0 +1,203 @@
+//! `invalid-offset`: an acknowledgement or a record carries an offset that cannot be.
+//!
+//! Negative, or absurd: further than 2^32 from every other offset of its key below it (four
+//! thousand million records that nobody saw), in a log that counts its records. Some count other
+//! things, such as nanoseconds: their offsets lie far apart everywhere, or begin at or beyond 2^53,
+//! where no count of records gets (one each nanosecond for a hundred days). Negative offsets stand
+//! in no log, so no other analysis sees them. With `acks=0` the Java client reports -1 for every
+//! message. (The spurious zero offsets of Bufstream 0.1.0 are `duplicate` and
+//! `inconsistent-offsets`.)
+
+use checker_history::{Acks, KeyId, Op, Outcome, Run, RunKind};
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
+use crate::facts::Offsets;
+use crate::findings::{Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::promise::{Allowed, Guarantee, rule, source};
+use crate::wording::{field, value};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "invalid-offset",
+    title: "Impossible offsets",
+    meaning: "An acknowledgement or a record had a negative or absurd offset.",
+    cause: "An error path answered with a default value.",
+    sketch: "ack at offset -1",
+    rank: 250,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "offsets count from 0 upwards, record by record",
+        source::DESIGN,
+    ),
+    exceptions: &[],
+    guarantee: Some(Guarantee::Integrity),
+    tags: &[],
+    counted: Counted::Each("offset cannot be real", "offsets cannot be real"),
+    picture: Picture::WrongMessage,
+    search: Search::Alone(find),
+    recheck,
+};
+
+/// The highest that a count of records gets.
+const COUNT_MAX: i64 = 1 << 53;
+const GAP_MAX: i64 = 1 << 32;
+
+/// Where most records lie so far apart, they are not what is counted.
+const APART: i64 = 1000;
+
+/// Finds offsets that cannot be.
+fn find(context: &Context, findings: &mut Findings) {
+    let facts = context.facts;
+    let limits: Vec<Option<i64>> = facts
+        .keys
+        .iter()
+        .map(|key| limit(&key.log.offsets))
+        .collect();
+    let unasked = facts.acks == Acks::Nobody;
+    let absurd = |key: KeyId, offset: i64| {
+        let told_nothing = unasked && offset == -1;
+        let absurd = limits[key.at()].is_some_and(|limit| offset >= limit);
+        (offset < 0 && !told_nothing) || absurd
+    };
+    let any = facts.history.keys().iter().any(|key| {
+        let records = facts.history.records.of_key(key).into_iter().flatten();
+        let mut known = records.filter_map(|record| record.offset());
+        known.any(|offset| absurd(key, offset))
+    });
+    if !any {
+        return; // Nearly always, and known without a walk through all operations.
+    }
+    for (id, op) in facts.data_ops() {
+        for run in facts.history.runs(op) {
+            let sent = run.kind == RunKind::Send;
+            if op.outcome == Outcome::Open || (!sent && run.kind != RunKind::Poll) {
+                continue;
+            }
+            for record in facts.history.records(run) {
+                let Some(offset) = record.offset().filter(|&offset| absurd(run.key, offset)) else {
+                    continue;
+                };
+                findings.add(Kind::InvalidOffset, run.key, || {
+                    Details::new(facts.history)
+                        .key(run.key)
+                        .value(record.value)
+                        .json("offset", offset)
+                        .op("op", Some(id))
+                        .finish()
+                });
+            }
+        }
+    }
+}
+
+/// The lowest offset that is absurd, given the offsets seen (ascending); none is where they count
+/// something else than records.
+fn limit(offsets: &Offsets) -> Option<i64> {
+    offsets.iter().next().filter(|&first| first < COUNT_MAX)?;
+    let pairs = || offsets.iter().zip(offsets.iter().skip(1));
+    let (_, behind) = pairs().find(|(before, offset)| offset - before > GAP_MAX)?;
+    let gaps = || pairs().map(|(before, offset)| offset - before);
+    let close = gaps().filter(|&gap| gap < APART).count();
+    let apart = gaps().filter(|gap| (APART..=GAP_MAX).contains(gap)).count();
+    (apart <= close).then_some(behind)
+}
+
+/// The offset stands in the operation, and is negative, absurd, or behind a gap that no log has.
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    const ABSURD: i64 = 1 << 53;
+    const GAP: i64 = 1 << 32;
+    let op = raw.op(finding, "op").ok_or("an operation has it")?;
+    let offset = integer(finding, "offset").ok_or("it has an offset")?;
+    claim(
+        offsets(raw, op, finding).any(|one| one == offset),
+        "the operation has that offset",
+    )?;
+    if !(0..ABSURD).contains(&offset) {
+        return Ok(());
+    }
+    // With what is only said to be in the log, or without.
+    let gap = |counts: fn(&&Op) -> bool| {
+        let ops = raw.history.ops().iter().filter(counts);
+        let told = ops.flat_map(|op| offsets(raw, op, finding));
+        let below = told.filter(|one| (0..=offset).contains(one));
+        let mut below: Vec<i64> = below.chain([offset]).collect();
+        below.sort_unstable();
+        below[0] == offset || below.windows(2).any(|pair| pair[1] - pair[0] > GAP)
+    };
+    let there = gap(|op| op.outcome == Outcome::Ok) || gap(|op| op.outcome != Outcome::Open);
+    claim(there, "there is a gap before it")
+}
+
+/// The offsets of a finding's key that an operation was told.
+fn offsets<'r>(raw: &'r Lookup, op: &'r Op, finding: &Finding) -> impl Iterator<Item = i64> + 'r {
+    let key = finding.key;
+    let of_key =
+        move |run: &&Run| Some(run.key) == key && matches!(run.kind, RunKind::Send | RunKind::Poll);
+    let runs = raw.history.runs(op).iter().filter(of_key);
+    let records = runs.flat_map(|run| raw.history.records(run));
+    records.filter_map(|record| record.offset())
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    let key = is("key");
+    format!(
+        "message {} of {key} has an offset that cannot be: {} (operation {}).",
+        value(witness),
+        is("offset"),
+        is("op")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{names, own};
+
+    #[test]
+    fn negative_and_absurd_offsets() {
+        let findings = own("
+            0 ok send x=1@-1 x=2@0 x=3@9223372036854775807
+            1 ok poll x:2@0,4@99999999999
+        ");
+        let offsets: Vec<_> = findings
+            .get(Kind::InvalidOffset)
+            .expect("found")
+            .listed
+            .iter()
+            .map(|found| found.details["offset"].as_i64().expect("an integer"))
+            .collect();
+        assert_eq!(offsets, [-1, i64::MAX, 99_999_999_999]);
+    }
+
+    #[test]
+    fn a_log_may_count_something_else() {
+        let second: i64 = 1_000_000_000;
+        for begin in [1_798_000_000 * second, 5 * second] {
+            // Nanoseconds: sent within some, then after a minute.
+            let offsets = [0, 60 * second, 60 * second + 40_000, 70 * second].map(|at| begin + at);
+            let sent = offsets.map(|at| format!("x={at}@{at}")).join(" ");
+            let read = offsets.map(|at| format!("{at}@{at}")).join(",");
+            let findings = own(&format!("0 ok send {sent}\n1 ok poll x:{read}"));
+            assert!(names(&findings).is_empty(), "{:?}", names(&findings));
+        }
+    }
+
+    #[test]
+    fn a_log_may_begin_anywhere_and_have_gaps() {
+        let findings = own("
+            0 ok send x=1@99999999999 x=2@100000000100
+            1 ok poll x:1@99999999999,2@100000000100
+        ");
+        assert!(names(&findings).is_empty());
+    }
+}

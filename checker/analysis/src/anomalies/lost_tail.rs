@@ -1,0 +1,296 @@
+//! `lost-tail`: the log ends at or before a message that was acknowledged or read, and readers do
+//! not get it any more.
+//!
+//! What nobody asked for is not lost, and what somebody was given since the last complete pass
+//! began is there, whatever an end says. Where the ends that brokers name lag
+//! ([`crate::evidence::named_ends`]), a reader must have gone on behind the last record and got
+//! nothing.
+//!
+//! The end is asked of the leader with the highest epoch seen, after the last complete pass over
+//! the key, when nothing is being written any more; of several such answers the highest counts. A
+//! history without a complete pass over the key was cut short, and proves nothing. Where every
+//! broker was started again, and that epoch was never heard of since, the answers after that are
+//! not those of deposed leaders: the logs have forgotten it, and their highest epoch counts. It
+//! does not matter who has read the message before: that is what tells a lost tail from a slow one.
+//! Where an acknowledgement does not wait for the watermark, this may lag behind what was written
+//! during that pass and after it.
+
+use checker_history::{Acks, KeyId, OpId, Outcome};
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::claims::Claims;
+use crate::evidence::passes::{Pass, Passes, UNPROVEN};
+use crate::evidence::presence::about;
+use crate::evidence::watermarks::{Answer, Watermarks};
+use crate::facts::NONE;
+use crate::findings::{Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::logs::samples;
+use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
+use crate::wording::{field, message};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "lost-tail",
+    title: "Lost tails",
+    meaning: "The log ends before a message that was acknowledged or read: its end was cut off.",
+    cause: "A leader was elected that had not replicated the end of the log.",
+    sketch: "ack … 7 8 9  ·  log ends at 7",
+    rank: 30,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "the log never ends before an acknowledged or delivered message",
+        source::DESIGN,
+    ),
+    exceptions: &[
+        rule(
+            Allowed::LeaderChangedUnread,
+            "only the leader had it",
+            source::ACKS,
+        )
+        .under(ProfileId::Acks1),
+        rule(
+            Allowed::Unread,
+            "nobody waited for the broker to have it",
+            source::ACKS,
+        )
+        .under(ProfileId::AtMostOnce),
+        rule(
+            Allowed::LeaderChanged,
+            "one broker may have been the only one in sync, and have lost it",
+            source::KIP_966,
+        )
+        .under(ProfileId::OneCopy),
+        rule(
+            Allowed::BeforeKip890,
+            "a delayed abort of an earlier transaction may abort a later one that is then \
+             committed",
+            source::KIP_890,
+        )
+        .under(ProfileId::Txn),
+    ],
+    guarantee: Some(Guarantee::Durability),
+    tags: &[Tag::Loss],
+    counted: Counted::Each(
+        "acknowledged message was lost",
+        "acknowledged messages were lost",
+    ),
+    picture: Picture::Offsets,
+    search: Search::Messages(find),
+    recheck,
+};
+
+/// Finds messages behind the end of their log.
+fn find(context: &Context, passes: &Passes, claims: &mut Claims, findings: &mut Findings) {
+    let (facts, watermarks, ends) = (context.facts, context.watermarks, context.ends);
+    for key in &facts.keys {
+        let final_end = final_end(key.key, passes, watermarks);
+        let Some(((answer, end), pass)) = final_end.zip(last_pass(key.key, passes)) else {
+            continue;
+        };
+        for (number, message) in key.messages.iter().enumerate() {
+            let number = number as u32;
+            let first = key.first(message);
+            if first == NONE || passes.proven_at(key.key, number) == UNPROVEN {
+                continue;
+            }
+            let offset = key.log.offsets.at(first);
+            let latest = match facts.acks {
+                Acks::All => answer.invoked,
+                _ => pass.invoked,
+            };
+            if offset < end || passes.proven_at(key.key, number) > latest {
+                continue;
+            }
+            let asked_for = pass.asked_on || !ends.lag(key.key);
+            if !asked_for || ends.given_since(pass.invoked, key.key, number) {
+                continue;
+            }
+            claims.add(key.key, number);
+            let about = about(facts, key.key, message);
+            findings.add(Kind::LostTail, about, || {
+                Details::new(facts.history)
+                    .key(key.key)
+                    .value(message.value)
+                    .json("offset", offset)
+                    .json("end", end)
+                    .json("epoch", answer.sample.epoch)
+                    .op("writer", message.writer())
+                    .op("reader", message.first_reader())
+                    .op("op", Some(answer.sample.op))
+                    .finish()
+            });
+        }
+    }
+}
+
+fn last_pass(key: KeyId, passes: &Passes) -> Option<&Pass> {
+    passes.of(key).iter().max_by_key(|pass| pass.completed)
+}
+
+/// The log's end after the last pass, and the answer that says so.
+pub fn final_end<'w>(
+    key: KeyId,
+    passes: &Passes,
+    watermarks: &'w Watermarks,
+) -> Option<(&'w Answer, i64)> {
+    let last_pass = last_pass(key, passes)?.completed;
+    let answers = watermarks.of(key);
+    let mut highest = answers.highest_epoch?;
+    let forgotten = answers.restarted.is_some_and(|restart| {
+        let mut since = answers
+            .answers
+            .iter()
+            .filter(|answer| answer.invoked > restart);
+        restart < last_pass && since.all(|answer| answer.sample.epoch != Some(highest))
+    });
+    if forgotten {
+        let after = answers
+            .answers
+            .iter()
+            .filter(|answer| answer.invoked > last_pass);
+        highest = after.filter_map(|answer| answer.sample.epoch).max()?;
+    }
+    answers
+        .answers
+        .iter()
+        .filter(|answer| answer.invoked > last_pass && answer.sample.epoch == Some(highest))
+        .filter(|answer| !answer.is_of_follower())
+        .filter_map(|answer| answer.sample.high_watermark.map(|end| (answer, end)))
+        .max_by_key(|&(_, end)| end)
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let seen = raw.message(finding)?;
+    let read_ok = |&(id, _): &(_, _)| raw.history.op(id).outcome == Outcome::Ok;
+    let (offset, end) = (integer(finding, "offset"), integer(finding, "end"));
+    claim(offset.is_some() && end <= offset, "the end is not above it")?;
+    let op = raw
+        .op(finding, "op")
+        .ok_or("somebody was asked for the end")?;
+    let says = samples(raw, op, finding).any(|sample| sample.high_watermark == end);
+    claim(says, "that is what was answered")?;
+    let later = |&(id, _): &(OpId, _)| op.precedes(raw.history.op(id));
+    let mut given = seen.polls.iter().filter(|poll| read_ok(poll));
+    claim(!given.any(later), "nobody was given it after that")
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    format!(
+        "{} was acknowledged or read, but the log ends at {}.",
+        message(witness),
+        is("end")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{names, own};
+
+    #[test]
+    fn the_log_ends_too_early() {
+        let findings = own("
+            0 ok send x=1@0 x=2@1 x=3@2
+            9 ok poll x:1@0,2@1
+            1> drain
+            1 ok poll x:1@0
+            1< ok drain x=0..1
+            sample x hw=1 epoch=7 asked=2
+        ");
+        let found = &findings.get(Kind::LostTail).expect("found").listed;
+        assert_eq!(found.len(), 2, "one was read before, one never");
+        assert_eq!(
+            (&found[0].details["value"], &found[0].details["end"]),
+            (&json!(2), &json!(1))
+        );
+        assert_eq!(found[1].details["value"], json!(3));
+        assert_eq!(findings.total(Kind::Unseen), 0);
+    }
+
+    #[test]
+    fn what_readers_get_is_there_whatever_the_end_says() {
+        let findings = own("
+            0 ok send x=1@0 x=2@1
+            sample x hw=1 epoch=0 asked=1
+            1> drain
+            1 ok poll x:1@0,2@1
+            1< ok drain x=0..1
+            sample x hw=1 epoch=0 asked=1
+        ");
+        assert_eq!(names(&findings), ["stale-watermark"]);
+    }
+
+    #[test]
+    fn where_ends_lag_readers_have_to_ask_on() {
+        for (asks, found) in [("", "unseen"), ("1 ok poll x:", "lost-tail")] {
+            let findings = own(&format!(
+                "
+                0 ok send x=1@0 x=2@1
+                sample x hw=1 epoch=0 asked=1
+                2 ok poll x:1@0,2@1
+                0 ok send x=3@2
+                1> drain
+                1 ok poll x:1@0,2@1
+                {asks}
+                1< ok drain x=0..2
+                sample x hw=2 epoch=0 asked=1
+            "
+            ));
+            assert!(names(&findings).contains(&found), "{:?}", names(&findings));
+            assert_eq!(names(&findings).len(), 2, "{:?}", names(&findings));
+        }
+    }
+
+    #[test]
+    fn a_log_that_is_empty_after_the_restart_has_forgotten_its_epochs() {
+        let findings = own(r#"
+            0 ok send x=1@0 x=2@1
+            sample x hw=2 epoch=3 asked=1
+            1> drain
+            1 ok poll x:1@0,2@1
+            1< ok drain x=0..2
+            {"process":"sampler","type":"ok","f":"phase","value":"restart"}
+            2> drain
+            2< ok drain x=0..0
+            sample x hw=0 epoch=0 asked=1
+        "#);
+        assert_eq!(findings.total(Kind::LostTail), 2);
+    }
+
+    #[test]
+    fn slow_is_not_lost() {
+        // No pass was completed; then the end is asked of a deposed leader; then of the right one.
+        for samples in [
+            "",
+            "sample x hw=1 epoch=6 asked=1\n            sample x hw=3 epoch=7 asked=2",
+        ] {
+            let findings = own(&format!(
+                "
+            0 ok send x=1@0 x=2@1 x=3@2
+            1> drain
+            1 ok poll x:1@0
+            1< {}
+            {samples}
+            ",
+                if samples.is_empty() {
+                    "info drain"
+                } else {
+                    "ok drain x=0..1"
+                }
+            ));
+            assert_eq!(names(&findings), ["unseen"], "{samples}");
+        }
+    }
+}

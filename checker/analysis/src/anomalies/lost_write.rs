@@ -1,0 +1,306 @@
+//! `lost-write`: an acknowledged message that should have been read was not.
+//!
+//! For each key: the bound is the highest of the *first* indices of the messages that ok polls
+//! returned: whoever read that far should have read everything before. All messages whose *last*
+//! index is at or below the bound must have been read. Lost are those that were not, if their
+//! write is known to have happened: nobody missed a message that was never written.
+//!
+//! First and last, so that a message seen at two offsets is judged by the kinder one. In our own
+//! dialect a message that any poll returned was not lost by then (a later loss is `vanished`), and
+//! one that may have been deleted before the reader came by was not lost either
+//! ([`crate::evidence::watermarks::KeyAnswers::deleted_below`]). Messages behind the bound are
+//! `lost-tail` or `unseen`, not lost-write.
+
+use std::cmp::Ordering;
+
+use checker_history::{OpId, Outcome, RunKind};
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::claims::Claims;
+use crate::evidence::passes::Passes;
+use crate::evidence::presence::about;
+use crate::facts::{Dialect, Facts, KeyFacts, Message, NONE, clojure};
+use crate::findings::{Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::{Claim, Lookup, claim};
+use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
+use crate::wording::{field, message};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "lost-write",
+    title: "Lost writes",
+    meaning: "A message was acknowledged, consumers read past its place, and no consumer ever got \
+              it.",
+    cause: "Acknowledged before enough replicas had it; or a new leader without it was elected.",
+    sketch: "ack 7  ·  read 5 6 _ 8 9",
+    rank: 10,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "an acknowledged message is never lost: every in-sync replica had it",
+        source::ACKS,
+    ),
+    exceptions: &[
+        rule(
+            Allowed::LeaderChangedUnread,
+            "only the leader had it",
+            source::ACKS,
+        )
+        .under(ProfileId::Acks1),
+        rule(
+            Allowed::Unread,
+            "nobody waited for the broker to have it",
+            source::ACKS,
+        )
+        .under(ProfileId::AtMostOnce),
+        rule(
+            Allowed::LeaderChanged,
+            "one broker may have been the only one in sync, and have lost it",
+            source::KIP_966,
+        )
+        .under(ProfileId::OneCopy),
+        rule(
+            Allowed::BeforeKip890,
+            "a delayed abort of an earlier transaction may abort a later one that is then \
+             committed",
+            source::KIP_890,
+        )
+        .under(ProfileId::Txn),
+    ],
+    guarantee: Some(Guarantee::Durability),
+    tags: &[Tag::Jepsen, Tag::Loss, Tag::Compaction],
+    counted: Counted::Each(
+        "acknowledged message was lost",
+        "acknowledged messages were lost",
+    ),
+    picture: Picture::Offsets,
+    search: Search::Messages(find),
+    recheck,
+};
+
+/// Finds lost writes.
+fn find(context: &Context, _: &Passes, claims: &mut Claims, findings: &mut Findings) {
+    let (facts, watermarks) = (context.facts, context.watermarks);
+    for key in &facts.keys {
+        let read_ok = key.messages.iter().filter(|message| message.read_ok());
+        let Some(bound) = read_ok
+            .map(|message| key.first(message))
+            .filter(|&i| i != NONE)
+            .max()
+        else {
+            continue;
+        };
+        let max_read = reader_at(facts, key, bound);
+        let passed = max_read.map_or(u32::MAX, |reader| facts.history.op(reader).completed.seq);
+        let start = watermarks.of(key.key).deleted_below(passed);
+        let mut lost: Vec<(u32, &Message)> = (0..)
+            .zip(&key.messages)
+            .filter(|(_, message)| key.last(message) != NONE && key.last(message) <= bound)
+            .filter(|(_, message)| is_lost(facts, key, message, start))
+            .collect();
+        lost.sort_by_key(|(_, message)| key.last(message));
+        for (number, message) in lost {
+            claims.add(key.key, number);
+            findings.add(Kind::LostWrite, about(facts, key.key, message), || {
+                Details::new(facts.history)
+                    .key(key.key)
+                    .value(message.value)
+                    .json("index", key.first(message))
+                    .json("max-read-index", bound)
+                    .op("writer", message.writer())
+                    .op("max-read", max_read)
+                    .finish()
+            });
+        }
+    }
+}
+
+fn is_lost(facts: &Facts, key: &KeyFacts, message: &Message, start: Option<i64>) -> bool {
+    let Some(writer) = message.writer() else {
+        return false;
+    };
+    match facts.dialect {
+        Dialect::Jepsen => !message.read_ok() && facts.must_have_committed(writer),
+        Dialect::Own => {
+            let offset = key.log.offsets.at(key.last(message));
+            let written = message.acknowledged()
+                || (facts.history.op(writer).transactional && facts.must_have_committed(writer));
+            !message.read() && written && start.is_none_or(|start| offset >= start)
+        }
+    }
+}
+
+/// The first operation that read the message which has its last place at that index.
+fn reader_at(facts: &Facts, key: &KeyFacts, index: u32) -> Option<OpId> {
+    let ordered = key.log.order[index as usize];
+    let from = key.log.conflicts.partition_point(|&(at, _)| at < index);
+    let beside = key.log.conflicts[from..]
+        .iter()
+        .take_while(|&&(at, _)| at == index);
+    let mut candidates: Vec<&Message> = std::iter::once(ordered)
+        .chain(beside.map(|&(_, number)| number))
+        .map(|number| &key.messages[number as usize])
+        .filter(|message| key.last(message) == index)
+        .collect();
+    match facts.dialect {
+        Dialect::Jepsen if candidates.len() > 1 => {
+            pick_as_clojure(facts, key, index, &mut candidates).first_reader()
+        }
+        Dialect::Jepsen => candidates.first()?.first_reader(),
+        Dialect::Own => candidates.into_iter().find_map(Message::first_reader),
+    }
+}
+
+/// Of several messages jepsen.tests.kafka takes the first of what it put together by walking a map
+/// from messages to their last indices: a hash set, but a list (the last one first) where the walk
+/// met a higher index before. Maps of up to eight entries are walked in the order of the log,
+/// larger ones by hash.
+fn pick_as_clojure<'k>(
+    facts: &Facts,
+    key: &'k KeyFacts,
+    index: u32,
+    candidates: &mut [&'k Message],
+) -> &'k Message {
+    let values = facts.history.values();
+    let by_hash = |a: &&Message, b: &&Message| clojure::compare(values, a.value, b.value);
+    let stored = || {
+        key.messages
+            .iter()
+            .filter(|message| key.last(message) != NONE)
+    };
+    let small = stored().take(9).count() <= 8;
+    let walked = |a: &&Message, b: &&Message| {
+        let by_log = if small {
+            key.first(a).cmp(&key.first(b))
+        } else {
+            Ordering::Equal
+        };
+        by_log.then_with(|| by_hash(a, b))
+    };
+    candidates.sort_by(walked);
+    let first = candidates[0];
+    let higher = stored()
+        .filter(|message| key.last(message) > index)
+        .any(|message| walked(&message, &first).is_lt());
+    if higher {
+        return candidates[candidates.len() - 1];
+    }
+    candidates.sort_by(by_hash);
+    candidates[0]
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let seen = raw.message(finding)?;
+    let read_ok = |&(id, _): &(_, _)| raw.history.op(id).outcome == Outcome::Ok;
+    claim(!seen.polls.iter().any(read_ok), "no ok poll returned it")?;
+    let writer = raw.op(finding, "writer").ok_or("somebody sent it")?;
+    let sent = |&(id, _): &(OpId, _)| raw.history.op(id).index == writer.index;
+    claim(seen.sends.iter().any(sent), "its writer sent it")?;
+    // Where two messages stand at that place, nobody may have read the one that is listed.
+    let max_read = raw.op(finding, "max-read");
+    claim(
+        max_read.is_none_or(|op| raw.touches(op, RunKind::Poll, finding.key)),
+        "its place was passed by a poll of the key",
+    )
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    format!(
+        "{} was acknowledged (operation {}) and never read, although operation {} read past \
+         its place.",
+        message(witness),
+        is("writer"),
+        is("max-read")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value as Json, json};
+
+    use super::*;
+    use crate::testing::{names, own};
+
+    fn detail<'d>(findings: &'d Findings, field: &str) -> &'d Json {
+        let found = findings.get(Kind::LostWrite).expect("a lost write");
+        &found.listed[0].details[field]
+    }
+
+    #[test]
+    fn what_a_reader_passed_by_is_lost() {
+        let findings = own("
+            0 ok send x=1@0 x=2@1 x=3@2
+            1 ok poll x:1@0,3@2
+        ");
+        assert_eq!(findings.total(Kind::LostWrite), 1);
+        assert_eq!(detail(&findings, "value"), &json!(2));
+        assert_eq!(detail(&findings, "index"), &json!(1));
+        assert_eq!(detail(&findings, "max-read-index"), &json!(2));
+        assert_eq!(detail(&findings, "writer"), &json!(1));
+        assert_eq!(detail(&findings, "max-read"), &json!(3));
+    }
+
+    #[test]
+    fn nothing_is_lost_that_somebody_read_or_that_lies_behind() {
+        let findings = own("
+            0 ok send x=1@0 x=2@1 x=3@2 x=4@3
+            1 ok poll x:1@0,2@1
+            2 ok poll x:1@0,2@1,3@2
+        ");
+        assert_eq!(names(&findings), ["unseen"]);
+    }
+
+    #[test]
+    fn a_timed_out_neighbour_hides_nothing() {
+        let findings = own("
+            0 info send x=1@0 x=2
+            1 ok send x=3@2
+            2 ok poll x:3@2
+        ");
+        assert_eq!(detail(&findings, "value"), &json!(1));
+        assert_eq!(
+            findings.total(Kind::LostWrite),
+            1,
+            "2 was never acknowledged"
+        );
+    }
+
+    #[test]
+    fn retention_is_no_loss() {
+        let findings = own(r#"
+            0 ok send x=1@0 x=2@1
+            1 ok poll x:2@1
+            {"process":"sampler","type":"ok","f":"list-offsets","value":{"x":{"log-start":1,"high-watermark":2,"epoch":0,"asked":1}}}
+        "#);
+        assert_eq!(findings.total(Kind::LostWrite), 0);
+    }
+
+    #[test]
+    fn a_log_start_that_rises_later_and_without_retention_excuses_nothing() {
+        let nothing_is_deleted =
+            r#"{"process":"sampler","type":"ok","f":"config","value":{"topic-config":{}}}"#;
+        let findings = own(&format!(
+            "{nothing_is_deleted}
+            0 ok send x=1@0 x=2@1 x=3@2
+            1 ok poll x:1@0,3@2
+            sample x start=2 hw=3 epoch=0 asked=1"
+        ));
+        assert_eq!(detail(&findings, "value"), &json!(2));
+        let findings = own(&format!(
+            "{nothing_is_deleted}
+            0 ok send x=1@0 x=2@1 x=3@2
+            sample x start=2 hw=3 epoch=0 asked=1
+            1 ok poll x:3@2"
+        ));
+        let found = ["wrong-log-start", "unseen"];
+        assert_eq!(names(&findings), found, "nobody asked for what lies before");
+    }
+}

@@ -1,0 +1,125 @@
+//! `nonmonotonic-poll`: a consumer went back, or read a message again.
+//!
+//! As `poll-skip`, but the later message stands at or before the earlier one. Polls that did not
+//! end ok are judged and move nothing: the consumer of an aborted transaction rewinds.
+
+use checker_history::RunKind;
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::rebalances::Rebalances;
+use crate::evidence::steps::Steps;
+use crate::findings::{About, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::logs::step_holds;
+use crate::lookup::{Claim, Lookup};
+use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
+use crate::wording::{field, operations_of, pair};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "nonmonotonic-poll",
+    title: "Reads that go back",
+    meaning: "From one poll to the next a consumer was sent back to messages that it had read.",
+    cause: "The log was truncated under the consumer, or its position was reset.",
+    sketch: "poll 7 8 9  ·  next poll 6 7",
+    rank: 260,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Rebalanced,
+        "a consumer never goes back; a rebalance may move it",
+        source::JEPSEN_KAFKA,
+    ),
+    exceptions: &[
+        rule(
+            Allowed::LeaderChangedOrRebalanced,
+            "a consumer whose position is gone begins anew",
+            source::KIP_966,
+        )
+        .under(ProfileId::OneCopy),
+        rule(
+            Allowed::Subscribed,
+            "a consumer never goes back; a rebalance may move it",
+            source::JEPSEN_KAFKA,
+        )
+        .under(ProfileId::Jepsen),
+    ],
+    guarantee: Some(Guarantee::Order),
+    tags: &[Tag::Jepsen],
+    counted: Counted::Each(
+        "time a consumer was sent backwards",
+        "times a consumer was sent backwards",
+    ),
+    picture: Picture::Offsets,
+    search: Search::Steps(find),
+    recheck,
+};
+
+/// Finds them among the steps.
+fn find<'h>(
+    context: &Context<'h>,
+    steps: &Steps,
+    rebalances: &Rebalances<'h>,
+    findings: &mut Findings,
+) {
+    let (facts, watermarks) = (context.facts, context.watermarks);
+    for step in steps.across_polls.iter().filter(|step| step.delta() < 1) {
+        let about =
+            About::from(step.key).inexcusable(rebalances.excuse_nothing(facts, watermarks, step));
+        findings.add(Kind::NonmonotonicPoll, about, || step.across(facts));
+    }
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    step_holds(raw, finding, RunKind::Poll, |delta| delta < 1)
+}
+
+fn describe(witness: &Json) -> String {
+    let key = field(witness, "key");
+    format!(
+        "On {key}, a consumer went from message {} ({}).",
+        pair(witness, "values", "to"),
+        operations_of(witness)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{names, own};
+
+    #[test]
+    fn the_second_poll_goes_back() {
+        let findings = own("
+            0 ok send x=1@0 x=2@1
+            1 ok poll x:1@0,2@1
+            1 ok poll x:2@1
+        ");
+        let found = &findings.get(Kind::NonmonotonicPoll).expect("found").listed[0].details;
+        assert_eq!(
+            (&found["delta"], &found["values"]),
+            (&json!(0), &json!([2, 2]))
+        );
+        assert_eq!(found["ops"], json!([3, 5]));
+    }
+
+    #[test]
+    fn an_aborted_poll_rewinds_and_so_does_a_seek() {
+        let findings = own(r#"
+            0 ok send x=1@0 x=2@1
+            1 ok poll x:1@0
+            1 fail poll x:2@1
+            1 ok poll x:2@1
+            {"process":1,"type":"ok","f":"assign","value":["x"],"seek-to-beginning?":true}
+            1 ok poll x:1@0
+        "#);
+        assert!(names(&findings).is_empty(), "{:?}", names(&findings));
+    }
+}

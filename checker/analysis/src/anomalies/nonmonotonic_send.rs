@@ -1,0 +1,121 @@
+//! `nonmonotonic-send`: a producer's later send stands before its earlier one.
+//!
+//! For each process and key: the last message of its last ok or info operation that sent to the
+//! key, against the first of its next, stand in the log the other way round.
+
+use checker_history::RunKind;
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::rebalances::Rebalances;
+use crate::evidence::steps::Steps;
+use crate::findings::{Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::logs::step_holds;
+use crate::lookup::{Claim, Lookup};
+use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
+use crate::wording::{field, operations_of, pair};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "nonmonotonic-send",
+    title: "Writes that go back",
+    meaning: "A producer's next message got a lower offset than its last one.",
+    cause: "The log was truncated, or messages were reordered on their way.",
+    sketch: "sent at 9  ·  next at 4",
+    rank: 300,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::NotIdempotent,
+        "a producer's messages stand in the order in which it sent them",
+        source::IN_FLIGHT,
+    ),
+    exceptions: &[
+        rule(
+            Allowed::NotIdempotent,
+            "without sequence numbers an earlier message may be sent again behind later ones",
+            source::IN_FLIGHT,
+        )
+        .under(ProfileId::Acks1),
+        rule(
+            Allowed::LeaderChanged,
+            "an earlier message's place may be lost, and a later one's be before it",
+            source::KIP_966,
+        )
+        .under(ProfileId::OneCopy),
+        rule(
+            Allowed::Never,
+            "a producer's messages stand in the order in which it sent them",
+            source::JEPSEN_KAFKA,
+        )
+        .under(ProfileId::Jepsen),
+    ],
+    guarantee: Some(Guarantee::Order),
+    tags: &[Tag::Jepsen, Tag::Grave],
+    counted: Counted::Each(
+        "time a producer's messages were stored out of order",
+        "times a producer's messages were stored out of order",
+    ),
+    picture: Picture::Offsets,
+    search: Search::Steps(find),
+    recheck,
+};
+
+/// Finds them among the steps.
+fn find(context: &Context, steps: &Steps, _: &Rebalances, findings: &mut Findings) {
+    let facts = context.facts;
+    for step in steps.across_sends.iter().filter(|step| step.delta() < 1) {
+        findings.add(Kind::NonmonotonicSend, step.key, || step.across(facts));
+    }
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    step_holds(raw, finding, RunKind::Send, |delta| delta < 1)
+}
+
+fn describe(witness: &Json) -> String {
+    let key = field(witness, "key");
+    format!(
+        "On {key}, a producer's messages {} got offsets in the wrong order ({}).",
+        pair(witness, "values", "and"),
+        operations_of(witness)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{names, own};
+
+    #[test]
+    fn the_second_send_stands_first() {
+        let findings = own("
+            0 ok send x=1@7
+            0 ok send x=2@3
+        ");
+        let found = &findings.get(Kind::NonmonotonicSend).expect("found").listed[0].details;
+        assert_eq!(
+            (&found["delta"], &found["values"]),
+            (&json!(-1), &json!([1, 2]))
+        );
+        assert_eq!(found["ops"], json!([1, 3]));
+    }
+
+    #[test]
+    fn other_producers_may_stand_anywhere() {
+        let findings = own("
+            0 ok send x=1@7
+            1 ok send x=2@3
+            0 ok send x=3@8
+            2 ok poll x:2@3,1@7,3@8
+        ");
+        assert!(names(&findings).is_empty(), "{:?}", names(&findings));
+    }
+}

@@ -1,0 +1,283 @@
+//! `not-recovered`: the cluster made no progress after the last fault was healed.
+//!
+//! From the moment at which the last fault was verified as healed, or the first attempt to send to
+//! a key that was not over by then if that began later, an acknowledgement for that key must
+//! complete within the limit: the one that is asked for, or that the run itself was held to. Judged
+//! only where somebody was still trying when that was over, or began again later in vain: a run
+//! that ended earlier, and a key that was left alone, may have been about to recover. What a client
+//! aborted on purpose is no attempt.
+
+use std::time::Duration;
+
+use checker_base::text::duration;
+use checker_history::{Function, History, KeyId, Op, Outcome, RunKind, Step};
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::facts::{Facts, acknowledged};
+use crate::findings::{Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::promise::{Allowed, Guarantee, rule};
+use crate::wording::{field, has};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "not-recovered",
+    title: "No recovery",
+    meaning: "After the last fault was healed, the cluster made no progress within the limit.",
+    cause: "An election, a replica or a client is stuck.",
+    sketch: "healed  ·  … nothing …",
+    rank: 340,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "the cluster goes on once the last fault is healed",
+        "this checker: stalled, not invalid",
+    ),
+    exceptions: &[],
+    guarantee: Some(Guarantee::Recovery),
+    tags: &[Tag::Liveness],
+    counted: Counted::Each(
+        "partition did not recover after the last fault",
+        "partitions did not recover after the last fault",
+    ),
+    picture: Picture::Recovery,
+    search: Search::Alone(find),
+    recheck,
+};
+
+/// What the run was held to where nobody says.
+const USUAL: Duration = Duration::from_secs(30);
+
+/// An attempt to send to a key that was not over when the last fault was healed.
+struct Attempt {
+    key: KeyId,
+    /// When it began and when it was over, in nanoseconds since the run began.
+    began: i64,
+    over: i64,
+    /// Whether anything of it was acknowledged.
+    acknowledged: bool,
+}
+
+/// What became of a key after the healing.
+#[derive(Clone, Copy, Default)]
+struct Key {
+    /// Since when somebody tried to send to it.
+    first: Option<i64>,
+    /// When the first message was acknowledged, of whatever attempt.
+    recovered: Option<i64>,
+    /// Until when somebody tried in vain beyond the limit.
+    in_vain: Option<i64>,
+}
+
+impl Key {
+    fn deadline(&self, limit: i64) -> Option<i64> {
+        let deadline = self.first?.saturating_add(limit);
+        let in_time = self.recovered.is_some_and(|time| time <= deadline);
+        (!in_time).then_some(deadline)
+    }
+}
+
+/// Finds keys that did not recover.
+fn find(context: &Context, findings: &mut Findings) {
+    let facts = context.facts;
+    let limit = context.options.recovery_limit;
+    let Some(healed) = last_verified(facts.history) else {
+        return;
+    };
+    let own = facts.history.config.get("recovery-limit-seconds");
+    let own = own.and_then(|limit| Duration::try_from_secs_f64(limit.as_f64()?).ok());
+    let limit = limit.or(own).unwrap_or(USUAL);
+    let limit = i64::try_from(limit.as_nanos()).unwrap_or(i64::MAX);
+    let mut keys = vec![Key::default(); facts.keys.len()];
+    let earlier = |known: Option<i64>, time: i64| Some(known.map_or(time, |known| known.min(time)));
+    each_attempt(facts, healed, |attempt| {
+        let key = &mut keys[attempt.key.at()];
+        key.first = earlier(key.first, attempt.began.max(healed));
+        if attempt.acknowledged {
+            key.recovered = earlier(key.recovered, attempt.over);
+        }
+    });
+    if keys.iter().all(|key| key.deadline(limit).is_none()) {
+        return;
+    }
+    each_attempt(facts, healed, |attempt| {
+        let key = &mut keys[attempt.key.at()];
+        // Whoever begins after the deadline and is heard says nothing of the time before.
+        let in_vain = key.deadline(limit).is_some_and(|deadline| {
+            attempt.over > deadline && !(attempt.acknowledged && attempt.began > deadline)
+        });
+        if in_vain {
+            key.in_vain = key.in_vain.max(Some(attempt.over));
+        }
+    });
+    for (about, key) in facts.keys.iter().zip(keys) {
+        let (Some(first), Some(until)) = (key.first, key.in_vain) else {
+            continue;
+        };
+        findings.add(Kind::NotRecovered, about.key, || {
+            Details::new(facts.history)
+                .key(about.key)
+                .json("healed", healed)
+                .json("first-attempt", first)
+                .json("recovered", key.recovered)
+                .json(
+                    "waited",
+                    key.recovered.unwrap_or(until).saturating_sub(first),
+                )
+                .json("limit", limit)
+                .finish()
+        });
+    }
+}
+
+fn each_attempt(facts: &Facts, healed: i64, mut tell: impl FnMut(&Attempt)) {
+    let ops = facts.history.ops().iter();
+    let end = ops.map(|op| op.completed.time).max().unwrap_or(-1);
+    for (_, op) in facts.data_ops() {
+        let over = match op.outcome {
+            Outcome::Open => end,
+            _ => op.completed.time,
+        };
+        if over < healed || facts.history.aborted_on_purpose(op) {
+            continue;
+        }
+        let runs = facts.history.runs(op).iter();
+        for run in runs.filter(|run| run.kind == RunKind::Send) {
+            let mut records = facts.history.records(run).iter();
+            tell(&Attempt {
+                key: run.key,
+                began: op.invoked.time,
+                over,
+                acknowledged: op.outcome != Outcome::Open
+                    && records.any(|&record| acknowledged(op, record)),
+            });
+        }
+    }
+}
+
+/// When the last fault was verified as healed; `None` while one is not, or where there was none.
+fn last_verified(history: &History) -> Option<i64> {
+    let skipped: Vec<_> = history
+        .nemesis
+        .iter()
+        .filter(|step| step.step == Step::Skipped)
+        .map(|step| (&step.fault, &step.id))
+        .collect();
+    let asked = history
+        .nemesis
+        .iter()
+        .filter(|step| step.step == Step::Asked && !skipped.contains(&(&step.fault, &step.id)));
+    let verified: Vec<_> = history
+        .nemesis
+        .iter()
+        .filter(|step| step.step == Step::Verified && !step.failed)
+        .collect();
+    let mut open = asked.filter(|asked| {
+        verified
+            .iter()
+            .all(|step| (&step.fault, &step.id) != (&asked.fault, &asked.id))
+    });
+    if open.next().is_some() {
+        return None;
+    }
+    verified
+        .iter()
+        .map(|step| step.at.time)
+        .filter(|&time| time >= 0)
+        .max()
+}
+
+/// Nothing was acknowledged between the first attempt and the limit after it.
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let field = |name: &str| integer(finding, name);
+    let first = field("first-attempt").ok_or("somebody tried")?;
+    let deadline = first.saturating_add(field("limit").ok_or("there is a limit")?);
+    let healed = field("healed").ok_or("the last fault was healed")?;
+    claim(healed <= first, "it was tried after the healing")?;
+    let sends = |op: &&Op| raw.touches(op, RunKind::Send, finding.key);
+    let ops = || raw.history.ops().iter().filter(sends);
+    claim(
+        ops().any(|op| {
+            let under_way = first == healed && op.invoked.time < first;
+            op.invoked.time == first
+                || (under_way && (op.outcome == Outcome::Open || op.completed.time >= first))
+        }),
+        "the first attempt is in the history",
+    )?;
+    let early = ops().any(|op| {
+        op.outcome == Outcome::Ok
+            && op.function == Function::Send
+            && (healed..=deadline).contains(&{ op.completed.time })
+    });
+    claim(!early, "no send to the key ended ok in time")
+}
+
+fn describe(witness: &Json) -> String {
+    let key = field(witness, "key");
+    let time = |name: &str| {
+        let ns = witness.get(name).and_then(Json::as_i64);
+        ns.map_or_else(|| "?".to_owned(), duration)
+    };
+    let end = match has(witness, "recovered") {
+        true => format!(
+            "the first message was acknowledged after {}",
+            time("waited")
+        ),
+        false => format!("no message was acknowledged for {}", time("waited")),
+    };
+    format!(
+        "after the last fault was healed, {key} was to go on within {}: {end}.",
+        time("limit")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{names, own};
+
+    fn history(acknowledged_at: i64, end: i64) -> Findings<'static> {
+        own(&format!(
+            r#"
+            {{"process":"nemesis","time":1000000000,"type":"info","f":"kill","value":{{"fault":"kill","id":"1","step":"asked"}}}}
+            {{"process":"nemesis","time":2000000000,"type":"info","f":"kill","value":{{"fault":"kill","id":"1","step":"verified"}}}}
+            {{"process":0,"time":3000000000,"type":"invoke","f":"send","value":[["send","x",1]]}}
+            {{"process":0,"time":{acknowledged_at},"type":"ok","f":"send","value":[["send","x",[0,1]]]}}
+            {{"process":1,"time":{end},"type":"ok","f":"poll","value":[["poll",{{"x":[[0,1]]}}]]}}
+        "#
+        ))
+    }
+
+    #[test]
+    fn no_acknowledgement_in_time() {
+        let findings = history(90_000_000_000, 90_000_000_001);
+        assert_eq!(findings.total(Kind::NotRecovered), 1);
+    }
+
+    #[test]
+    fn what_was_sent_before_the_healing_may_show_it() {
+        let findings = own(r#"
+            {"process":"nemesis","time":1000000000,"type":"info","f":"kill","value":{"fault":"kill","id":"1","step":"asked"}}
+            {"process":0,"time":1500000000,"type":"invoke","f":"send","value":[["send","x",1]]}
+            {"process":"nemesis","time":2000000000,"type":"info","f":"kill","value":{"fault":"kill","id":"1","step":"verified"}}
+            {"process":2,"time":2500000000,"type":"invoke","f":"send","value":[["send","x",2]]}
+            {"process":0,"time":3000000000,"type":"ok","f":"send","value":[["send","x",[0,1]]]}
+            {"process":2,"time":80000000000,"type":"info","f":"send","value":[["send","x",[null,2]]]}
+            {"process":1,"time":90000000000,"type":"ok","f":"poll","value":[["poll",{"x":[[0,1]]}]]}
+        "#);
+        assert!(names(&findings).is_empty(), "{:?}", names(&findings));
+    }
+
+    #[test]
+    fn in_time() {
+        let findings = history(4_000_000_000, 90_000_000_000);
+        assert!(names(&findings).is_empty(), "{:?}", names(&findings));
+    }
+}

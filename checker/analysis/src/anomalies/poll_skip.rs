@@ -1,0 +1,137 @@
+//! `poll-skip`: a consumer passed over messages between two polls.
+//!
+//! For each process and key: the last message of the last ok operation that read the key, against
+//! the first of the next operation of any type that reads it, stand more than one index apart. The
+//! messages between them are known to exist (somebody read them, or was told their offsets).
+//! Control records and other gaps leave no index, so they skip nothing. See
+//! [`crate::evidence::steps`] for what an assign forgets, and [`crate::evidence::rebalances`] for
+//! what a subscription excuses.
+
+use checker_history::RunKind;
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::rebalances::Rebalances;
+use crate::evidence::steps::Steps;
+use crate::findings::{About, Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::logs::step_holds;
+use crate::lookup::{Claim, Lookup};
+use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
+use crate::wording::{field, operations_of, some};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "poll-skip",
+    title: "Reads that skip",
+    meaning: "From one poll to the next a consumer jumped over messages that exist.",
+    cause: "Paging by size dropped a batch, or the position was moved forward.",
+    sketch: "poll 5 6  ·  next poll 9",
+    rank: 280,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Rebalanced,
+        "a consumer reads on where it stopped; a rebalance may move it",
+        source::JEPSEN_KAFKA,
+    ),
+    exceptions: &[
+        rule(
+            Allowed::LeaderChangedOrRebalanced,
+            "a consumer's position may lie behind what took the place of the lost",
+            source::KIP_966,
+        )
+        .under(ProfileId::OneCopy),
+        rule(
+            Allowed::Subscribed,
+            "a consumer reads on where it stopped; a rebalance may move it",
+            source::JEPSEN_KAFKA,
+        )
+        .under(ProfileId::Jepsen),
+    ],
+    guarantee: Some(Guarantee::Order),
+    tags: &[Tag::Jepsen, Tag::Compaction],
+    counted: Counted::Each(
+        "time a consumer skipped messages",
+        "times a consumer skipped messages",
+    ),
+    picture: Picture::Offsets,
+    search: Search::Steps(find),
+    recheck,
+};
+
+/// Finds them among the steps.
+fn find<'h>(
+    context: &Context<'h>,
+    steps: &Steps,
+    rebalances: &Rebalances<'h>,
+    findings: &mut Findings,
+) {
+    let (facts, watermarks) = (context.facts, context.watermarks);
+    for step in steps.across_polls.iter().filter(|step| step.delta() > 1) {
+        let about =
+            About::from(step.key).inexcusable(rebalances.excuse_nothing(facts, watermarks, step));
+        findings.add(Kind::PollSkip, about, || {
+            Details::new(facts.history)
+                .key(step.key)
+                .json("delta", step.delta())
+                .values("skipped", step.skipped(facts))
+                .ops("ops", &[step.from_op, step.to_op])
+                .finish()
+        });
+    }
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    step_holds(raw, finding, RunKind::Poll, |delta| delta > 1)
+}
+
+fn describe(witness: &Json) -> String {
+    let key = field(witness, "key");
+    format!(
+        "On {key}, a consumer skipped {} ({}).",
+        some(witness, "skipped", "messages"),
+        operations_of(witness)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{names, own};
+
+    #[test]
+    fn the_second_poll_skips_a_message() {
+        let findings = own("
+            0 ok send x=1@0 x=2@1 x=3@2
+            1 ok poll x:1@0
+            1 ok poll x:3@2
+        ");
+        let found = &findings.get(Kind::PollSkip).expect("found").listed[0].details;
+        assert_eq!(
+            (&found["delta"], &found["skipped"]),
+            (&json!(2), &json!([2]))
+        );
+        assert_eq!(found["ops"], json!([3, 5]));
+    }
+
+    #[test]
+    fn gaps_without_messages_and_new_assignments_skip_nothing() {
+        let findings = own("
+            0 ok send x=1@0 x=2@1 x=3@5
+            1 ok poll x:1@0,2@1
+            1 ok poll x:3@5
+            2 ok poll x:1@0
+            2 ok assign y
+            2 ok assign x
+            2 ok poll x:3@5
+        ");
+        assert!(names(&findings).is_empty(), "{:?}", names(&findings));
+    }
+}

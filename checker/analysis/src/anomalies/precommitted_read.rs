@@ -1,0 +1,159 @@
+//! `precommitted-read`: an operation polled a message that it itself sent.
+//!
+//! Consumers see committed records only, and a transaction commits after its last poll. Any type
+//! of completion counts; at most one finding for each operation.
+
+use checker_history::{KeyId, Op, RunKind, Value};
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::facts::{Facts, NONE, clojure};
+use crate::findings::{About, Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::logs::among;
+use crate::lookup::{Claim, Lookup, claim};
+use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
+use crate::wording::{field, message};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "precommitted-read",
+    title: "Reads of one's own open transaction",
+    meaning: "An operation read a message that it was itself just sending.",
+    cause: "Open transactions are visible.",
+    sketch: "txn sends A, reads A",
+    rank: 170,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::ReadUncommitted,
+        "a transaction does not see its own records",
+        source::KIP_98,
+    ),
+    exceptions: &[
+        rule(
+            Allowed::BeforeKip890,
+            "a delayed commit of an earlier transaction may commit a later one before it ends",
+            source::KIP_890,
+        )
+        .under(ProfileId::Txn),
+        rule(
+            Allowed::Never,
+            "no reads of uncommitted records",
+            source::JEPSEN_KAFKA,
+        )
+        .under(ProfileId::Jepsen),
+    ],
+    guarantee: Some(Guarantee::TransactionsAndGroups),
+    tags: &[Tag::Jepsen],
+    counted: Counted::Each(
+        "transaction read its own messages",
+        "transactions read their own messages",
+    ),
+    picture: Picture::WrongMessage,
+    search: Search::Alone(find),
+    recheck,
+};
+
+/// Finds precommitted reads.
+fn find(context: &Context, findings: &mut Findings) {
+    let facts = context.facts;
+    for (id, op) in facts.data_ops() {
+        if let Some((key, value)) = own_read(facts, op) {
+            let about = About::from(key).transactional(op.transactional);
+            findings.add(Kind::PrecommittedRead, about, || {
+                Details::new(facts.history)
+                    .op("op", Some(id))
+                    .key(key)
+                    .value(value)
+                    .finish()
+            });
+        }
+    }
+}
+
+fn own_read(facts: &Facts, op: &Op) -> Option<(KeyId, Value)> {
+    let runs = facts.history.runs(op);
+    let of = |kind: RunKind, key: Option<KeyId>| {
+        let runs = runs
+            .iter()
+            .filter(move |run| run.kind == kind && key.is_none_or(|k| run.key == k));
+        runs.flat_map(|run| {
+            facts
+                .messages_of(run)
+                .map(|(record, number)| (run.key, record, number))
+        })
+        .filter(|&(_, _, number)| number != NONE)
+    };
+    if !runs
+        .iter()
+        .any(|run| run.kind == RunKind::Poll && run.len > 0)
+    {
+        return None;
+    }
+    let polled =
+        |key: KeyId, sent: u32| of(RunKind::Poll, Some(key)).any(|(_, _, number)| number == sent);
+    // Keys in the order of their first sends, whichever of their messages was polled; of several
+    // messages the one that jepsen.tests.kafka names.
+    let own = |key: KeyId| of(RunKind::Send, Some(key)).any(|(_, _, number)| polled(key, number));
+    let (key, _, _) = of(RunKind::Send, None).find(|&(key, ..)| own(key))?;
+    of(RunKind::Send, Some(key))
+        .filter(|&(_, _, number)| polled(key, number))
+        .map(|(_, record, _)| record.value)
+        .min_by(|&a, &b| clojure::compare(facts.history.values(), a, b))
+        .map(|value| (key, value))
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let seen = raw.message(finding)?;
+    let op = raw.op(finding, "op");
+    claim(
+        among(raw, op, &seen.sends) && among(raw, op, &seen.polls),
+        "one operation sent and polled it",
+    )
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    format!(
+        "operation {} polled {}, which it itself sent.",
+        is("op"),
+        message(witness)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{names, own};
+
+    #[test]
+    fn a_transaction_read_its_own_send() {
+        let findings = own("0 ok txn y=9@4 x=1@0 x:1@0");
+        let found = &findings.get(Kind::PrecommittedRead).expect("found").listed[0].details;
+        assert_eq!((&found["key"], &found["value"]), (&json!("x"), &json!(1)));
+    }
+
+    #[test]
+    fn the_first_key_that_was_sent_to_is_named() {
+        let findings = own("0 ok txn a=1@0 b=2@0 a=3@1 a:3@1 b:2@0");
+        let found = &findings.get(Kind::PrecommittedRead).expect("found").listed[0].details;
+        assert_eq!((&found["key"], &found["value"]), (&json!("a"), &json!(3)));
+    }
+
+    #[test]
+    fn reading_what_an_earlier_transaction_sent_is_fine() {
+        let findings = own("
+            0 ok txn x=1@0
+            0 ok txn x=2@2 x:1@0
+            0 ok poll x:2@2
+        ");
+        assert!(names(&findings).is_empty(), "{:?}", names(&findings));
+    }
+}

@@ -1,0 +1,37 @@
+//! `read-skew`: polls saw one part of what an operation did, and not the other.
+//!
+//! A cycle of wr edges and exactly one rw edge (Adya's G-single). One search finds all rw cycles on
+//! polls: [`crate::cycles::read_skew`].
+
+use crate::definition::{Anomaly, Counted, InLogs, Picture, Search};
+use crate::lookup::cycles::of_logs;
+use crate::promise::{Allowed, rule, source};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "read-skew",
+    title: "Polls are no snapshots",
+    meaning: "Polls of several partitions saw states of different moments. Kafka does not forbid \
+              it.",
+    cause: "Kafka's polls are no snapshots.",
+    sketch: "poll sees y, not x",
+    rank: 480,
+    describe: None,
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::UnlessStrictReads,
+        "polls are no snapshots: they may see one half of a transaction first",
+        source::REDPANDA,
+    ),
+    exceptions: &[],
+    guarantee: None,
+    tags: &[],
+    counted: Counted::Cycles,
+    picture: Picture::Offsets,
+    search: Search::Cycles,
+    recheck: of_logs,
+};

@@ -1,0 +1,249 @@
+//! `replica-divergence`: two replicas hold different records for one offset below both watermarks.
+//!
+//! Below its high watermark a replica's log is committed and never changes, so the audits need not
+//! be of one moment. Different: another value, another epoch, or a hole in one log where the other
+//! holds a record. A log speaks for what lies between its own beginning and end: its start may have
+//! been deleted, its end may lag. An audit that does not tell them speaks for what lies between its
+//! first and its last record; one without a high watermark proves nothing.
+
+use std::collections::BTreeMap;
+
+use checker_history::{Audit, AuditRecord, KeyId};
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
+use crate::facts::Facts;
+use crate::findings::{Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
+use crate::wording::{field, operations_of};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "replica-divergence",
+    title: "Replicas that differ",
+    meaning: "Two replicas hold different records for one offset below both their high \
+              watermarks.",
+    cause: "A follower did not truncate what the new leader never had.",
+    sketch: "broker 1: 5 6 A  ·  broker 2: 5 6 B",
+    rank: 50,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "below the high watermark all replicas hold the same records",
+        source::KIP_101,
+    ),
+    exceptions: &[rule(
+        Allowed::LeaderChanged,
+        "what was committed before the loss is replaced after it",
+        source::KIP_966,
+    )
+    .under(ProfileId::OneCopy)],
+    guarantee: Some(Guarantee::Replication),
+    tags: &[],
+    counted: Counted::Each(
+        "committed offset differs between two brokers",
+        "committed offsets differ between two brokers",
+    ),
+    picture: Picture::Offsets,
+    search: Search::Alone(find),
+    recheck,
+};
+
+/// Finds replicas that hold different records.
+fn find(context: &Context, findings: &mut Findings) {
+    let facts = context.facts;
+    let mut by_key: BTreeMap<KeyId, Vec<&Audit>> = BTreeMap::new();
+    for audit in facts
+        .history
+        .audits
+        .iter()
+        .filter(|audit| audit.high_watermark.is_some())
+    {
+        by_key.entry(audit.key).or_default().push(audit);
+    }
+    for audits in by_key.values() {
+        for (at, a) in audits.iter().enumerate() {
+            for b in &audits[at + 1..] {
+                compare(facts, a, b, findings);
+            }
+        }
+    }
+}
+
+/// Walks two logs side by side, both sorted by offset.
+fn compare(facts: &Facts, a: &Audit, b: &Audit, findings: &mut Findings) {
+    let Some((from, to)) = common_range(a, b) else {
+        return;
+    };
+    let (left, right) = (committed(a, from, to), committed(b, from, to));
+    let (mut i, mut j) = (0, 0);
+    while i < left.len() || j < right.len() {
+        let (x, y) = (left.get(i), right.get(j));
+        let offset = match (x, y) {
+            (Some(x), Some(y)) => x.offset.min(y.offset),
+            (Some(one), None) | (None, Some(one)) => one.offset,
+            (None, None) => break,
+        };
+        let x = x.filter(|record| record.offset == offset);
+        let y = y.filter(|record| record.offset == offset);
+        i += usize::from(x.is_some());
+        j += usize::from(y.is_some());
+        // Each replica compacts its log when it likes.
+        let compacted = (x.is_none() || y.is_none()) && facts.history.compacts();
+        if differ(x, y) && !compacted {
+            findings.add(Kind::ReplicaDivergence, a.key, || {
+                let values = facts.history.values();
+                let held = |record: Option<&AuditRecord>| {
+                    record.map(|record| (record.epoch, values.json(record.value)))
+                };
+                let ((x, y), mut ops) = ((held(x), held(y)), vec![a.op, b.op]);
+                ops.dedup();
+                Details::new(facts.history)
+                    .key(a.key)
+                    .json("offset", offset)
+                    .json("brokers", vec![a.broker, b.broker])
+                    .json(
+                        "values",
+                        vec![x.clone().map(|x| x.1), y.clone().map(|y| y.1)],
+                    )
+                    .json("epochs", vec![x.map(|x| x.0), y.map(|y| y.0)])
+                    .ops("ops", &ops)
+                    .finish()
+            });
+        }
+    }
+}
+
+/// Another value, another epoch (where both are known), or a record beside a hole.
+fn differ(x: Option<&AuditRecord>, y: Option<&AuditRecord>) -> bool {
+    let (Some(x), Some(y)) = (x, y) else {
+        return x.is_some() != y.is_some();
+    };
+    let known = x.epoch >= 0 && y.epoch >= 0;
+    x.value != y.value || known && x.epoch != y.epoch
+}
+
+/// Offsets that both logs speak for: below both watermarks, within both logs.
+fn common_range(a: &Audit, b: &Audit) -> Option<(i64, i64)> {
+    let bounds = |audit: &Audit| {
+        let first = audit.records.first().map(|record| record.offset);
+        let last = audit.records.last().map(|record| record.offset);
+        let end = audit.log_end.or(last.map(|last| last.saturating_add(1)));
+        Some((audit.log_start.or(first)?, audit.high_watermark?.min(end?)))
+    };
+    let ((first_a, end_a), (first_b, end_b)) = (bounds(a)?, bounds(b)?);
+    Some((first_a.max(first_b), end_a.min(end_b)))
+}
+
+fn committed(audit: &Audit, from: i64, to: i64) -> &[AuditRecord] {
+    let start = audit.records.partition_point(|record| record.offset < from);
+    let end = audit.records.partition_point(|record| record.offset < to);
+    &audit.records[start..end.max(start)]
+}
+
+/// Two replicas hold different things at one offset, below the watermarks of both.
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let offset = integer(finding, "offset").ok_or("it has an offset")?;
+    let ops = raw.ops(finding, "ops");
+    let logs = raw.history.audits.iter().filter(|audit| {
+        let index = raw.history.op(audit.op).index;
+        Some(audit.key) == finding.key && ops.iter().any(|op| op.index == index)
+    });
+    let covering = logs.filter(|audit| audit.high_watermark.is_some_and(|hw| offset < hw));
+    let held = covering.map(|audit| {
+        let there = audit.records.iter();
+        let there = there.filter(|record| record.offset == offset);
+        there
+            .map(|record| (record.epoch, record.value))
+            .collect::<Vec<_>>()
+    });
+    let held: Vec<_> = held.collect();
+    claim(
+        held.iter().any(|one| *one != held[0]),
+        "two logs differ there, below both watermarks",
+    )
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    let key = is("key");
+    format!(
+        "at offset {} of {key}, below their watermarks, brokers {} hold different records: \
+         {}, of epochs {} ({}).",
+        is("offset"),
+        is("brokers"),
+        is("values"),
+        is("epochs"),
+        operations_of(witness)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{names, own};
+
+    #[test]
+    fn another_record_and_a_hole() {
+        let findings = own(r#"
+            {"process":7,"type":"ok","f":"audit","value":{"x":{"broker":1,"high-watermark":4,"records":[[0,0,1],[1,0,2],[2,0,3],[3,1,4]]}}}
+            {"process":7,"type":"ok","f":"audit","value":{"x":{"broker":2,"high-watermark":9,"records":[[0,0,1],[1,1,9],[3,1,4],[4,1,5]]}}}
+        "#);
+        let found = &findings.get(Kind::ReplicaDivergence).expect("found").listed;
+        assert_eq!(found.len(), 2);
+        assert_eq!(
+            (&found[0].details["offset"], &found[0].details["values"]),
+            (&json!(1), &json!([2, 9]))
+        );
+        assert_eq!(found[0].details["epochs"], json!([0, 1]));
+        assert_eq!(
+            (&found[1].details["offset"], &found[1].details["values"]),
+            (&json!(2), &json!([3, null]))
+        );
+        assert_eq!(found[1].details["brokers"], json!([1, 2]));
+    }
+
+    #[test]
+    fn a_log_that_says_where_it_begins_and_ends_lacks_what_is_not_there() {
+        let history = |told: &str| {
+            own(&format!(
+                r#"
+            {{"process":7,"type":"ok","f":"audit","value":{{"x":{{"broker":1,"high-watermark":4,"records":[[0,0,1],[1,0,2],[2,0,3],[3,0,4]]}}}}}}
+            {{"process":7,"type":"ok","f":"audit","value":{{"x":{{"broker":2,"high-watermark":4,{told}"records":[[1,0,2],[2,0,3]]}}}}}}
+        "#
+            ))
+        };
+        let missing = |told: &str| {
+            let found = history(told);
+            let found = found.get(Kind::ReplicaDivergence);
+            found.map_or(0, |found| found.total)
+        };
+        assert_eq!(missing(r#""log-start":0,"log-end":4,"#), 2);
+        assert_eq!(missing(r#""log-start":1,"log-end":4,"#), 1);
+        assert_eq!(
+            missing(r#""log-start":1,"log-end":3,"#),
+            0,
+            "deleted, and behind"
+        );
+        assert_eq!(missing(""), 0);
+    }
+
+    #[test]
+    fn above_a_watermark_and_beyond_an_end_logs_may_differ() {
+        let findings = own(r#"
+            {"process":7,"type":"ok","f":"audit","value":{"x":{"broker":1,"high-watermark":1,"records":[[0,0,1],[1,0,2],[2,0,3]]}}}
+            {"process":7,"type":"ok","f":"audit","value":{"x":{"broker":2,"high-watermark":3,"records":[[0,0,1],[1,1,9]]}}}
+            {"process":7,"type":"ok","f":"audit","value":{"x":{"broker":3,"high-watermark":3,"records":[]}}}
+        "#);
+        assert!(names(&findings).is_empty(), "{:?}", names(&findings));
+    }
+}

@@ -1,0 +1,101 @@
+//! `setting-forgotten`: a topic's setting has another value than the one acknowledged last.
+//!
+//! When a change is settled, and how long a broker must deny it: [`crate::evidence::topics`].
+
+use std::collections::BTreeSet;
+
+use checker_history::TopicState;
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::topics;
+use crate::findings::{Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::logs::denial_holds;
+use crate::lookup::{Claim, Lookup, text};
+use crate::promise::{Allowed, rule};
+use crate::wording::{field, operations_of};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "setting-forgotten",
+    title: "Setting forgotten",
+    meaning: "A broker keeps naming another value for a topic's setting than the one that was \
+              acknowledged last.",
+    cause: "The change did not outlive a restart, or never reached that broker.",
+    sketch: "set to 2, restarted, 1",
+    rank: 210,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "a setting holds until it is changed",
+        "Kafka protocol, IncrementalAlterConfigs",
+    ),
+    exceptions: &[],
+    guarantee: None,
+    tags: &[Tag::Keyless],
+    counted: Counted::Each(
+        "setting of a topic was forgotten",
+        "settings of topics were forgotten",
+    ),
+    picture: Picture::Topic,
+    search: Search::Alone(find),
+    recheck,
+};
+
+/// One finding for each change, by the first broker that shows it.
+fn find(context: &Context, findings: &mut Findings) {
+    let history = context.facts.history;
+    for (name, topic) in topics::collect(history).unwrap_or_default() {
+        let settings = topic
+            .changes
+            .iter()
+            .flat_map(|(_, state)| state.settings.keys());
+        for setting in settings.collect::<BTreeSet<_>>() {
+            let concerns =
+                |state: &TopicState| state.exists.is_some() || state.settings.contains_key(setting);
+            if let Some((change, state)) = topic.last(history, concerns)
+                && let Some(set) = state.settings.get(setting)
+                && let Some(denial) = topic.denial(history, change, |told| {
+                    told.settings.get(setting).is_some_and(|is| is != set)
+                })
+            {
+                let last = history.topic_state(history.op(denial.1[2]));
+                let told = last.and_then(|last| last.settings.get(setting).cloned());
+                findings.add_whole(Kind::SettingForgotten, 1, || {
+                    topics::details(history, name, denial)
+                        .json("setting", setting.as_str())
+                        .json("set", set.as_str())
+                        .json("told", told)
+                        .finish()
+                });
+            }
+        }
+    }
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let name = text(finding, "setting");
+    denial_holds(raw, finding, |wanted, told| {
+        let both = wanted.settings.get(name).zip(told.settings.get(name));
+        both.is_some_and(|(set, is)| set != is)
+    })
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    format!(
+        "setting {} of topic {} was set to {}, and broker {} keeps saying {} ({}).",
+        is("setting"),
+        is("topic"),
+        is("set"),
+        is("asked"),
+        is("told"),
+        operations_of(witness)
+    )
+}

@@ -1,0 +1,161 @@
+//! `stale-watermark`: a high watermark does not cover a message acknowledged before it was asked.
+//!
+//! With `acks=all` a leader acknowledges offset `o` only when its high watermark is above `o`;
+//! every later leader knows at least that much before it answers. So an acknowledgement of `o` that
+//! completed before the invocation of a `list-offsets` whose answer is at most `o` proves that the
+//! broker answered with an old watermark, or acknowledged too early. Excused: an answer that may
+//! come from a deposed leader (see [`crate::evidence::watermarks`]). No threshold of time is
+//! involved.
+
+use checker_history::{Acks, RunKind};
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::reach::{Reached, uncovered};
+use crate::findings::{Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::logs::uncovered_holds;
+use crate::lookup::{Claim, Lookup};
+use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
+use crate::wording::{field, readable_only};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "stale-watermark",
+    title: "Stale watermarks",
+    meaning: "A broker answered with a high watermark that does not cover a message acknowledged, \
+              with acks=all, before it was asked.",
+    cause: "The visible watermark is a cached copy, or runs behind acknowledgements.",
+    sketch: "ack up to 9  ·  watermark 4",
+    rank: 110,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "an acknowledged message lies below every later watermark",
+        source::COMMITTED,
+    ),
+    exceptions: &[
+        rule(
+            Allowed::Always,
+            "the acknowledgement does not wait for the watermark",
+            source::ACKS,
+        )
+        .under(ProfileId::Acks1),
+        rule(
+            Allowed::Always,
+            "there are no acknowledgements",
+            source::ACKS,
+        )
+        .under(ProfileId::AtMostOnce),
+        rule(
+            Allowed::LeaderChanged,
+            "the log may begin again where the next leader's ends",
+            source::KIP_966,
+        )
+        .under(ProfileId::OneCopy),
+    ],
+    guarantee: Some(Guarantee::Watermarks),
+    tags: &[Tag::Grave],
+    counted: Counted::Each(
+        "time a broker named an end of the log before a message that it had acknowledged",
+        "times a broker named an end of the log before a message that it had acknowledged",
+    ),
+    picture: Picture::Offsets,
+    search: Search::Reach(find),
+    recheck,
+};
+
+/// Finds stale watermarks; nothing where producers did not ask for all acknowledgements.
+fn find(context: &Context, reached: &Reached, findings: &mut Findings) {
+    if context.facts.acks != Acks::All {
+        return;
+    }
+    for answer in uncovered(context.watermarks, &reached.acknowledged) {
+        findings.add(Kind::StaleWatermark, answer.sample.key, || {
+            answer.finding(context.facts.history, "writer")
+        });
+    }
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    uncovered_holds(raw, finding, "writer", RunKind::Send)
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    format!(
+        "offset {} was acknowledged (operation {}), and after that {}.",
+        is("offset"),
+        is("writer"),
+        readable_only(witness)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{names, own};
+
+    #[test]
+    fn the_watermark_lags_behind_an_acknowledgement() {
+        let findings = own("
+            0 ok send x=1@0 x=2@1
+            sample x hw=1 epoch=0 asked=1
+            sample x hw=2 epoch=0 asked=1
+            1 ok poll x:1@0,2@1
+        ");
+        let found = &findings.get(Kind::StaleWatermark).expect("found").listed[0].details;
+        assert_eq!(
+            (&found["offset"], &found["high-watermark"]),
+            (&json!(1), &json!(1))
+        );
+        assert_eq!((&found["writer"], &found["op"]), (&json!(1), &json!(3)));
+        assert_eq!(findings.total(Kind::StaleWatermark), 1);
+    }
+
+    #[test]
+    fn a_deposed_leader_is_excused() {
+        for samples in [
+            "sample x hw=2 epoch=1 asked=2\nsample x hw=0 epoch=0 asked=1",
+            "sample x hw=0 epoch=0 asked=1\nsample x hw=2 epoch=1 asked=2",
+            "sample x hw=0 epoch=0 asked=1\nsample x hw=0 epoch=0 asked=1\nsample x hw=2 epoch=1 asked=2",
+        ] {
+            let findings = own(&format!(
+                "0 ok send x=1@0 x=2@1\n{samples}\n1 ok poll x:1@0,2@1"
+            ));
+            assert!(names(&findings).is_empty(), "{samples}");
+        }
+    }
+
+    #[test]
+    fn an_answer_in_flight_proves_nothing() {
+        let findings = own(r#"
+            {"process":"sampler","type":"invoke","f":"list-offsets","value":null}
+            0 ok send x=1@0
+            {"process":"sampler","type":"ok","f":"list-offsets","value":{"x":{"high-watermark":0,"epoch":0,"asked":1}}}
+            0> send x=2
+            sample x hw=1 epoch=0 asked=1
+            0< ok send x=2@1
+            1 ok poll x:1@0,2@1
+        "#);
+        assert!(names(&findings).is_empty(), "{:?}", names(&findings));
+    }
+
+    #[test]
+    fn acks_1_promises_nothing() {
+        let findings = own(r#"
+            {"process":"sampler","type":"ok","f":"config","value":{"acks":"1"}}
+            0 ok send x=1@0
+            sample x hw=0 epoch=0 asked=1
+            1 ok poll x:1@0
+        "#);
+        assert_eq!(findings.total(Kind::StaleWatermark), 0);
+    }
+}

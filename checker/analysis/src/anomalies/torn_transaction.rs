@@ -1,0 +1,350 @@
+//! `torn-transaction`: some, but not all, of a transaction's messages are there.
+//!
+//! A transaction whose message was read has committed, and a committed transaction's messages are
+//! all visible. Torn is one of which a message was read while another one was returned by nobody,
+//! although a complete pass at read_committed went over its place: its offset, or where that is not
+//! known the whole log, up to every watermark that was ever answered, if any was. The pass may have
+//! begun before the transaction ended: without a marker there it would have been held back below
+//! that place. Messages that were read before and are missing now are `vanished`.
+
+use checker_base::text::{clip, people};
+use checker_history::{KeyId, Op, OpId, Outcome, RunKind};
+use rustc_hash::FxHashMap;
+use serde_json::Value as Json;
+
+use super::vanished::{in_range, over_everything};
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::claims::Claims;
+use crate::evidence::named_ends::NamedEnds;
+use crate::evidence::passes::Passes;
+use crate::evidence::watermarks::Watermarks;
+use crate::facts::{Facts, NONE};
+use crate::findings::{About, Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::{Claim, Lookup, claim};
+use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
+use crate::wording::field;
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "torn-transaction",
+    title: "Torn transactions",
+    meaning: "Some, but not all messages of a transaction are visible.",
+    cause: "A marker was not written to every partition.",
+    sketch: "txn {A, B}  ·  read A _",
+    rank: 150,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::ReadUncommitted,
+        "a committed transaction is visible as a whole",
+        source::KIP_98,
+    ),
+    exceptions: &[
+        rule(
+            Allowed::LeaderChanged,
+            "one of its partitions may have lost its part",
+            source::KIP_966,
+        )
+        .under(ProfileId::OneCopy),
+        rule(
+            Allowed::BeforeKip890,
+            "a delayed end of an earlier transaction may end a later one in part",
+            source::KIP_890,
+        )
+        .under(ProfileId::Txn),
+    ],
+    guarantee: Some(Guarantee::TransactionsAndGroups),
+    tags: &[Tag::Compaction],
+    counted: Counted::Each(
+        "transaction became visible in part only",
+        "transactions became visible in part only",
+    ),
+    picture: Picture::Offsets,
+    search: Search::Messages(find),
+    recheck,
+};
+
+/// One message of a transaction.
+#[derive(Clone, Copy)]
+struct Sent {
+    key: KeyId,
+    number: u32,
+    offset: Option<i64>,
+}
+
+/// Finds torn transactions.
+fn find(context: &Context, passes: &Passes, _: &mut Claims, findings: &mut Findings) {
+    let facts = context.facts;
+    let evidence = (context.watermarks, context.ends);
+    if facts.history.drains.is_empty() || facts.history.reads_uncommitted() {
+        return;
+    }
+    let read_at = first_reads(facts);
+    let mut later = Later::default();
+    for (id, op) in facts.data_ops() {
+        if !op.transactional || op.outcome == Outcome::Fail {
+            continue;
+        }
+        let sent = sent(facts, op);
+        let read = |sent: &&Sent| read_at[sent.key.at()][sent.number as usize] != NONE;
+        let visible: Vec<Sent> = sent.iter().filter(read).copied().collect();
+        let first_read = visible
+            .iter()
+            .map(|sent| read_at[sent.key.at()][sent.number as usize])
+            .min();
+        let Some(first_read) = first_read.filter(|_| visible.len() < sent.len()) else {
+            continue;
+        };
+        // It was read, so its client asked for it to be committed, and all its messages were stored
+        // before that: whatever its client was told, if it was told anything.
+        let committed = op.completed.seq.min(first_read);
+        let missing = sent
+            .iter()
+            .filter(|sent| !facts.key(sent.key).messages[sent.number as usize].read());
+        let missing: Vec<(Sent, OpId)> = missing
+            .filter_map(|&sent| {
+                let behind = later.behind(facts, op, sent.key, &visible);
+                let missed = missed_by(passes, evidence, &sent, committed, behind);
+                Some((sent, missed?))
+            })
+            .collect();
+        if !missing.is_empty() {
+            report(facts, findings, id, &visible, &missing);
+        }
+    }
+}
+
+/// By key and message: when an ok poll first returned it.
+fn first_reads(facts: &Facts) -> Vec<Vec<u32>> {
+    let mut first: Vec<Vec<u32>> = facts
+        .keys
+        .iter()
+        .map(|key| vec![NONE; key.messages.len()])
+        .collect();
+    for (_, op) in facts.data_ops().filter(|(_, op)| op.outcome == Outcome::Ok) {
+        let runs = facts.history.runs(op).iter();
+        for run in runs.filter(|run| run.kind == RunKind::Poll) {
+            for (_, number) in facts.messages_of(run).filter(|&(_, n)| n != NONE) {
+                let slot = &mut first[run.key.at()][number as usize];
+                *slot = (*slot).min(op.completed.seq);
+            }
+        }
+    }
+    first
+}
+
+/// The messages that only this operation sent.
+fn sent(facts: &Facts, op: &Op) -> Vec<Sent> {
+    let runs = facts.history.runs(op).iter();
+    let sends = runs.filter(|run| run.kind == RunKind::Send);
+    let messages = sends.flat_map(|run| {
+        let messages = facts.messages_of(run).filter(|&(_, n)| n != NONE);
+        messages.map(move |(record, number)| Sent {
+            key: run.key,
+            number,
+            offset: record.offset().filter(|&offset| offset >= 0),
+        })
+    });
+    messages
+        .filter(|sent| facts.key(sent.key).messages[sent.number as usize].sends == 1)
+        .collect()
+}
+
+/// By key, messages with the moments at which their sends began, the latest first, and the lowest
+/// offset of each and those before it.
+#[derive(Default)]
+struct Later(FxHashMap<KeyId, Vec<(u32, i64)>>);
+
+impl Later {
+    /// The offset of something that stands behind everything that a transaction sent to a key: what
+    /// was sent after it was over, or, where its own messages were read, the marker behind them.
+    fn behind(&mut self, facts: &Facts, op: &Op, key: KeyId, visible: &[Sent]) -> Option<i64> {
+        let of_key = facts.key(key);
+        let place = |number: usize| {
+            let first = of_key.first(&of_key.messages[number]);
+            (first != NONE).then(|| of_key.log.offsets.at(first))
+        };
+        let own = visible.iter().filter(|sent| sent.key == key);
+        let own = own.filter_map(|sent| place(sent.number as usize)).min();
+        let sent = self.0.entry(key).or_insert_with(|| {
+            let messages = of_key.messages.iter().enumerate();
+            let sent = messages.filter_map(|(number, message)| {
+                let writer = facts.history.op(message.writer()?);
+                Some((writer.invoked.seq, place(number)?))
+            });
+            let mut sent: Vec<_> = sent.collect();
+            sent.sort_unstable_by_key(|&(invoked, _)| std::cmp::Reverse(invoked));
+            let mut lowest = i64::MAX;
+            for (_, offset) in &mut sent {
+                lowest = lowest.min(*offset);
+                *offset = lowest;
+            }
+            sent
+        });
+        let after = sent.partition_point(|&(invoked, _)| invoked > op.completed.seq);
+        let others = after.checked_sub(1).map(|last| sent[last].1);
+        own.into_iter().chain(others).min()
+    }
+}
+
+/// The first pass that went over the message's place and did not return it.
+fn missed_by(
+    passes: &Passes,
+    (watermarks, ends): (&Watermarks, &NamedEnds),
+    sent: &Sent,
+    committed: u32,
+    behind: Option<i64>,
+) -> Option<OpId> {
+    let answers = watermarks.of(sent.key);
+    let missed = passes.of(sent.key).iter().find(|pass| {
+        !pass.returned(sent.number)
+            && match sent.offset {
+                Some(offset) => in_range(pass, offset, answers),
+                // Where nobody asked for the log's end, what stands behind the message must tell
+                // that the pass was not held back.
+                None if answers.answers.is_empty() => {
+                    let behind = behind.is_some_and(|behind| behind < pass.drain.to);
+                    pass.drain.from == 0 && pass.invoked > committed && behind
+                }
+                None => {
+                    pass.completed > committed && over_everything(pass, committed, answers, ends)
+                }
+            }
+    });
+    missed.map(|pass| pass.drain.op)
+}
+
+fn report(
+    facts: &Facts,
+    findings: &mut Findings,
+    id: OpId,
+    visible: &[Sent],
+    missing: &[(Sent, OpId)],
+) {
+    let (first, pass) = missing[0];
+    let about = About::from(first.key).transactional(true);
+    findings.add(Kind::TornTransaction, about, || {
+        let history = facts.history;
+        let shown = |sent: &Sent| {
+            let value = facts.key(sent.key).messages[sent.number as usize].value;
+            serde_json::json!([history.keys().name(sent.key), history.values().json(value)])
+        };
+        let visible: Vec<_> = visible.iter().map(shown).collect();
+        let lost: Vec<_> = missing.iter().map(|(sent, _)| shown(sent)).collect();
+        let reader = facts.key(first.key).messages.get(first.number as usize);
+        let value = reader.map(|message| message.value);
+        let mut details = Details::new(history).key(first.key);
+        if let Some(value) = value {
+            details = details.value(value);
+        }
+        details
+            .json("offset", first.offset)
+            .json("visible", visible)
+            .json("missing", lost)
+            .op("writer", Some(id))
+            .op("op", Some(pass))
+            .finish()
+    });
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let seen = raw.message(finding)?;
+    let writer = raw.op(finding, "writer").ok_or("somebody sent it")?;
+    claim(seen.polls.is_empty(), "nobody was given what is missing")?;
+    let sent = ["visible", "missing"].iter().all(|field| {
+        let pairs = finding.details.get(*field).and_then(Json::as_array);
+        pairs.is_some_and(|pairs| {
+            !pairs.is_empty()
+                && pairs.iter().all(|pair| {
+                    raw.has(
+                        writer,
+                        RunKind::Send,
+                        pair[0].as_str().unwrap_or(""),
+                        &pair[1],
+                    )
+                })
+        })
+    });
+    claim(sent, "one transaction sent all of it")
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    format!(
+        "of transaction {}, {} can be read, but {} cannot.",
+        is("writer"),
+        messages(witness, "visible"),
+        messages(witness, "missing")
+    )
+}
+
+/// Pairs of partition and message.
+fn messages(witness: &Json, name: &str) -> String {
+    let pairs = witness.get(name).and_then(Json::as_array);
+    let pairs = pairs.into_iter().flatten().take(6);
+    let named = pairs.map(|pair| {
+        let part = |at: usize| pair.get(at).map_or_else(|| "?".to_owned(), people);
+        format!("{} of {}", clip(&part(1), 40), clip(&part(0), 60))
+    });
+    let named: Vec<String> = named.collect();
+    match named.is_empty() {
+        true => "nothing".to_owned(),
+        false => format!("message {}", named.join(", ")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{names, own};
+
+    #[test]
+    fn one_half_is_there_and_the_other_is_nowhere() {
+        // Known by its offset; and known by nothing, of a transaction whose end nobody learned.
+        for (txn, more) in [
+            ("0 ok txn x=1@0 y=1@3", ""),
+            ("0 info txn x=1 y=1", "sample y hw=2 epoch=0 asked=1"),
+        ] {
+            let to = if more.is_empty() { "2..9" } else { "0..2" };
+            let findings = own(&format!(
+                "
+                {txn}
+                5 ok send y=7@0
+                1 ok poll x:1@0
+                {more}
+                2> drain
+                2 ok poll y:7@0
+                2< ok drain y={to}
+            "
+            ));
+            let found = findings.get(Kind::TornTransaction);
+            let found = &found
+                .unwrap_or_else(|| panic!("{txn}: {:?}", names(&findings)))
+                .listed[0];
+            assert_eq!(found.details["visible"], json!([["x", 1]]));
+            assert_eq!(found.details["missing"], json!([["y", 1]]));
+            assert_eq!(found.details["writer"], json!(1));
+        }
+    }
+
+    #[test]
+    fn what_may_still_come_is_not_missing() {
+        let findings = own("
+            0 info txn x=1 y=1
+            1 ok poll x:1@0
+            2> drain
+            2 ok poll y:
+            2< ok drain y=0..0
+            sample y hw=2 epoch=0 asked=1
+            3 fail txn z=1 w=1
+        ");
+        assert!(names(&findings).is_empty(), "{:?}", names(&findings));
+    }
+}

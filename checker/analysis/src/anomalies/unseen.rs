@@ -1,0 +1,307 @@
+//! `unseen`: acknowledged, and never read.
+//!
+//! In our own dialect what is left when nothing else can be proven: the message was acknowledged,
+//! no poll of any outcome returned it, it is neither lost-write nor lost-tail nor vanished, and it
+//! was not deleted. Slow, not lost: alone it makes a run `stalled`.
+//! jepsen.tests.kafka counts, at the last ok operation, what ok operations sent and no ok operation
+//! polled.
+//!
+//! Where a poll that ended ok does not say what it returned, nobody knows what was not read:
+//! neither this nor any other type that rests on it is found then.
+//!
+//! (That checker's sets are merged in a way that counts all messages of a key whose first ok poll
+//! is the very last ok operation, and which no ok operation sent. The dialect keeps the quirk.)
+
+use std::collections::BTreeMap;
+
+use checker_base::text::people;
+use checker_history::{KeyId, OpId, Outcome, RunKind, Value};
+use serde_json::{Map, Value as Json};
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::claims::Claims;
+use crate::evidence::passes::Passes;
+use crate::facts::{Dialect, Facts, Message, NONE};
+use crate::findings::{About, Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::{Claim, Lookup, claim, unseen_messages};
+use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
+use crate::wording::{few, fields};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "unseen",
+    title: "Unseen messages",
+    meaning: "Messages were acknowledged and never read, but nothing proves that they are gone: \
+              slow is not lost.",
+    cause: "A consumer or a watermark is stuck.",
+    sketch: "ack 7 8 9  ·  read up to 6",
+    rank: 330,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "what was acknowledged is readable before long",
+        "this checker: stalled, not invalid",
+    ),
+    exceptions: &[
+        rule(Allowed::LeaderChangedUnread, "it may be lost", source::ACKS).under(ProfileId::Acks1),
+        rule(Allowed::Always, "it may be lost", source::ACKS).under(ProfileId::AtMostOnce),
+        rule(Allowed::LeaderChanged, "it may be lost", source::KIP_966).under(ProfileId::OneCopy),
+        rule(
+            Allowed::Never,
+            "everything acknowledged is polled in the end",
+            source::JEPSEN_KAFKA,
+        )
+        .under(ProfileId::Jepsen),
+    ],
+    guarantee: Some(Guarantee::Durability),
+    tags: &[Tag::Jepsen, Tag::Grave, Tag::Liveness, Tag::Compaction],
+    counted: Counted::Each(
+        "acknowledged message was not read by the end",
+        "acknowledged messages were not read by the end",
+    ),
+    picture: Picture::Offsets,
+    search: Search::Messages(find),
+    recheck,
+};
+
+/// Types that rest on it that nobody was given a message.
+const NOT_GIVEN: [Kind; 10] = [
+    Kind::LostWrite,
+    Kind::LostTail,
+    Kind::Vanished,
+    Kind::TornTransaction,
+    Kind::CommittedOffsetOverrun,
+    Kind::ReadSkew,
+    Kind::GNonadjacentItem,
+    Kind::G2Item,
+    Kind::EmptyTransactionGraph,
+    Kind::Unseen,
+];
+
+/// Finds unseen messages; one finding for all of them.
+fn find(context: &Context, _: &Passes, claims: &mut Claims, findings: &mut Findings) {
+    let (facts, watermarks) = (context.facts, context.watermarks);
+    let limit = context.options.limit;
+    if facts.history.untold > 0 {
+        findings.forget(&NOT_GIVEN);
+        return;
+    }
+    let last = facts
+        .data_ops()
+        .filter(|(_, op)| op.outcome == Outcome::Ok)
+        .last();
+    let deletes = facts.history.deletes_records();
+    let mut unseen: BTreeMap<KeyId, Vec<Value>> = BTreeMap::new();
+    for key in &facts.keys {
+        let log_start = watermarks.of(key.key).log_start.filter(|_| deletes);
+        let deleted = |message: &Message| {
+            let last = key.last(message);
+            last != NONE && log_start.is_some_and(|start| key.log.offsets.at(last) < start)
+        };
+        let start = key
+            .messages
+            .iter()
+            .enumerate()
+            .filter(|&(number, message)| match facts.dialect {
+                Dialect::Jepsen => message.sent_ok() && !message.read_ok(),
+                Dialect::Own => {
+                    message.acknowledged()
+                        && !message.read()
+                        && !deleted(message)
+                        && !claims.holds(key.key, number as u32)
+                }
+            });
+        let values: Vec<Value> = start.map(|(_, message)| message.value).collect();
+        if !values.is_empty() {
+            unseen.insert(key.key, values);
+        }
+    }
+    if let Some((id, _)) = last.filter(|_| facts.dialect == Dialect::Jepsen) {
+        quirk(facts, id, &mut unseen);
+    }
+    if unseen.is_empty() {
+        return;
+    }
+    let time = last.map_or(-1, |(_, op)| op.completed.time);
+    let total = unseen.values().map(|values| values.len() as u64).sum();
+    let mut keys = unseen.keys().map(|&key| About::from(key));
+    let gravest = keys.find(|&about| !findings.allows(Kind::Unseen, about));
+    let (counts, messages) = detail(facts, unseen, limit);
+    findings.add_several(Kind::Unseen, total, gravest, || {
+        Details::new(facts.history)
+            .json("time", time)
+            .json("unseen", counts)
+            .json("messages", messages)
+            .finish()
+    });
+}
+
+fn detail(
+    facts: &Facts,
+    unseen: BTreeMap<KeyId, Vec<Value>>,
+    limit: usize,
+) -> (Map<String, Json>, Map<String, Json>) {
+    let table = facts.history.values();
+    let mut counts = Map::new();
+    let mut messages = Map::new();
+    for (key, mut values) in unseen {
+        let name = facts.history.keys().name(key);
+        values.sort_by(|&a, &b| table.compare(a, b));
+        counts.insert(name.to_owned(), Json::from(values.len()));
+        let listed: Vec<_> = values
+            .into_iter()
+            .take(limit)
+            .map(|v| table.json(v))
+            .collect();
+        messages.insert(name.to_owned(), Json::from(listed));
+    }
+    (counts, messages)
+}
+
+/// Keys that the last ok operation polled, and no ok operation sent or polled before.
+fn quirk(facts: &Facts, last: OpId, unseen: &mut BTreeMap<KeyId, Vec<Value>>) {
+    let mut touched = vec![false; facts.keys.len()];
+    for (id, op) in facts.data_ops().filter(|(_, op)| op.outcome == Outcome::Ok) {
+        for run in facts.history.runs(op) {
+            if id != last || run.kind == RunKind::Send {
+                touched[run.key.at()] = true;
+            }
+        }
+    }
+    let runs = facts.history.runs(facts.history.op(last)).iter();
+    for run in runs.filter(|run| run.kind == RunKind::Poll && !touched[run.key.at()]) {
+        let values = unseen.entry(run.key).or_default();
+        for (record, number) in facts.messages_of(run) {
+            if number != NONE && !values.contains(&record.value) {
+                values.push(record.value);
+            }
+        }
+    }
+    unseen.retain(|_, values| !values.is_empty());
+}
+
+/// Each message listed was sent, and no ok poll returned it. (jepsen.tests.kafka counts what the
+/// last operation was the first to read: that one is left out.)
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let ok = |id: OpId| raw.history.op(id).outcome == Outcome::Ok;
+    let data = raw
+        .history
+        .iter()
+        .filter(|(id, op)| op.function.is_data() && ok(*id));
+    let last = data.map(|(id, _)| id).last();
+    let mut any = false;
+    for message in unseen_messages(raw.history, finding) {
+        any = true;
+        let seen = raw
+            .seen
+            .get(&message)
+            .ok_or("its messages are in the history")?;
+        let read = |&(id, _): &(OpId, Option<i64>)| ok(id) && Some(id) != last;
+        claim(!seen.polls.iter().any(read), "no ok poll returned it")?;
+        let last_read = seen.polls.iter().any(|&(id, _)| Some(id) == last);
+        claim(!seen.sends.is_empty() || last_read, "somebody sent it")?;
+    }
+    claim(any, "it lists messages")
+}
+
+fn describe(witness: &Json) -> String {
+    let Some(counts) = witness.get("unseen").and_then(Json::as_object) else {
+        return fields(witness);
+    };
+    let messages = witness.get("messages");
+    let parts = counts.iter().take(12).map(|(key, count)| {
+        let noun = match count.as_u64() {
+            Some(1) => "message",
+            _ => "messages",
+        };
+        let named = match messages.and_then(|messages| messages.get(key)) {
+            Some(of_key) => format!(" ({})", few(of_key)),
+            None => String::new(),
+        };
+        format!("{} {noun} of {key}{named}", people(count))
+    });
+    let parts: Vec<String> = parts.collect();
+    format!("Never read: {}.", parts.join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{names, own};
+
+    #[test]
+    fn acknowledged_and_never_read() {
+        let findings = own("
+            0 ok send x=1@0 x=2@1 y=5@0
+            1 ok poll x:1@0
+        ");
+        let found = &findings.get(Kind::Unseen).expect("found").listed[0].details;
+        assert_eq!(found["unseen"], json!({"x": 1, "y": 1}));
+        assert_eq!(found["messages"], json!({"x": [2], "y": [5]}));
+        assert_eq!(findings.total(Kind::Unseen), 2);
+    }
+
+    #[test]
+    fn a_poll_that_does_not_say_what_it_returned_may_have_returned_anything() {
+        let script = |poll: &str| {
+            own(&format!(
+                r#"
+                0 ok send x=1@0 x=2@1 x=3@2 x=4@3
+                1 ok poll x:1@0
+                {{"process":1,"type":"ok","f":"poll","value":{poll}}}
+                1 ok poll x:3@2
+            "#
+            ))
+        };
+        let told = script(r#"[["poll",{}]]"#);
+        assert_eq!(names(&told), ["lost-write", "poll-skip", "unseen"]);
+        for poll in [r#"[["poll"]]"#, r#"[ ["poll", null] ]"#, "null"] {
+            let findings = script(poll);
+            assert!(
+                names(&findings).is_empty(),
+                "{poll}: {:?}",
+                names(&findings)
+            );
+        }
+    }
+
+    #[test]
+    fn what_retention_took_away_is_not_waited_for() {
+        let findings = own(r#"
+            {"process":"sampler","type":"ok","f":"config","value":{"topic-config":{"retention.ms":1000}}}
+            0 ok send x=1@0 x=2@1
+            1 ok poll x:2@1
+            sample x start=1 hw=2 epoch=0 asked=1
+        "#);
+        assert!(names(&findings).is_empty(), "{:?}", names(&findings));
+        let findings = own(r#"
+            {"process":"sampler","type":"ok","f":"config","value":{"topic-config":{}}}
+            0 ok send x=1@0 x=2@1
+            1 ok poll x:1@0
+            sample x start=2 hw=2 epoch=1 asked=2
+        "#);
+        assert_eq!(
+            names(&findings),
+            ["wrong-log-start", "unseen"],
+            "nobody had asked for a deletion"
+        );
+    }
+
+    #[test]
+    fn what_was_never_acknowledged_may_stay_away() {
+        let findings = own("
+            0 info send x=1
+            1 fail send x=2
+            2> send x=3
+        ");
+        assert!(names(&findings).is_empty());
+    }
+}

@@ -1,0 +1,214 @@
+//! `unwritten-read`: a poll returned a message that nobody sent, or one that is damaged.
+//!
+//! A send that failed, or that never completed, is still somebody's send: reading it is another
+//! matter (`G1a`, or nothing at all). A record whose checksum does not match its content counts
+//! whoever may have sent it; its value is null and the reason stands beside it.
+//! (jepsen.tests.kafka stops with an exception here: section 7.)
+
+use checker_history::{Op, OpId, Record, RunKind, Value};
+use serde_json::Value as Json;
+
+use crate::definition::{
+    Anomaly, Context, Counted, InLists, InLogs, ListContext, ListSearch, Picture, Search, Tag,
+};
+use crate::facts::{Facts, NONE};
+use crate::findings::{Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::list_append::detail::report_elements;
+use crate::lookup::logs::among;
+use crate::lookup::{Claim, Lookup, claim, text};
+use crate::promise::{Allowed, Guarantee, rule};
+use crate::wording::{field, has, message};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "unwritten-read",
+    title: "Messages that nobody wrote",
+    meaning: "Something was read that nobody wrote, or a message whose checksum is wrong.",
+    cause: "Corruption on disk or on the wire, or records of another partition.",
+    sketch: "sent 5 6 7  ·  read 5 ? 7",
+    rank: 70,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: Some(InLists {
+        under_every_model: Some("only what was appended is read, under every model"),
+        search: ListSearch::Alone(find_in_lists),
+        recheck: recheck_in_lists,
+    }),
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "only what was sent is read, and undamaged",
+        "record batch checksum",
+    ),
+    exceptions: &[],
+    guarantee: Some(Guarantee::Integrity),
+    tags: &[Tag::Jepsen],
+    counted: Counted::Each(
+        "message that nobody sent, or a damaged one, was delivered",
+        "messages that nobody sent, or damaged ones, were delivered",
+    ),
+    picture: Picture::WrongMessage,
+    search: Search::Alone(find),
+    recheck,
+};
+
+/// Finds reads of what nobody wrote.
+fn find(context: &Context, findings: &mut Findings) {
+    let facts = context.facts;
+    for key in &facts.keys {
+        for message in key.messages.iter().filter(|message| message.sends == 0) {
+            findings.add(Kind::UnwrittenRead, key.key, || {
+                let first = key.first(message);
+                let offset = (first != NONE).then(|| key.log.offsets.at(first));
+                Details::new(facts.history)
+                    .key(key.key)
+                    .value(message.value)
+                    .json("offset", offset)
+                    .op("reader", message.first_reader())
+                    .finish()
+            });
+        }
+    }
+    for (id, op) in facts.data_ops() {
+        let corrupt = facts
+            .history
+            .detail(op)
+            .map_or(&[][..], |detail| &detail.corrupt);
+        for (position, why) in corrupt {
+            damaged(facts, findings, (id, op), *position, why);
+        }
+    }
+}
+
+fn damaged(
+    facts: &Facts,
+    findings: &mut Findings,
+    (id, op): (OpId, &Op),
+    position: u32,
+    why: &str,
+) {
+    let mut before = 0;
+    let run = facts.history.runs(op).iter().find(|run| {
+        before += run.len;
+        before > position
+    });
+    let Some(run) = run.filter(|run| run.kind == RunKind::Poll) else {
+        return;
+    };
+    let at = position - (before - run.len);
+    let record: Record = facts.history.records(run)[at as usize];
+    findings.add(Kind::UnwrittenRead, run.key, || {
+        Details::new(facts.history)
+            .key(run.key)
+            .value(Value::NULL)
+            .json("offset", record.offset())
+            .op("reader", Some(id))
+            .json("corrupt", why)
+            .finish()
+    });
+}
+
+/// Finds elements that were read, and that nobody appended. Elle has no verdict on those.
+fn find_in_lists(context: &ListContext, findings: &mut Findings) {
+    report_elements(
+        context.lists,
+        Kind::UnwrittenRead,
+        |one| one.appends == 0,
+        findings,
+    );
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    if finding.details.contains_key("corrupt") {
+        return claim(raw.op(finding, "reader").is_some(), "somebody was given it");
+    }
+    let seen = raw.message(finding)?;
+    claim(seen.sends.is_empty(), "nobody sent it")?;
+    claim(
+        among(raw, raw.op(finding, "reader"), &seen.polls),
+        "the reader was given it",
+    )
+}
+
+/// An element was read, and nobody appended it.
+fn recheck_in_lists(raw: &Lookup, finding: &Finding) -> Claim {
+    let ops = raw.history.ops().iter();
+    let (key, value) = (text(finding, "key"), &finding.details["value"]);
+    let (mut read, mut wrote) = (false, false);
+    for op in ops {
+        read |= raw.has(op, RunKind::Read, key, value);
+        wrote |= raw.has(op, RunKind::Append, key, value);
+    }
+    claim(read && !wrote, "it was read, and nobody appended it")
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    let key = is("key");
+    if has(witness, "corrupt") {
+        return format!(
+            "operation {} was given a damaged record of {key} at offset {}: {}.",
+            is("reader"),
+            is("offset"),
+            is("corrupt")
+        );
+    }
+    if has(witness, "reader") {
+        return format!(
+            "operation {} was given {}, which nobody sent.",
+            is("reader"),
+            message(witness)
+        );
+    }
+    format!("{} was read, and nobody wrote it.", message(witness))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{names, own};
+
+    #[test]
+    fn a_phantom_and_a_damaged_record() {
+        let findings = own(r#"
+            0 ok send x=1@0
+            1 ok poll x:1@0,77@1
+            {"process":2,"type":"ok","f":"poll","value":[["poll",{"x":[[0,1],[2,null,{"corrupt":"crc"}]]}]]}
+        "#);
+        let found = &findings.get(Kind::UnwrittenRead).expect("found").listed;
+        assert_eq!(found.len(), 2);
+        assert_eq!(
+            (&found[0].details["value"], &found[0].details["reader"]),
+            (&json!(77), &json!(3))
+        );
+        assert_eq!(found[1].details["corrupt"], json!("crc"));
+        assert_eq!(
+            (&found[1].details["key"], &found[1].details["offset"]),
+            (&json!("x"), &json!(2))
+        );
+    }
+
+    #[test]
+    fn null_is_a_message_like_any_other() {
+        let sent = r#"{"type":"ok","f":"send","value":[["send","x",[0,null]],["send","x",[1,1]]]}"#;
+        let read = r#"{"type":"ok","f":"poll","value":[["poll",{"x":[[0,null],[1,1]]}]]}"#;
+        assert!(names(&own(&format!("{sent}\n{read}"))).is_empty());
+        assert_eq!(own(read).total(Kind::UnwrittenRead), 2);
+        let lost = own(&format!("{sent}\n{}", read.replace("[0,null],", "")));
+        assert_eq!(lost.total(Kind::LostWrite), 1);
+    }
+
+    #[test]
+    fn a_send_that_never_completed_is_somebodys() {
+        let findings = own("
+            0> send x=1
+            1 ok poll x:1@0
+        ");
+        assert!(names(&findings).is_empty());
+    }
+}

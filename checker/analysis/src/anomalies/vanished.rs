@@ -1,0 +1,302 @@
+//! `vanished`: a message that was there is missing from a later complete pass.
+//!
+//! It was acknowledged, or an ok poll returned it, before the pass was invoked; its offset lies in
+//! the range of the pass, and at or above the log's start of that time where records may be
+//! deleted; and the pass did not return it. lost-write and unseen subtract whatever was ever read,
+//! so a loss after everything was read once (a restart, a truncation) shows here alone. One finding
+//! for each message, of the first pass that missed it.
+//!
+//! What replicas hold proves it as well: see [`super::vanished::on_no_replica`].
+//!
+//! A message that was acknowledged without an offset is missing too, where a pass went over the
+//! whole log: from its start to at least every watermark that was ever answered, one of them by the
+//! leader with the highest epoch after the acknowledgement. Where the ends that brokers name lag
+//! ([`crate::evidence::named_ends`]), its reader must have asked for more than that, and got
+//! nothing.
+
+mod on_no_replica;
+
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::claims::Claims;
+use crate::evidence::named_ends::NamedEnds;
+use crate::evidence::passes::{Pass, Passes, UNPROVEN};
+use crate::evidence::presence::about;
+use crate::evidence::watermarks::KeyAnswers;
+use crate::facts::{Facts, Message, NONE};
+use crate::findings::{Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
+use crate::wording::{field, has, message};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "vanished",
+    title: "Vanished messages",
+    meaning: "A message was acknowledged or even read, and a later complete pass over its offsets \
+              did not return it.",
+    cause: "It lived in memory, or on a replica that was not the one that survived a restart.",
+    sketch: "read 5 6 7 8  ·  after restart 5 6 _ 8",
+    rank: 20,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "what was acknowledged or delivered once stays readable",
+        source::DESIGN,
+    ),
+    exceptions: &[
+        rule(
+            Allowed::LeaderChangedUnread,
+            "only the leader had it",
+            source::ACKS,
+        )
+        .under(ProfileId::Acks1),
+        rule(
+            Allowed::Unread,
+            "nobody waited for the broker to have it",
+            source::ACKS,
+        )
+        .under(ProfileId::AtMostOnce),
+        rule(
+            Allowed::LeaderChanged,
+            "one broker may have been the only one in sync, and have lost it",
+            source::KIP_966,
+        )
+        .under(ProfileId::OneCopy),
+        rule(
+            Allowed::BeforeKip890,
+            "a delayed abort of an earlier transaction may abort a later one that is then \
+             committed",
+            source::KIP_890,
+        )
+        .under(ProfileId::Txn),
+    ],
+    guarantee: Some(Guarantee::Durability),
+    tags: &[Tag::Loss, Tag::Compaction],
+    counted: Counted::Each(
+        "acknowledged message was lost",
+        "acknowledged messages were lost",
+    ),
+    picture: Picture::Offsets,
+    search: Search::Messages(find),
+    recheck,
+};
+
+/// Finds vanished messages.
+fn find(context: &Context, passes: &Passes, claims: &mut Claims, findings: &mut Findings) {
+    let (facts, watermarks, ends) = (context.facts, context.watermarks, context.ends);
+    for key in &facts.keys {
+        let of_key = passes.of(key.key);
+        if of_key.is_empty() {
+            continue;
+        }
+        let answers = watermarks.of(key.key);
+        for (number, message) in key.messages.iter().enumerate() {
+            let number = number as u32;
+            let proven = passes.proven_at(key.key, number);
+            if proven == UNPROVEN {
+                continue;
+            }
+            let first = key.first(message);
+            let offset = (first != NONE).then(|| key.log.offsets.at(first));
+            let missed = of_key.iter().position(|pass| {
+                proven < pass.invoked
+                    && !pass.returned(number)
+                    && match offset {
+                        Some(offset) => in_range(pass, offset, answers),
+                        None => over_everything(pass, proven, answers, ends),
+                    }
+            });
+            let Some(missed) = missed else { continue };
+            claims.add(key.key, number);
+            let again = of_key[missed + 1..]
+                .iter()
+                .any(|pass| pass.returned(number));
+            let about = about(facts, key.key, message);
+            findings.add(Kind::Vanished, about, || {
+                detail(facts, &of_key[missed], message, offset, again)
+            });
+        }
+    }
+    on_no_replica::find(facts, watermarks, claims, findings);
+}
+
+pub(super) fn in_range(pass: &Pass, offset: i64, answers: &KeyAnswers) -> bool {
+    let deleted = || {
+        let start = answers.deleted_below(pass.completed);
+        answers.deletes && start.is_some_and(|start| offset < start)
+    };
+    (pass.drain.from..pass.drain.to).contains(&offset) && !deleted()
+}
+
+pub(super) fn over_everything(
+    pass: &Pass,
+    proven: u32,
+    answers: &KeyAnswers,
+    ends: &NamedEnds,
+) -> bool {
+    let asked_since = answers
+        .answers
+        .iter()
+        .enumerate()
+        .any(|(position, answer)| {
+            let newest = answer.sample.epoch == answers.highest_epoch;
+            let watermark = answer.sample.high_watermark;
+            let newest = newest && answer.invoked > proven;
+            // Of a run that was cut off, the last to answer may have been deposed.
+            newest && watermark.is_some_and(|next| answers.speaks_for_leader(position, next))
+        });
+    // A log of which nothing was deleted starts at 0.
+    asked_since
+        && answers.log_start.is_none_or(|start| start == 0)
+        && pass.drain.from == 0
+        && answers
+            .highest_watermark
+            .is_some_and(|watermark| pass.drain.to >= watermark)
+        && (pass.asked_on || !ends.lag(pass.drain.key))
+}
+
+fn detail(
+    facts: &Facts,
+    pass: &Pass,
+    message: &Message,
+    offset: Option<i64>,
+    again: bool,
+) -> crate::findings::Finding {
+    Details::new(facts.history)
+        .key(pass.drain.key)
+        .value(message.value)
+        .json("offset", offset)
+        .json("range", vec![pass.drain.from, pass.drain.to])
+        .json("returned-later", again)
+        .op("writer", message.writer())
+        .op("reader", message.first_reader())
+        .op("op", Some(pass.drain.op))
+        .finish()
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let seen = raw.message(finding)?;
+    if finding.details.contains_key("brokers") {
+        let value = finding.value.ok_or("it is about a message")?;
+        let offset = integer(finding, "offset").ok_or("it had an offset")?;
+        let op = raw.op(finding, "op").ok_or("replicas were read")?;
+        let audits = raw.history.audits.iter().filter(|audit| {
+            let of = raw.history.op(audit.op).index;
+            of == op.index && Some(audit.key) == finding.key
+        });
+        let mut records = audits.flat_map(|audit| &audit.records);
+        let held = records.any(|record| record.offset == offset && record.value == value);
+        return claim(!held, "the replica does not hold it");
+    }
+    let op = raw.op(finding, "op").ok_or("a pass missed it")?;
+    let within = seen
+        .polls
+        .iter()
+        .map(|&(id, _)| raw.history.op(id))
+        .any(|poll| {
+            poll.process == op.process
+                && poll.invoked.seq >= op.invoked.seq
+                && poll.completed.seq <= op.completed.seq
+        });
+    claim(!within, "the pass did not return it")
+}
+
+fn describe(witness: &Json) -> String {
+    format!("{} was there, and {}.", message(witness), gone(witness))
+}
+
+/// What shows that a message is not there any more.
+fn gone(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    if has(witness, "brokers") {
+        return format!("no replica holds it any more (brokers {})", is("brokers"));
+    }
+    "a later complete pass did not return it".to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{names, own};
+
+    #[test]
+    fn read_once_and_gone_after_the_restart() {
+        let findings = own("
+            0 ok send x=1@0 x=2@1 x=3@2
+            1> drain
+            1 ok poll x:1@0,2@1,3@2
+            1< ok drain x=0..3
+            2> drain
+            2 ok poll x:1@0,3@2
+            2< ok drain x=0..3
+        ");
+        assert_eq!(findings.total(Kind::Vanished), 1);
+        let found = &findings.get(Kind::Vanished).expect("found").listed[0].details;
+        assert_eq!((&found["value"], &found["offset"]), (&json!(2), &json!(1)));
+        assert_eq!((&found["writer"], &found["op"]), (&json!(1), &json!(9)));
+    }
+
+    #[test]
+    fn acknowledged_without_an_offset_and_nowhere() {
+        let findings = own("
+            0 ok send x=1@0 x=2
+            sample x hw=1 epoch=0 asked=1
+            1> drain
+            1 ok poll x:1@0
+            1< ok drain x=0..1
+        ");
+        let found = &findings.get(Kind::Vanished).expect("found").listed[0].details;
+        assert_eq!(
+            (&found["value"], &found["offset"]),
+            (&json!(2), &json!(null))
+        );
+        assert_eq!(findings.total(Kind::Unseen), 0, "its loss is proven");
+    }
+
+    #[test]
+    fn where_nothing_is_deleted_a_log_start_excuses_nothing() {
+        for (settings, found) in [("{}", 0), (r#"{"topic-config":{}}"#, 2)] {
+            let findings = own(&format!(
+                r#"{{"process":"sampler","type":"ok","f":"config","value":{settings}}}
+                0 ok send x=1@0 x=2@1 x=3@2
+                1 ok poll x:1@0,2@1,3@2
+                sample x start=2 hw=3 epoch=1 asked=1
+                2> drain
+                2 ok poll x:3@2
+                2< ok drain x=0..3"#
+            ));
+            assert_eq!(findings.total(Kind::Vanished), found);
+            assert_eq!(names(&findings).len(), usize::from(found > 0));
+        }
+    }
+
+    #[test]
+    fn what_a_pass_does_not_speak_for() {
+        let findings = own("
+            0 ok send x=1@0 x=2@1 x=3@2
+            9 ok poll x:1@0,2@1,3@2
+            1> drain
+            1 ok poll x:1@0
+            1< info drain
+            2> drain
+            2 ok poll x:2@1
+            2< ok drain x=1..2
+            3> drain
+            3 ok poll x:1@0,2@1,3@2
+            0 ok send x=4@3
+            4 ok poll x:4@3
+            3< ok drain x=0..4
+        ");
+        assert!(names(&findings).is_empty(), "{:?}", names(&findings));
+    }
+}

@@ -1,0 +1,200 @@
+//! `vanished`, by what replicas hold: a message that was there is on none of them.
+//!
+//! It was acknowledged, or an ok poll returned it, before the replicas' logs were read (`audit`),
+//! and none of those holds it at its offset. Every replica must have been read: where the run does
+//! not say how many there are, all brokers that the history names, or several, one of which takes
+//! the offset for committed; and whoever was given the message later proves that another one has
+//! it. What may have been deleted is not missed.
+
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
+
+use checker_history::{Audit, History, KeyId, Outcome, RunKind};
+use rustc_hash::FxHashSet;
+
+use crate::evidence::claims::Claims;
+use crate::evidence::presence::{about, known_since, proven_at};
+use crate::evidence::watermarks::{KeyAnswers, Watermarks};
+use crate::facts::{Facts, Message};
+use crate::findings::{Details, Findings};
+use crate::kind::Kind;
+
+/// Finds messages that are on no replica, and that no other analysis has missed.
+pub(super) fn find(
+    facts: &Facts,
+    watermarks: &Watermarks,
+    claims: &mut Claims,
+    findings: &mut Findings,
+) {
+    if facts.history.audits.is_empty() {
+        return;
+    }
+    let run = Run::of(facts.history);
+    for key in &facts.keys {
+        let audits = facts.history.audits.iter();
+        let audits: Vec<&Audit> = audits.filter(|audit| audit.key == key.key).collect();
+        let answers = watermarks.of(key.key);
+        let given_later = LazyCell::new(|| given_after(facts, key.key, &audits));
+        for (number, message) in (0..).zip(&key.messages) {
+            if audits.is_empty() || claims.holds(key.key, number) {
+                continue;
+            }
+            let Some(offset) = proven_at(facts, key, (number, message)) else {
+                continue;
+            };
+            let later = audits.iter().copied().filter(|audit| {
+                let read = facts.history.op(audit.op).invoked.seq;
+                read > known_since(facts, message)
+            });
+            let later: Vec<&Audit> = later.collect();
+            if !is_missing(&run, answers, &later, (offset, message))
+                || run.replicas.is_none() && given_later.contains(&number)
+            {
+                continue;
+            }
+            claims.add(key.key, number);
+            findings.add(Kind::Vanished, about(facts, key.key, message), || {
+                let brokers: BTreeSet<i64> = later.iter().map(|audit| audit.broker).collect();
+                Details::new(facts.history)
+                    .key(key.key)
+                    .value(message.value)
+                    .json("offset", offset)
+                    .json("brokers", brokers.into_iter().collect::<Vec<_>>())
+                    .op("writer", message.writer())
+                    .op("reader", message.first_reader())
+                    .op("op", later.last().map(|audit| audit.op))
+                    .finish()
+            });
+        }
+    }
+}
+
+/// What the history says of the whole run.
+struct Run {
+    /// Records may have been deleted.
+    deletes: bool,
+    /// Replicas of each partition, if it says.
+    replicas: Option<u64>,
+    /// Brokers that answers name.
+    brokers: BTreeSet<i64>,
+}
+
+impl Run {
+    fn of(history: &History) -> Run {
+        let replicas = history.config.get("replication-factor");
+        let samples = history.samples.iter();
+        Run {
+            deletes: history.deletes_records(),
+            replicas: replicas.and_then(serde_json::Value::as_u64),
+            brokers: samples
+                .flat_map(|one| [one.leader, one.asked])
+                .flatten()
+                .filter(|&broker| broker >= 0)
+                .collect(),
+        }
+    }
+}
+
+/// Messages of a key that somebody asked for after these audits, and was given.
+fn given_after(facts: &Facts, key: KeyId, audits: &[&Audit]) -> FxHashSet<u32> {
+    let read = audits.iter().map(|audit| facts.history.op(audit.op));
+    let read = read.map(|op| op.completed.seq).max().unwrap_or(u32::MAX);
+    let polls = facts.history.iter().filter(|(_, op)| {
+        op.function.is_data() && op.outcome == Outcome::Ok && op.invoked.seq > read
+    });
+    let runs = polls.flat_map(|(_, op)| facts.history.runs(op));
+    let runs = runs.filter(|run| run.kind == RunKind::Poll && run.key == key);
+    let given = runs.flat_map(|run| facts.messages_of(run));
+    given.map(|(_, number)| number).collect()
+}
+
+fn is_missing(
+    run: &Run,
+    answers: &KeyAnswers,
+    audits: &[&Audit],
+    (offset, message): (i64, &Message),
+) -> bool {
+    let begins = audits.iter().filter_map(|audit| audit.records.first());
+    let begins = begins.map(|first| first.offset).min();
+    let deleted = begins.is_none_or(|begins| offset < begins)
+        || answers.log_start.is_some_and(|start| offset < start);
+    let holds = |audit: &&Audit| {
+        let at = audit
+            .records
+            .partition_point(|record| record.offset < offset);
+        let records = audit.records[at..].iter();
+        let mut there = records.take_while(|record| record.offset == offset);
+        there.any(|record| record.value == message.value)
+    };
+    if audits.is_empty() || (run.deletes && deleted) || audits.iter().any(holds) {
+        return false;
+    }
+    let committed = |audit: &&Audit| audit.high_watermark.is_some_and(|hw| offset < hw);
+    let brokers: BTreeSet<i64> = audits.iter().map(|audit| audit.broker).collect();
+    match run.replicas {
+        Some(all) => brokers.len() as u64 >= all,
+        None => {
+            let all = run.brokers.is_subset(&brokers);
+            brokers.len() > 1 && (all || audits.iter().any(committed))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{names, own};
+
+    fn audited(watermark: i64, logs: &[&str]) -> String {
+        let audits = logs.iter().zip(1..).map(|(records, broker)| {
+            format!(
+                r#"{{"process":"sampler","type":"invoke","f":"audit"}}
+                {{"process":"sampler","type":"ok","f":"audit","value":{{"x":{{"broker":{broker},"high-watermark":{watermark},"records":{records}}}}}}}"#
+            )
+        });
+        let audits: Vec<_> = audits.collect();
+        format!(
+            r#"{{"process":"sampler","type":"ok","f":"config","value":{{"topic-config":{{}},"replication-factor":2}}}}
+            0 ok send x=1@0 x=2@1 x=3@2
+            1 ok poll x:1@0,2@1,3@2
+            {}"#,
+            audits.join("\n")
+        )
+    }
+
+    #[test]
+    fn what_was_read_is_on_no_replica() {
+        let gone = "[[0,1,1],[1,1,2],[2,1,7]]";
+        let findings = own(&audited(3, &[gone, gone]));
+        let found = &findings.get(Kind::Vanished).expect("found").listed[0].details;
+        assert_eq!((&found["value"], &found["offset"]), (&json!(3), &json!(2)));
+        assert_eq!(found["brokers"], json!([1, 2]));
+        // Every replica was read, whatever they take for committed.
+        let findings = own(&audited(1, &[gone, "[[0,1,1]]"]));
+        assert_eq!(findings.total(Kind::Vanished), 1);
+    }
+
+    #[test]
+    fn nobody_says_how_many_replicas_there_are() {
+        let short = "[[0,1,1],[1,1,2]]";
+        let told = audited(2, &[short, short]).replace(r#","replication-factor":2"#, "");
+        assert_eq!(own(&told).total(Kind::Vanished), 1);
+        // There was a third one, then.
+        let findings = own(&format!("{told}\n2 ok poll x:1@0,2@1,3@2"));
+        assert!(names(&findings).is_empty(), "{:?}", names(&findings));
+    }
+
+    #[test]
+    fn one_replica_has_it_or_not_all_were_asked() {
+        let whole = "[[0,1,1],[1,1,2],[2,1,3]]";
+        for (watermark, logs) in [
+            (2, vec!["[[0,1,1],[1,1,2]]", whole]),
+            (2, vec!["[[0,1,1],[1,1,2]]"]),
+        ] {
+            let findings = own(&audited(watermark, &logs));
+            assert!(names(&findings).is_empty(), "{:?}", names(&findings));
+        }
+    }
+}

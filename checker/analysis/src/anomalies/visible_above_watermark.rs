@@ -1,0 +1,131 @@
+//! `visible-above-watermark`: a consumer was given a record that the watermark does not cover.
+//!
+//! Consumers see only what lies below the high watermark, at every level of acknowledgement. So a
+//! record delivered at an offset at or above a high watermark which was *asked for after* that
+//! delivery was shown before it was safe, or has been lost since. Excused as in
+//! [`super::stale_watermark`]: an answer that may come from a deposed leader. And where the ends
+//! that brokers name lag ([`crate::evidence::named_ends`]), that is what is wrong, and not what
+//! readers were shown.
+
+use checker_history::RunKind;
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
+use crate::evidence::reach::{Reached, uncovered};
+use crate::findings::{Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::logs::uncovered_holds;
+use crate::lookup::{Claim, Lookup};
+use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
+use crate::wording::{field, readable_only};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "visible-above-watermark",
+    title: "Reads above the watermark",
+    meaning: "A consumer got a message at or above the high watermark that a broker answered \
+              later.",
+    cause: "Fetches are bounded by the end of the log instead of by the watermark.",
+    sketch: "read 9  ·  watermark 7",
+    rank: 130,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "consumers see only what lies below the high watermark",
+        source::DESIGN,
+    ),
+    exceptions: &[rule(
+        Allowed::LeaderChanged,
+        "the log may begin again where the next leader's ends",
+        source::KIP_966,
+    )
+    .under(ProfileId::OneCopy)],
+    guarantee: Some(Guarantee::Watermarks),
+    tags: &[],
+    counted: Counted::Each(
+        "time a consumer had been given more than the log's readable end covers",
+        "times a consumer had been given more than the log's readable end covers",
+    ),
+    picture: Picture::Offsets,
+    search: Search::Reach(find),
+    recheck,
+};
+
+/// Finds records shown above the watermark.
+fn find(context: &Context, reached: &Reached, findings: &mut Findings) {
+    let answers = uncovered(context.watermarks, &reached.delivered);
+    for answer in answers.filter(|answer| !context.ends.lag(answer.sample.key)) {
+        findings.add(Kind::VisibleAboveWatermark, answer.sample.key, || {
+            answer.finding(context.facts.history, "reader")
+        });
+    }
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    uncovered_holds(raw, finding, "reader", RunKind::Poll)
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    format!(
+        "offset {} was read (operation {}), and after that {}.",
+        is("offset"),
+        is("reader"),
+        readable_only(witness)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{names, own};
+
+    #[test]
+    fn read_first_and_not_covered_later() {
+        let findings = own("
+            0 info send x=1
+            1 ok poll x:1@0
+            sample x hw=0 epoch=2 asked=1
+        ");
+        let found = &findings
+            .get(Kind::VisibleAboveWatermark)
+            .expect("found")
+            .listed[0]
+            .details;
+        assert_eq!(
+            (&found["offset"], &found["high-watermark"]),
+            (&json!(0), &json!(0))
+        );
+        assert_eq!((&found["reader"], &found["op"]), (&json!(3), &json!(5)));
+    }
+
+    #[test]
+    fn an_end_that_lags_tells_nothing_of_readers() {
+        let findings = own("
+            0 ok send x=1@0 x=2@1
+            1 ok poll x:1@0,2@1
+            sample x hw=1 epoch=2 asked=1
+            2 ok poll x:1@0,2@1
+        ");
+        assert_eq!(names(&findings), ["stale-watermark"]);
+    }
+
+    #[test]
+    fn asked_before_the_delivery_or_of_an_older_epoch() {
+        let findings = own("
+            0 ok send x=1@0
+            1> poll
+            sample x hw=1 epoch=3 asked=2
+            1< ok poll x:1@0
+            sample x hw=0 epoch=2 asked=1
+        ");
+        assert!(names(&findings).is_empty(), "{:?}", names(&findings));
+    }
+}

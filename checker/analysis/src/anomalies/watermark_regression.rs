@@ -1,0 +1,207 @@
+//! `watermark-regression`: a watermark went back.
+//!
+//! An answer (high watermark or last stable offset) that is lower than one which arrived before it
+//! was asked for, although its epoch is at least as high. A leader's watermark never goes back
+//! within its epoch, and a new leader answers nothing until its own has passed the start of its
+//! epoch. Answers without an epoch prove nothing, and a follower's watermark lags.
+
+use checker_history::{KeyId, Sample};
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
+use crate::evidence::watermarks::Answer;
+use crate::facts::Facts;
+use crate::findings::{Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::logs::regression_holds;
+use crate::lookup::{Claim, Lookup, text};
+use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
+use crate::wording::{field, operations_of};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "watermark-regression",
+    title: "Watermarks that go back",
+    meaning: "A high watermark (or end offset) went back, although the leader epoch did not.",
+    cause: "The watermark was reset at a failover or restart, or is taken from a stale copy.",
+    sketch: "watermark 9  ·  later 4",
+    rank: 120,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "watermarks only grow, across leaders too",
+        source::KIP_207,
+    ),
+    exceptions: &[rule(
+        Allowed::LeaderChanged,
+        "the log may begin again where the next leader's ends",
+        source::KIP_966,
+    )
+    .under(ProfileId::OneCopy)],
+    guarantee: Some(Guarantee::Watermarks),
+    tags: &[],
+    counted: Counted::Each(
+        "time the readable end of a log went back",
+        "times the readable end of a log went back",
+    ),
+    picture: Picture::Offsets,
+    search: Search::Alone(find),
+    recheck,
+};
+
+type Field = (&'static str, fn(&Sample) -> Option<i64>);
+
+const FIELDS: [Field; 2] = [
+    ("high-watermark", |sample| sample.high_watermark),
+    ("lso", |sample| sample.last_stable),
+];
+
+/// Finds watermarks that went back.
+fn find(context: &Context, findings: &mut Findings) {
+    let (facts, watermarks) = (context.facts, context.watermarks);
+    for (key, answers) in watermarks.iter() {
+        for field in FIELDS {
+            let mut highest = Highest::default();
+            answers.after_settled(|answer, settled| {
+                highest.take_in(settled, field);
+                let earlier = highest.above(answer, field);
+                if let Some(earlier) = earlier.filter(|_| !answer.is_of_follower()) {
+                    findings.add(Kind::WatermarkRegression, key, || {
+                        detail(facts, key, field, earlier, answer)
+                    });
+                }
+            });
+        }
+    }
+}
+
+/// The highest answers so far by epoch: only those that are above every answer of an earlier epoch,
+/// so that they grow with their epochs and the last one up to an epoch is the highest.
+#[derive(Default)]
+struct Highest<'a> {
+    seen: usize,
+    by_epoch: Vec<(i64, i64, &'a Answer)>,
+}
+
+impl<'a> Highest<'a> {
+    /// How many stand for this epoch or an earlier one. Most answers are of the latest epoch.
+    fn up_to(&self, epoch: i64) -> usize {
+        match self.by_epoch.last() {
+            Some(&(latest, ..)) if latest > epoch => {
+                self.by_epoch.partition_point(|&(known, ..)| known <= epoch)
+            }
+            _ => self.by_epoch.len(),
+        }
+    }
+
+    fn take_in(&mut self, settled: &[&'a Answer], (_, field): Field) {
+        for &answer in &settled[self.seen..] {
+            let (Some(epoch), Some(offset)) = (answer.sample.epoch, field(&answer.sample)) else {
+                continue;
+            };
+            let mut at = self.up_to(epoch);
+            match self.by_epoch[..at].last() {
+                Some(&(_, highest, _)) if highest >= offset => continue,
+                Some(&(known, ..)) if known == epoch => at -= 1,
+                _ => {}
+            }
+            let passed = self.by_epoch[at..]
+                .iter()
+                .take_while(|&&(_, highest, _)| highest <= offset)
+                .count();
+            let new = [(epoch, offset, answer)];
+            self.by_epoch.splice(at..at + passed, new);
+        }
+        self.seen = settled.len();
+    }
+
+    /// The highest answer of the same or an earlier epoch, if it is above this one.
+    fn above(&self, answer: &Answer, (_, field): Field) -> Option<&'a Answer> {
+        let (epoch, offset) = (answer.sample.epoch?, field(&answer.sample)?);
+        let &(_, highest, earlier) = self.by_epoch[..self.up_to(epoch)].last()?;
+        (highest > offset).then_some(earlier)
+    }
+}
+
+fn detail(
+    facts: &Facts,
+    key: KeyId,
+    (name, field): Field,
+    earlier: &Answer,
+    later: &Answer,
+) -> crate::findings::Finding {
+    Details::new(facts.history)
+        .key(key)
+        .json("field", name)
+        .json("from", field(&earlier.sample))
+        .json("to", field(&later.sample))
+        .json("epochs", vec![earlier.sample.epoch, later.sample.epoch])
+        .json("asked", vec![earlier.sample.asked, later.sample.asked])
+        .ops("ops", &[earlier.sample.op, later.sample.op])
+        .finish()
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let stable = text(finding, "field") == "lso";
+    regression_holds(raw, finding, |sample| match stable {
+        true => sample.last_stable,
+        false => sample.high_watermark,
+    })
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    let key = is("key");
+    format!(
+        "the {} of {key} went back from {} to {} ({}).",
+        is("field"),
+        is("from"),
+        is("to"),
+        operations_of(witness)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{names, own};
+
+    #[test]
+    fn the_new_leader_knows_less() {
+        let findings = own("
+            sample x hw=9 lso=9 epoch=3 asked=1
+            sample x hw=7 lso=9 epoch=4 asked=2
+        ");
+        let found = &findings
+            .get(Kind::WatermarkRegression)
+            .expect("found")
+            .listed;
+        assert_eq!(found.len(), 1);
+        assert_eq!(found[0].details["field"], json!("high-watermark"));
+        assert_eq!(
+            (&found[0].details["from"], &found[0].details["to"]),
+            (&json!(9), &json!(7))
+        );
+        assert_eq!(found[0].details["epochs"], json!([3, 4]));
+    }
+
+    #[test]
+    fn a_deposed_leader_and_an_answer_in_flight_may_be_lower() {
+        let findings = own(r#"
+            {"process":"sampler","type":"invoke","f":"list-offsets","value":null}
+            {"process":5,"type":"invoke","f":"list-offsets","value":null}
+            {"process":5,"type":"ok","f":"list-offsets","value":{"x":{"high-watermark":9,"epoch":4,"asked":2}}}
+            {"process":"sampler","type":"ok","f":"list-offsets","value":{"x":{"high-watermark":8,"epoch":4,"asked":2}}}
+            sample x hw=5 epoch=3 asked=1
+            sample x hw=9 epoch=4 asked=2
+        "#);
+        assert!(names(&findings).is_empty(), "{:?}", names(&findings));
+    }
+}

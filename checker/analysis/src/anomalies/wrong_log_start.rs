@@ -1,0 +1,185 @@
+//! `wrong-log-start`: a broker says that the log begins behind a message that nothing was to
+//! delete.
+//!
+//! The message was acknowledged, or an ok poll returned it, before somebody asked where the log
+//! begins. Readers who begin there pass it over. Whether it is still to be had, no answer tells:
+//! only what readers ask for and do not get is lost, and of that [`super::vanished`] and its like
+//! speak. Without `topic-config` nobody knows what may be deleted, and a log that begins later
+//! proves nothing. One finding for each key, about the first message before that start.
+
+use checker_history::{OpId, Outcome, Sample};
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
+use crate::evidence::claims::Claims;
+use crate::evidence::passes::Passes;
+use crate::evidence::presence::{known_since, proven_at};
+use crate::findings::{Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::logs::samples;
+use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::promise::{Allowed, Guarantee, rule, source};
+use crate::wording::{field, message};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "wrong-log-start",
+    title: "Logs that begin too late",
+    meaning: "A broker said that a log begins behind a message that was there, although nothing \
+              was to be deleted: consumers that read from the beginning pass it over.",
+    cause: "The start is taken from something that is not ready yet, or the log lost its head.",
+    sketch: "ack at 0  ·  log start 460",
+    rank: 100,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "a log begins where its records do, and only deletion moves that",
+        source::DELETION,
+    ),
+    exceptions: &[],
+    guarantee: Some(Guarantee::Watermarks),
+    tags: &[],
+    counted: Counted::Each(
+        "log is said to begin behind messages that nothing was to delete",
+        "logs are said to begin behind messages that nothing was to delete",
+    ),
+    picture: Picture::Offsets,
+    search: Search::Messages(find),
+    recheck,
+};
+
+/// Finds logs that are said to begin too late, as far as what lies before is not lost for certain.
+fn find(context: &Context, _: &Passes, claims: &mut Claims, findings: &mut Findings) {
+    let (facts, watermarks) = (context.facts, context.watermarks);
+    if facts.history.deletes_records() {
+        return;
+    }
+    for key in &facts.keys {
+        let answers = watermarks.of(key.key);
+        let Some(highest) = answers.log_start.filter(|&start| start > 0) else {
+            continue;
+        };
+        let passed_over = (0..).zip(&key.messages).filter_map(|(number, message)| {
+            let offset = proven_at(facts, key, (number, message));
+            let offset = offset.filter(|&offset| offset < highest)?;
+            let answer = answers.begins_above(offset, known_since(facts, message))?;
+            (!claims.holds(key.key, number)).then_some((offset, message, answer))
+        });
+        let Some((offset, message, answer)) = passed_over.min_by_key(|&(offset, ..)| offset) else {
+            continue;
+        };
+        findings.add(Kind::WrongLogStart, key.key, || {
+            Details::new(facts.history)
+                .key(key.key)
+                .value(message.value)
+                .json("offset", offset)
+                .json("log-start", answer.sample.log_start)
+                .json("epoch", answer.sample.epoch)
+                .json("asked", answer.sample.asked)
+                .op("writer", message.writer())
+                .op("reader", message.first_reader())
+                .op("op", Some(answer.sample.op))
+                .finish()
+        });
+    }
+}
+
+/// Somebody knew the message before the answer that the log begins behind it.
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let seen = raw.message(finding)?;
+    let offset = integer(finding, "offset").ok_or("it had an offset")?;
+    let op = raw.op(finding, "op").ok_or("somebody was asked")?;
+    let all = || seen.sends.iter().chain(&seen.polls);
+    // Whoever acknowledged it may have told no offset.
+    let known = |&(id, at): &(OpId, Option<i64>)| {
+        let by = raw.history.op(id);
+        by.precedes(op) && (at == Some(offset) || at.is_none() && by.outcome == Outcome::Ok)
+    };
+    claim(all().any(known), "it was there before")?;
+    claim(all().any(|&(_, at)| at == Some(offset)), "it stood there")?;
+    let above = |sample: &Sample| sample.log_start.is_some_and(|start| start > offset);
+    claim(
+        samples(raw, op, finding).any(above),
+        "the log is said to begin behind it",
+    )
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    let key = is("key");
+    format!(
+        "{} was there, and after that broker {} answered (operation {}) that {key} begins at \
+         {}, although nothing was to be deleted.",
+        message(witness),
+        is("asked"),
+        is("op"),
+        is("log-start")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::forbidden;
+    use crate::testing::{names, own};
+
+    fn script(settings: &str, pass: &str) -> Findings<'static> {
+        own(&format!(
+            r#"{{"process":"sampler","type":"ok","f":"config","value":{settings}}}
+            0 ok send x=1@0 x=2@1
+            1 ok poll x:1@0,2@1
+            sample x start=0 hw=2 epoch=1 asked=1
+            sample x start=1 hw=2 epoch=2 asked=2
+            2> drain
+            {pass}"#
+        ))
+    }
+
+    #[test]
+    fn a_log_that_deletes_nothing_is_said_to_begin_later() {
+        let settings = r#"{"topic-config":{}}"#;
+        // Who begins there does not ask for what lies before; who does may well get it.
+        for pass in [
+            "2 ok poll x:2@1\n2< ok drain x=1..2",
+            "2 ok poll x:1@0,2@1\n2< ok drain x=0..2",
+        ] {
+            let findings = script(settings, pass);
+            assert_eq!(names(&findings), ["wrong-log-start"]);
+            let found = &findings.get(Kind::WrongLogStart).expect("found").listed;
+            assert_eq!(found.len(), 1);
+            let found = &found[0].details;
+            assert_eq!(
+                (&found["value"], &found["log-start"]),
+                (&json!(1), &json!(1))
+            );
+        }
+        let asked_for = script(settings, "2 ok poll x:2@1\n2< ok drain x=0..2");
+        assert_eq!(names(&asked_for), ["vanished"]);
+    }
+
+    #[test]
+    fn what_was_acknowledged_without_an_offset_was_there_all_the_same() {
+        let history = checker_history::script::script(
+            r#"{"process":"sampler","type":"ok","f":"config","value":{"topic-config":{}}}
+            0 ok send x=1 x=2
+            sample x start=1 hw=2 epoch=2 asked=2
+            1 ok poll x:1@0,2@1"#,
+        );
+        assert!(forbidden(&history).contains(&"wrong-log-start"));
+    }
+
+    #[test]
+    fn where_records_may_be_deleted_it_may_begin_where_it_likes() {
+        for settings in ["{}", r#"{"topic-config":{"retention.ms":0}}"#] {
+            let findings = script(settings, "2 ok poll x:2@1\n2< ok drain x=1..2");
+            assert!(names(&findings).is_empty(), "{:?}", names(&findings));
+        }
+    }
+}

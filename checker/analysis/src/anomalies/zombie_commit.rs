@@ -1,0 +1,193 @@
+//! `zombie-commit`: a member's commit was accepted after its partition had gone to another.
+//!
+//! A coordinator refuses commits of a generation that is over, so that a member which stood still
+//! cannot move what its successor has committed. That it was over is proven by an accepted commit
+//! of the same key by another member in a higher generation, completed before this one was invoked.
+//! (A higher generation alone proves nothing: with KIP-848 each member has an epoch of its own.)
+//! A group that is deleted counts its generations anew, so the zombie must have been seen in its
+//! generation before that commit.
+
+use checker_history::{Function, History, KeyId, Op, OpId, Outcome};
+use rustc_hash::FxHashMap;
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
+use crate::findings::{Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::groups::offsets_told;
+use crate::lookup::{Claim, Lookup, claim, integer, text};
+use crate::promise::{Allowed, Guarantee, rule};
+use crate::wording::{field, operations_of};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "zombie-commit",
+    title: "Commit of a replaced member",
+    meaning: "A member's commit was accepted after its partition had gone to another member.",
+    cause: "The coordinator does not compare generations.",
+    sketch: "generation 4 commits 90, then generation 3 commits 70",
+    rank: 190,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "a member whose partition went to another cannot commit for it",
+        "Kafka protocol, OffsetCommit (ILLEGAL_GENERATION, UNKNOWN_MEMBER_ID)",
+    ),
+    exceptions: &[],
+    guarantee: Some(Guarantee::TransactionsAndGroups),
+    tags: &[],
+    counted: Counted::Each(
+        "offset was committed by a member that had been replaced",
+        "offsets were committed by members that had been replaced",
+    ),
+    picture: Picture::Offsets,
+    search: Search::Alone(find),
+    recheck,
+};
+
+/// Finds commits of members that were replaced.
+fn find(context: &Context, findings: &mut Findings) {
+    let history = context.facts.history;
+    if history.group_offsets.is_empty() {
+        return;
+    }
+    let mut first_seen = FxHashMap::default();
+    for (id, op) in history.iter() {
+        if let Some(who) = membership(history, op) {
+            first_seen.entry(who).or_insert(id);
+        }
+    }
+    // By group and key, the first commit of each generation that is higher than all before it.
+    let mut owners: FxHashMap<(&str, KeyId), Vec<Owner>> = FxHashMap::default();
+    for told in &history.group_offsets {
+        let op = history.op(told.op);
+        let accepted = op.function == Function::CommitOffsets && op.outcome == Outcome::Ok;
+        let Some((member, generation)) = membership(history, op).filter(|_| accepted) else {
+            continue;
+        };
+        let seen = first_seen[&(member, generation)];
+        for &(key, offset) in &told.offsets {
+            let owners = owners.entry((&told.group, key)).or_default();
+            let mut later = owners
+                .iter()
+                .rev()
+                .take_while(|owner| owner.generation > generation && seen < owner.op);
+            let successor =
+                later.find(|owner| owner.member != member && history.op(owner.op).precedes(op));
+            if let Some(successor) = successor {
+                findings.add(Kind::ZombieCommit, key, || {
+                    Details::new(history)
+                        .key(key)
+                        .json("group", told.group.as_str())
+                        .json("offset", offset)
+                        .json("member", member)
+                        .json("generation", generation)
+                        .json("granted", successor.generation)
+                        .ops("ops", &[seen, successor.op, told.op])
+                        .finish()
+                });
+            }
+            if owners
+                .last()
+                .is_none_or(|last| last.generation < generation)
+            {
+                owners.push(Owner {
+                    member,
+                    generation,
+                    op: told.op,
+                });
+            }
+        }
+    }
+}
+
+struct Owner<'h> {
+    member: &'h str,
+    generation: i64,
+    op: OpId,
+}
+
+/// Member and generation; who is in no generation says -1.
+fn membership<'h>(history: &'h History, op: &Op) -> Option<(&'h str, i64)> {
+    let detail = history.detail(op)?;
+    detail
+        .member
+        .as_deref()
+        .zip(detail.generation.filter(|&number| number >= 0))
+}
+
+/// A commit was accepted after another member's of a higher generation.
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let [seen, successor, zombie] = raw.ops(finding, "ops")[..] else {
+        return Err("it names three operations");
+    };
+    let generation = |op| raw.history.detail(op)?.generation;
+    let member = |op| raw.history.detail(op)?.member.as_deref();
+    let (old, new) = (integer(finding, "generation"), integer(finding, "granted"));
+    let named = Some(text(finding, "member"));
+    claim(
+        [seen, zombie]
+            .iter()
+            .all(|op| member(op) == named && generation(op) == old),
+        "it acted as that member",
+    )?;
+    claim(
+        member(successor) != named && generation(successor) == new && old < new,
+        "another member had a higher generation",
+    )?;
+    let accepted =
+        |op: &Op| op.outcome == Outcome::Ok && !offsets_told(raw, op, finding).is_empty();
+    claim(
+        accepted(successor) && accepted(zombie) && successor.precedes(zombie),
+        "both committed the key, the successor first",
+    )
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    let key = is("key");
+    format!(
+        "member {} of group {} committed offset {} of {key} in generation {}, after another \
+         member had committed it in generation {} ({}).",
+        is("member"),
+        is("group"),
+        is("offset"),
+        is("generation"),
+        is("granted"),
+        operations_of(witness)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::own;
+
+    /// Of commits one after the other: member, generation, key.
+    fn found(commits: &[(&str, i64, &str)]) -> u64 {
+        let lines = commits.iter().flat_map(|(member, generation, key)| {
+            ["invoke", "ok"].map(|kind| format!(
+                r#"{{"process":1,"type":"{kind}","f":"commit-offsets","member":"{member}","generation":{generation},"value":{{"group":"g","offsets":{{"{key}":0}}}}}}"#
+            ))
+        });
+        own(&lines.collect::<Vec<_>>().join("\n")).total(Kind::ZombieCommit)
+    }
+
+    #[test]
+    fn only_who_was_replaced_at_that_key_is_a_zombie() {
+        assert_eq!(found(&[("a", 1, "x"), ("b", 2, "x"), ("a", 1, "x")]), 1);
+        assert_eq!(found(&[("a", 1, "x"), ("b", 2, "y"), ("a", 1, "x")]), 0);
+        assert_eq!(found(&[("a", 1, "x"), ("b", 2, "x"), ("a", 3, "x")]), 0);
+    }
+
+    #[test]
+    fn a_group_may_begin_anew_and_be_reset_from_outside() {
+        assert_eq!(found(&[("b", 2, "x"), ("c", 1, "x"), ("c", 1, "x")]), 0);
+        assert_eq!(found(&[("", -1, "x"), ("b", 2, "x"), ("", -1, "x")]), 0);
+    }
+}

@@ -1,0 +1,482 @@
+//! Offsets of consumer groups: what was attempted, and what is known to have been in force.
+//!
+//! Shared by `committed-offset-regression` and `committed-offset-overrun`. A commit that ended ok,
+//! a transaction that ended ok and had sent offsets, and an answer to `fetch-offsets` each prove
+//! an offset; a commit that ended info may take effect at any later time, or never; one that failed
+//! does not. Consumers that may see uncommitted records may be told an offset from before a
+//! transaction, so there transactions prove nothing.
+//!
+//! Where a subscribed consumer went on after it joined its group, or was given a key by a
+//! rebalance, tells as well: at the committed offset, or at the first record behind it.
+
+use std::collections::BTreeMap;
+
+use checker_history::{
+    Detail, Function, GroupOffsets as Told, History, KeyId, Op, OpId, Outcome, ProcessId, RunKind,
+};
+use rustc_hash::FxHashMap;
+
+use crate::facts::Facts;
+
+/// One attempt to commit an offset, or one answer.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Entry {
+    /// By which operation.
+    pub op: OpId,
+    /// The offset; -1 for an answer that there is none.
+    pub offset: i64,
+    /// When the operation was invoked.
+    pub invoked: u32,
+    /// When it was over; never, for an attempt that may take effect later.
+    pub over: u32,
+    /// What it is.
+    pub source: Source,
+    /// The offset is known to have been in force between `invoked` and `over`.
+    pub proven: bool,
+    /// For a consumer that went on: the offset after the last record that it had been given.
+    pub reached: Option<i64>,
+}
+
+/// Where an [`Entry`] comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Source {
+    /// Somebody tried to commit the offset, and may have.
+    Attempt,
+    /// Somebody tried, and certainly did not.
+    Refused,
+    /// An answer to `fetch-offsets`.
+    Answer,
+    /// The first record that a consumer was given after it was given the key.
+    Resumed,
+    /// The same, where that consumer had stopped just there: it may never have asked.
+    Continued,
+}
+
+impl Entry {
+    /// Whether the offset may have been committed by this, between two moments.
+    pub fn may_commit(&self, from: u32, to: u32) -> bool {
+        self.source == Source::Attempt && self.over > from && self.invoked < to
+    }
+}
+
+/// A poll of a group that returned records of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Given {
+    /// When it was invoked.
+    pub invoked: u32,
+    /// The first offset.
+    pub first: i64,
+    /// The offset after the last.
+    pub next: i64,
+    /// To whom.
+    pub process: ProcessId,
+}
+
+impl Given {
+    /// No records: a rebalance gave the key to that consumer, or took it, and where it was before
+    /// is forgotten.
+    fn anew(op: &Op) -> Given {
+        let known = Some(op.invoked.seq).filter(|&invoked| invoked > 0);
+        Given {
+            invoked: known.unwrap_or(op.completed.seq),
+            first: -1,
+            next: -1,
+            process: op.process,
+        }
+    }
+
+    /// Whether it is a rebalance.
+    pub fn begins_anew(&self) -> bool {
+        self.next < 0
+    }
+}
+
+/// The entries of each group and key, in the order of completion.
+#[derive(Default)]
+pub(crate) struct GroupOffsets<'h> {
+    by_group: BTreeMap<(&'h str, KeyId), Vec<Entry>>,
+    /// What each group was given, in the order of the polls' invocations.
+    given: FxHashMap<(&'h str, KeyId), Vec<Given>>,
+    /// When polls of each group were invoked of which nobody knows what they returned, ascending.
+    doubt: FxHashMap<&'h str, Vec<u32>>,
+    /// Attempts of which the history does not say what they committed: (invoked, over).
+    unknown: Vec<(u32, u32)>,
+    /// The run says that its clients commit by hand.
+    by_hand: bool,
+    /// The run says that they commit by themselves.
+    by_itself: bool,
+    /// By process, the group for which it acts.
+    groups: Vec<Option<&'h str>>,
+}
+
+impl<'h> GroupOffsets<'h> {
+    /// Collects them.
+    pub fn collect(history: &'h History) -> GroupOffsets<'h> {
+        let mut all = GroupOffsets {
+            by_hand: history.auto_commits() == Some(false),
+            by_itself: history.auto_commits() == Some(true),
+            ..GroupOffsets::default()
+        };
+        let mut sent = history.details.iter().map(|detail| &detail.sent_offsets);
+        if history.group_offsets.is_empty() && sent.all(Vec::is_empty) {
+            return all;
+        }
+        let mut told = history.group_offsets.iter().peekable();
+        let groups = groups_of_processes(history);
+        let mut resumed = Resumed::default();
+        for (id, op) in history.iter() {
+            match op.function {
+                Function::CommitOffsets | Function::FetchOffsets => {
+                    all.note_told(history, (id, op), told.next_if(|told| told.op == id));
+                }
+                Function::Txn => all.note_sent(history, (id, op)),
+                _ => {}
+            }
+            let own = history.detail(op);
+            let own = own.and_then(|detail| detail.group.as_deref());
+            let Some(group) = own.or(groups[op.process.at()]) else {
+                continue;
+            };
+            all.note_given(history, op, group);
+            resumed.look(history, op, |(source, reached), key, offset, since| {
+                let mut entry = entry(id, op, offset, source);
+                (entry.invoked, entry.proven, entry.reached) = (since, false, reached);
+                all.add((group, key), entry);
+            });
+        }
+        all.given
+            .values_mut()
+            .for_each(|polls| polls.sort_unstable());
+        all.doubt
+            .values_mut()
+            .for_each(|polls| polls.sort_unstable());
+        all.groups = groups;
+        for process in several(history, &all.groups) {
+            all.groups[process.at()] = None;
+        }
+        all
+    }
+
+    /// What an operation committed, or was told that was.
+    fn note_told(&mut self, history: &History, (id, op): (OpId, &Op), told: Option<&'h Told>) {
+        let source = source(op);
+        let attempt = source == Source::Attempt;
+        let Some(told) = told.filter(|told| !attempt || !told.offsets.is_empty()) else {
+            // Nobody knows what it committed.
+            self.unknown
+                .extend(attempt.then_some((op.invoked.seq, over(op))));
+            return;
+        };
+        // Of a part of a history, what is not there may be in another one.
+        if told.offsets.is_empty() && source == Source::Answer && !history.partial {
+            self.nothing(&told.group, entry(id, op, -1, source));
+        }
+        for &(key, offset) in &told.offsets {
+            let entry = entry(id, op, offset.unwrap_or(-1), source);
+            self.add((&told.group, key), entry);
+        }
+    }
+
+    /// What a transaction commits with its messages.
+    fn note_sent(&mut self, history: &'h History, (id, op): (OpId, &Op)) {
+        let source = source(op);
+        let Some(detail) = history.detail(op) else {
+            return;
+        };
+        let mut groups = detail.sent_offsets.iter();
+        if source == Source::Attempt && groups.any(|(_, offsets)| offsets.is_empty()) {
+            self.unknown.push((op.invoked.seq, over(op)));
+        }
+        for (group, key, offset) in detail.offsets_to_commit() {
+            let mut entry = entry(id, op, offset, source);
+            entry.proven &= !history.reads_uncommitted();
+            self.add((group, key), entry);
+        }
+    }
+
+    fn note_given(&mut self, history: &History, op: &Op, group: &'h str) {
+        if !op.function.is_data() {
+            return;
+        }
+        let polls = || {
+            let runs = history.runs(op).iter();
+            runs.filter(|run| run.kind == RunKind::Poll)
+        };
+        let undecided = matches!(op.outcome, Outcome::Info | Outcome::Open);
+        if undecided && op.function != Function::Send && polls().next().is_none() {
+            self.doubt.entry(group).or_default().push(op.invoked.seq);
+        }
+        let moved = history.detail(op).map(|detail| &detail.rebalanced);
+        for &key in moved.into_iter().flatten() {
+            if let Some(polls) = self.given.get_mut(&(group, key)) {
+                polls.push(Given::anew(op));
+            }
+        }
+        for run in polls() {
+            let offsets = history.records(run).iter().map(|record| record.offset);
+            let (first, last) = (offsets.clone().min(), offsets.max());
+            if let (Some(first), Some(last)) = (first, last.filter(|&last| last >= 0)) {
+                self.given.entry((group, run.key)).or_default().push(Given {
+                    invoked: op.invoked.seq,
+                    first: first.max(0),
+                    next: last.saturating_add(1),
+                    process: op.process,
+                });
+            }
+        }
+    }
+
+    /// What a group was given of a key.
+    pub fn given(&self, group: &'h str, key: KeyId) -> &[Given] {
+        self.given.get(&(group, key)).map_or(&[], Vec::as_slice)
+    }
+
+    /// From which event on it is not known what a group was given.
+    pub fn doubt(&self, group: &str) -> u32 {
+        let polls = self.doubt.get(group);
+        polls
+            .and_then(|polls| polls.first().copied())
+            .unwrap_or(u32::MAX)
+    }
+
+    /// Whether a consumer may have committed an offset by itself (`enable.auto.commit`) after one
+    /// moment and before another: it had come that far, or nobody knows how far.
+    pub fn may_auto_commit(
+        &self,
+        (group, key): (&'h str, KeyId),
+        (from, to): (u32, u32),
+        offset: impl Fn(i64) -> bool,
+    ) -> bool {
+        if self.by_hand {
+            return false;
+        }
+        let unknown = self.doubt.get(group).map_or(&[][..], Vec::as_slice);
+        let next = unknown.partition_point(|&invoked| invoked <= from);
+        let polls = self.given(group, key).iter();
+        let mut polls = polls.filter(|poll| !poll.begins_anew());
+        unknown.get(next).is_some_and(|&invoked| invoked < to)
+            || polls.any(|poll| poll.invoked > from && poll.invoked < to && offset(poll.next))
+    }
+
+    /// Whether consumers are known to commit by themselves.
+    pub fn commits_by_itself(&self) -> bool {
+        self.by_itself
+    }
+
+    /// Whether consumers may commit by themselves, as far as is known.
+    pub fn may_commit_by_itself(&self) -> bool {
+        !self.by_hand
+    }
+
+    fn add(&mut self, of: (&'h str, KeyId), entry: Entry) {
+        // What was not answered says nothing.
+        if entry.proven || entry.source != Source::Answer {
+            self.by_group.entry(of).or_default().push(entry);
+        }
+    }
+
+    /// An answer that a group has no offsets at all.
+    fn nothing(&mut self, group: &str, entry: Entry) {
+        let of_group = self.by_group.iter_mut().filter(|((of, _), _)| *of == group);
+        for (_, entries) in of_group.filter(|_| entry.proven) {
+            entries.push(entry);
+        }
+    }
+
+    /// Every group and key with its entries.
+    pub fn iter(&self) -> impl Iterator<Item = (&'h str, KeyId, &[Entry])> {
+        let all = self.by_group.iter();
+        all.map(|(&(group, key), entries)| (group, key, entries.as_slice()))
+    }
+
+    /// The entries of a group and key.
+    pub fn of(&self, group: &'h str, key: KeyId) -> &[Entry] {
+        self.by_group.get(&(group, key)).map_or(&[], Vec::as_slice)
+    }
+
+    /// Whether a consumer that was given a key anew cannot have been led to `first`: its group is
+    /// known to have committed before the rebalance began, and whatever may have been committed
+    /// until the consumer went on leads elsewhere. `between`: those two moments.
+    pub fn lead_elsewhere(
+        &self,
+        facts: &Facts,
+        (process, key): (ProcessId, KeyId),
+        between: (u32, u32),
+        first: i64,
+    ) -> bool {
+        let group = self.groups.get(process.at()).copied().flatten();
+        let Some(group) = group else {
+            return false;
+        };
+        let told = self.of(group, key).iter();
+        let told = told.filter(|entry| matches!(entry.source, Source::Attempt | Source::Answer));
+        let known = |entry: &Entry| entry.proven && entry.offset >= 0 && entry.over < between.0;
+        let untold = |entry: &Entry| entry.source == Source::Attempt && entry.offset < 0;
+        if !told.clone().any(known)
+            || told.clone().any(untold)
+            || self.unknown_between(0, between.1)
+            || self.doubt(group) < between.1
+        {
+            return false;
+        }
+        // A consumer goes on at the first record behind what was committed.
+        let offsets = &facts.key(key).log.offsets;
+        let leads = |at: i64| at <= first && offsets.after(at - 1) == Some(first);
+        let mut told = told.filter(|entry| entry.invoked < between.1);
+        // Who commits by itself does so in the middle of what it was given, too.
+        let within = |poll: &Given| {
+            let last = offsets.before(first).map_or(0, |last| last + 1);
+            poll.invoked < between.1 && poll.first < first && poll.next >= last
+        };
+        let mut given = self.given(group, key).iter();
+        let by_itself = !self.by_hand && given.any(within);
+        !by_itself && !told.any(|entry| leads(entry.offset))
+    }
+
+    /// Whether something unknown may have been committed after one moment and before another.
+    pub fn unknown_between(&self, from: u32, to: u32) -> bool {
+        self.unknown
+            .iter()
+            .any(|&(invoked, over)| over > from && invoked < to)
+    }
+}
+
+fn source(op: &Op) -> Source {
+    match (op.function, op.outcome) {
+        (Function::FetchOffsets, _) => Source::Answer,
+        (_, Outcome::Fail) => Source::Refused,
+        _ => Source::Attempt,
+    }
+}
+
+fn over(op: &Op) -> u32 {
+    match op.outcome {
+        Outcome::Ok | Outcome::Fail => op.completed.seq,
+        _ => u32::MAX,
+    }
+}
+
+fn entry(id: OpId, op: &Op, offset: i64, source: Source) -> Entry {
+    Entry {
+        op: id,
+        offset,
+        invoked: op.invoked.seq,
+        over: over(op),
+        source,
+        proven: op.outcome == Outcome::Ok,
+        reached: None,
+    }
+}
+
+/// Where subscribed consumers went on.
+#[derive(Default)]
+struct Resumed {
+    /// By process, when it subscribed.
+    subscribed: FxHashMap<ProcessId, u32>,
+    /// When a rebalance gave it a key, or took it.
+    moved: FxHashMap<(ProcessId, KeyId), u32>,
+    /// The last of those moments after which it was given records, and the offset after the last.
+    known: FxHashMap<(ProcessId, KeyId), (u32, i64)>,
+}
+
+impl Resumed {
+    /// Calls `tell` with what it was and how far the consumer had come, the key, the first offset
+    /// and since when the consumer may have asked where to go on.
+    fn look(
+        &mut self,
+        history: &History,
+        op: &Op,
+        mut tell: impl FnMut((Source, Option<i64>), KeyId, i64, u32),
+    ) {
+        let (process, detail) = (op.process, history.detail(op));
+        // Whoever seeks, or takes keys by hand, goes on where it likes.
+        let seeks = detail.is_some_and(|detail| detail.seek_to_beginning);
+        match op.function {
+            Function::Subscribe if op.outcome != Outcome::Fail && !seeks => {
+                self.subscribed.insert(process, op.invoked.seq);
+            }
+            Function::Subscribe | Function::Assign => _ = self.subscribed.remove(&process),
+            _ => {}
+        }
+        let Some(&subscribed) = self.subscribed.get(&process) else {
+            return;
+        };
+        if !op.function.is_data() {
+            return;
+        }
+        let rebalanced = detail.map_or(&[][..], |detail| &detail.rebalanced);
+        // Its records may be from before, unless this is how it was given the key at first.
+        let mut given_now = Vec::new();
+        for &key in rebalanced {
+            if self.moved.insert((process, key), op.invoked.seq).is_none() {
+                given_now.push(key);
+            }
+        }
+        let polls = history.runs(op).iter();
+        for run in polls.filter(|run| run.kind == RunKind::Poll && op.outcome == Outcome::Ok) {
+            let Some(first) = history.records(run).first().filter(|one| one.offset >= 0) else {
+                continue;
+            };
+            let of = (process, run.key);
+            let moved = self.moved.get(&of).copied();
+            let since = moved.map_or(subscribed, |at| subscribed.max(at));
+            let now = rebalanced.contains(&run.key);
+            let next = history
+                .records(run)
+                .last()
+                .map_or(0, |last| last.offset + 1);
+            let before = self.known.get(&of).copied();
+            // Whoever had the key before may have been given these records before it was moved.
+            let doubtful = now && before.is_some();
+            let known = if doubtful { 0 } else { since };
+            self.known.insert(of, (known, next));
+            if doubtful || before.is_some_and(|(known, _)| known == since) {
+                continue;
+            }
+            let source = match before {
+                Some((_, reached)) if reached == first.offset => Source::Continued,
+                _ => Source::Resumed,
+            };
+            let since = if now && !given_now.contains(&run.key) {
+                subscribed
+            } else {
+                since
+            };
+            let reached = before.map(|(_, reached)| reached);
+            tell((source, reached), run.key, first.offset, since);
+        }
+    }
+}
+
+/// The group that an operation acts for: its own, or the one its process acted for otherwise.
+fn groups_of_processes(history: &History) -> Vec<Option<&str>> {
+    let mut groups = vec![None; history.process_count()];
+    for (_, op) in history.iter() {
+        if let Some(group) = history
+            .detail(op)
+            .and_then(|detail| detail.group.as_deref().or(sent_for(detail)))
+        {
+            groups[op.process.at()].get_or_insert(group);
+        }
+    }
+    for told in &history.group_offsets {
+        let process = history.op(told.op).process;
+        groups[process.at()].get_or_insert(told.group.as_str());
+    }
+    groups
+}
+
+/// Processes that acted for more than one group: which of them when is hard to say.
+fn several(history: &History, groups: &[Option<&str>]) -> Vec<ProcessId> {
+    let ops = history.iter().filter(|(_, op)| {
+        let detail = history.detail(op);
+        let group = detail.and_then(|detail| detail.group.as_deref());
+        group.is_some_and(|group| groups[op.process.at()] != Some(group))
+    });
+    ops.map(|(_, op)| op.process).collect()
+}
+
+/// The group whose offsets an operation sent to its transaction.
+fn sent_for(detail: &Detail) -> Option<&str> {
+    detail.sent_offsets.first().map(|(group, _)| group.as_str())
+}

@@ -1,0 +1,12 @@
+//! What several analyses need beside the facts, collected once. Nothing here reports a finding.
+
+pub mod claims;
+pub mod group_offsets;
+pub mod named_ends;
+pub mod passes;
+pub mod presence;
+pub mod reach;
+pub mod rebalances;
+pub mod steps;
+pub mod topics;
+pub mod watermarks;

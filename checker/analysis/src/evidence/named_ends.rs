@@ -1,0 +1,167 @@
+//! What readers say of the ends that brokers name.
+//!
+//! An end that lags names less than can be read: a message was acknowledged, with acks=all, before
+//! a leader was asked for the log's end, the answer did not cover it, and a consumer was given it
+//! after that. So it was there all the time, and of such a key no end tells that anything is gone
+//! or was shown too early. (The answer itself is [`crate::anomalies::stale_watermark`].) Looked up
+//! only where something is held against an end, and then once for all keys.
+
+use std::sync::OnceLock;
+
+use checker_history::{Acks, KeyId, Outcome, RunKind};
+
+use super::presence::known_since;
+use super::watermarks::{KeyAnswers, Watermarks};
+use crate::facts::{Facts, KeyFacts, Message, NONE};
+
+/// Ends held against reads.
+#[derive(Debug)]
+pub struct NamedEnds<'f> {
+    facts: &'f Facts<'f>,
+    watermarks: &'f Watermarks,
+    keys: OnceLock<Vec<Key>>,
+}
+
+#[derive(Debug)]
+struct Key {
+    /// By message: when the last ok poll began that returned it; 0 where none did.
+    given: Vec<u32>,
+    lag: bool,
+}
+
+impl<'f> NamedEnds<'f> {
+    /// Looks at nothing yet.
+    #[must_use]
+    pub fn new(facts: &'f Facts<'f>, watermarks: &'f Watermarks) -> NamedEnds<'f> {
+        NamedEnds {
+            facts,
+            watermarks,
+            keys: OnceLock::new(),
+        }
+    }
+
+    /// Whether brokers name ends of this key that lag.
+    #[must_use]
+    pub fn lag(&self, key: KeyId) -> bool {
+        self.key(key).lag
+    }
+
+    /// Whether a poll that began at that moment or later returned the message.
+    #[must_use]
+    pub fn given_since(&self, moment: u32, key: KeyId, number: u32) -> bool {
+        let given = self.key(key).given[number as usize];
+        given != 0 && given >= moment
+    }
+
+    fn key(&self, key: KeyId) -> &Key {
+        let keys = self.keys.get_or_init(|| {
+            let facts = self.facts;
+            let given = last_given(facts).into_iter();
+            let keys = facts.keys.iter().zip(given).map(|(key, given)| {
+                let answers = self.watermarks.of(key.key);
+                let lag = facts.acks == Acks::All && lags(facts, key, &given, answers);
+                Key { given, lag }
+            });
+            keys.collect()
+        });
+        &keys[key.at()]
+    }
+}
+
+fn last_given(facts: &Facts) -> Vec<Vec<u32>> {
+    let messages = facts.keys.iter().map(|key| vec![0; key.messages.len()]);
+    let mut given: Vec<Vec<u32>> = messages.collect();
+    for (_, op) in facts.data_ops().filter(|(_, op)| op.outcome == Outcome::Ok) {
+        // A poll without an invocation may have begun late.
+        let began = match op.invoked.seq {
+            0 => op.completed.seq,
+            known => known,
+        };
+        let runs = facts.history.runs(op).iter();
+        for run in runs.filter(|run| run.kind == RunKind::Poll) {
+            for (_, number) in facts.messages_of(run).filter(|&(_, n)| n != NONE) {
+                let last = &mut given[run.key.at()][number as usize];
+                *last = began.max(*last);
+            }
+        }
+    }
+    given
+}
+
+fn lags(facts: &Facts, key: &KeyFacts, given: &[u32], answers: &KeyAnswers) -> bool {
+    let known = (0..)
+        .zip(&key.messages)
+        .filter_map(|(number, message): (u32, &Message)| {
+            let first = key.first(message);
+            let known = message.acknowledged() && first != NONE;
+            known.then(|| {
+                let offset = key.log.offsets.at(first);
+                (known_since(facts, message), offset, number)
+            })
+        });
+    let mut known: Vec<(u32, i64, u32)> = known.collect();
+    known.sort_unstable();
+    // Of what was known at a moment, the last in the log stands for the others.
+    let mut highest = (i64::MIN, 0);
+    for (_, offset, number) in &mut known {
+        highest = highest.max((*offset, *number));
+        (*offset, *number) = highest;
+    }
+    answers
+        .answers
+        .iter()
+        .enumerate()
+        .any(|(position, answer)| {
+            let before = known.partition_point(|&(since, ..)| since < answer.invoked);
+            let last = before.checked_sub(1).map(|at| known[at]);
+            last.zip(answer.sample.high_watermark)
+                .is_some_and(|((_, offset, number), end)| {
+                    end <= offset
+                        && given[number as usize] > answer.completed
+                        && answers.speaks_for_leader(position, offset)
+                })
+        })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::facts::Dialect;
+    use checker_history::script::script;
+
+    fn lags(text: &str) -> bool {
+        let history = script(text);
+        let facts = Facts::derive(&history, Dialect::Own);
+        let watermarks = Watermarks::collect(&history);
+        NamedEnds::new(&facts, &watermarks).lag(facts.keys[0].key)
+    }
+
+    #[test]
+    fn an_end_lags_where_more_was_acknowledged_before_and_read_after() {
+        let lagging = "
+            0 ok send x=1@0 x=2@1
+            sample x hw=1 epoch=0 asked=1
+            1 ok poll x:1@0,2@1
+        ";
+        assert!(lags(lagging));
+        let late = "
+            sample x hw=1 epoch=0 asked=1
+            0 ok send x=1@0 x=2@1
+            1 ok poll x:1@0,2@1
+        ";
+        assert!(!lags(late), "it was acknowledged after the answer");
+        let gone = "
+            0 ok send x=1@0 x=2@1
+            1 ok poll x:1@0,2@1
+            sample x hw=1 epoch=0 asked=1
+        ";
+        assert!(!lags(gone), "nobody was given it since");
+        let deposed = "
+            0 ok send x=1@0 x=2@1
+            sample x hw=1 epoch=0 asked=1
+            sample x hw=2 epoch=1 asked=2
+            1 ok poll x:1@0,2@1
+        ";
+        assert!(!lags(deposed), "a deposed leader does not know");
+    }
+}

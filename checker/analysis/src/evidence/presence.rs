@@ -1,0 +1,56 @@
+//! Where and since when a message is known to have been in its log.
+
+use checker_history::KeyId;
+
+use super::passes::read_is_proof;
+use crate::facts::{Facts, KeyFacts, Message, NONE};
+use crate::findings::About;
+
+/// Whether a transaction sent it.
+pub(crate) fn by_transaction(facts: &Facts, message: &Message) -> bool {
+    let writer = message.writer().map(|writer| facts.history.op(writer));
+    writer.is_some_and(|writer| writer.transactional)
+}
+
+/// What a profile needs to know of a message that is missing.
+///
+/// Where producers do not wait for all replicas, what only a leader had is cut off with all that
+/// came after it, and the next leader fills the place. So an election explains no hole: an offset
+/// at which nothing is read, before others at which something is.
+pub(crate) fn about(facts: &Facts, key: KeyId, message: &Message) -> About {
+    let log = &facts.key(key).log;
+    let alone = |index: u32| {
+        let from = log.conflicts.partition_point(|&(at, _)| at < index);
+        log.conflicts.get(from).is_none_or(|&(at, _)| at != index)
+    };
+    let is_hole = message.index != NONE
+        && facts
+            .last_read(key)
+            .is_some_and(|last| message.index < last)
+        && !facts.in_transactions(key)
+        && alone(message.index);
+    let writer = message.writer().map(|writer| facts.history.op(writer));
+    About::message(key, message.read_ok())
+        .stored(writer.map_or(u32::MAX, |writer| writer.completed.seq))
+        .transactional(by_transaction(facts, message))
+        .inexcusable(is_hole)
+}
+
+/// The one offset of a message that is known to have been in the log.
+pub(crate) fn proven_at(
+    facts: &Facts,
+    key: &KeyFacts,
+    (number, message): (u32, &Message),
+) -> Option<i64> {
+    let read = message.read_ok() && read_is_proof(facts, key.key, number);
+    let first = key.first(message);
+    let known = (message.acknowledged() || read) && message.sends <= 1 && first != NONE;
+    (known && first == key.last(message)).then(|| key.log.offsets.at(first))
+}
+
+/// Since when it is known to have been there.
+pub(crate) fn known_since(facts: &Facts, message: &Message) -> u32 {
+    let writer = message.writer().filter(|_| message.acknowledged());
+    let op = writer.or(message.first_reader());
+    op.map_or(u32::MAX, |op| facts.history.op(op).completed.seq)
+}

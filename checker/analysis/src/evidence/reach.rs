@@ -1,0 +1,144 @@
+//! How far into its log each run of records reaches: one walk through the history for all that ask.
+//!
+//! Three analyses want the highest offset of every run: what was acknowledged and what was
+//! delivered before a broker was asked for its watermark (`stale-watermark`,
+//! `visible-above-watermark`), and what was known to exist when a consumer polled
+//! ([`crate::realtime_lag`]). Records are most of a history, so they are walked over once.
+
+use checker_history::{Function, History, Op, OpId, Outcome, Record, RunKind, Sample};
+
+use super::watermarks::{Frontiers, Watermarks};
+use crate::facts::{Dialect, Facts};
+use crate::findings::{Details, Finding};
+use crate::realtime_lag::{self, Reach, RealtimeLag, WorstInTime};
+
+/// Calls `visit` for each operation that carries messages, in order.
+pub(crate) fn walk(
+    history: &History,
+    lag: &mut Option<WorstInTime>,
+    mut visit: impl FnMut(OpId, &Op, &[Reach]),
+) {
+    let last = history.last_ops();
+    let mut reached = Vec::new();
+    for (id, op) in history.iter() {
+        if op.function.is_data() {
+            reached.clear();
+            for run in history.runs(op) {
+                let sent = run.kind == RunKind::Send;
+                if sent || run.kind == RunKind::Poll {
+                    // The offset that stands for "not known" is the lowest of all.
+                    let offsets = history.records(run).iter().map(|record| record.offset);
+                    reached.push(Reach {
+                        key: run.key,
+                        sent,
+                        offset: offsets.max().filter(|&offset| offset != Record::NO_OFFSET),
+                    });
+                }
+            }
+            visit(id, op, &reached);
+        }
+        if let Some(lag) = lag {
+            match op.function {
+                Function::Assign | Function::Subscribe => lag.assigned(history, op),
+                _ if op.function.is_data() => lag.reached(history, (id, op), &reached),
+                _ => {}
+            }
+            if last[op.process.at()] == id {
+                lag.ended(op.process);
+            }
+        }
+    }
+}
+
+/// The highest offsets that were known when brokers were asked.
+pub(crate) struct Reached {
+    /// To producers.
+    pub acknowledged: Frontiers,
+    /// To consumers.
+    pub delivered: Frontiers,
+}
+
+/// Walks the history; says also how far behind a consumer was at worst.
+pub(crate) fn collect(facts: &Facts, watermarks: &Watermarks) -> (Reached, Option<RealtimeLag>) {
+    let history = facts.history;
+    let mut reached = Reached {
+        acknowledged: Frontiers::new(watermarks),
+        delivered: Frontiers::new(watermarks),
+    };
+    let mut lag = None;
+    if facts.dialect == Dialect::Own {
+        lag = WorstInTime::new(history);
+        let asked = !history.samples.is_empty();
+        walk(history, &mut lag, |id, op, runs| {
+            if asked && op.outcome != Outcome::Open {
+                reached.note(id, op, runs);
+            }
+        });
+    }
+    match lag {
+        Some(lag) => (reached, lag.worst()),
+        None => (reached, realtime_lag::worst(history, facts.dialect)),
+    }
+}
+
+impl Reached {
+    fn note(&mut self, id: OpId, op: &Op, runs: &[Reach]) {
+        // A message with an offset was acknowledged, whatever became of its neighbours; one of a
+        // transaction only with all of it.
+        let alone = op.function == Function::Send && !op.transactional;
+        let acknowledged = alone || op.function != Function::Poll && op.outcome == Outcome::Ok;
+        for run in runs {
+            let known = match run.sent {
+                true if acknowledged => &mut self.acknowledged,
+                true => continue,
+                false => &mut self.delivered,
+            };
+            if let Some(offset) = run.offset {
+                known.advance(run.key, op.completed.seq, offset, id);
+            }
+        }
+    }
+}
+
+/// A leader's high watermark that does not cover an offset known before it was asked for.
+pub(crate) struct Uncovered<'w> {
+    pub sample: &'w Sample,
+    offset: i64,
+    known_by: OpId,
+}
+
+/// All of them, key by key.
+pub(crate) fn uncovered<'w>(
+    watermarks: &'w Watermarks,
+    known: &Frontiers,
+) -> impl Iterator<Item = Uncovered<'w>> {
+    watermarks.iter().flat_map(move |(key, answers)| {
+        let all = answers.answers.iter().enumerate();
+        all.filter_map(move |(position, answer)| {
+            let sample = &answer.sample;
+            let watermark = sample.high_watermark?;
+            let (offset, known_by) = known.before(key, answer.invoked)?;
+            let uncovered = watermark <= offset && answers.speaks_for_leader(position, offset);
+            uncovered.then_some(Uncovered {
+                sample,
+                offset,
+                known_by,
+            })
+        })
+    })
+}
+
+impl Uncovered<'_> {
+    /// As a finding; `role` names the field of the operation that knew the offset.
+    pub fn finding(&self, history: &History, role: &str) -> Finding {
+        Details::new(history)
+            .key(self.sample.key)
+            .json("offset", self.offset)
+            .json("high-watermark", self.sample.high_watermark)
+            .json("epoch", self.sample.epoch)
+            .json("asked", self.sample.asked)
+            .op(role, Some(self.known_by))
+            .op("op", Some(self.sample.op))
+            .finish()
+    }
+}

@@ -1,0 +1,533 @@
+//! Consecutive reads and sends, and how far apart they stand in the log.
+//!
+//! One walk over the history serves the four analyses of polls and the three of sends: nearly
+//! every step goes to the next index, so only those that do not are kept. Where either index is
+//! not known the step counts as one (anomalies.md section 3).
+//!
+//! Rules of the walk across operations, by process: the last value of a key in the last ok
+//! operation that read it, against the first in the next operation of any type that reads it; an
+//! operation that did not end ok is judged but moves nothing (an aborted transaction rewinds). An
+//! assign or subscribe that completed ok or info keeps only the keys that it names. An operation
+//! that does not say what it polled is no step, and nothing is known of its process after it.
+//!
+//! In our own dialect `seek-to-beginning?`, a crash and the beginning of a complete pass forget
+//! them too; who acted must be known; messages that were sent twice cannot be told apart, so no
+//! step is made of them; what was deleted before a poll was not skipped by it; nor was, where
+//! producers did not wait for all replicas, what was lost with its leader and made way for a
+//! control record, nor, where they waited for none, what nobody was ever given, nor what the
+//! protocol itself may have aborted, where a profile excuses that.
+
+use checker_base::marks::Marks;
+use checker_history::{
+    Acks, Function, KeyId, Op, OpId, Outcome, Process, ProcessId, Record, Run, RunKind, Value,
+};
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use super::watermarks::Watermarks;
+use crate::facts::{Dialect, Facts, NONE};
+use crate::findings::{Details, Finding};
+
+/// Longer lists of messages passed over are cut.
+const SKIPPED_MAX: usize = 256;
+
+/// Two consecutive records of one key, and how far apart they stand.
+#[derive(Clone, Copy, Debug)]
+pub struct Step {
+    /// Their key.
+    pub key: KeyId,
+    /// The earlier operation.
+    pub from_op: OpId,
+    /// The later one; the same for steps within an operation.
+    pub to_op: OpId,
+    /// The earlier record and its index.
+    pub from: (Record, u32),
+    /// The later record and its index.
+    pub to: (Record, u32),
+}
+
+impl Step {
+    /// Difference of their indices: 1 for neighbours.
+    #[must_use]
+    pub fn delta(&self) -> i64 {
+        i64::from(self.to.1) - i64::from(self.from.1)
+    }
+
+    /// Whether nobody was ever given a message that it passes over: those are lost, if anything,
+    /// and were not skipped.
+    fn passes_losses_alone(&self, facts: &Facts) -> bool {
+        let facts = facts.key(self.key);
+        let mut between = self.from.1 + 1..self.to.1;
+        between.all(|index| !facts.at_index(index).read())
+    }
+
+    /// As a finding within one operation.
+    pub fn within(&self, facts: &Facts) -> Finding {
+        self.details(facts).op("op", Some(self.to_op)).finish()
+    }
+
+    /// As a finding from one operation to the next.
+    pub fn across(&self, facts: &Facts) -> Finding {
+        self.details(facts)
+            .ops("ops", &[self.from_op, self.to_op])
+            .finish()
+    }
+
+    fn details<'h>(&self, facts: &Facts<'h>) -> Details<'h> {
+        let details = Details::new(facts.history)
+            .key(self.key)
+            .values("values", [self.from.0.value, self.to.0.value])
+            .json("delta", self.delta());
+        match self.delta() > 1 {
+            true => details.values("skipped", self.skipped(facts)),
+            false => details,
+        }
+    }
+
+    /// The messages passed over, in order; at most [`SKIPPED_MAX`] of them (`delta` counts all).
+    pub fn skipped<'f>(&self, facts: &'f Facts) -> impl Iterator<Item = Value> + use<'f> {
+        let facts = facts.key(self.key);
+        (self.from.1 + 1..self.to.1)
+            .take(SKIPPED_MAX)
+            .map(|index| facts.at_index(index).value)
+    }
+}
+
+/// Every step that does not go to the next index.
+#[derive(Debug, Default)]
+pub struct Steps {
+    /// Between polled records of one operation.
+    pub within_polls: Vec<Step>,
+    /// Between polled records of one process's consecutive operations.
+    pub across_polls: Vec<Step>,
+    /// Between sends of one operation.
+    pub within_sends: Vec<Step>,
+    /// Between sends of one process's consecutive operations, where they do not go forward.
+    pub across_sends: Vec<Step>,
+}
+
+/// A record that a later one is compared with.
+#[derive(Clone, Copy)]
+struct Place {
+    op: OpId,
+    record: Record,
+    index: Option<u32>,
+    /// Where it is stored.
+    at: u32,
+}
+
+/// What a process read last of one key.
+struct Polled {
+    key: KeyId,
+    last: Place,
+    /// Only the operation, and where the record is stored, are true of the last one.
+    moved: bool,
+}
+
+impl Polled {
+    /// The record that is stored there.
+    fn at(key: KeyId, op: OpId, at: u32) -> Polled {
+        let record = Record {
+            offset: Record::NO_OFFSET,
+            value: Value::NULL,
+        };
+        let last = Place {
+            op,
+            record,
+            index: None,
+            at,
+        };
+        Polled {
+            key,
+            last,
+            moved: true,
+        }
+    }
+
+    fn move_to(&mut self, op: OpId, at: u32) {
+        (self.last.op, self.last.at) = (op, at);
+        self.moved = true;
+    }
+
+    /// The last record that was read, looked up if need be.
+    fn place(&mut self, facts: &Facts) -> &mut Place {
+        if std::mem::take(&mut self.moved) {
+            let (records, numbers) = facts.read_of(self.key);
+            let (record, number) = (
+                records[self.last.at as usize],
+                numbers[self.last.at as usize],
+            );
+            self.last.record = record;
+            self.last.index = facts.index_of(self.key, record, number);
+        }
+        &mut self.last
+    }
+}
+
+/// First and last record of one key within one operation.
+#[derive(Clone, Copy)]
+struct Ends {
+    key: KeyId,
+    first: Place,
+    last: Place,
+}
+
+/// What one process did last to each key.
+#[derive(Default)]
+struct Last {
+    polled: Vec<Polled>,
+    sent: Vec<(KeyId, Place)>,
+}
+
+struct Walk<'f, 'h> {
+    facts: &'f Facts<'h>,
+    steps: Steps,
+    by_process: FxHashMap<ProcessId, Last>,
+    polled: Vec<Ends>,
+    sent: Vec<Ends>,
+    empty: Vec<KeyId>,
+    /// By key, which of the records that were read, as they are stored, stand right behind the one
+    /// before them; nothing in the dialect of others.
+    follows: Vec<Marks>,
+    /// The keys that an operation reads, and which of its process's each of them is.
+    goes_on: Vec<(KeyId, Option<usize>)>,
+}
+
+impl Steps {
+    /// Walks the history.
+    #[must_use]
+    pub fn walk(facts: &Facts, watermarks: &Watermarks) -> Steps {
+        let own = facts.dialect == Dialect::Own;
+        let follows = facts.keys.iter().map(|key| follows(facts, key.key));
+        let mut walk = Walk {
+            facts,
+            steps: Steps::default(),
+            by_process: FxHashMap::default(),
+            polled: Vec::new(),
+            sent: Vec::new(),
+            empty: Vec::new(),
+            follows: if own { follows.collect() } else { Vec::new() },
+            goes_on: Vec::new(),
+        };
+        let last = facts.history.last_ops();
+        let mut passes = passes_begun(facts).into_iter().peekable();
+        for (id, op) in facts.history.iter() {
+            while let Some((_, process)) = passes.next_if(|&(at, _)| own && at < op.completed.seq) {
+                walk.by_process.remove(&process);
+            }
+            match op.function {
+                Function::Crash if own => _ = walk.by_process.remove(&op.process),
+                Function::Assign | Function::Subscribe => walk.assigned(op),
+                // Wherever it was before, it may be anywhere now.
+                _ if op.untold => _ = walk.by_process.remove(&op.process),
+                Function::Send | Function::Poll | Function::Txn => walk.data(id, op),
+                _ => {}
+            }
+            if last[op.process.at()] == id {
+                walk.by_process.remove(&op.process);
+            }
+        }
+        if own {
+            walk.steps.drop_what_is_explained(facts, watermarks);
+        }
+        walk.steps
+    }
+
+    fn drop_what_is_explained(&mut self, facts: &Facts, watermarks: &Watermarks) {
+        let all = [
+            &mut self.within_polls,
+            &mut self.across_polls,
+            &mut self.within_sends,
+            &mut self.across_sends,
+        ];
+        if all.iter().all(|steps| steps.is_empty()) {
+            return;
+        }
+        let messages = facts.keys.iter().flat_map(|key| {
+            let repeated = key.messages.iter().filter(|message| message.sends > 1);
+            repeated.map(|message| (key.key, message.value))
+        });
+        let repeated: FxHashSet<(KeyId, Value)> = messages.collect();
+        for steps in all {
+            steps.retain(|step| {
+                let ends = [step.from.0.value, step.to.0.value];
+                !ends
+                    .iter()
+                    .any(|&value| repeated.contains(&(step.key, value)))
+            });
+        }
+        let weak = facts.acks != Acks::All || facts.excuses_aborts;
+        for steps in [&mut self.within_polls, &mut self.across_polls] {
+            steps.retain(|step| {
+                let polled = facts.history.op(step.to_op).completed.seq;
+                let deleted = watermarks.of(step.key).deleted_below(polled);
+                let skipped = (step.delta() > 1).then(|| step.to.1 - 1);
+                let skipped = skipped.map(|last| facts.key(step.key).log.offsets.at(last));
+                // Whose own position was deleted goes on where its settings say.
+                let position = Some(step.from.0.offset + 1);
+                let stands = |start| skipped >= Some(start) && position >= Some(start);
+                let there = skipped.is_none() || deleted.is_none_or(stands);
+                let may_be_lost = facts.acks == Acks::Nobody || facts.in_transactions(step.key);
+                let weak = weak && step.delta() > 1 && may_be_lost;
+                there && !(weak && step.passes_losses_alone(facts))
+            });
+        }
+    }
+}
+
+/// When complete passes began, and whose: they read from the beginning.
+fn passes_begun(facts: &Facts) -> Vec<(u32, ProcessId)> {
+    let drains = facts
+        .history
+        .iter()
+        .filter(|(_, op)| op.function == Function::Drain);
+    let mut begun: Vec<_> = drains.map(|(_, op)| (op.invoked.seq, op.process)).collect();
+    begun.sort_unstable();
+    begun
+}
+
+impl Walk<'_, '_> {
+    fn assigned(&mut self, op: &Op) {
+        if !matches!(op.outcome, Outcome::Ok | Outcome::Info) {
+            return;
+        }
+        let Some(last) = self.by_process.get_mut(&op.process) else {
+            return;
+        };
+        let history = self.facts.history;
+        let named = history.runs(op);
+        let seek = self.facts.dialect == Dialect::Own
+            && history
+                .detail(op)
+                .is_some_and(|detail| detail.seek_to_beginning);
+        let keeps = |key: KeyId| named.iter().any(|run| run.key == key);
+        last.polled.retain(|polled| keeps(polled.key) && !seek);
+        last.sent.retain(|&(key, _)| keeps(key));
+    }
+
+    fn data(&mut self, id: OpId, op: &Op) {
+        if self.reads_on(id, op) {
+            return;
+        }
+        self.within(id, op);
+        let unknown = self.facts.history.process(op.process) == Process::Unknown;
+        if unknown && self.facts.dialect == Dialect::Own {
+            return;
+        }
+        if !self.polled.is_empty() {
+            self.across_polls(op);
+        }
+        if !self.empty.is_empty() {
+            self.polled_nothing(id, op);
+        }
+        if !self.sent.is_empty() && matches!(op.outcome, Outcome::Ok | Outcome::Info) {
+            self.across_sends(op);
+        }
+    }
+
+    /// Whether the operation only polls, each key from where its process was, if it read it before,
+    /// and without a gap. Most do, and there is no step to keep: so records need not be looked at
+    /// one by one.
+    fn reads_on(&mut self, id: OpId, op: &Op) -> bool {
+        let runs = self.facts.history.runs(op);
+        let polls = runs.iter().all(|run| run.kind == RunKind::Poll);
+        if self.follows.is_empty() || !polls {
+            return false;
+        }
+        if self.facts.history.process(op.process) == Process::Unknown {
+            return false;
+        }
+        let read = runs.iter().filter(|run| run.len > 0);
+        let known = &mut self.by_process.entry(op.process).or_default().polled;
+        self.goes_on.clear();
+        for run in read.clone() {
+            let last = known.iter().position(|polled| polled.key == run.key);
+            let follows = &self.follows[run.key.at()];
+            let goes_on = match last {
+                Some(last) => {
+                    let next = known[last].last.at + 1;
+                    next == run.start && follows.has_all(run.start, run.len)
+                }
+                None => {
+                    let (_, numbers) = self.facts.columns_of(run);
+                    numbers[0] != NONE && follows.has_all(run.start + 1, run.len - 1)
+                }
+            };
+            if !goes_on || self.goes_on.iter().any(|&(key, _)| key == run.key) {
+                return false;
+            }
+            self.goes_on.push((run.key, last));
+        }
+        if op.outcome != Outcome::Ok {
+            return true;
+        }
+        for (run, &(key, last)) in read.zip(&self.goes_on) {
+            let at = run.start + run.len - 1;
+            match last {
+                Some(last) => known[last].move_to(id, at),
+                None => known.push(Polled::at(key, id, at)),
+            }
+        }
+        true
+    }
+
+    /// Steps within the operation; leaves its first and last records by key.
+    fn within(&mut self, id: OpId, op: &Op) {
+        self.polled.clear();
+        self.sent.clear();
+        self.empty.clear();
+        let history = self.facts.history;
+        let detail = history.detail(op);
+        for run in history.runs(op) {
+            let (ends, steps, judged) = match run.kind {
+                RunKind::Poll => {
+                    if run.len == 0 {
+                        self.empty.push(run.key);
+                        continue;
+                    }
+                    let rebalanced = detail.is_some_and(|d| d.rebalanced.contains(&run.key));
+                    (&mut self.polled, &mut self.steps.within_polls, !rebalanced)
+                }
+                RunKind::Send => (
+                    &mut self.sent,
+                    &mut self.steps.within_sends,
+                    op.outcome != Outcome::Open,
+                ),
+                _ => continue,
+            };
+            extend(self.facts, id, run, ends, steps, judged);
+        }
+    }
+
+    fn across_polls(&mut self, op: &Op) {
+        let known = &mut self.by_process.entry(op.process).or_default().polled;
+        for ends in &self.polled {
+            match known.iter_mut().find(|polled| polled.key == ends.key) {
+                Some(polled) => {
+                    let place = polled.place(self.facts);
+                    self.steps
+                        .across_polls
+                        .extend(step(ends.key, *place, ends.first));
+                    if op.outcome == Outcome::Ok {
+                        *place = ends.last;
+                    }
+                }
+                None if op.outcome == Outcome::Ok => known.push(Polled {
+                    key: ends.key,
+                    last: ends.last,
+                    moved: false,
+                }),
+                None => {}
+            }
+        }
+    }
+
+    /// jepsen.tests.kafka takes an ok poll that names a key without records for a position of
+    /// which it knows nothing; for us it moves nothing.
+    fn polled_nothing(&mut self, id: OpId, op: &Op) {
+        if self.facts.dialect != Dialect::Jepsen || op.outcome != Outcome::Ok {
+            return;
+        }
+        let last = &mut self.by_process.entry(op.process).or_default().polled;
+        for &key in &self.empty {
+            if !self.polled.iter().any(|ends| ends.key == key)
+                && let Some(polled) = last.iter_mut().find(|polled| polled.key == key)
+            {
+                polled.last.op = id;
+                polled.last.index = None;
+            }
+        }
+    }
+
+    fn across_sends(&mut self, op: &Op) {
+        let last = &mut self.by_process.entry(op.process).or_default().sent;
+        for ends in &self.sent {
+            match last.iter_mut().find(|(key, _)| *key == ends.key) {
+                Some((_, place)) => {
+                    // Others send in between: only a step back is worth keeping.
+                    let step = step(ends.key, *place, ends.first);
+                    let back = step.filter(|step| step.delta() < 1);
+                    self.steps.across_sends.extend(back);
+                    *place = ends.last;
+                }
+                None => last.push((ends.key, ends.last)),
+            }
+        }
+    }
+}
+
+/// Walks over one run's records: keeps the steps between them (where they are judged), and the
+/// first and last of its key in this operation.
+fn extend(
+    facts: &Facts,
+    op: OpId,
+    run: &Run,
+    ends: &mut Vec<Ends>,
+    steps: &mut Vec<Step>,
+    judged: bool,
+) {
+    // Few keys occur in one operation, so a list is searched faster than a map.
+    let mut at = ends.iter().position(|ends| ends.key == run.key);
+    let (mut records, mut numbers) = facts.columns_of(run);
+    let mut stored = run.start;
+    while let (Some(&record), Some(&number)) = (records.first(), numbers.first()) {
+        let index = match number {
+            NONE => None,
+            number => facts.index_of(run.key, record, number),
+        };
+        let place = Place {
+            op,
+            record,
+            index,
+            at: stored,
+        };
+        match at.map(|at| &mut ends[at]) {
+            _ if number == NONE => {}
+            Some(ends) => {
+                if let Some(step) = step(run.key, ends.last, place).filter(|_| judged) {
+                    steps.push(step);
+                }
+                ends.last = place;
+            }
+            None => {
+                at = Some(ends.len());
+                ends.push(Ends {
+                    key: run.key,
+                    first: place,
+                    last: place,
+                });
+            }
+        }
+        stored += 1;
+        (records, numbers) = (&records[1..], &numbers[1..]);
+    }
+}
+
+/// Which of the records that were read of a key stand right behind the one that is stored before.
+fn follows(facts: &Facts, key: KeyId) -> Marks {
+    let (records, numbers) = facts.read_of(key);
+    let log = &facts.key(key).log;
+    let mut follows = Marks::none(records.len());
+    let mut at = 0;
+    while at < records.len() {
+        let index = facts.index_of(key, records[at], numbers[at]);
+        at += 1;
+        if let Some(index) = index {
+            let count = log.in_a_row(index + 1, &records[at..], &numbers[at..]);
+            follows.set_all(at as u32, count as u32);
+            at += count;
+        }
+    }
+    follows
+}
+
+/// The step between two places, where it is known and does not go to the next index.
+fn step(key: KeyId, from: Place, to: Place) -> Option<Step> {
+    let (from_index, to_index) = (from.index?, to.index?);
+    (to_index != from_index.wrapping_add(1)).then_some(Step {
+        key,
+        from_op: from.op,
+        to_op: to.op,
+        from: (from.record, from_index),
+        to: (to.record, to_index),
+    })
+}

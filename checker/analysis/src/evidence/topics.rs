@@ -1,0 +1,166 @@
+//! Changes of topics that were acknowledged, and brokers that deny them.
+//!
+//! The change is the last of its matter (whether the topic is there, or one setting): every other
+//! one failed, or was acknowledged before it was invoked. Brokers learn of changes one by one, and
+//! one that is cut off not at all, so a single answer proves nothing. A broker's last answers must
+//! all contradict the change, for [`SETTLED`] or longer, after the last fault is over.
+
+use std::collections::BTreeMap;
+
+use checker_history::{Function, History, OpId, Outcome, Step, TopicState};
+
+use crate::findings::Details;
+
+/// Nanoseconds within which a broker that is well has heard of a change.
+pub(crate) const SETTLED: i64 = 10_000_000_000;
+
+type Told<'h> = (OpId, &'h TopicState);
+
+/// What a history has of one topic, in the order of completion.
+#[derive(Default)]
+pub(crate) struct Topic<'h> {
+    /// Those that may have happened.
+    pub(crate) changes: Vec<Told<'h>>,
+    /// By broker, since the last fault.
+    answers: BTreeMap<Option<i64>, Vec<Told<'h>>>,
+}
+
+/// `None` where nothing can be judged: a fault goes on, or nobody knows of a change what it was.
+pub(crate) fn collect(history: &History) -> Option<BTreeMap<&str, Topic<'_>>> {
+    if history.details.iter().all(|detail| detail.topic.is_none()) {
+        return None;
+    }
+    let steps = history.nemesis.iter();
+    let last_steps: BTreeMap<_, _> = steps.map(|one| ((&one.fault, &one.id), one.step)).collect();
+    if last_steps.values().any(|step| *step < Step::Healed) {
+        return None;
+    }
+    let calm = history.nemesis.last().map_or(0, |step| step.at.seq);
+    let mut topics: BTreeMap<&str, Topic> = BTreeMap::new();
+    for (id, op) in history.iter() {
+        if op.function == Function::ChangeTopic && op.outcome != Outcome::Fail {
+            let state = history.topic_state(op)?;
+            topics
+                .entry(&state.topic)
+                .or_default()
+                .changes
+                .push((id, state));
+        } else if op.function == Function::InspectTopic
+            && op.outcome == Outcome::Ok
+            && op.invoked.seq > calm
+            && let Some(state) = history.topic_state(op)
+        {
+            let answers = &mut topics.entry(&state.topic).or_default().answers;
+            answers.entry(state.asked).or_default().push((id, state));
+        }
+    }
+    Some(topics)
+}
+
+impl<'h> Topic<'h> {
+    /// The change that certainly came after all others of its matter.
+    pub(crate) fn last(
+        &self,
+        history: &History,
+        concerns: impl Fn(&TopicState) -> bool,
+    ) -> Option<Told<'h>> {
+        let mut changes = self.changes.iter().filter(|(_, state)| concerns(state));
+        let last = *changes.next_back()?;
+        let op = history.op(last.0);
+        let mut others = changes.map(|(id, _)| history.op(*id));
+        let alone = others.all(|other| other.outcome == Outcome::Ok && other.precedes(op));
+        (alone && op.outcome == Outcome::Ok).then_some(last)
+    }
+
+    /// A broker that keeps contradicting a change; the change, its first and its last such answer.
+    pub(crate) fn denial(
+        &self,
+        history: &History,
+        change: OpId,
+        wrong: impl Fn(&TopicState) -> bool,
+    ) -> Option<(Option<i64>, [OpId; 3])> {
+        let denies =
+            |(id, told): &&Told| wrong(told) && history.op(change).precedes(history.op(*id));
+        self.answers.iter().find_map(|(broker, answers)| {
+            let mut denials = answers.iter().rev().take_while(denies);
+            let (last, first) = (denials.next()?.0, denials.last()?.0);
+            let (from, to) = (
+                history.op(first).completed.time,
+                history.op(last).invoked.time,
+            );
+            (from >= 0 && to.saturating_sub(from) >= SETTLED)
+                .then_some((*broker, [change, first, last]))
+        })
+    }
+}
+
+/// The detail of a [`Topic::denial`].
+pub(crate) fn details<'h>(
+    history: &'h History,
+    topic: &str,
+    (broker, ops): (Option<i64>, [OpId; 3]),
+) -> Details<'h> {
+    Details::new(history)
+        .json("topic", topic)
+        .json("asked", broker)
+        .ops("ops", &ops)
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::forbidden;
+    use checker_history::read::read_from;
+
+    /// Outcome, operation, and what it says of the topic.
+    type Step = (&'static str, &'static str, &'static str);
+
+    const DELETE: Step = ("ok", "change", r#""exists":false"#);
+    const THERE: Step = ("ok", "inspect", r#""exists":true,"settings":{"a":"1"}"#);
+    const SET: Step = ("ok", "change", r#""settings":{"a":"2"}"#);
+
+    /// Of operations six seconds apart, after what `before` has.
+    fn found(before: &str, steps: &[Step]) -> Vec<&'static str> {
+        let mut text = before.to_owned();
+        for (at, (outcome, f, state)) in (1_i64..).zip(steps) {
+            let time = at * 6_000_000_000;
+            for kind in ["invoke", outcome] {
+                text += &format!(
+                    r#"{{"time":{time},"process":{at},"type":"{kind}","f":"{f}-topic","value":{{"topic":"t",{state}}}}}"#
+                );
+                text.push('\n');
+            }
+        }
+        let history = read_from(text.as_bytes(), "test").expect("a history");
+        forbidden(&history)
+    }
+
+    #[test]
+    fn a_broker_may_be_late_but_not_for_ever() {
+        assert_eq!(
+            found("", &[DELETE, THERE, THERE, THERE]),
+            ["deleted-topic-returned"]
+        );
+        assert_eq!(
+            found("", &[SET, THERE, THERE, THERE]),
+            ["setting-forgotten"]
+        );
+        assert!(found("", &[DELETE, THERE, THERE]).is_empty());
+        let gone = ("ok", "inspect", DELETE.2);
+        assert!(found("", &[DELETE, THERE, THERE, THERE, gone]).is_empty());
+    }
+
+    #[test]
+    fn an_undecided_change_may_come_at_any_time() {
+        let create = ("info", "change", r#""exists":true"#);
+        for change in [DELETE, SET] {
+            assert!(found("", &[create, change, THERE, THERE, THERE]).is_empty());
+            assert!(found("", &[("info", "change", change.2), THERE, THERE, THERE]).is_empty());
+        }
+    }
+
+    #[test]
+    fn a_broker_that_is_cut_off_cannot_know() {
+        let cut = r#"{"time":0,"process":"nemesis","type":"info","f":"partition","value":{"fault":"partition","id":1,"step":"effective"}}"#;
+        assert!(found(&format!("{cut}\n"), &[DELETE, THERE, THERE, THERE]).is_empty());
+    }
+}

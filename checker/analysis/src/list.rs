@@ -1,0 +1,72 @@
+//! The one list of anomalies. [`crate::Kind`], the analyses that run, the profiles, the report, the
+//! command line and `docs/anomalies.md` are made from it.
+
+/// Hands the list to another macro.
+///
+/// A line names a file of `anomalies/` and the [`crate::Kind`] of its `ANOMALY`; a variant names
+/// its own constant. A verdict tells of them in this order, the gravest first, and those that share
+/// a kind of search are looked for in it.
+macro_rules! every_anomaly {
+    ($then:ident) => {
+        $then! {
+            lost_write: LostWrite;
+            lost_tail: LostTail;
+            vanished: Vanished;
+            inconsistent_offsets: InconsistentOffsets;
+            replica_divergence: ReplicaDivergence;
+            duplicate: Duplicate;
+            g1a: G1a;
+            unwritten_read: UnwrittenRead;
+            invalid_offset: InvalidOffset;
+            dual_leader: DualLeader;
+            epoch_regression: EpochRegression;
+            wrong_log_start: WrongLogStart;
+            stale_watermark: StaleWatermark;
+            watermark_regression: WatermarkRegression;
+            visible_above_watermark: VisibleAboveWatermark;
+            torn_transaction: TornTransaction;
+            zombie_write: ZombieWrite;
+            double_ownership: DoubleOwnership;
+            zombie_commit: ZombieCommit;
+            double_consume: DoubleConsume;
+            committed_offset_regression: CommittedOffsetRegression;
+            committed_offset_overrun: CommittedOffsetOverrun;
+            deleted_topic_returned: DeletedTopicReturned;
+            setting_forgotten: SettingForgotten;
+            precommitted_read: PrecommittedRead;
+            poll_skip: PollSkip;
+            nonmonotonic_poll: NonmonotonicPoll;
+            int_poll_skip: IntPollSkip;
+            int_nonmonotonic_poll: IntNonmonotonicPoll;
+            nonmonotonic_send: NonmonotonicSend;
+            int_nonmonotonic_send: IntNonmonotonicSend;
+            int_send_skip: IntSendSkip;
+            g0: G0, G0Process = PROCESS, G0Realtime = REALTIME;
+            g1c: G1c, G1cProcess = PROCESS, G1cRealtime = REALTIME;
+            read_skew: ReadSkew;
+            empty_transaction_graph: EmptyTransactionGraph;
+            non_unique_write: NonUniqueWrite;
+            unseen: Unseen;
+            not_recovered: NotRecovered;
+            g1b: G1b;
+            g_single_item: GSingleItem, GSingleItemProcess = PROCESS,
+                GSingleItemRealtime = REALTIME;
+            g_nonadjacent_item: GNonadjacentItem, GNonadjacentItemProcess = PROCESS,
+                GNonadjacentItemRealtime = REALTIME;
+            g2_item: G2Item, G2ItemProcess = PROCESS, G2ItemRealtime = REALTIME;
+            internal: Internal;
+            future_read: FutureRead;
+            dirty_update: DirtyUpdate;
+            lost_update: LostUpdate;
+            incompatible_order: IncompatibleOrder;
+            duplicate_elements: DuplicateElements;
+            cycle_exists: ExistsPl1 = PL1, ExistsPl2 = PL2, ExistsPlSi = PL_SI, ExistsPl299 = PL299,
+                ExistsPl3 = PL3, ExistsSessionPl1 = SESSION_PL1, ExistsSessionPl2 = SESSION_PL2,
+                ExistsSessionSi = SESSION_SI, ExistsSessionSerializable = SESSION_SERIALIZABLE,
+                ExistsStrongPl1 = STRONG_PL1, ExistsStrongPl2 = STRONG_PL2,
+                ExistsStrongSi = STRONG_SI, ExistsPlSs = PL_SS;
+        }
+    };
+}
+
+pub(crate) use every_anomaly;

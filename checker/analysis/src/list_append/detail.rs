@@ -1,0 +1,56 @@
+//! Elements and micro-ops, as the detail of a finding shows them.
+
+use checker_history::{KeyId, OpId, Run, RunKind};
+use serde_json::{Value as Json, json};
+
+use super::index::{Element, Lists};
+use crate::findings::{Details, Findings};
+use crate::kind::Kind;
+
+/// An element as the history writes it.
+pub(crate) fn element(lists: &Lists, key: KeyId, number: u32) -> Json {
+    lists
+        .history
+        .values()
+        .json(lists.key(key).elements[number as usize].value)
+}
+
+/// A micro-op of an operation, as details show it.
+pub(crate) fn detail<'h>(lists: &Lists<'h>, id: OpId, run: &Run) -> Details<'h> {
+    let key = lists.history.keys().name(run.key);
+    let list = || -> Json {
+        lists
+            .numbers(run)
+            .iter()
+            .map(|&number| element(lists, run.key, number))
+            .collect()
+    };
+    let mop = match run.kind {
+        RunKind::Append => json!(["append", key, element(lists, run.key, lists.appended(run))]),
+        RunKind::Read => json!(["r", key, list()]),
+        _ => json!(["r", key, null]),
+    };
+    Details::new(lists.history)
+        .op("op", Some(id))
+        .json("mop", mop)
+}
+
+/// Reports each element that is `wrong`.
+pub(crate) fn report_elements(
+    lists: &Lists,
+    kind: Kind,
+    wrong: impl Fn(&Element) -> bool,
+    findings: &mut Findings,
+) {
+    for key in &lists.keys {
+        for element in key.elements.iter().filter(|element| wrong(element)) {
+            findings.add(kind, key.key, || {
+                Details::new(lists.history)
+                    .key(key.key)
+                    .value(element.value)
+                    .op("writer", element.writer())
+                    .finish()
+            });
+        }
+    }
+}

@@ -1,0 +1,37 @@
+//! What an operation says of a group's offsets.
+
+use checker_history::{Op, RunKind};
+
+use super::{Lookup, text};
+use crate::findings::Finding;
+
+/// The offsets that an operation committed for the key and group, or was told; a `None` for an
+/// answer that there is none.
+pub fn offsets_told(raw: &Lookup, op: &Op, finding: &Finding) -> Vec<Option<i64>> {
+    let group = text(finding, "group");
+    let mut all = Vec::new();
+    let answers = raw.history.group_offsets.iter();
+    for answer in answers.filter(|told| told.group == group) {
+        if raw.history.op(answer.op).index != op.index {
+            continue;
+        }
+        let of_key = answer.offsets.iter();
+        let of_key = of_key.filter(|(key, _)| Some(*key) == finding.key);
+        all.extend(of_key.map(|&(_, offset)| offset));
+        all.extend(answer.offsets.is_empty().then_some(None));
+    }
+    let sent = raw.history.detail(op).map(|detail| &detail.sent_offsets);
+    let sent = sent.into_iter().flatten().filter(|(of, _)| of == group);
+    let sent = sent.flat_map(|(_, offsets)| offsets);
+    let of_key = sent.filter(|(key, _)| Some(*key) == finding.key);
+    all.extend(of_key.map(|&(_, offset)| Some(offset)));
+    all
+}
+
+/// Where a consumer's poll of the key began.
+pub fn began_at(raw: &Lookup, op: &Op, finding: &Finding) -> Option<i64> {
+    let runs = raw.history.runs(op).iter();
+    let polled = runs.filter(|run| run.kind == RunKind::Poll && Some(run.key) == finding.key);
+    let mut records = polled.flat_map(|run| raw.history.records(run));
+    records.next()?.offset()
+}

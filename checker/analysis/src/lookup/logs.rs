@@ -1,0 +1,163 @@
+//! What the second looks at several anomalies of logs have in common.
+
+use checker_history::{Op, OpId, Outcome, RunKind, Sample, TopicState};
+use serde_json::Value as Json;
+
+use super::{Claim, Lookup, Seen, claim, integer, text};
+use crate::evidence::topics::SETTLED;
+use crate::findings::Finding;
+
+/// What an operation was answered about the key of a finding.
+pub fn samples<'r>(
+    raw: &'r Lookup,
+    op: &'r Op,
+    finding: &Finding,
+) -> impl Iterator<Item = &'r Sample> {
+    let (key, index) = (finding.key, op.index);
+    let samples = raw.history.samples.iter();
+    samples
+        .filter(move |sample| raw.history.op(sample.op).index == index && Some(sample.key) == key)
+}
+
+/// Whether a message was sent to that offset, or polled there.
+pub fn stands_at(seen: &Seen, offset: i64) -> bool {
+    let mut all = seen.sends.iter().chain(&seen.polls);
+    all.any(|&(_, at)| at == Some(offset))
+}
+
+/// Whether an operation is one of these sends or polls.
+pub fn among(raw: &Lookup, op: Option<&Op>, all: &[(OpId, Option<i64>)]) -> bool {
+    op.is_some_and(|op| {
+        all.iter()
+            .any(|&(id, _)| raw.history.op(id).index == op.index)
+    })
+}
+
+/// One process went from one record to the next by a distance that is `wrong`.
+pub fn step_holds(raw: &Lookup, finding: &Finding, run: RunKind, wrong: fn(i64) -> bool) -> Claim {
+    let delta = integer(finding, "delta").ok_or("it has a delta")?;
+    claim(wrong(delta), "its delta is of its type")?;
+    let (from, to) = match finding.details.get("ops") {
+        Some(_) => match raw.ops(finding, "ops")[..] {
+            [from, to] => (from, to),
+            _ => return Err("it names two operations"),
+        },
+        None => {
+            let op = raw.op(finding, "op").ok_or("it names an operation")?;
+            (op, op)
+        }
+    };
+    claim(from.process == to.process, "they are of one process")?;
+    claim(
+        from.completed.seq <= to.completed.seq,
+        "one came after the other",
+    )?;
+    let values = finding.details.get("values").and_then(Json::as_array);
+    let Some([first, second]) = values.map(Vec::as_slice) else {
+        return claim(
+            raw.touches(to, run, finding.key),
+            "the later one is about the key",
+        );
+    };
+    let key = text(finding, "key");
+    claim(
+        raw.has(from, run, key, first),
+        "the earlier one has the earlier value",
+    )?;
+    claim(
+        raw.has(to, run, key, second),
+        "the later one has the later value",
+    )
+}
+
+/// The operation in the field `by` knew an offset that a later watermark does not cover.
+pub fn uncovered_holds(raw: &Lookup, finding: &Finding, by: &str, run: RunKind) -> Claim {
+    let known = raw.op(finding, by).ok_or("somebody knew the offset")?;
+    let asked = raw.op(finding, "op").ok_or("somebody was asked")?;
+    claim(
+        known.precedes(asked),
+        "it was known before the watermark was asked for",
+    )?;
+    let (offset, watermark) = (
+        integer(finding, "offset"),
+        integer(finding, "high-watermark"),
+    );
+    claim(
+        watermark <= offset && offset.is_some(),
+        "the watermark does not cover it",
+    )?;
+    let runs = raw
+        .history
+        .runs(known)
+        .iter()
+        .filter(|r| r.kind == run && Some(r.key) == finding.key);
+    let mut records = runs.flat_map(|run| raw.history.records(run));
+    claim(
+        records.any(|record| record.offset() == offset),
+        "the operation has that offset",
+    )?;
+    let says = samples(raw, asked, finding).any(|sample| sample.high_watermark == watermark);
+    claim(says, "that is what was answered")
+}
+
+/// What two answers `said` went back; where the finding names one broker, that one gave both.
+pub fn regression_holds(
+    raw: &Lookup,
+    finding: &Finding,
+    said: impl Fn(&Sample) -> Option<i64>,
+) -> Claim {
+    let [earlier, later] = raw.ops(finding, "ops")[..] else {
+        return Err("it names two answers");
+    };
+    claim(
+        earlier.precedes(later),
+        "the first arrived before the second was asked for",
+    )?;
+    claim(
+        integer(finding, "from") > integer(finding, "to"),
+        "the second is lower",
+    )?;
+    let asked = integer(finding, "asked");
+    let says = |op: &Op, field: &str| {
+        let value = integer(finding, field);
+        samples(raw, op, finding)
+            .any(|sample| said(sample) == value && (asked.is_none() || sample.asked == asked))
+    };
+    claim(
+        says(earlier, "from") && says(later, "to"),
+        "that is what was answered",
+    )
+}
+
+/// A change of a topic was acknowledged, and one broker denied it twice, long apart.
+pub fn denial_holds(
+    raw: &Lookup,
+    finding: &Finding,
+    denies: impl Fn(&TopicState, &TopicState) -> bool,
+) -> Claim {
+    let [change, first, last] = raw.ops(finding, "ops")[..] else {
+        return Err("it names three operations");
+    };
+    let state = |op: &Op| {
+        let state = raw
+            .history
+            .topic_state(op)
+            .filter(|state| state.topic == text(finding, "topic"));
+        state
+            .filter(|_| op.outcome == Outcome::Ok)
+            .ok_or("each ended ok, about that topic")
+    };
+    let wanted = state(change)?;
+    for told in [state(first)?, state(last)?] {
+        claim(
+            told.asked == integer(finding, "asked"),
+            "that broker answered",
+        )?;
+        claim(denies(wanted, told), "the answers contradict the change")?;
+    }
+    let apart = last.invoked.time.saturating_sub(first.completed.time);
+    claim(
+        change.precedes(first) && apart >= SETTLED,
+        "the broker had time to hear of it",
+    )
+}

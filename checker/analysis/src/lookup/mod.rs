@@ -1,0 +1,210 @@
+//! What a second look ([`crate::recheck`]) has to go by: the operations and messages that findings
+//! name, looked up in the raw history.
+
+pub mod cycles;
+pub mod groups;
+pub mod lists;
+pub mod logs;
+
+use checker_history::arena::Marked;
+use checker_history::{History, KeyId, Op, OpId, RunKind, Value};
+use rustc_hash::FxHashMap;
+use serde_json::Value as Json;
+
+use crate::findings::{Finding, Findings, OPERATIONS};
+
+/// Whether a claim holds, and if not, which one.
+pub type Claim = Result<(), &'static str>;
+
+pub fn claim(holds: bool, what: &'static str) -> Claim {
+    if holds { Ok(()) } else { Err(what) }
+}
+
+/// Where one message was sent and polled: operations with offsets.
+#[derive(Debug, Default)]
+pub struct Seen {
+    pub sends: Vec<(OpId, Option<i64>)>,
+    pub polls: Vec<(OpId, Option<i64>)>,
+}
+
+/// Turns away nearly everything that is not looked for, before it is looked up.
+struct Sieve(Vec<u64>);
+
+impl Sieve {
+    /// Bits.
+    const BITS: u64 = 1 << 16;
+
+    fn of(wanted: impl Iterator<Item = u64>) -> Sieve {
+        let mut words = vec![0; (Sieve::BITS / 64) as usize];
+        for number in wanted {
+            let bit = number % Sieve::BITS;
+            words[(bit / 64) as usize] |= 1 << (bit % 64);
+        }
+        Sieve(words)
+    }
+
+    #[inline]
+    fn passes(&self, number: u64) -> bool {
+        let bit = number % Sieve::BITS;
+        self.0[(bit / 64) as usize] & 1 << (bit % 64) != 0
+    }
+}
+
+/// The operations and messages that findings name.
+pub struct Lookup<'h> {
+    pub history: &'h History,
+    by_index: FxHashMap<i64, OpId>,
+    pub seen: FxHashMap<(KeyId, Value), Seen>,
+}
+
+impl<'h> Lookup<'h> {
+    /// One pass over the history, for what is named alone.
+    pub fn new(history: &'h History, findings: &Findings) -> Lookup<'h> {
+        let mut raw = Lookup {
+            history,
+            by_index: FxHashMap::default(),
+            seen: FxHashMap::default(),
+        };
+        let mut wanted: FxHashMap<i64, ()> = FxHashMap::default();
+        for (_, found) in findings.forbidden().chain(findings.allowed()) {
+            for finding in &found.listed {
+                let fields = OPERATIONS
+                    .iter()
+                    .filter_map(|name| finding.details.get(*name));
+                fields.for_each(|field| wanted.extend(integers(field).map(|index| (index, ()))));
+                raw.want(finding);
+            }
+        }
+        if wanted.is_empty() && raw.seen.is_empty() {
+            return raw;
+        }
+        let operations = Sieve::of(wanted.keys().map(|&index| index as u64));
+        let messages = Sieve::of(raw.seen.keys().map(|(_, value)| value.code()));
+        // Most records are read several times, and stored once.
+        let wanted_records = match raw.seen.is_empty() {
+            true => Marked::default(),
+            false => history
+                .records
+                .marked(|record| messages.passes(record.value.code())),
+        };
+        for (id, op) in history.iter() {
+            if operations.passes(op.index as u64) && wanted.contains_key(&op.index) {
+                raw.by_index.insert(op.index, id);
+            }
+            if op.function.is_data() && !raw.seen.is_empty() {
+                raw.see(id, op, &wanted_records);
+            }
+        }
+        raw
+    }
+
+    fn want(&mut self, finding: &Finding) {
+        let unseen = unseen_messages(self.history, finding);
+        self.seen
+            .extend(unseen.map(|message| (message, Seen::default())));
+        let Some(key) = finding.key else { return };
+        self.seen
+            .extend(finding.value.map(|value| ((key, value), Seen::default())));
+        let values = finding.details.get("values").and_then(Json::as_array);
+        let values = values.into_iter().flatten();
+        let values = values.filter_map(|value| self.history.values().find(value));
+        self.seen
+            .extend(values.map(|value| ((key, value), Seen::default())));
+    }
+
+    fn see(&mut self, id: OpId, op: &Op, wanted: &Marked) {
+        let runs = self.history.runs(op).iter();
+        for run in runs.filter(|run| wanted.any_of(run)) {
+            for record in self.history.records(run) {
+                let Some(seen) = self.seen.get_mut(&(run.key, record.value)) else {
+                    continue;
+                };
+                match run.kind {
+                    RunKind::Send => seen.sends.push((id, record.offset())),
+                    RunKind::Poll => seen.polls.push((id, record.offset())),
+                    _ => {}
+                }
+            }
+        }
+    }
+
+    /// The operation that a field names.
+    pub fn op(&self, finding: &Finding, field: &str) -> Option<&'h Op> {
+        let index = finding.details.get(field)?.as_i64()?;
+        self.by_index(index)
+    }
+
+    pub fn by_index(&self, index: i64) -> Option<&'h Op> {
+        self.by_index.get(&index).map(|&id| self.history.op(id))
+    }
+
+    /// The operations that a field lists; fewer than it lists where some are not there.
+    pub fn ops(&self, finding: &Finding, field: &str) -> Vec<&'h Op> {
+        let listed = finding.details.get(field).into_iter().flat_map(integers);
+        listed.filter_map(|index| self.by_index(index)).collect()
+    }
+
+    /// The message that a finding is about.
+    pub fn message(&self, finding: &Finding) -> Result<&Seen, &'static str> {
+        let message = finding.key.zip(finding.value);
+        message
+            .and_then(|message| self.seen.get(&message))
+            .ok_or("it is about a message")
+    }
+
+    /// Whether an operation has a record with that value, as JSON, of a key's name.
+    pub fn has(&self, op: &Op, kind: RunKind, key: &str, value: &Json) -> bool {
+        self.history.runs(op).iter().any(|run| {
+            run.kind == kind
+                && self.history.keys().name(run.key) == key
+                && self
+                    .history
+                    .records(run)
+                    .iter()
+                    .any(|record| self.history.values().json(record.value) == *value)
+        })
+    }
+
+    /// Whether an operation did anything of that kind to a key.
+    pub fn touches(&self, op: &Op, kind: RunKind, key: Option<KeyId>) -> bool {
+        let mut runs = self.history.runs(op).iter();
+        runs.any(|run| run.kind == kind && Some(run.key) == key)
+    }
+}
+
+/// Some of the messages that `unseen` lists, two of each key.
+pub fn unseen_messages(
+    history: &History,
+    finding: &Finding,
+) -> impl Iterator<Item = (KeyId, Value)> {
+    let by_key = finding.details.get("messages").and_then(Json::as_object);
+    let by_key = by_key.into_iter().flatten();
+    by_key.flat_map(move |(name, values)| {
+        let key = history.keys().find(name);
+        let values = values.as_array().into_iter().flatten().take(2);
+        let values = values.filter_map(|value| history.values().find(value));
+        values.filter_map(move |value| key.map(|key| (key, value)))
+    })
+}
+
+pub fn integers(field: &Json) -> impl Iterator<Item = i64> {
+    let one = field.as_i64();
+    let list = field
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(Json::as_i64);
+    one.into_iter().chain(list)
+}
+
+pub fn text<'f>(finding: &'f Finding, field: &str) -> &'f str {
+    finding
+        .details
+        .get(field)
+        .and_then(Json::as_str)
+        .unwrap_or("")
+}
+
+pub fn integer(finding: &Finding, field: &str) -> Option<i64> {
+    finding.details.get(field)?.as_i64()
+}

@@ -1,0 +1,146 @@
+//! The terms in which an anomaly says what is promised: when it is allowed, why, and where that is
+//! written. A rule changes only with its source.
+
+/// When a type is allowed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Allowed {
+    /// Never.
+    Never,
+    /// Always.
+    Always,
+    /// Consumers were attached by subscription.
+    Subscribed,
+    /// The same, and a rebalance may have moved the consumer: it is not shown that none did.
+    Rebalanced,
+    /// Write dependencies were inferred from offsets (`--ww-deps`).
+    WriteDependencies,
+    /// It takes a write dependency (`--ww-deps`), or consumers read uncommitted records, by the
+    /// run's settings.
+    NotIsolated,
+    /// Producers were not idempotent, by the run's settings.
+    NotIdempotent,
+    /// A transaction sent it, and consumers read uncommitted records, by the run's settings.
+    ReadUncommitted,
+    /// The message was never delivered and left no hole, and its partition changed its leader (or
+    /// nobody sampled).
+    LeaderChangedUnread,
+    /// The partition changed its leader (or nobody sampled).
+    LeaderChanged,
+    /// The partition changed its leader (or nobody sampled), or a rebalance may have moved the
+    /// consumer.
+    LeaderChangedOrRebalanced,
+    /// The message was never delivered.
+    Unread,
+    /// Reads of polls were not asked to be snapshots (`--strict-reads`).
+    UnlessStrictReads,
+    /// A transaction sent it, by the protocol before KIP-890, which itself permits it: the run's
+    /// settings say `transaction-version` 0 or 1.
+    BeforeKip890,
+}
+
+impl Allowed {
+    /// In words, as `checker profiles` prints it.
+    #[must_use]
+    pub fn says(self) -> &'static str {
+        match self {
+            Allowed::Never => "forbidden",
+            Allowed::Always => "allowed",
+            Allowed::Subscribed => "allowed under subscribe",
+            Allowed::Rebalanced => "allowed where a rebalance may explain it",
+            Allowed::WriteDependencies => "allowed with --ww-deps",
+            Allowed::NotIsolated => "allowed with a write dependency, or under read_uncommitted",
+            Allowed::NotIdempotent => "allowed without idempotence",
+            Allowed::ReadUncommitted => "allowed under read_uncommitted",
+            Allowed::LeaderChangedUnread => "allowed if the leader changed and nobody read it",
+            Allowed::LeaderChanged => "allowed if the leader changed",
+            Allowed::LeaderChangedOrRebalanced => {
+                "allowed if the leader changed, or where a rebalance may explain it"
+            }
+            Allowed::Unread => "allowed if nobody read it",
+            Allowed::UnlessStrictReads => "allowed without --strict-reads",
+            Allowed::BeforeKip890 => "forbidden; the protocol's own before KIP-890",
+        }
+    }
+}
+
+/// The profiles; [`crate::profile::PROFILES`] says for which runs each is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ProfileId {
+    Safe,
+    Acks1,
+    AtMostOnce,
+    OneCopy,
+    Txn,
+    Jepsen,
+}
+
+/// What a profile says of an anomaly.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Rule {
+    pub allowed: Allowed,
+    /// What is promised, or why it is not.
+    pub why: &'static str,
+    pub source: &'static str,
+}
+
+pub(crate) const fn rule(allowed: Allowed, why: &'static str, source: &'static str) -> Rule {
+    Rule {
+        allowed,
+        why,
+        source,
+    }
+}
+
+impl Rule {
+    /// As the exception that one profile makes.
+    pub const fn under(self, profile: ProfileId) -> (ProfileId, Rule) {
+        (profile, self)
+    }
+}
+
+/// What a user relies on, in the order of a report. Several anomalies contradict each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Guarantee {
+    /// What is acknowledged stays, and can be read.
+    Durability,
+    /// One offset, one message.
+    UniqueOffsets,
+    /// All replicas hold the same log.
+    Replication,
+    /// Reads and writes keep their order.
+    Order,
+    /// Nothing is read that was not written.
+    Integrity,
+    /// Watermarks and leaders are what they claim.
+    Watermarks,
+    /// Transactions and groups.
+    TransactionsAndGroups,
+    /// After faults it goes on.
+    Recovery,
+}
+
+/// Sources that several rules cite.
+pub(crate) mod source {
+    pub const ACKS: &str = "Kafka documentation, producer config `acks`";
+    pub const IN_FLIGHT: &str =
+        "Kafka documentation, producer config `max.in.flight.requests.per.connection`";
+    pub const IDEMPOTENCE: &str = "Kafka documentation, producer config `enable.idempotence`";
+    pub const DESIGN: &str = "Kafka documentation, design 4.7 (replication)";
+    pub const COMMITTED: &str = "Kafka documentation, design 4.7 (a message is committed, and given to \
+                         consumers, when all in-sync replicas have it), and producer config `acks`";
+    pub const DELETION: &str = "Kafka documentation, topic configs `cleanup.policy` and `retention.ms`; \
+                        KIP-107 (deletion by request)";
+    pub const KIP_98: &str = "KIP-98 (idempotent and transactional producers)";
+    pub const KIP_101: &str = "KIP-101 (leader epochs instead of watermarks for truncation)";
+    pub const KIP_320: &str = "KIP-320 (fencing by leader epoch)";
+    pub const KIP_207: &str = "KIP-207 (offsets of a new leader)";
+    pub const OWNERS: &str =
+        "Kafka documentation, design 4.5 (a partition has one consumer of a group); KIP-848";
+    pub const KIP_447: &str = "KIP-447 (offsets of consumer groups in transactions)";
+    pub const KIP_890: &str = "KAFKA-17754, closed by KIP-890 (an epoch for each transaction)";
+    pub const GROUPS: &str = "Kafka documentation, design 4.5 (consumer position)";
+    pub const KIP_966: &str = "KIP-966 (eligible leader replicas: the last replica standing)";
+    pub const JEPSEN_KAFKA: &str = "jepsen.tests.kafka, allowed-error-types";
+    pub const REDPANDA: &str = "Jepsen report on Redpanda 21.10.1";
+    pub const G1C: &str = "Adya 1999, G1c; Jepsen report on Redpanda 21.10.1";
+}

@@ -1,0 +1,160 @@
+//! Runs the analyses of logs.
+//!
+//! Each is a walk through the operations, and what limits it is memory. Records are most of a
+//! history, so walks avoid them: a bit beside each stored record says that it follows the one
+//! before ([`checker_base::marks`]), and one walk serves all who need the same evidence. Those that
+//! need different evidence run at the same time.
+
+use checker_base::Options;
+use checker_base::parallel::both_if;
+
+use crate::cycles;
+use crate::cycles::read_skew::{self, Looked};
+use crate::definition::{
+    Context, FindAlone, FindInGroups, FindInMessages, FindInReach, FindInSteps, Search,
+};
+use crate::evidence::claims::Claims;
+use crate::evidence::group_offsets::GroupOffsets;
+use crate::evidence::named_ends::NamedEnds;
+use crate::evidence::passes::Passes;
+use crate::evidence::reach;
+use crate::evidence::rebalances::Rebalances;
+use crate::evidence::steps::Steps;
+use crate::evidence::watermarks::Watermarks;
+use crate::facts::{Dialect, Facts};
+use crate::findings::{Findings, Judge};
+use crate::kind::Kind;
+use crate::realtime_lag::RealtimeLag;
+
+/// The evidence beside the facts, collected once.
+#[derive(Debug)]
+pub struct Evidence {
+    /// Answers to `list-offsets`.
+    pub watermarks: Watermarks,
+    /// Complete passes.
+    pub passes: Passes,
+    /// Messages whose loss is proven.
+    pub claims: Claims,
+    /// How far behind a consumer was at worst.
+    pub worst_lag: Option<RealtimeLag>,
+    /// How far rw cycles on polls were looked for.
+    pub read_skew: Looked,
+}
+
+/// Runs every analysis of the dialect.
+#[must_use]
+pub fn run<'j>(facts: &Facts, judge: &'j dyn Judge, options: &Options) -> (Findings<'j>, Evidence) {
+    let watermarks = Watermarks::collect(facts.history);
+    let context = &Context {
+        facts,
+        watermarks: &watermarks,
+        ends: &NamedEnds::new(facts, &watermarks),
+        options,
+    };
+    let searches = Searches::of(facts.dialect);
+    let [mut findings, mut of_steps, mut of_reach, mut of_others] =
+        [(); 4].map(|()| Findings::new(judge, options.limit));
+    let messages = || searches.messages(context, &mut findings);
+    let steps = || searches.steps(context, &mut of_steps);
+    let reach = || searches.reach(context, &mut of_reach);
+    let others = || searches.others(context, &mut of_others);
+    let threads = facts.history.is_worth_threads();
+    let (((), worst_lag), (read_skew, (passes, claims))) = both_if(
+        threads,
+        || both_if(threads, steps, reach),
+        || both_if(threads, others, messages),
+    );
+    for other in [of_steps, of_reach, of_others] {
+        findings.absorb(other);
+    }
+    let evidence = Evidence {
+        watermarks,
+        passes,
+        claims,
+        worst_lag,
+        read_skew,
+    };
+    (findings, evidence)
+}
+
+/// The analyses of a dialect by the evidence that they need, each in the order of the list.
+#[derive(Default)]
+struct Searches {
+    alone: Vec<FindAlone>,
+    messages: Vec<FindInMessages>,
+    steps: Vec<FindInSteps>,
+    reach: Vec<FindInReach>,
+    groups: Vec<FindInGroups>,
+}
+
+impl Searches {
+    fn of(dialect: Dialect) -> Searches {
+        let mut all = Searches::default();
+        let kinds = Kind::of_logs().filter(|kind| dialect == Dialect::Own || !kind.is_ours());
+        for anomaly in kinds.filter_map(|kind| kind.definition().logs) {
+            match anomaly.search {
+                Search::Alone(find) => all.alone.push(find),
+                Search::Messages(find) => all.messages.push(find),
+                Search::Steps(find) => all.steps.push(find),
+                Search::Reach(find) => all.reach.push(find),
+                Search::Groups(find) => all.groups.push(find),
+                Search::Cycles => {}
+            }
+        }
+        all
+    }
+
+    /// What became of each message.
+    fn messages(&self, context: &Context, findings: &mut Findings) -> (Passes, Claims) {
+        let passes = match context.facts.dialect {
+            Dialect::Own => Passes::collect(context.facts),
+            Dialect::Jepsen => Passes::default(),
+        };
+        let mut claims = Claims::default();
+        for find in &self.messages {
+            find(context, &passes, &mut claims, findings);
+        }
+        (passes, claims)
+    }
+
+    /// In which order clients read and wrote.
+    fn steps(&self, context: &Context, findings: &mut Findings) {
+        let steps = Steps::walk(context.facts, context.watermarks);
+        let rebalances = match context.facts.dialect {
+            Dialect::Own => Rebalances::collect(context.facts),
+            Dialect::Jepsen => Rebalances::default(),
+        };
+        for find in &self.steps {
+            find(context, &steps, &rebalances, findings);
+        }
+    }
+
+    /// How far clients had come when brokers were asked, and how far behind they were at worst.
+    fn reach(&self, context: &Context, findings: &mut Findings) -> Option<RealtimeLag> {
+        let (reached, worst_lag) = reach::collect(context.facts, context.watermarks);
+        for find in &self.reach {
+            find(context, &reached, findings);
+        }
+        worst_lag
+    }
+
+    /// Cycles, groups, and whatever needs no evidence.
+    fn others(&self, context: &Context, findings: &mut Findings) -> Looked {
+        let (facts, options) = (context.facts, context.options);
+        cycles::find(facts, options.ww_deps, findings);
+        for find in &self.alone {
+            find(context, findings);
+        }
+        if !self.groups.is_empty() {
+            let offsets = GroupOffsets::collect(facts.history);
+            for find in &self.groups {
+                find(context, &offsets, findings);
+            }
+        }
+        match facts.dialect {
+            Dialect::Own => read_skew::find(facts, options.strict_reads, findings),
+            // That one knows no rw cycles on polls.
+            Dialect::Jepsen => Looked::Throughout,
+        }
+    }
+}
