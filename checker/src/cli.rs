@@ -1,4 +1,4 @@
-//! The command line of `checker`: history.md section 2, and what goes beyond a verdict.
+//! The command line of `checker`.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -31,6 +31,19 @@
 //! | `verdict` | a check from end to end, and its result | [`verdict`], [`online`] |
 //! | `explain` | one finding, or one message, step by step | [`explain`] |
 //! | `report` | a run's folder as a page and pictures | [`report`] |
+//!
+//! # What looks dispensable, and why it is there
+//!
+//! * Clojure's hash order and Elle's order of search (in `analysis`: `facts/clojure.rs`,
+//!   `cycles/elle/`). Where several names fit a cycle, Elle reports the one that it meets first.
+//!   `--profile jepsen` and `--model list-append` promise the same names, and the corpora in
+//!   `tests/corpus/` hold them to that.
+//! * Checks in parts (in `verdict`: `divided.rs`). This is `--memory`. Without it a history that
+//!   does not fit gets the process killed; with it, whatever is wrong with one key is still found.
+//! * The allocator for large tables ([`memory`]). It is public, and at ten million operations page
+//!   faults take a third of a check's time without it.
+//! * The reader's short way (in `history`: `read/plain.rs`, `read/repeats.rs`). Reading is the
+//!   largest single cost of a check of any size; the goals of `benches/speed.rs` rest on it.
 
 #[doc(hidden)]
 pub mod cli;
@@ -46,9 +59,10 @@ pub use checker_verdict::{Verdict, check, check_path, check_reader};
 /// A history in memory: what happened, in columns.
 pub mod history {
     pub use checker_history::{
-        Acks, Audit, AuditRecord, Detail, Drain, Function, GroupOffsets, History, KeyId, Keys,
-        Moment, NemesisStep, Op, OpId, Outcome, Phase, Process, ProcessId, Record, Run, RunKind,
-        Sample, Step, TopicState, Totals, Value, Values, edn, events, read,
+        Acks, Audit, AuditRecord, Detail, Drain, FaultStage, FaultStage as Step, Function,
+        GroupOffsets, History, KeyId, Keys, Moment, NemesisStep, Op, OpId, Outcome, Phase, Process,
+        ProcessId, Record, Run, RunKind, Sample, TopicState, Totals, Value, Values, edn, events,
+        read,
     };
 }
 

@@ -1,5 +1,5 @@
 //! Where the definition of jepsen.tests.kafka crashes or is blind, and what is said here instead: a
-//! test for each item of that list (anomalies.md, section 7), in its order.
+//! test for each such case.
 
 use std::io::Cursor;
 use std::time::Instant;

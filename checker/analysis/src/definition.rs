@@ -6,11 +6,11 @@ use serde_json::{Map, Value as Json};
 
 use crate::evidence::claims::Claims;
 use crate::evidence::group_offsets::GroupOffsets;
+use crate::evidence::jumps::Jumps;
 use crate::evidence::named_ends::NamedEnds;
 use crate::evidence::passes::Passes;
 use crate::evidence::reach::Reached;
 use crate::evidence::rebalances::Rebalances;
-use crate::evidence::steps::Steps;
 use crate::evidence::watermarks::Watermarks;
 use crate::facts::Facts;
 use crate::findings::{Finding, Findings};
@@ -136,7 +136,7 @@ pub(crate) enum Search {
     /// Complete passes, and the messages that those before it in the list have proven lost.
     Messages(FindInMessages),
     /// Consecutive reads or sends that are no neighbours in the log.
-    Steps(FindInSteps),
+    Jumps(FindInJumps),
     /// The highest offsets acknowledged and delivered before each answer of a broker.
     Reach(FindInReach),
     /// What groups committed, and were given.
@@ -147,7 +147,7 @@ pub(crate) enum Search {
 
 pub(crate) type FindAlone = fn(&Context, &mut Findings);
 pub(crate) type FindInMessages = fn(&Context, &Passes, &mut Claims, &mut Findings);
-pub(crate) type FindInSteps = for<'h> fn(&Context<'h>, &Steps, &Rebalances<'h>, &mut Findings);
+pub(crate) type FindInJumps = for<'h> fn(&Context<'h>, &Jumps, &Rebalances<'h>, &mut Findings);
 pub(crate) type FindInReach = fn(&Context, &Reached, &mut Findings);
 pub(crate) type FindInGroups = fn(&Context, &GroupOffsets, &mut Findings);
 

@@ -11,7 +11,7 @@ use crate::kind::Kind;
 /// One anomaly.
 #[derive(Clone, Debug)]
 pub struct Finding {
-    /// Its detail fields, by the names of anomalies.md.
+    /// Its detail fields, as `verdict.json` has them.
     pub details: Map<String, Json>,
     /// The key it is about, where it is about one.
     pub key: Option<KeyId>,

@@ -187,7 +187,7 @@ impl Profile {
 
 /// A profile applied to one history: decides finding by finding.
 #[derive(Debug)]
-pub struct Bench {
+pub struct AppliedProfile {
     /// The profile.
     pub profile: &'static Profile,
     /// Whose acknowledgement producers asked for: by the run's settings, or else by the profile.
@@ -204,12 +204,15 @@ pub struct Bench {
     compacts: bool,
 }
 
-impl Bench {
+#[doc(hidden)]
+pub use AppliedProfile as Bench;
+
+impl AppliedProfile {
     /// Reads off the history and the options what the profile's conditions ask.
     ///
     /// # Errors
     /// [`CheckError::Usage`] for a profile or type that does not exist.
-    pub fn new(history: &History, options: &Options) -> Result<Bench, CheckError> {
+    pub fn new(history: &History, options: &Options) -> Result<AppliedProfile, CheckError> {
         let profile = match options.profile.as_str() {
             "" => Profile::fitting(history),
             name => Profile::named(name)?,
@@ -240,7 +243,7 @@ impl Bench {
             ProfileId::Acks1 => Acks::Leader,
             ProfileId::Safe | ProfileId::OneCopy | ProfileId::Txn | ProfileId::Jepsen => Acks::All,
         });
-        Ok(Bench {
+        Ok(AppliedProfile {
             profile,
             acks,
             subscribed: subscribed(history, options),
@@ -257,7 +260,7 @@ impl Bench {
 
     /// The same for a run that is still going on: whether a leader changed may be heard later.
     #[must_use]
-    pub fn while_it_runs(mut self) -> Bench {
+    pub fn while_it_runs(mut self) -> AppliedProfile {
         self.leader_changed.clear();
         self
     }
@@ -292,7 +295,7 @@ impl Bench {
     }
 }
 
-impl Judge for Bench {
+impl Judge for AppliedProfile {
     fn allows(&self, kind: Kind, about: Option<About>) -> bool {
         if self.insisted.contains(&kind) {
             return false;
@@ -394,8 +397,8 @@ fn leader_changes(history: &History) -> Vec<Changed> {
 impl Dialect {
     /// The dialect that a profile speaks.
     #[must_use]
-    pub fn of(bench: &Bench) -> Dialect {
-        if bench.profile.id == ProfileId::Jepsen {
+    pub fn of(applied: &AppliedProfile) -> Dialect {
+        if applied.profile.id == ProfileId::Jepsen {
             Dialect::Jepsen
         } else {
             Dialect::Own
@@ -407,10 +410,10 @@ impl<'h> Facts<'h> {
     /// Derives them as a profile wants them: by its definitions, and with its `acks` where the
     /// history does not say.
     #[must_use]
-    pub fn judged_by(history: &'h History, bench: &Bench) -> Facts<'h> {
-        let mut facts = Facts::derive(history, Dialect::of(bench));
-        facts.acks = bench.acks;
-        facts.excuses_aborts = bench.excuses_aborts();
+    pub fn judged_by(history: &'h History, applied: &AppliedProfile) -> Facts<'h> {
+        let mut facts = Facts::derive(history, Dialect::of(applied));
+        facts.acks = applied.acks;
+        facts.excuses_aborts = applied.excuses_aborts();
         facts
     }
 }
@@ -445,9 +448,9 @@ mod tests {
             profile: profile.to_owned(),
             ..Options::default()
         };
-        let bench = Bench::new(&history, &options).expect("it exists");
-        let facts = Facts::judged_by(&history, &bench);
-        testing::names(&crate::run(&facts, &bench, &options).0)
+        let applied = AppliedProfile::new(&history, &options).expect("it exists");
+        let facts = Facts::judged_by(&history, &applied);
+        testing::names(&crate::run(&facts, &applied, &options).0)
     }
 
     fn forbidden_at_acks_1(text: &str) -> Vec<&'static str> {

@@ -11,15 +11,15 @@ use checker_base::parallel::both_if;
 use crate::cycles;
 use crate::cycles::read_skew::{self, Looked};
 use crate::definition::{
-    Context, FindAlone, FindInGroups, FindInMessages, FindInReach, FindInSteps, Search,
+    Context, FindAlone, FindInGroups, FindInJumps, FindInMessages, FindInReach, Search,
 };
 use crate::evidence::claims::Claims;
 use crate::evidence::group_offsets::GroupOffsets;
+use crate::evidence::jumps::Jumps;
 use crate::evidence::named_ends::NamedEnds;
 use crate::evidence::passes::Passes;
 use crate::evidence::reach;
 use crate::evidence::rebalances::Rebalances;
-use crate::evidence::steps::Steps;
 use crate::evidence::watermarks::Watermarks;
 use crate::facts::{Dialect, Facts};
 use crate::findings::{Findings, Judge};
@@ -52,19 +52,19 @@ pub fn run<'j>(facts: &Facts, judge: &'j dyn Judge, options: &Options) -> (Findi
         options,
     };
     let searches = Searches::of(facts.dialect);
-    let [mut findings, mut of_steps, mut of_reach, mut of_others] =
+    let [mut findings, mut of_jumps, mut of_reach, mut of_others] =
         [(); 4].map(|()| Findings::new(judge, options.limit));
     let messages = || searches.messages(context, &mut findings);
-    let steps = || searches.steps(context, &mut of_steps);
+    let jumps = || searches.jumps(context, &mut of_jumps);
     let reach = || searches.reach(context, &mut of_reach);
     let others = || searches.others(context, &mut of_others);
     let threads = facts.history.is_worth_threads();
     let (((), worst_lag), (read_skew, (passes, claims))) = both_if(
         threads,
-        || both_if(threads, steps, reach),
+        || both_if(threads, jumps, reach),
         || both_if(threads, others, messages),
     );
-    for other in [of_steps, of_reach, of_others] {
+    for other in [of_jumps, of_reach, of_others] {
         findings.absorb(other);
     }
     let evidence = Evidence {
@@ -82,7 +82,7 @@ pub fn run<'j>(facts: &Facts, judge: &'j dyn Judge, options: &Options) -> (Findi
 struct Searches {
     alone: Vec<FindAlone>,
     messages: Vec<FindInMessages>,
-    steps: Vec<FindInSteps>,
+    jumps: Vec<FindInJumps>,
     reach: Vec<FindInReach>,
     groups: Vec<FindInGroups>,
 }
@@ -95,7 +95,7 @@ impl Searches {
             match anomaly.search {
                 Search::Alone(find) => all.alone.push(find),
                 Search::Messages(find) => all.messages.push(find),
-                Search::Steps(find) => all.steps.push(find),
+                Search::Jumps(find) => all.jumps.push(find),
                 Search::Reach(find) => all.reach.push(find),
                 Search::Groups(find) => all.groups.push(find),
                 Search::Cycles => {}
@@ -118,14 +118,14 @@ impl Searches {
     }
 
     /// In which order clients read and wrote.
-    fn steps(&self, context: &Context, findings: &mut Findings) {
-        let steps = Steps::walk(context.facts, context.watermarks);
+    fn jumps(&self, context: &Context, findings: &mut Findings) {
+        let jumps = Jumps::walk(context.facts, context.watermarks);
         let rebalances = match context.facts.dialect {
             Dialect::Own => Rebalances::collect(context.facts),
             Dialect::Jepsen => Rebalances::default(),
         };
-        for find in &self.steps {
-            find(context, &steps, &rebalances, findings);
+        for find in &self.jumps {
+            find(context, &jumps, &rebalances, findings);
         }
     }
 

@@ -7,7 +7,7 @@ use checker_history::script::script;
 use crate::facts::{Dialect, Facts};
 use crate::findings::{About, Findings};
 use crate::kind::Kind;
-use crate::profile::Bench;
+use crate::profile::AppliedProfile;
 use crate::{Judge, recheck, run};
 
 /// Forbids everything.
@@ -64,8 +64,8 @@ pub(crate) fn names(findings: &Findings) -> Vec<&'static str> {
 /// The types that the fitting profile forbids in a history, after a second look at each finding.
 pub(crate) fn forbidden(history: &History) -> Vec<&'static str> {
     let options = Options::default();
-    let bench = Bench::new(history, &options).expect("good options");
-    let (findings, _) = run(&Facts::judged_by(history, &bench), &bench, &options);
+    let applied = AppliedProfile::new(history, &options).expect("good options");
+    let (findings, _) = run(&Facts::judged_by(history, &applied), &applied, &options);
     recheck::kafka(history, &findings).expect("every witness holds");
     names(&findings)
 }

@@ -1,7 +1,7 @@
 //! The detail of a finding in words, and the operations that it points at. A detail is JSON out of
 //! a verdict, perhaps of another version: any field may be missing.
 
-use checker_base::text::{clip, duration, message_value, moment, people};
+use checker_base::text::{clip, duration, in_words, message_value, moment};
 use serde_json::{Map, Value as Json};
 
 use crate::findings::OPERATIONS;
@@ -35,7 +35,7 @@ pub fn points_at(witness: &Json) -> Vec<i64> {
 
 /// A field in words, or `?`.
 pub(crate) fn field(witness: &Json, name: &str) -> String {
-    let text = witness.get(name).map(people);
+    let text = witness.get(name).map(in_words);
     text.map_or_else(|| "?".to_owned(), |text| clip(&text, 200))
 }
 
@@ -72,7 +72,7 @@ pub(crate) fn readable_only(witness: &Json) -> String {
 /// What was read or appended: `it read 1, 2 of x`.
 pub(crate) fn micro_op(witness: &Json) -> String {
     let part = |at: usize| witness.get("mop").and_then(|mop| mop.get(at));
-    let key = part(1).map_or_else(|| "?".to_owned(), |key| clip(&people(key), 60));
+    let key = part(1).map_or_else(|| "?".to_owned(), |key| clip(&in_words(key), 60));
     let what = part(2).map_or_else(String::new, few);
     let what = match what.is_empty() {
         true => "nothing".to_owned(),
@@ -106,10 +106,10 @@ pub(crate) fn some(witness: &Json, name: &str, fallback: &str) -> String {
 pub(crate) fn few(list: &Json) -> String {
     match list {
         Json::Array(all) if all.len() > 6 => {
-            let first: Vec<String> = all.iter().take(5).map(people).collect();
+            let first: Vec<String> = all.iter().take(5).map(in_words).collect();
             format!("{} and {} more", first.join(", "), all.len() - 5)
         }
-        value => people(value),
+        value => in_words(value),
     }
 }
 
@@ -119,14 +119,14 @@ pub(crate) fn pair(witness: &Json, name: &str, between: &str) -> String {
         .and_then(Json::as_array)
         .map(Vec::as_slice)
     {
-        Some([a, b]) => format!("{} {between} {}", people(a), people(b)),
+        Some([a, b]) => format!("{} {between} {}", in_words(a), in_words(b)),
         _ => field(witness, name),
     }
 }
 
 pub(crate) fn fields(witness: &Json) -> String {
     let Some(all) = witness.as_object() else {
-        return people(witness);
+        return in_words(witness);
     };
     let parts: Vec<String> = cells(all)
         .into_iter()
@@ -170,7 +170,7 @@ fn short(name: &str, value: &Json) -> String {
     match (name, value.as_i64()) {
         ("time", Some(ns)) => moment(ns),
         ("lag", Some(ns)) => duration(ns),
-        _ => clip(&people(value), 160),
+        _ => clip(&in_words(value), 160),
     }
 }
 

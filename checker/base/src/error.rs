@@ -82,7 +82,10 @@ impl CheckError {
         match self {
             CheckError::Usage(_) => 64,
             CheckError::Witness { .. } => 70,
-            _ => 65,
+            CheckError::Unreadable { .. }
+            | CheckError::Malformed { .. }
+            | CheckError::NoHistory { .. }
+            | CheckError::TooLarge { .. } => 65,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What the caller may ask of a check (history.md section 2).
+//! What the caller may ask of a check.
 
 use std::time::Duration;
 

@@ -55,12 +55,12 @@ pub fn both_if<A: Send, B: Send>(
     }
 }
 
-/// Deals items out in turn to so many hands.
-pub fn dealt<T>(items: impl IntoIterator<Item = T>, hands: usize) -> Vec<Vec<T>> {
+/// Deals items out in turn to so many shards.
+pub fn dealt<T>(items: impl IntoIterator<Item = T>, shards: usize) -> Vec<Vec<T>> {
     let mut dealt: Vec<Vec<T>> = Vec::new();
-    dealt.resize_with(hands.max(1), Vec::new);
+    dealt.resize_with(shards.max(1), Vec::new);
     for (at, item) in items.into_iter().enumerate() {
-        dealt[at % hands.max(1)].push(item);
+        dealt[at % shards.max(1)].push(item);
     }
     dealt
 }
@@ -71,9 +71,9 @@ mod tests {
 
     #[test]
     fn results_stand_in_the_order_of_the_parts() {
-        let hands = dealt(0..10, 3);
-        assert_eq!(hands, [vec![0, 3, 6, 9], vec![1, 4, 7], vec![2, 5, 8]]);
-        let sums = each(hands, |hand| hand.into_iter().sum::<i32>());
+        let shards = dealt(0..10, 3);
+        assert_eq!(shards, [vec![0, 3, 6, 9], vec![1, 4, 7], vec![2, 5, 8]]);
+        let sums = each(shards, |hand| hand.into_iter().sum::<i32>());
         assert_eq!(sums, [18, 12, 15]);
         assert_eq!(each(Vec::<i32>::new(), |n| n), Vec::<i32>::new());
         assert_eq!(both(|| 1, || 2), (1, 2));

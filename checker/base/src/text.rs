@@ -166,21 +166,21 @@ pub fn axis_number(x: f64) -> String {
 pub fn message_value(json: &Json) -> String {
     match json {
         Json::Null => "null".to_owned(),
-        other => people(other),
+        other => in_words(other),
     }
 }
 
 /// JSON in words: lists with commas, strings without quotes.
 #[must_use]
-pub fn people(json: &Json) -> String {
+pub fn in_words(json: &Json) -> String {
     match json {
         Json::Null => String::new(),
         Json::String(text) => text.clone(),
         Json::Array(all) => {
             let one = |one: &Json| match one {
                 Json::Null => "nothing".to_owned(),
-                Json::Array(_) => format!("[{}]", people(one)),
-                other => people(other),
+                Json::Array(_) => format!("[{}]", in_words(one)),
+                other => in_words(other),
             };
             let all: Vec<String> = all.iter().map(one).collect();
             all.join(", ")
@@ -188,7 +188,7 @@ pub fn people(json: &Json) -> String {
         Json::Object(all) => {
             let all: Vec<String> = all
                 .iter()
-                .map(|(name, value)| format!("{name} {}", people(value)))
+                .map(|(name, value)| format!("{name} {}", in_words(value)))
                 .collect();
             all.join(", ")
         }

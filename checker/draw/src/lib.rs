@@ -176,7 +176,7 @@ pub enum Shape {
 
 /// What an item does when a reader zooms into a part of the time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum OnZoom {
     /// Nothing.
     Fixed,
     /// Its x coordinates are times: it is clipped to the plot, and moves.
@@ -185,13 +185,16 @@ pub enum Place {
     Ticks,
 }
 
+#[doc(hidden)]
+pub use OnZoom as Place;
+
 /// One thing drawn.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Item {
     /// What is drawn.
     pub shape: Shape,
     /// Whether it moves with the time.
-    pub place: Place,
+    pub place: OnZoom,
     /// Text that appears when a reader points at it.
     pub note: Option<String>,
     /// Group for highlighting: the number of the fault it belongs to.
@@ -214,20 +217,20 @@ pub struct Scene {
 impl Scene {
     /// Adds a shape that stays where it is.
     pub fn fixed(&mut self, shape: Shape) {
-        self.push(shape, Place::Fixed);
+        self.push(shape, OnZoom::Fixed);
     }
 
     /// Adds a shape whose x coordinates are times.
     pub fn timed(&mut self, shape: Shape) {
-        self.push(shape, Place::Timed);
+        self.push(shape, OnZoom::Timed);
     }
 
     /// Adds a part of the time axis.
     pub fn tick(&mut self, shape: Shape) {
-        self.push(shape, Place::Ticks);
+        self.push(shape, OnZoom::Ticks);
     }
 
-    fn push(&mut self, shape: Shape, place: Place) {
+    fn push(&mut self, shape: Shape, place: OnZoom) {
         self.items.push(Item {
             shape,
             place,
@@ -240,7 +243,7 @@ impl Scene {
     pub fn noted(&mut self, shape: Shape, note: String, fault: Option<usize>) {
         self.items.push(Item {
             shape,
-            place: Place::Timed,
+            place: OnZoom::Timed,
             note: Some(note),
             fault,
         });
@@ -250,7 +253,7 @@ impl Scene {
     pub fn banded(&mut self, shape: Shape, fault: usize) {
         self.items.push(Item {
             shape,
-            place: Place::Timed,
+            place: OnZoom::Timed,
             note: None,
             fault: Some(fault),
         });

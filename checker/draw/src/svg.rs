@@ -9,7 +9,7 @@ use std::fmt::Write as _;
 use checker_base::text::escape;
 
 use crate::ink::{self, FaultInk, Hatch};
-use crate::{Anchor, Fill, Frame, Item, Mark, Place, Point, Scene, Shape, Theme};
+use crate::{Anchor, Fill, Frame, Item, Mark, OnZoom, Point, Scene, Shape, Theme};
 
 /// Writes the picture. `id` must be unique within the page: the clip path is named after it.
 #[must_use]
@@ -27,22 +27,22 @@ pub fn draw(scene: &Scene, id: &str) -> String {
         escape(&scene.summary),
         plain_rect(&scene.plot),
     );
-    let mut place = Place::Fixed;
+    let mut place = OnZoom::Fixed;
     for item in &scene.items {
         if item.place != place {
-            if place != Place::Fixed {
+            if place != OnZoom::Fixed {
                 out.push_str("</g>");
             }
             let _ = match item.place {
-                Place::Fixed => Ok(()),
-                Place::Timed => write!(out, "<g class=\"t\" clip-path=\"url(#{id}-clip)\">"),
-                Place::Ticks => write!(out, "<g class=\"x\">"),
+                OnZoom::Fixed => Ok(()),
+                OnZoom::Timed => write!(out, "<g class=\"t\" clip-path=\"url(#{id}-clip)\">"),
+                OnZoom::Ticks => write!(out, "<g class=\"x\">"),
             };
             place = item.place;
         }
         draw_item(&mut out, item);
     }
-    if place != Place::Fixed {
+    if place != OnZoom::Fixed {
         out.push_str("</g>");
     }
     out.push_str("</svg>");

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use checker_analysis::Kind;
-use checker_base::text::{clip, people};
+use checker_base::text::{clip, in_words};
 use checker_draw::{Ink, Scene};
 use checker_history::{History, Sample};
 use serde_json::Value as Json;
@@ -20,7 +20,7 @@ const COLUMNS: usize = 12;
 
 /// Draws the answers around those that a finding names.
 pub fn picture(history: &History, kind: Kind, detail: &Json) -> Option<Scene> {
-    let key = history.keys().find(&detail.get("key").map(people)?)?;
+    let key = history.keys().find(&detail.get("key").map(in_words)?)?;
     let named = numbers(detail.get("ops"));
     let is_named = |sample: &Sample| named.contains(&history.op(sample.op).index);
     let asked = detail.get("asked").and_then(Json::as_i64);
@@ -55,9 +55,9 @@ pub fn picture(history: &History, kind: Kind, detail: &Json) -> Option<Scene> {
         named: is_named(sample),
         ..row(history, sample, &epochs, wrong(sample))
     });
-    let rule = match kind {
-        Kind::DualLeader => "an epoch has one leader",
-        _ => "one broker's epochs only grow",
+    let rule = match epoch.is_some() {
+        true => "an epoch has one leader",
+        false => "one broker's epochs only grow",
     };
     let table = Table {
         title: format!("{}: who led {name}, by their answers", kind.name()),

@@ -10,18 +10,18 @@ use crate::operations::outcome;
 
 /// A column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Place {
+pub enum Position {
     /// An offset.
     Offset(i64),
     /// For messages of which nobody told the offset.
     Unknown,
 }
 
-impl Place {
+impl Position {
     pub fn label(self) -> String {
         match self {
-            Place::Offset(offset) => offset.to_string(),
-            Place::Unknown => "offset unknown".to_owned(),
+            Position::Offset(offset) => offset.to_string(),
+            Position::Unknown => "offset unknown".to_owned(),
         }
     }
 }
@@ -70,11 +70,11 @@ impl Mark {
 }
 
 /// Everything that an operation says about a key, by place.
-pub fn marks(history: &History, key: KeyId, id: OpId) -> BTreeMap<Place, Vec<Mark>> {
+pub fn marks(history: &History, key: KeyId, id: OpId) -> BTreeMap<Position, Vec<Mark>> {
     let op = history.op(id);
-    let mut all: BTreeMap<Place, Vec<Mark>> = BTreeMap::new();
+    let mut all: BTreeMap<Position, Vec<Mark>> = BTreeMap::new();
     let mut add = |offset: Option<i64>, mark: Mark| {
-        let place = offset.map_or(Place::Unknown, Place::Offset);
+        let place = offset.map_or(Position::Unknown, Position::Offset);
         all.entry(place).or_default().push(mark);
     };
     match op.function {

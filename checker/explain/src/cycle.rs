@@ -1,12 +1,13 @@
 //! A cycle as a picture: operations on a circle, an arrow for each step, the steps below in words.
 
 use checker_analysis::Kind;
-use checker_base::text::{clip_middle, people};
+use checker_base::text::{clip_middle, in_words};
 use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Point, Scene, Shape, Words, font};
 use serde_json::Value as Json;
 
 use crate::Step;
 use crate::operations::{Operations, function, outcome};
+use crate::shapes::{ground, outline};
 use crate::steps::{numbers, short};
 
 const WIDTH: f64 = 1000.0;
@@ -173,18 +174,6 @@ pub fn picture(kind: Kind, operations: &Operations, detail: &Json, steps: &[Step
     scene
 }
 
-/// The ground behind everything, so that a picture is the same on any page.
-pub fn ground(scene: &mut Scene) {
-    let all = Frame {
-        x: 0.0,
-        y: 0.0,
-        w: scene.size.0,
-        h: scene.size.1,
-    };
-    scene.plot = all;
-    scene.fixed(Shape::Rect(all, Fill::plain(Ink::Ground, 1.0)));
-}
-
 fn draw_node(scene: &mut Scene, operations: &Operations, index: i64, at: usize, (x, y): Point) {
     let frame = Frame {
         x: x - BOX.0 / 2.0,
@@ -208,24 +197,6 @@ fn draw_node(scene: &mut Scene, operations: &Operations, index: i64, at: usize, 
     let small = Words::SMALL.anchored(Anchor::Middle);
     let who = font::fit(&who, small.size, false, BOX.0 - 12.0);
     scene.words((x, y + 14.0), who, small);
-}
-
-/// A frame's edges.
-pub fn outline(frame: &Frame, ink: Ink) -> Shape {
-    let (left, top, right, bottom) = (frame.x, frame.y, frame.right(), frame.bottom());
-    let corners = vec![
-        (left, top),
-        (right, top),
-        (right, bottom),
-        (left, bottom),
-        (left, top),
-    ];
-    Shape::Path {
-        parts: vec![corners],
-        ink,
-        width: 1.4,
-        dash: Dash::Solid,
-    }
 }
 
 /// How far the middle of an arrow lies outside of the straight way, and its words outside of that.
@@ -299,11 +270,11 @@ fn arrow(scene: &mut Scene, ends: (Point, Point), centre: Point, bend: Bend, ste
 fn label(relation: &str, step: Option<&Json>) -> String {
     let field = |name: &str| {
         let value = step.and_then(|step| step.get(name));
-        value.map_or_else(String::new, |value| clip_middle(&people(value), 12))
+        value.map_or_else(String::new, |value| clip_middle(&in_words(value), 12))
     };
     // Partitions of one topic differ in their last letters.
     let key = step.and_then(|step| step.get("key"));
-    let key = key.map_or_else(String::new, |key| clip_middle(&people(key), 18));
+    let key = key.map_or_else(String::new, |key| clip_middle(&in_words(key), 18));
     match relation {
         "wr" => format!("wr: {} of {key}", field("value")),
         "ww" | "rw" => {

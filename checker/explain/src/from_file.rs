@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use checker_base::text::people;
+use checker_base::text::in_words;
 use checker_base::{CheckError, Options};
 use checker_history::History;
 use checker_history::read::{STDIN, read_part};
@@ -42,7 +42,7 @@ pub fn explain_path(
             "the history does not fit into memory, and its parts show {total} {what}"
         )));
     };
-    let key = detail.get("key").map(people);
+    let key = detail.get("key").map(in_words);
     let key = key.ok_or_else(|| too_large(&format!("this {what} is not about one key")))?;
     let history = of_key(path, &options, &key)?;
     // Among those of its key it has another number.
@@ -154,7 +154,7 @@ mod tests {
         let same = same.expect("the whole shows it too");
         assert_eq!((same.sentence, same.witness), (told.sentence, told.witness));
         let (key, value) = (
-            people(&told.detail["key"]),
+            in_words(&told.detail["key"]),
             told.detail["value"].to_string(),
         );
         let story = trace_path(path, &tight, &key, &value).expect("it was sent");

@@ -14,6 +14,7 @@ mod operations;
 mod order;
 mod passes;
 mod recovery;
+mod shapes;
 mod smallest;
 mod steps;
 mod table;
@@ -23,7 +24,7 @@ mod trace;
 use checker_analysis::definition::Picture;
 use checker_analysis::facts::{Dialect, Facts};
 use checker_analysis::list_append::Demand;
-use checker_analysis::profile::Bench;
+use checker_analysis::profile::AppliedProfile;
 use checker_analysis::{Details, Finding, Findings, Kind, anomalies};
 use checker_base::{CheckError, Model, Options, suggest};
 use checker_draw::Scene;
@@ -140,28 +141,28 @@ pub fn explain(
         found.allowed &= checker_verdict::lists::under_every_model(name.kind).is_none();
         let clause = checker_verdict::lists::clause(name.kind, &demand);
         let about = (name.kind, found.finding, !found.allowed);
-        let told = Told {
+        let material = Material {
             history,
             facts: None,
             story: None,
             witness: smallest::find(history, &options, Dialect::Own, about)?,
         };
-        return Ok(told.explanation(name, &found, demand.named(", "), clause));
+        return Ok(material.explanation(name, &found, demand.named(", "), clause));
     }
-    let bench = Bench::new(history, &options)?;
-    let facts = Facts::judged_by(history, &bench);
-    let (findings, evidence) = checker_analysis::run(&facts, &bench, &options);
+    let applied = AppliedProfile::new(history, &options)?;
+    let facts = Facts::judged_by(history, &applied);
+    let (findings, evidence) = checker_analysis::run(&facts, &applied, &options);
     let takes_writes = !options.ww_deps && name.kind.name().starts_with("G0");
     let found = pick(&findings, name, takes_writes)?;
-    let clause = bench.explain(name.kind, found.allowed);
+    let clause = applied.explain(name.kind, found.allowed);
     let about = (name.kind, found.finding, !found.allowed);
-    let told = Told {
+    let material = Material {
         history,
         facts: Some(&facts),
         witness: smallest::find(history, &options, facts.dialect, about)?,
         story: trace::of_finding(&facts, &findings, &evidence, name.kind, found.finding),
     };
-    Ok(told.explanation(name, &found, bench.profile.name.to_owned(), clause))
+    Ok(material.explanation(name, &found, applied.profile.name.to_owned(), clause))
 }
 
 /// A finding among those of its type.
@@ -222,14 +223,14 @@ fn pick<'f>(
 }
 
 /// What an explanation is told from.
-struct Told<'a, 'h> {
+struct Material<'a, 'h> {
     history: &'h History,
     facts: Option<&'a Facts<'h>>,
     story: Option<Story>,
     witness: Witness,
 }
 
-impl Told<'_, '_> {
+impl Material<'_, '_> {
     fn explanation(
         self,
         name: &Name,

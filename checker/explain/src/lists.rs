@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use checker_analysis::Kind;
-use checker_base::text::{clip, people};
+use checker_base::text::{clip, in_words};
 use checker_draw::{Ink, Scene};
 use checker_history::{History, KeyId, Op, Outcome, Run, RunKind};
 use serde_json::Value as Json;
@@ -41,7 +41,7 @@ struct Lists<'h> {
 /// Draws what transactions did to the key of a finding.
 pub fn picture(history: &History, kind: Kind, detail: &Json, named: &[i64]) -> Option<Scene> {
     let of_mop = detail.get("mop").and_then(|mop| mop.get(1));
-    let name = people(detail.get("key").or(of_mop)?);
+    let name = in_words(detail.get("key").or(of_mop)?);
     let key = history.keys().find(&name)?;
     let about = ["element", "duplicates", "value"]
         .iter()
@@ -208,8 +208,8 @@ impl<'h> Lists<'h> {
             };
             let cell = Cell {
                 text: match read {
-                    true => clip(&people(element), 16),
-                    false => format!("+{}", clip(&people(element), 16)),
+                    true => clip(&in_words(element), 16),
+                    false => format!("+{}", clip(&in_words(element), 16)),
                 },
                 ink: self.ink(op, element, at, run),
             };
@@ -279,7 +279,7 @@ impl<'h> Lists<'h> {
         let open = elements.first().and_then(Json::as_str) == Some("...");
         let cells = elements.iter().enumerate().filter_map(|(at, element)| {
             let cell = Cell {
-                text: clip(&people(element), 16),
+                text: clip(&in_words(element), 16),
                 ink: Ink::Muted,
             };
             let column = at.checked_sub(self.from)?;

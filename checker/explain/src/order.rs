@@ -8,14 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use checker_analysis::Kind;
 use checker_analysis::definition::Picture;
 use checker_analysis::facts::{Facts, NONE};
-use checker_base::text::{clip, people};
+use checker_base::text::{clip, in_words};
 use checker_draw::{Ink, Scene, Words};
 use checker_history::{Function, History, KeyId, OpId, Value};
 use serde_json::Value as Json;
 
-use crate::cells::{Mark, Place, head, marks, outcome_ink, span};
-use crate::cycle::ground;
+use crate::cells::{Mark, Position, head, marks, outcome_ink, span};
 use crate::passes::polls_of_passes;
+use crate::shapes::ground;
 use crate::table::{Cell, Column, Row, Table};
 
 /// Offsets on each side of the first one in question.
@@ -28,7 +28,7 @@ const OTHERS: usize = 12;
 const KEYS: usize = 4;
 
 /// A row: an operation and what it did at the places shown.
-type Marked = (OpId, BTreeMap<Place, Vec<Mark>>);
+type Marked = (OpId, BTreeMap<Position, Vec<Mark>>);
 
 /// What a picture is about: a key, offsets of it, and messages, wherever they stand.
 struct Focus {
@@ -82,18 +82,18 @@ fn table(
     let key = focus.key;
     let rows = rows(history, focus, named);
     let focus = &focus.offsets;
-    let mut places: BTreeSet<Place> = rows
+    let mut places: BTreeSet<Position> = rows
         .iter()
         .flat_map(|(_, cells)| cells.keys().copied())
         .collect();
-    places.extend(focus.iter().map(|&offset| Place::Offset(offset)));
+    places.extend(focus.iter().map(|&offset| Position::Offset(offset)));
     let places = nearest(&places, focus);
     let expected = expected(&rows);
     let wrong = wrong_message(history, subject, detail);
     let name = clip(history.keys().name(key), 60);
     let columns = places.iter().map(|place| Column {
         label: place.label(),
-        asked: matches!(place, Place::Offset(offset) if focus.contains(offset)),
+        asked: matches!(place, Position::Offset(offset) if focus.contains(offset)),
     });
     let drawn = rows.iter().map(|(id, marked)| {
         let op = history.op(*id);
@@ -167,8 +167,8 @@ fn hint(rows: &[Marked]) -> String {
 }
 
 /// The columns that a range of offsets covers.
-fn columns_of(places: &[Place], from: i64, to: i64) -> (usize, usize) {
-    let at = |offset: i64| places.partition_point(|&place| place < Place::Offset(offset));
+fn columns_of(places: &[Position], from: i64, to: i64) -> (usize, usize) {
+    let at = |offset: i64| places.partition_point(|&place| place < Position::Offset(offset));
     (at(from), at(to))
 }
 
@@ -191,7 +191,7 @@ fn focus(history: &History, facts: &Facts, detail: &Json) -> Vec<Focus> {
     let one = detail
         .get("key")
         .or_else(|| detail.get("steps")?.get(0)?.get("key"));
-    if let Some(key) = one.and_then(|key| history.keys().find(&people(key))) {
+    if let Some(key) = one.and_then(|key| history.keys().find(&in_words(key))) {
         about(key);
         let named = offsets_named(detail);
         let values = ["value", "values", "skipped"];
@@ -221,7 +221,7 @@ fn focus(history: &History, facts: &Facts, detail: &Json) -> Vec<Focus> {
             let (Some(name), Some(value)) = (pair.get(0), pair.get(1)) else {
                 continue;
             };
-            let Some(key) = history.keys().find(&people(name)) else {
+            let Some(key) = history.keys().find(&in_words(name)) else {
                 continue;
             };
             about(key);
@@ -280,8 +280,8 @@ fn places_in(history: &History, key: KeyId, detail: &Json) -> Vec<i64> {
     let ops = history.iter().filter(|(_, op)| named.contains(&op.index));
     let places = ops.flat_map(|(id, _)| marks(history, key, id).into_keys());
     let known = places.filter_map(|place| match place {
-        Place::Offset(offset) => Some(offset),
-        Place::Unknown => None,
+        Position::Offset(offset) => Some(offset),
+        Position::Unknown => None,
     });
     known.take(COLUMNS / 2).collect()
 }
@@ -304,12 +304,12 @@ fn rows(history: &History, focus: &Focus, named: &[i64]) -> Vec<Marked> {
             continue;
         }
         let mut cells = marks(history, key, id);
-        let told = |place: &Place| matches!(place, Place::Offset(offset) if shown(*offset));
+        let told = |place: &Position| matches!(place, Position::Offset(offset) if shown(*offset));
         is_named &= !of_passes.contains(&id) || cells.keys().any(told);
         cells.retain(|place, marks| match place {
-            Place::Offset(offset) => is_named || shown(*offset),
+            Position::Offset(offset) => is_named || shown(*offset),
             // What stands nobody knows where is shown if it is what the finding is about.
-            Place::Unknown => {
+            Position::Unknown => {
                 let mut values = marks.iter().filter_map(Mark::value);
                 values.any(|value| focus.messages.contains(&value))
             }
@@ -335,17 +335,17 @@ fn rows(history: &History, focus: &Focus, named: &[i64]) -> Vec<Marked> {
 
 /// How little an operation says of what is in question: 0 if it says something of an offset in
 /// question, or went past one, 1 if it came near.
-fn rank(cells: &BTreeMap<Place, Vec<Mark>>, asked: &BTreeSet<i64>) -> u8 {
+fn rank(cells: &BTreeMap<Position, Vec<Mark>>, asked: &BTreeSet<i64>) -> u8 {
     let offsets = cells.keys().filter_map(|place| match place {
-        Place::Offset(offset) => Some(*offset),
-        Place::Unknown => None,
+        Position::Offset(offset) => Some(*offset),
+        Position::Unknown => None,
     });
     let (first, last) = (offsets.clone().min(), offsets.max());
     let past = first.zip(last).is_some_and(|(first, last)| {
         let mut within = asked.range(first..=last);
         within.next().is_some()
     });
-    u8::from(!past && !cells.contains_key(&Place::Unknown))
+    u8::from(!past && !cells.contains_key(&Position::Unknown))
 }
 
 /// Whether an operation has to do with a key, even if it says nothing about an offset of it.
@@ -360,9 +360,9 @@ fn concerns(history: &History, id: OpId, key: KeyId) -> bool {
 }
 
 /// At most [`COLUMNS`] places, those nearest to any that is in question.
-fn nearest(places: &BTreeSet<Place>, focus: &BTreeSet<i64>) -> Vec<Place> {
-    let far = |place: &Place| match place {
-        Place::Offset(offset) => {
+fn nearest(places: &BTreeSet<Position>, focus: &BTreeSet<i64>) -> Vec<Position> {
+    let far = |place: &Position| match place {
+        Position::Offset(offset) => {
             let focus = focus.iter();
             focus
                 .map(|asked| asked.abs_diff(*offset))
@@ -370,9 +370,9 @@ fn nearest(places: &BTreeSet<Place>, focus: &BTreeSet<i64>) -> Vec<Place> {
                 .unwrap_or(0)
         }
         // One column, for whatever stands nobody knows where.
-        Place::Unknown => 1,
+        Position::Unknown => 1,
     };
-    let mut chosen: Vec<Place> = places.iter().copied().collect();
+    let mut chosen: Vec<Position> = places.iter().copied().collect();
     chosen.sort_by_key(far);
     chosen.truncate(COLUMNS);
     chosen.sort_unstable();
@@ -380,10 +380,10 @@ fn nearest(places: &BTreeSet<Place>, focus: &BTreeSet<i64>) -> Vec<Place> {
 }
 
 /// The value that was seen first at each place.
-fn expected(rows: &[Marked]) -> BTreeMap<Place, Value> {
+fn expected(rows: &[Marked]) -> BTreeMap<Position, Value> {
     let mut expected = BTreeMap::new();
     for (&place, marks) in rows.iter().flat_map(|(_, cells)| cells) {
-        if let (Place::Offset(_), Some(value)) = (place, marks.iter().find_map(Mark::value)) {
+        if let (Position::Offset(_), Some(value)) = (place, marks.iter().find_map(Mark::value)) {
             expected.entry(place).or_insert(value);
         }
     }

@@ -2,13 +2,13 @@
 //! over time, and the time that there was.
 
 use checker_analysis::Kind;
-use checker_base::text::{clip, duration, moment, people};
+use checker_base::text::{clip, duration, in_words, moment};
 use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Scene, Shape, Words, font};
-use checker_history::{History, Moment, Op, RunKind, Step};
+use checker_history::{FaultStage, History, Moment, Op, RunKind};
 use serde_json::Value as Json;
 
 use crate::cells::outcome_ink;
-use crate::cycle::ground;
+use crate::shapes::ground;
 
 const MARGIN: f64 = 24.0;
 const HEAD: f64 = 250.0;
@@ -29,7 +29,7 @@ struct Bar {
 
 /// Draws the faults before it, and what was tried after them.
 pub fn picture(history: &History, detail: &Json) -> Option<Scene> {
-    let name = detail.get("key").map(people)?;
+    let name = detail.get("key").map(in_words)?;
     let key = history.keys().find(&name)?;
     let field = |name: &str| detail.get(name).and_then(Json::as_i64);
     let (first, limit, waited) = (field("first-attempt")?, field("limit")?, field("waited")?);
@@ -85,10 +85,10 @@ fn faults(history: &History) -> Vec<Bar> {
     let asked = history
         .nemesis
         .iter()
-        .filter(|step| step.step == Step::Asked);
+        .filter(|step| step.step == FaultStage::Asked);
     let all = asked.map(|asked| {
         let mut later = history.nemesis.iter().filter(|step| step.id == asked.id);
-        let over = later.rfind(|step| step.step == Step::Verified);
+        let over = later.rfind(|step| step.step == FaultStage::Verified);
         Bar {
             from: time(asked.at),
             to: over.map_or(time(asked.at), |step| time(step.at)),

@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 
 use checker_analysis::facts::{Dialect, Facts};
 use checker_analysis::list_append::{self, Demand};
-use checker_analysis::profile::Bench;
+use checker_analysis::profile::AppliedProfile;
 use checker_analysis::wording::points_at;
 use checker_analysis::{About, Finding, Judge, Kind};
 use checker_base::{CheckError, Model, Options};
@@ -317,12 +317,12 @@ impl Search<'_> {
         }
         let facts = Facts::derive(&part, self.dialect);
         // What is forbidden has to be so in the small history too.
-        let bench = match self.forbidden {
-            true => Bench::new(&part, &self.options).ok(),
+        let applied = match self.forbidden {
+            true => AppliedProfile::new(&part, &self.options).ok(),
             false => None,
         };
-        let judge: &dyn Judge = match &bench {
-            Some(bench) => bench,
+        let judge: &dyn Judge = match &applied {
+            Some(applied) => applied,
             None => &Everything,
         };
         let (findings, _) = checker_analysis::run(&facts, judge, &self.options);
@@ -443,7 +443,7 @@ impl Search<'_> {
 
     fn keys(&self, detail: &Json) -> Vec<KeyId> {
         let named = |json: &Json| {
-            let name = checker_base::text::people(json);
+            let name = checker_base::text::in_words(json);
             self.history.keys().find(&name)
         };
         let of_steps = detail.get("steps").and_then(Json::as_array);

@@ -1,7 +1,7 @@
 //! A finding step by step, in sentences.
 
 use checker_analysis::Kind;
-use checker_base::text::{clip, message_value, people};
+use checker_base::text::{clip, in_words, message_value};
 use checker_history::{Function, KeyId, Op, Outcome, Record, RunKind};
 use serde_json::Value as Json;
 
@@ -61,7 +61,7 @@ pub fn of_cycle(operations: &Operations, detail: &Json, witness: &[i64]) -> Vec<
 }
 
 fn because(operations: &Operations, step: &Json, a: (i64, &str), b: (i64, &str)) -> String {
-    let field = |name: &str| step.get(name).map_or_else(String::new, people);
+    let field = |name: &str| step.get(name).map_or_else(String::new, in_words);
     let (key, value, next) = (field("key"), field("value"), field("value'"));
     let lists = step.get("type").is_some() && is_list(operations, a.0);
     let (sent, verb) = if lists {
@@ -144,7 +144,7 @@ fn offset(operations: &Operations, op: &Op, key: &str, value: &str) -> Option<i6
         .filter(|run| history.keys().name(run.key) == key);
     let mut records = runs.flat_map(|run| history.records(run));
     records
-        .find(|record| people(&history.values().json(record.value)) == value)
+        .find(|record| in_words(&history.values().json(record.value)) == value)
         .and_then(|record| record.offset())
 }
 
@@ -242,16 +242,16 @@ impl About {
         for named in named {
             match named {
                 Json::Null => {}
-                Json::Array(all) => values.extend(all.iter().map(|one| (None, people(one)))),
-                one => values.push((None, people(one))),
+                Json::Array(all) => values.extend(all.iter().map(|one| (None, in_words(one)))),
+                one => values.push((None, in_words(one))),
             }
         }
-        let mut keys: Vec<String> = detail.get("key").map(people).into_iter().collect();
+        let mut keys: Vec<String> = detail.get("key").map(in_words).into_iter().collect();
         for pairs in ["visible", "missing"] {
             let pairs = detail.get(pairs).and_then(Json::as_array);
             for pair in pairs.into_iter().flatten() {
-                let key = pair.get(0).map(people);
-                values.extend(pair.get(1).map(|value| (key.clone(), people(value))));
+                let key = pair.get(0).map(in_words);
+                values.extend(pair.get(1).map(|value| (key.clone(), in_words(value))));
                 keys.extend(key);
             }
         }
@@ -267,11 +267,11 @@ impl About {
 
     /// What the steps of a cycle are about.
     fn of_cycle(steps: &[Json]) -> About {
-        let key = |step: &Json| step.get("key").map(people);
+        let key = |step: &Json| step.get("key").map(in_words);
         let named = steps.iter().flat_map(|step| {
             let values = ["value", "value'"].map(|field| step.get(field));
             let values = values.into_iter().flatten();
-            values.map(move |value| (key(step), people(value)))
+            values.map(move |value| (key(step), in_words(value)))
         });
         About {
             keys: steps.iter().filter_map(key).collect(),
@@ -373,7 +373,7 @@ fn listed(operations: &Operations, key: &str, records: &[Record], about: &About)
     }
     let values = operations.history.values();
     let value = |record: &Record| clip(&message_value(&values.json(record.value)), 60);
-    let named = |record: &Record| about.names(key, &people(&values.json(record.value)));
+    let named = |record: &Record| about.names(key, &in_words(&values.json(record.value)));
     let there = |record: &Record| about.offset.is_some() && record.offset() == about.offset;
     let place = records.iter().position(there);
     let place = place.or_else(|| records.iter().position(named));
@@ -398,7 +398,7 @@ fn held(operations: &Operations, index: i64, about: &About) -> Vec<String> {
         about.is_of(history.keys().name(audit.key)) && history.op(audit.op).index == index
     });
     let held = audits.map(|audit| {
-        let value = |value| people(&history.values().json(value));
+        let value = |value| in_words(&history.values().json(value));
         let mut records = audit.records.iter();
         let asked = records.find(|record| {
             let key = history.keys().name(audit.key);

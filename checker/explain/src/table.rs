@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use checker_draw::{Anchor, Fill, Frame, Ink, Scene, Shape, Words, font};
 
-use crate::cycle::{ground, outline};
+use crate::shapes::{ground, outline};
 
 const MARGIN: f64 = 24.0;
 const ROW: f64 = 24.0;

@@ -3,9 +3,9 @@
 
 use checker_analysis::definition::Tag;
 use checker_analysis::facts::{Facts, Message};
-use checker_analysis::profile::Bench;
+use checker_analysis::profile::AppliedProfile;
 use checker_analysis::{Finding, Findings, Kind};
-use checker_base::text::people;
+use checker_base::text::in_words;
 use checker_base::{CheckError, Model, Options, suggest};
 use checker_draw::Scene;
 use checker_history::{History, KeyId, Op, OpId, RunKind, Value};
@@ -50,8 +50,8 @@ pub fn trace(
             "only messages of logs have a story: for lists, explain a finding".to_owned(),
         ));
     }
-    let bench = Bench::new(history, options)?;
-    let facts = Facts::judged_by(history, &bench);
+    let applied = AppliedProfile::new(history, options)?;
+    let facts = Facts::judged_by(history, &applied);
     let key = history.keys().find(key).ok_or_else(|| {
         let names: Vec<_> = history
             .keys()
@@ -62,7 +62,7 @@ pub fn trace(
     })?;
     let number = find(&facts, key, value)?;
     let message = &facts.key(key).messages[number as usize];
-    let (findings, evidence) = checker_analysis::run(&facts, &bench, options);
+    let (findings, evidence) = checker_analysis::run(&facts, &applied, options);
     let names = about(history, &findings, key, message.value);
     let kinds = names
         .iter()
@@ -89,7 +89,7 @@ fn find(facts: &Facts, key: KeyId, value: &str) -> Result<u32, CheckError> {
     let asked = serde_json::from_str::<Json>(value).ok();
     let is_it = |message: &Message| {
         let json = values.json(message.value);
-        people(&json) == value || asked.as_ref() == Some(&json)
+        in_words(&json) == value || asked.as_ref() == Some(&json)
     };
     let found = of_key.iter().position(is_it);
     if let Some(number) = found {

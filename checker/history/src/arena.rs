@@ -74,7 +74,9 @@ impl Arena {
         let before = lane.records.len();
         let start = match run.kind {
             RunKind::Poll | RunKind::Read => lane.share(records),
-            _ => lane.append(records),
+            RunKind::Send | RunKind::Assign | RunKind::Append | RunKind::ReadUnknown => {
+                lane.append(records)
+            }
         };
         self.stored += lane.records.len() - before;
         start

@@ -9,9 +9,12 @@ use std::collections::BTreeMap;
 use rustc_hash::FxHashMap;
 use serde_json::{Map, Value as Json};
 
-use crate::events::{Detail, Step};
-use crate::read::{AuditValue, ORDINARY, SampleValue, ShortText, Told};
+use crate::events::{AuditRecord, Detail, FaultStage};
+use crate::short_text::ShortText;
 use crate::{Function, KeyId, Keys, Process, Record, Run, RunKind, Values};
+
+/// Nanoseconds by which times may go back.
+pub(crate) const CLOCK_JITTER: i64 = 1_000_000;
 
 /// No error stands beside an event.
 pub(crate) const NO_ERROR: u32 = u32::MAX;
@@ -47,10 +50,10 @@ pub(crate) enum Payload {
     Samples(Vec<SampleValue>),
     Ranges(Vec<(KeyId, i64, i64)>),
     Audits(Vec<AuditValue>),
-    Step {
+    Nemesis {
         fault: String,
         id: String,
-        step: Step,
+        step: FaultStage,
         value: Json,
     },
     Phase(String),
@@ -59,6 +62,40 @@ pub(crate) enum Payload {
         group: String,
         offsets: Vec<(KeyId, Option<i64>)>,
     },
+}
+
+/// One key's part of a `list-offsets` value.
+#[derive(Debug)]
+pub(crate) struct SampleValue {
+    pub key: KeyId,
+    pub log_start: Option<i64>,
+    pub last_stable: Option<i64>,
+    pub high_watermark: Option<i64>,
+    pub leader: Option<i64>,
+    pub epoch: Option<i64>,
+    pub asked: Option<i64>,
+}
+
+/// One key's part of an `audit` value.
+#[derive(Debug)]
+pub(crate) struct AuditValue {
+    pub key: KeyId,
+    pub broker: i64,
+    pub high_watermark: Option<i64>,
+    pub log_start: Option<i64>,
+    pub log_end: Option<i64>,
+    pub records: Vec<AuditRecord>,
+}
+
+/// The longest list of one key that was read lately.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct RecentList {
+    /// Where its text begins in the piece, behind the bracket.
+    pub text: usize,
+    /// How long that is, without the closing bracket; 0 where nothing was read yet.
+    pub length: usize,
+    /// Where its records begin in the batch.
+    pub records: usize,
 }
 
 /// What most events do not have.
@@ -134,7 +171,7 @@ pub struct Batch {
     /// Keys met lately.
     pub(crate) recent_keys: RecentKeys,
     /// By key, what was read of it lately.
-    told: Vec<Told>,
+    recent_lists: Vec<RecentList>,
     error_texts: FxHashMap<Vec<u8>, u32>,
     runs_mark: usize,
     records_mark: usize,
@@ -182,17 +219,18 @@ impl Batch {
 
     /// What was read of a key lately, in the same piece of the file.
     #[inline]
-    pub(crate) fn told(&self, key: KeyId) -> Option<Told> {
-        self.told.get(key.at()).copied()
+    pub(crate) fn recent_list(&self, key: KeyId) -> Option<RecentList> {
+        self.recent_lists.get(key.at()).copied()
     }
 
     /// That was read of a key.
     #[inline]
-    pub(crate) fn tell(&mut self, key: KeyId, told: Told) {
-        if key.at() >= self.told.len() {
-            self.told.resize(key.at() + 1, Told::default());
+    pub(crate) fn remember_list(&mut self, key: KeyId, recent: RecentList) {
+        if key.at() >= self.recent_lists.len() {
+            self.recent_lists
+                .resize(key.at() + 1, RecentList::default());
         }
-        self.told[key.at()] = told;
+        self.recent_lists[key.at()] = recent;
     }
 
     /// Takes back the records from `from` on, and with them all that is known of their text.
@@ -203,7 +241,7 @@ impl Batch {
 
     /// Another piece of the file begins.
     pub(crate) fn forget_places(&mut self) {
-        self.told.clear();
+        self.recent_lists.clear();
     }
 
     /// The key that stands in the file as these bytes, if it did so before.
@@ -342,7 +380,7 @@ impl Batch {
             times.unnumbered |= head.index.is_none();
             let Some(time) = head.time else { continue };
             let (lowest, highest) = times.span.unwrap_or((time, time));
-            times.go_back |= time <= highest.saturating_sub(ORDINARY);
+            times.go_back |= time <= highest.saturating_sub(CLOCK_JITTER);
             times.span = Some((time.min(lowest), time.max(highest)));
         }
         self.times = times;

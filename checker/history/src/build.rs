@@ -10,9 +10,8 @@ use std::mem;
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value as Json;
 
-use crate::batch::{Batch, Event, EventType, Head, NO_ERROR, Payload};
-use crate::events::{Audit, Detail, Drain, GroupOffsets, NemesisStep, Phase, Sample, Step};
-use crate::read::{AuditValue, ORDINARY};
+use crate::batch::{AuditValue, Batch, CLOCK_JITTER, Event, EventType, Head, NO_ERROR, Payload};
+use crate::events::{Audit, Detail, Drain, FaultStage, GroupOffsets, NemesisStep, Phase, Sample};
 use crate::select::{Selection, keeps_operation, strip};
 use crate::{
     Function, History, KeyId, Moment, NO_DETAIL, Op, OpId, Outcome, Process, ProcessId, Record,
@@ -96,7 +95,12 @@ impl Renumbering {
             Payload::Offsets { offsets, .. } => {
                 offsets.iter_mut().for_each(|(key, _)| self.key(key));
             }
-            _ => {}
+            Payload::None
+            | Payload::Data
+            | Payload::Json(_)
+            | Payload::Nemesis { .. }
+            | Payload::Phase(_)
+            | Payload::Config(_) => {}
         }
     }
 
@@ -133,7 +137,7 @@ impl Builder {
     pub fn absorb(&mut self, batch: &mut Batch) {
         if let Some((lowest, highest)) = batch.times.span {
             let latest = self.latest.unwrap_or(lowest);
-            self.went_back |= batch.times.go_back || lowest <= latest.saturating_sub(ORDINARY);
+            self.went_back |= batch.times.go_back || lowest <= latest.saturating_sub(CLOCK_JITTER);
             self.latest = Some(latest.max(highest));
         }
         self.unnumbered |= batch.times.unnumbered;
@@ -193,7 +197,7 @@ impl Builder {
     fn process_id(&mut self, process: Process) -> ProcessId {
         let slot = match process {
             Process::Client(number) => number as usize % PROCESSES_AT_HAND,
-            _ => PROCESSES_AT_HAND,
+            Process::Nemesis | Process::Sampler | Process::Unknown => PROCESSES_AT_HAND,
         };
         // There may be a million processes, but few are at work at a time.
         if let Some(&Some((known, id))) = self.at_hand.get(slot)
@@ -410,8 +414,9 @@ impl Builder {
     /// A nemesis writes one event for each step; where it writes an invocation first, that counts
     /// as the asking and nothing else.
     fn asked(&mut self, at: Moment, payload: Payload) {
-        if let Payload::Step {
-            step: Step::Asked, ..
+        if let Payload::Nemesis {
+            step: FaultStage::Asked,
+            ..
         } = payload
         {
             self.push_step(at, payload, false, None);
@@ -419,7 +424,7 @@ impl Builder {
     }
 
     fn push_step(&mut self, at: Moment, payload: Payload, failed: bool, error: Option<Json>) {
-        let Payload::Step {
+        let Payload::Nemesis {
             fault,
             id,
             step,
@@ -495,7 +500,7 @@ impl Builder {
                     offsets,
                 });
             }
-            Payload::Step { .. } => {
+            Payload::Nemesis { .. } => {
                 let error = error();
                 let failed = op.outcome == Outcome::Fail || error.is_some();
                 self.push_step(op.completed, payload, failed, error);
@@ -516,7 +521,12 @@ impl Builder {
             Payload::Ranges(ranges) => ranges.retain(|&(key, ..)| keeps(key)),
             Payload::Audits(audits) => audits.retain(|audit| keeps(audit.key)),
             Payload::Offsets { offsets, .. } => offsets.retain(|&(key, _)| keeps(key)),
-            _ => {}
+            Payload::None
+            | Payload::Data
+            | Payload::Json(_)
+            | Payload::Nemesis { .. }
+            | Payload::Phase(_)
+            | Payload::Config(_) => {}
         }
     }
 
@@ -629,7 +639,7 @@ fn number_by_place(history: &mut History) {
         for op in &mut history.ops {
             let at = match op.outcome {
                 Outcome::Open => op.invoked,
-                _ => op.completed,
+                Outcome::Ok | Outcome::Fail | Outcome::Info => op.completed,
             };
             op.index = i64::from(at.seq);
         }

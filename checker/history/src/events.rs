@@ -78,7 +78,7 @@ pub struct AuditRecord {
 
 /// How far a fault has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Step {
+pub enum FaultStage {
     /// It was asked for.
     Asked,
     /// Its effect was seen.
@@ -93,6 +93,9 @@ pub enum Step {
     Other,
 }
 
+#[doc(hidden)]
+pub use FaultStage as Step;
+
 /// One step of one fault.
 #[derive(Clone, Debug)]
 pub struct NemesisStep {
@@ -103,7 +106,7 @@ pub struct NemesisStep {
     /// Which instance of it.
     pub id: String,
     /// How far.
-    pub step: Step,
+    pub step: FaultStage,
     /// Whether the step failed (`fail`, or an `error` beside it).
     pub failed: bool,
     /// To whom; as the nemesis wrote it.

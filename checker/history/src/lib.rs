@@ -17,12 +17,14 @@ mod op;
 pub mod read;
 pub mod script;
 pub mod select;
+mod short_text;
 mod subset;
 mod value;
 mod write;
 
 pub use events::{
-    Audit, AuditRecord, Detail, Drain, GroupOffsets, NemesisStep, Phase, Sample, Step, TopicState,
+    Audit, AuditRecord, Detail, Drain, FaultStage, GroupOffsets, NemesisStep, Phase, Sample,
+    TopicState,
 };
 pub use key::{KeyId, Keys};
 pub use op::{Function, Moment, Op, OpId, Outcome, Process, ProcessId, Record, Run, RunKind};

@@ -77,7 +77,17 @@ impl History {
             Function::Send | Function::Poll | Function::Txn => self.micro_ops(op, true),
             Function::Assign | Function::Subscribe => self.micro_ops(op, false),
             Function::ChangeTopic => json!(self.topic_state(op)),
-            _ => Json::Null,
+            Function::CommitOffsets
+            | Function::FetchOffsets
+            | Function::InspectTopic
+            | Function::Config
+            | Function::Phase
+            | Function::Drain
+            | Function::Audit
+            | Function::ListOffsets
+            | Function::Crash
+            | Function::Nemesis
+            | Function::Other => Json::Null,
         };
         event.insert("value".to_owned(), value);
         if let Some(detail) = self.detail(op) {
@@ -112,7 +122,16 @@ impl History {
             | Function::Assign
             | Function::Subscribe => self.micro_ops(op, op.outcome == Outcome::Open),
             Function::ChangeTopic | Function::InspectTopic => json!(self.topic_state(op)),
-            _ => tables.values.get(&id).cloned().unwrap_or(Json::Null),
+            Function::CommitOffsets
+            | Function::FetchOffsets
+            | Function::Config
+            | Function::Phase
+            | Function::Drain
+            | Function::Audit
+            | Function::ListOffsets
+            | Function::Crash
+            | Function::Nemesis
+            | Function::Other => tables.values.get(&id).cloned().unwrap_or(Json::Null),
         }
     }
 

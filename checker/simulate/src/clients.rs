@@ -7,16 +7,8 @@ use rand::Rng;
 
 use crate::damage::{damage, swap_two_sends};
 use crate::partition::State;
-use crate::record::{MicroOp, Polled, Recorder};
+use crate::record::{Fate, MicroOp, Polled, Recorder};
 use crate::{Injection, Plan, World, tick};
-
-/// How an operation will end.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
-    Ok,
-    Fail,
-    Info,
-}
 
 /// What a client is in the middle of.
 #[derive(Debug)]
@@ -32,18 +24,18 @@ enum Doing {
 
 /// One producer or consumer.
 #[derive(Debug)]
-pub struct Client {
+struct Client {
     process: u64,
     consumer: bool,
     doing: Doing,
     /// What it asked, filled in as far as it got.
-    pub mops: Vec<MicroOp>,
+    mops: Vec<MicroOp>,
     transactional: bool,
     assigned: Vec<u32>,
     positions: Vec<i64>,
     saved: Vec<i64>,
     /// The last record read of each partition since it was assigned.
-    pub last: Vec<Option<(i64, i64)>>,
+    last: Vec<Option<(i64, i64)>>,
 }
 
 impl Client {
@@ -372,7 +364,8 @@ impl Clients {
             Fate::Info
         };
         if fate == Fate::Ok && !world.injector.idle() {
-            damage(&mut self.clients[at], world, &self.polled);
+            let client = &mut self.clients[at];
+            damage(&mut client.mops, &client.last, world, &self.polled);
         }
         let client = &mut self.clients[at];
         if fate != Fate::Ok {

@@ -1,6 +1,5 @@
 //! How each kind of fault is put into an operation that ended ok.
 
-use crate::clients::Client;
 use crate::partition::State;
 use crate::record::{MicroOp, Polled};
 use crate::{Injection, World};
@@ -8,14 +7,19 @@ use crate::{Injection, World};
 /// No value of a partition is as large.
 const UNWRITTEN: i64 = 1 << 40;
 
-/// Puts in what is due and fits this operation.
-pub fn damage(client: &mut Client, world: &mut World, polled_up_to: &[i64]) {
-    damage_sends(client, world, polled_up_to);
-    let own = client.mops.iter().find_map(|mop| match *mop {
+/// Puts in what is due and fits this operation; `last` is what its client read last, by partition.
+pub fn damage(
+    mops: &mut [MicroOp],
+    last: &[Option<(i64, i64)>],
+    world: &mut World,
+    polled_up_to: &[i64],
+) {
+    damage_sends(mops, world, polled_up_to);
+    let own = mops.iter().find_map(|mop| match *mop {
         MicroOp::Send(partition, value, Some(offset)) => Some((partition, (offset, value))),
-        _ => None,
+        MicroOp::Send(..) | MicroOp::Poll(_) => None,
     });
-    for mop in &mut client.mops {
+    for mop in mops {
         if let MicroOp::Poll(Some(polled)) = mop {
             if let Some((partition, record)) = own
                 && world.injector.take(Injection::PrecommittedRead)
@@ -23,13 +27,13 @@ pub fn damage(client: &mut Client, world: &mut World, polled_up_to: &[i64]) {
                 polled.push((partition, vec![record]));
                 return;
             }
-            damage_poll(polled, &client.last, world);
+            damage_poll(polled, last, world);
         }
     }
 }
 
-fn damage_sends(client: &Client, world: &mut World, polled_up_to: &[i64]) {
-    for mop in &client.mops {
+fn damage_sends(mops: &[MicroOp], world: &mut World, polled_up_to: &[i64]) {
+    for mop in mops {
         let MicroOp::Send(partition, value, Some(offset)) = *mop else {
             continue;
         };

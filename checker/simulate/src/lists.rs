@@ -10,7 +10,7 @@ use std::io::{self, Write};
 
 use rand::Rng;
 
-use crate::record::Recorder;
+use crate::record::{Fate, Recorder};
 use crate::scripts::LISTS;
 use crate::{Injection, Injector, Plan, World, scene, tick};
 
@@ -25,13 +25,6 @@ const RETIRES_SOON: usize = 16;
 enum MicroOp {
     Append(u64, u64),
     Read(u64, Option<Vec<u64>>),
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
-    Ok,
-    Fail,
-    Info,
 }
 
 #[derive(Debug)]
@@ -195,7 +188,7 @@ pub(super) fn generate(plan: &Plan, world: &mut World, out: &mut impl Write) -> 
                 match fate {
                     Fate::Info if world.chance(0.3) => store.late.push_back(mops.clone()),
                     Fate::Info if world.chance(0.3) => {}
-                    _ => {
+                    Fate::Ok | Fate::Fail | Fate::Info => {
                         let appends = mops.iter().any(|mop| matches!(mop, MicroOp::Append(..)));
                         let stays = appends
                             && fate == Fate::Fail
@@ -222,7 +215,7 @@ pub(super) fn generate(plan: &Plan, world: &mut World, out: &mut impl Write) -> 
                 }
                 match fate {
                     Fate::Info => clients[at] = fresh(&mut store),
-                    _ => clients[at].doing = Doing::Nothing,
+                    Fate::Ok | Fate::Fail => clients[at].doing = Doing::Nothing,
                 }
                 busy -= 1;
             }

@@ -245,3 +245,11 @@ impl<'w, W: Write> Recorder<'w, W> {
         self.end("]}}")
     }
 }
+
+/// How an operation will end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fate {
+    Ok,
+    Fail,
+    Info,
+}

@@ -1,9 +1,11 @@
 //! One check from end to end: read, derive, analyse, judge.
+//!
+//! The second look at every witness runs beside the writing of the verdict.
 
 use checker_analysis::facts::Facts;
 use checker_analysis::list_append::Demand;
 use checker_analysis::list_append::index::Lists;
-use checker_analysis::profile::Bench;
+use checker_analysis::profile::AppliedProfile;
 use checker_analysis::{Findings, Kind};
 use checker_base::{CheckError, Model, Options, parallel};
 use checker_history::History;
@@ -47,14 +49,14 @@ pub fn check(history: &History, options: &Options) -> Result<Verdict, CheckError
         ..options.clone()
     };
     let options = &asked;
-    let bench = Bench::new(history, options)?;
-    let facts = Facts::judged_by(history, &bench);
-    let (mut findings, evidence) = checker_analysis::run(&facts, &bench, options);
+    let applied = AppliedProfile::new(history, options)?;
+    let facts = Facts::judged_by(history, &applied);
+    let (mut findings, evidence) = checker_analysis::run(&facts, &applied, options);
     heed_excerpt(history, &mut findings);
     let (rechecked, verdict) = parallel::both_if(
         history.is_worth_threads(),
         || checker_analysis::recheck::kafka(history, &findings),
-        || conclude::conclude(&facts, &bench, &findings, &evidence, options),
+        || conclude::conclude(&facts, &applied, &findings, &evidence, options),
     );
     rechecked.map(|()| verdict)
 }

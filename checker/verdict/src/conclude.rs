@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use checker_analysis::definition::Tag;
 use checker_analysis::facts::{Dialect, Facts, KeyFacts, Message, NONE};
-use checker_analysis::profile::{self, Allowed, Bench, PROTOCOL, Profile};
+use checker_analysis::profile::{self, Allowed, AppliedProfile, PROTOCOL, Profile};
 use checker_analysis::read_skew::{Looked, OPERATIONS_MAX};
 use checker_analysis::{Evidence, Findings, Found, Kind, NamedEnds, final_end};
 use checker_base::Options;
@@ -19,7 +19,7 @@ use serde_json::{Map, Value as Json};
 
 use crate::cut_short::{broken_off, cut_short};
 use crate::faults::{Fault, faults};
-use crate::sentence::{self, Said};
+use crate::sentence::{self, Summary};
 use crate::untold::{mend, untold};
 use crate::{Conclusion, Counts, Criterion, Lag, Verdict, hints, settings, story, vacuity};
 
@@ -40,7 +40,7 @@ const CAUSES_LISTED: usize = 32;
 #[must_use]
 pub fn conclude(
     facts: &Facts,
-    bench: &Bench,
+    applied: &AppliedProfile,
     findings: &Findings,
     evidence: &Evidence,
     options: &Options,
@@ -61,7 +61,7 @@ pub fn conclude(
     };
     let cut = cut_short(history, &faults, &counts, findings).filter(|_| own);
     let shortage = untold(history).or_else(|| shortage(&counts, findings));
-    let undecided = || undecided(facts, bench, findings, evidence).filter(|_| own);
+    let undecided = || undecided(facts, applied, findings, evidence).filter(|_| own);
     let cut = cut.or_else(|| broken_off(history, findings).filter(|_| own));
     let excused = cut.as_ref().is_some_and(|cut| cut.excuses);
     let shortage = cut.map(|cut| cut.says).or(shortage).or_else(undecided);
@@ -71,7 +71,7 @@ pub fn conclude(
         false if shortage.is_some() => Conclusion::Unknown,
         false => Conclusion::Valid,
     };
-    let said = Said {
+    let said = Summary {
         verdict,
         findings,
         counts: &counts,
@@ -85,7 +85,7 @@ pub fn conclude(
     let notes = notes.chain(mend(history));
     let notes = notes.chain(unlooked(evidence));
     let notes = notes.chain(of_lists(history, &counts));
-    let notes = notes.chain(excuse(history, bench, findings));
+    let notes = notes.chain(excuse(history, applied, findings));
     let notes = notes.chain(hints::hints(history, findings));
     let notes = notes.chain(renewed(history, findings));
     let notes = notes.chain(nameless(history).filter(|_| own)).collect();
@@ -99,8 +99,8 @@ pub fn conclude(
         counts,
         worst_realtime_lag: lag(facts, evidence),
         info_txn_causes: causes(history),
-        profile: bench.profile.name.to_owned(),
-        clauses: clauses(bench, findings),
+        profile: applied.profile.name.to_owned(),
+        clauses: clauses(applied, findings),
         stories: story::tell(facts, findings, evidence, &faults, options.stories),
         criteria,
         faults: faults.into_iter().map(|fault| fault.window).collect(),
@@ -112,7 +112,7 @@ pub fn conclude(
 }
 
 /// What is said of an excerpt in which nothing is forbidden: what it leaves out is not praised.
-fn excerpt(history: &History, said: &Said) -> Option<String> {
+fn excerpt(history: &History, said: &Summary) -> Option<String> {
     let kind = history.excerpt_for().and_then(Kind::named)?.name();
     let shown = said.findings.allowed().next().is_some();
     (said.verdict == Conclusion::Valid).then(|| match shown {
@@ -122,14 +122,14 @@ fn excerpt(history: &History, said: &Said) -> Option<String> {
 }
 
 /// The clause that each type breaks; for what the protocol itself permits, that it does.
-fn clauses(bench: &Bench, findings: &Findings) -> BTreeMap<String, String> {
-    let text = |kind: Kind, allowed| bench.explain(kind, allowed);
+fn clauses(applied: &AppliedProfile, findings: &Findings) -> BTreeMap<String, String> {
+    let text = |kind: Kind, allowed| applied.explain(kind, allowed);
     let forbidden = findings
         .forbidden()
         .map(|(kind, _)| (kind.name().to_owned(), text(kind, false)));
     let allowed = findings
         .allowed()
-        .filter(|&(kind, _)| bench.profile.clause(kind).allowed == Allowed::BeforeKip890);
+        .filter(|&(kind, _)| applied.profile.clause(kind).allowed == Allowed::BeforeKip890);
     let permitted = allowed.map(|(kind, _)| {
         (
             kind.name().to_owned(),
@@ -324,12 +324,12 @@ fn infrastructure(history: &History, faults: &[Fault]) -> Vec<String> {
 /// What the history leaves open although something was read and acknowledged.
 fn undecided(
     facts: &Facts,
-    bench: &Bench,
+    applied: &AppliedProfile,
     findings: &Findings,
     evidence: &Evidence,
 ) -> Option<String> {
     let mut compacted = findings.allowed();
-    if compacted.any(|(kind, _)| bench.may_be_compacted(kind)) {
+    if compacted.any(|(kind, _)| applied.may_be_compacted(kind)) {
         let why = "messages are missing from a log that is compacted, and a history does not say \
                    which of them had made way for a later one with the same record key";
         return Some(why.to_owned());
@@ -437,8 +437,8 @@ fn unlooked(evidence: &Evidence) -> Option<String> {
 }
 
 /// Another profile that may excuse what is forbidden, by the run's settings.
-fn excuse(history: &History, bench: &Bench, findings: &Findings) -> Option<String> {
-    let name = bench.profile.name;
+fn excuse(history: &History, applied: &AppliedProfile, findings: &Findings) -> Option<String> {
+    let name = applied.profile.name;
     let excused = |by: Allowed, profile: &str| {
         let profile = Profile::named(profile).ok()?;
         let mut kinds = findings.forbidden().map(|(kind, _)| profile.clause(kind));

@@ -5,7 +5,7 @@
 
 use checker_analysis::Watermarks;
 use checker_analysis::facts::acknowledged;
-use checker_history::{History, KeyId, NemesisStep, Op, RunKind, Step};
+use checker_history::{FaultStage, History, KeyId, NemesisStep, Op, RunKind};
 use serde_json::Value as Json;
 
 use crate::FaultWindow;
@@ -116,7 +116,7 @@ fn take_in(fault: &mut Fault, step: &NemesisStep) {
     fault.window.aimed_at_leader |= aimed_at_leader(step);
     fault.demands_leader_change |= demands_leader_change(step);
     if step.failed {
-        if matches!(step.step, Step::Healed | Step::Verified) {
+        if matches!(step.step, FaultStage::Healed | FaultStage::Verified) {
             let why = step
                 .error
                 .as_ref()
@@ -126,18 +126,18 @@ fn take_in(fault: &mut Fault, step: &NemesisStep) {
         return;
     }
     match step.step {
-        Step::Asked => fault.window.asked = fault.window.asked.or(time),
-        Step::Effective => {
+        FaultStage::Asked => fault.window.asked = fault.window.asked.or(time),
+        FaultStage::Effective => {
             fault.effective = fault.effective.or(Some(seq));
             fault.window.effective = fault.window.effective.or(time);
         }
-        Step::Healed => (fault.healed, fault.window.healed) = (Some(seq), time),
-        Step::Verified => {
+        FaultStage::Healed => (fault.healed, fault.window.healed) = (Some(seq), time),
+        FaultStage::Verified => {
             (fault.verified, fault.window.verified) = (Some(seq), time);
             fault.unhealed = None;
         }
-        Step::Skipped => fault.skipped = true,
-        Step::Other => {}
+        FaultStage::Skipped => fault.skipped = true,
+        FaultStage::Other => {}
     }
 }
 

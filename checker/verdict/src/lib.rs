@@ -1,8 +1,7 @@
 //! The verdict: what was found, what it means, and how a person is told.
 //!
 //! [`Verdict`] is the one result type: the command line prints it, `verdict.json` stores it, the
-//! report is rendered from it. Its JSON shape is history.md section 2; fields beyond that section
-//! are additions.
+//! report is rendered from it. Its JSON is described under "The verdict" in `docs/history.md`.
 
 mod check;
 mod check_file;

@@ -41,11 +41,19 @@ pub fn conclude(history: &History, demand: &Demand, findings: &Findings) -> Verd
         Conclusion::Unknown => Vec::new(),
         // No model has room for what nobody appended.
         _ if phantom => Vec::new(),
-        _ => demand.standing(findings),
+        Conclusion::Invalid
+        | Conclusion::Infrastructure
+        | Conclusion::Stalled
+        | Conclusion::Vacuous
+        | Conclusion::Valid => demand.standing(findings),
     };
     let (not, also_not) = match verdict {
         Conclusion::Valid => Default::default(),
-        _ => (weakest, stronger),
+        Conclusion::Invalid
+        | Conclusion::Infrastructure
+        | Conclusion::Stalled
+        | Conclusion::Vacuous
+        | Conclusion::Unknown => (weakest, stronger),
     };
     let mut anomalies = list(findings.forbidden(), usize::MAX);
     let mut allowed = list(findings.allowed(), usize::MAX);

@@ -8,7 +8,7 @@ use crate::phrase::{grouped, phrase};
 use crate::{Conclusion, Counts, Criterion};
 
 /// Everything that the sentence may be about.
-pub(super) struct Said<'a, 'j> {
+pub(super) struct Summary<'a, 'j> {
     pub verdict: Conclusion,
     pub findings: &'a Findings<'j>,
     pub counts: &'a Counts,
@@ -19,7 +19,7 @@ pub(super) struct Said<'a, 'j> {
 }
 
 /// The sentence.
-pub(super) fn sentence(said: &Said) -> String {
+pub(super) fn sentence(said: &Summary) -> String {
     match said.verdict {
         Conclusion::Invalid => invalid(said),
         Conclusion::Infrastructure => {
@@ -51,7 +51,7 @@ pub(super) fn sentence(said: &Said) -> String {
     }
 }
 
-fn invalid(said: &Said) -> String {
+fn invalid(said: &Summary) -> String {
     let mut parts = Vec::new();
     let losses: u64 = Kind::tagged(Tag::Loss)
         .filter_map(|kind| said.findings.get(kind))
@@ -91,7 +91,7 @@ fn invalid(said: &Said) -> String {
     text + "."
 }
 
-fn stalled(said: &Said) -> String {
+fn stalled(said: &Summary) -> String {
     let parts: Vec<_> = Kind::tagged(Tag::Liveness)
         .filter_map(|kind| {
             said.findings
@@ -107,7 +107,7 @@ fn stalled(said: &Said) -> String {
     format!("Stalled: {proven}, but {}.", joined(&parts))
 }
 
-fn valid(said: &Said) -> String {
+fn valid(said: &Summary) -> String {
     let counts = said.counts;
     let read_back = match counts.passes {
         0 => "read",
@@ -170,7 +170,7 @@ pub(super) fn is_grave(kind: Kind) -> bool {
 }
 
 /// What would be grave, had the settings promised otherwise.
-fn allowed(said: &Said) -> Vec<String> {
+fn allowed(said: &Summary) -> Vec<String> {
     let mut parts = Vec::new();
     if said.findings.allowed().any(|(kind, _)| kind.is(Tag::Loss)) {
         parts.push(format!("{} messages were lost", grouped(said.counts.lost)));

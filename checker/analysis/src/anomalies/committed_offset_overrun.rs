@@ -363,7 +363,7 @@ fn refused<'h>(
         Source::Answer => true,
         // Without a committed offset a consumer begins where it likes.
         Source::Resumed => entries[..at].iter().any(|entry| entry.proven),
-        _ => false,
+        Source::Attempt | Source::Refused | Source::Continued => false,
     };
     if !known || offsets.unknown_between(0, answer.over) {
         return None;

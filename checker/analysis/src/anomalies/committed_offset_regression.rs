@@ -103,7 +103,9 @@ fn explained(entries: &[Entry], proof: &Entry, answer: &Entry) -> bool {
         // A consumer goes on at the first record behind what was committed.
         let that = match answer.source {
             Source::Answer => attempt.offset == answer.offset,
-            _ => attempt.offset <= answer.offset,
+            Source::Attempt | Source::Refused | Source::Resumed | Source::Continued => {
+                attempt.offset <= answer.offset
+            }
         };
         attempt.op != proof.op && that && attempt.may_commit(proof.invoked, answer.over)
     })
@@ -119,7 +121,9 @@ fn by_itself<'h>(
     offsets.may_auto_commit(of, (proof.invoked, answer.over), |next| {
         match answer.source {
             Source::Answer => next == answer.offset,
-            _ => next <= answer.offset,
+            Source::Attempt | Source::Refused | Source::Resumed | Source::Continued => {
+                next <= answer.offset
+            }
         }
     })
 }

@@ -82,7 +82,7 @@ fn find_in(lists: &Lists, key: &KeyLists, findings: &mut Findings) {
                 (last, since) = (Some((writer, outcome)), vec![number]);
             }
             Outcome::Fail if !aborted => (last, since) = (Some((writer, outcome)), vec![number]),
-            _ => {}
+            Outcome::Fail | Outcome::Info | Outcome::Open => {}
         }
     }
 }

@@ -127,7 +127,7 @@ fn shows_ownership(op: &Op, kind: RunKind, len: u32) -> bool {
     match kind {
         RunKind::Poll => len > 0,
         RunKind::Assign => op.function == Function::Assign && op.outcome == Outcome::Ok,
-        _ => false,
+        RunKind::Send | RunKind::Append | RunKind::Read | RunKind::ReadUnknown => false,
     }
 }
 

@@ -5,7 +5,7 @@
 //! by their ids), nor any from within a phase named `restart`: it begins before the first broker
 //! is stopped.
 
-use checker_history::{History, NemesisStep, Step};
+use checker_history::{FaultStage, History, NemesisStep};
 use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
@@ -158,7 +158,7 @@ impl Restarts {
             .collect();
         for step in steps {
             let fault = (&step.fault, &step.id);
-            if step.step == Step::Asked {
+            if step.step == FaultStage::Asked {
                 begun.insert(fault, step.at.seq);
             } else if let Some(asked) = begun.remove(&fault) {
                 stretches.push((asked, step.at.seq, Aim::of(step)));

@@ -7,11 +7,11 @@ use checker_history::RunKind;
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::jumps::Jumps;
 use crate::evidence::rebalances::Rebalances;
-use crate::evidence::steps::Steps;
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
-use crate::lookup::logs::step_holds;
+use crate::lookup::logs::jump_holds;
 use crate::lookup::{Claim, Lookup};
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, operations_of, pair};
@@ -48,20 +48,20 @@ const IN_LOGS: InLogs = InLogs {
         "times a poll returned messages out of order",
     ),
     picture: Picture::Offsets,
-    search: Search::Steps(find),
+    search: Search::Jumps(find),
     recheck,
 };
 
-/// Finds them among the steps.
-fn find(context: &Context, steps: &Steps, _: &Rebalances, findings: &mut Findings) {
+/// Finds them among the jumps.
+fn find(context: &Context, jumps: &Jumps, _: &Rebalances, findings: &mut Findings) {
     let facts = context.facts;
-    for step in steps.within_polls.iter().filter(|step| step.delta() < 1) {
-        findings.add(Kind::IntNonmonotonicPoll, step.key, || step.within(facts));
+    for jump in jumps.within_polls.iter().filter(|jump| jump.delta() < 1) {
+        findings.add(Kind::IntNonmonotonicPoll, jump.key, || jump.within(facts));
     }
 }
 
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
-    step_holds(raw, finding, RunKind::Poll, |delta| delta < 1)
+    jump_holds(raw, finding, RunKind::Poll, |delta| delta < 1)
 }
 
 fn describe(witness: &Json) -> String {

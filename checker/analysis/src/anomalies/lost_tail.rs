@@ -105,7 +105,7 @@ fn find(context: &Context, passes: &Passes, claims: &mut Claims, findings: &mut 
             let offset = key.log.offsets.at(first);
             let latest = match facts.acks {
                 Acks::All => answer.invoked,
-                _ => pass.invoked,
+                Acks::Leader | Acks::Nobody => pass.invoked,
             };
             if offset < end || passes.proven_at(key.key, number) > latest {
                 continue;

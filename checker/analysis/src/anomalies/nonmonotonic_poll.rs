@@ -7,11 +7,11 @@ use checker_history::RunKind;
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::jumps::Jumps;
 use crate::evidence::rebalances::Rebalances;
-use crate::evidence::steps::Steps;
 use crate::findings::{About, Finding, Findings};
 use crate::kind::Kind;
-use crate::lookup::logs::step_holds;
+use crate::lookup::logs::jump_holds;
 use crate::lookup::{Claim, Lookup};
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, operations_of, pair};
@@ -56,27 +56,27 @@ const IN_LOGS: InLogs = InLogs {
         "times a consumer was sent backwards",
     ),
     picture: Picture::Offsets,
-    search: Search::Steps(find),
+    search: Search::Jumps(find),
     recheck,
 };
 
-/// Finds them among the steps.
+/// Finds them among the jumps.
 fn find<'h>(
     context: &Context<'h>,
-    steps: &Steps,
+    jumps: &Jumps,
     rebalances: &Rebalances<'h>,
     findings: &mut Findings,
 ) {
     let (facts, watermarks) = (context.facts, context.watermarks);
-    for step in steps.across_polls.iter().filter(|step| step.delta() < 1) {
+    for jump in jumps.across_polls.iter().filter(|jump| jump.delta() < 1) {
         let about =
-            About::from(step.key).inexcusable(rebalances.excuse_nothing(facts, watermarks, step));
-        findings.add(Kind::NonmonotonicPoll, about, || step.across(facts));
+            About::from(jump.key).inexcusable(rebalances.excuse_nothing(facts, watermarks, jump));
+        findings.add(Kind::NonmonotonicPoll, about, || jump.across(facts));
     }
 }
 
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
-    step_holds(raw, finding, RunKind::Poll, |delta| delta < 1)
+    jump_holds(raw, finding, RunKind::Poll, |delta| delta < 1)
 }
 
 fn describe(witness: &Json) -> String {

@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use checker_base::text::duration;
-use checker_history::{Function, History, KeyId, Op, Outcome, RunKind, Step};
+use checker_history::{FaultStage, Function, History, KeyId, Op, Outcome, RunKind};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
@@ -143,7 +143,7 @@ fn each_attempt(facts: &Facts, healed: i64, mut tell: impl FnMut(&Attempt)) {
     for (_, op) in facts.data_ops() {
         let over = match op.outcome {
             Outcome::Open => end,
-            _ => op.completed.time,
+            Outcome::Ok | Outcome::Fail | Outcome::Info => op.completed.time,
         };
         if over < healed || facts.history.aborted_on_purpose(op) {
             continue;
@@ -167,17 +167,16 @@ fn last_verified(history: &History) -> Option<i64> {
     let skipped: Vec<_> = history
         .nemesis
         .iter()
-        .filter(|step| step.step == Step::Skipped)
+        .filter(|step| step.step == FaultStage::Skipped)
         .map(|step| (&step.fault, &step.id))
         .collect();
-    let asked = history
-        .nemesis
-        .iter()
-        .filter(|step| step.step == Step::Asked && !skipped.contains(&(&step.fault, &step.id)));
+    let asked = history.nemesis.iter().filter(|step| {
+        step.step == FaultStage::Asked && !skipped.contains(&(&step.fault, &step.id))
+    });
     let verified: Vec<_> = history
         .nemesis
         .iter()
-        .filter(|step| step.step == Step::Verified && !step.failed)
+        .filter(|step| step.step == FaultStage::Verified && !step.failed)
         .collect();
     let mut open = asked.filter(|asked| {
         verified

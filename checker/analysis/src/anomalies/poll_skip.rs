@@ -4,18 +4,18 @@
 //! the first of the next operation of any type that reads it, stand more than one index apart. The
 //! messages between them are known to exist (somebody read them, or was told their offsets).
 //! Control records and other gaps leave no index, so they skip nothing. See
-//! [`crate::evidence::steps`] for what an assign forgets, and [`crate::evidence::rebalances`] for
+//! [`crate::evidence::jumps`] for what an assign forgets, and [`crate::evidence::rebalances`] for
 //! what a subscription excuses.
 
 use checker_history::RunKind;
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::jumps::Jumps;
 use crate::evidence::rebalances::Rebalances;
-use crate::evidence::steps::Steps;
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
-use crate::lookup::logs::step_holds;
+use crate::lookup::logs::jump_holds;
 use crate::lookup::{Claim, Lookup};
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, operations_of, some};
@@ -60,34 +60,34 @@ const IN_LOGS: InLogs = InLogs {
         "times a consumer skipped messages",
     ),
     picture: Picture::Offsets,
-    search: Search::Steps(find),
+    search: Search::Jumps(find),
     recheck,
 };
 
-/// Finds them among the steps.
+/// Finds them among the jumps.
 fn find<'h>(
     context: &Context<'h>,
-    steps: &Steps,
+    jumps: &Jumps,
     rebalances: &Rebalances<'h>,
     findings: &mut Findings,
 ) {
     let (facts, watermarks) = (context.facts, context.watermarks);
-    for step in steps.across_polls.iter().filter(|step| step.delta() > 1) {
+    for jump in jumps.across_polls.iter().filter(|jump| jump.delta() > 1) {
         let about =
-            About::from(step.key).inexcusable(rebalances.excuse_nothing(facts, watermarks, step));
+            About::from(jump.key).inexcusable(rebalances.excuse_nothing(facts, watermarks, jump));
         findings.add(Kind::PollSkip, about, || {
             Details::new(facts.history)
-                .key(step.key)
-                .json("delta", step.delta())
-                .values("skipped", step.skipped(facts))
-                .ops("ops", &[step.from_op, step.to_op])
+                .key(jump.key)
+                .json("delta", jump.delta())
+                .values("skipped", jump.skipped(facts))
+                .ops("ops", &[jump.from_op, jump.to_op])
                 .finish()
         });
     }
 }
 
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
-    step_holds(raw, finding, RunKind::Poll, |delta| delta > 1)
+    jump_holds(raw, finding, RunKind::Poll, |delta| delta > 1)
 }
 
 fn describe(witness: &Json) -> String {

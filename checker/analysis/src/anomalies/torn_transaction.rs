@@ -7,7 +7,7 @@
 //! begun before the transaction ended: without a marker there it would have been held back below
 //! that place. Messages that were read before and are missing now are `vanished`.
 
-use checker_base::text::{clip, people};
+use checker_base::text::{clip, in_words};
 use checker_history::{KeyId, Op, OpId, Outcome, RunKind};
 use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
@@ -288,7 +288,7 @@ fn messages(witness: &Json, name: &str) -> String {
     let pairs = witness.get(name).and_then(Json::as_array);
     let pairs = pairs.into_iter().flatten().take(6);
     let named = pairs.map(|pair| {
-        let part = |at: usize| pair.get(at).map_or_else(|| "?".to_owned(), people);
+        let part = |at: usize| pair.get(at).map_or_else(|| "?".to_owned(), in_words);
         format!("{} of {}", clip(&part(1), 40), clip(&part(0), 60))
     });
     let named: Vec<String> = named.collect();

@@ -14,7 +14,7 @@
 
 use std::collections::BTreeMap;
 
-use checker_base::text::people;
+use checker_base::text::in_words;
 use checker_history::{KeyId, OpId, Outcome, RunKind, Value};
 use serde_json::{Map, Value as Json};
 
@@ -224,7 +224,7 @@ fn describe(witness: &Json) -> String {
             Some(of_key) => format!(" ({})", few(of_key)),
             None => String::new(),
         };
-        format!("{} {noun} of {key}{named}", people(count))
+        format!("{} {noun} of {key}{named}", in_words(count))
     });
     let parts: Vec<String> = parts.collect();
     format!("Never read: {}.", parts.join(", "))

@@ -142,7 +142,7 @@ fn possible(tangle: &Tangle, class: &Class, rels: Rels) -> bool {
     let graph = builder.finish();
     let turn = match class.turns {
         Turns::None => None,
-        _ => Some(Rels::RW),
+        Turns::Single | Turns::Nonadjacent | Turns::Multiple => Some(Rels::RW),
     };
     let mut member = vec![false; tangle.nodes.len()];
     Components::of(&graph).whole(rels).iter().any(|component| {

@@ -1,4 +1,4 @@
-//! Cycles: orders that contradict each other (anomalies.md section 6).
+//! Cycles: orders that contradict each other.
 //!
 //! Edges of a Kafka history, between completions of sends, polls and transactions:
 //! * ww, only where `--ww-deps` asks for it: the writer of a message to the writer of the next one
@@ -16,6 +16,10 @@
 //!
 //! Under `--profile jepsen` cycles are named as Elle names them ([`elle`]); elsewhere each class of
 //! which there is a cycle is named ([`search`]).
+//!
+//! No graph is built where there is no cycle: `candidates` says which operations could lie on one,
+//! and [`points`] whether any does. Only a history that has something to show pays for its
+//! [`graph`], some five bytes an edge.
 
 mod candidates;
 pub mod class;
@@ -263,7 +267,7 @@ fn realtime_step(facts: &Facts, a: OpId, b: OpId) -> Json {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::profile::Bench;
+    use crate::profile::AppliedProfile;
     use crate::testing::{names, own, own_with_ww};
     use checker_base::Options;
     use checker_history::script::script;
@@ -320,9 +324,9 @@ mod tests {
                 ..Options::default()
             };
             let history = script(text);
-            let bench = Bench::new(&history, &options).expect("good options");
+            let applied = AppliedProfile::new(&history, &options).expect("good options");
             let facts = Facts::derive(&history, Dialect::Own);
-            names(&crate::run(&facts, &bench, &options).0)
+            names(&crate::run(&facts, &applied, &options).0)
         })
     }
 

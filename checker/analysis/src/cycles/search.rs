@@ -112,7 +112,7 @@ fn within(
 ) -> Option<Cycle> {
     let rels = match class.turns {
         Turns::None => class.rels,
-        _ => class.rels.and(Rels::RW),
+        Turns::Single | Turns::Nonadjacent | Turns::Multiple => class.rels.and(Rels::RW),
     };
     let parts = components.among(rels, component);
     parts
@@ -181,7 +181,7 @@ impl<'a> Part<'a> {
     fn first_rel(&self) -> Rels {
         match self.class.turns {
             Turns::None => self.class.required[0],
-            _ => Rels::RW,
+            Turns::Single | Turns::Nonadjacent | Turns::Multiple => Rels::RW,
         }
     }
 
@@ -225,7 +225,7 @@ impl<'a> Part<'a> {
             match self.class.turns {
                 Turns::Nonadjacent if !state.turned => next.turned = true,
                 Turns::Multiple => {}
-                _ => return None,
+                Turns::None | Turns::Single | Turns::Nonadjacent => return None,
             }
             next.turns = state.turns.saturating_sub(1);
         } else if !self.class.rels.meets(rel) {

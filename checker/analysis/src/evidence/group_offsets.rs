@@ -352,7 +352,7 @@ fn source(op: &Op) -> Source {
 fn over(op: &Op) -> u32 {
     match op.outcome {
         Outcome::Ok | Outcome::Fail => op.completed.seq,
-        _ => u32::MAX,
+        Outcome::Info | Outcome::Open => u32::MAX,
     }
 }
 

@@ -2,11 +2,11 @@
 
 pub mod claims;
 pub mod group_offsets;
+pub mod jumps;
 pub mod named_ends;
 pub mod passes;
 pub mod presence;
 pub mod reach;
 pub mod rebalances;
-pub mod steps;
 pub mod topics;
 pub mod watermarks;

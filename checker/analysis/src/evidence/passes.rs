@@ -101,7 +101,9 @@ impl Passes {
                     RunKind::Poll => {
                         op.outcome == Outcome::Ok && read_is_proof(facts, run.key, number)
                     }
-                    _ => false,
+                    RunKind::Assign | RunKind::Append | RunKind::Read | RunKind::ReadUnknown => {
+                        false
+                    }
                 };
                 let slot = &mut proven[number as usize];
                 if proves && *slot == UNPROVEN {

@@ -14,7 +14,7 @@ use checker_history::{Function, KeyId, Op, Outcome, ProcessId};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::group_offsets::GroupOffsets;
-use super::steps::Step;
+use super::jumps::Jump;
 use super::watermarks::Watermarks;
 use crate::facts::Facts;
 
@@ -74,7 +74,7 @@ impl<'h> Rebalances<'h> {
 
     /// Whether a step is to be excused by nothing that is known: no rebalance lies there, or none
     /// that can have led to where the consumer went on.
-    pub fn excuse_nothing(&self, facts: &Facts<'h>, watermarks: &Watermarks, step: &Step) -> bool {
+    pub fn excuse_nothing(&self, facts: &Facts<'h>, watermarks: &Watermarks, step: &Jump) -> bool {
         let to = facts.history.op(step.to_op);
         // A group beside them excuses nothing of those who are not in it.
         let outside = |attached: &Vec<(u32, bool)>| attached.iter().all(|&(_, by_hand)| by_hand);
@@ -91,7 +91,7 @@ impl<'h> Rebalances<'h> {
     /// Whether a rebalance lies between two polls, or within the later, before which the group had
     /// committed, and neither that nor anything else that may have been committed leads to where
     /// the later poll begins.
-    fn led_elsewhere(&self, facts: &Facts<'h>, step: &Step) -> bool {
+    fn led_elsewhere(&self, facts: &Facts<'h>, step: &Jump) -> bool {
         let (from, to) = (facts.history.op(step.from_op), facts.history.op(step.to_op));
         let between = from.completed.seq + 1..=to.completed.seq;
         let mut disturbed = self.disturbed.get(&from.process).into_iter().flatten();
@@ -115,7 +115,7 @@ impl<'h> Rebalances<'h> {
     /// Whether nothing can have moved the consumer between two polls: its rebalances are recorded,
     /// and none lies between. One within the earlier poll may have come after its records, unless
     /// it is the first since the consumer subscribed: by that it was given the key.
-    pub fn contiguous(&self, facts: &Facts, step: &Step) -> bool {
+    pub fn contiguous(&self, facts: &Facts, step: &Jump) -> bool {
         let (from, to) = (facts.history.op(step.from_op), facts.history.op(step.to_op));
         let within = |seq: &u32| (from.completed.seq..=to.completed.seq).contains(seq);
         let disturbed = self.disturbed.get(&from.process);

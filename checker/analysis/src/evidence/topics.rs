@@ -7,22 +7,22 @@
 
 use std::collections::BTreeMap;
 
-use checker_history::{Function, History, OpId, Outcome, Step, TopicState};
+use checker_history::{FaultStage, Function, History, OpId, Outcome, TopicState};
 
 use crate::findings::Details;
 
 /// Nanoseconds within which a broker that is well has heard of a change.
 pub(crate) const SETTLED: i64 = 10_000_000_000;
 
-type Told<'h> = (OpId, &'h TopicState);
+type Observed<'h> = (OpId, &'h TopicState);
 
 /// What a history has of one topic, in the order of completion.
 #[derive(Default)]
 pub(crate) struct Topic<'h> {
     /// Those that may have happened.
-    pub(crate) changes: Vec<Told<'h>>,
+    pub(crate) changes: Vec<Observed<'h>>,
     /// By broker, since the last fault.
-    answers: BTreeMap<Option<i64>, Vec<Told<'h>>>,
+    answers: BTreeMap<Option<i64>, Vec<Observed<'h>>>,
 }
 
 /// `None` where nothing can be judged: a fault goes on, or nobody knows of a change what it was.
@@ -32,7 +32,7 @@ pub(crate) fn collect(history: &History) -> Option<BTreeMap<&str, Topic<'_>>> {
     }
     let steps = history.nemesis.iter();
     let last_steps: BTreeMap<_, _> = steps.map(|one| ((&one.fault, &one.id), one.step)).collect();
-    if last_steps.values().any(|step| *step < Step::Healed) {
+    if last_steps.values().any(|step| *step < FaultStage::Healed) {
         return None;
     }
     let calm = history.nemesis.last().map_or(0, |step| step.at.seq);
@@ -63,7 +63,7 @@ impl<'h> Topic<'h> {
         &self,
         history: &History,
         concerns: impl Fn(&TopicState) -> bool,
-    ) -> Option<Told<'h>> {
+    ) -> Option<Observed<'h>> {
         let mut changes = self.changes.iter().filter(|(_, state)| concerns(state));
         let last = *changes.next_back()?;
         let op = history.op(last.0);
@@ -80,7 +80,7 @@ impl<'h> Topic<'h> {
         wrong: impl Fn(&TopicState) -> bool,
     ) -> Option<(Option<i64>, [OpId; 3])> {
         let denies =
-            |(id, told): &&Told| wrong(told) && history.op(change).precedes(history.op(*id));
+            |(id, told): &&Observed| wrong(told) && history.op(change).precedes(history.op(*id));
         self.answers.iter().find_map(|(broker, answers)| {
             let mut denials = answers.iter().rev().take_while(denies);
             let (last, first) = (denials.next()?.0, denials.last()?.0);
@@ -112,14 +112,14 @@ mod tests {
     use checker_history::read::read_from;
 
     /// Outcome, operation, and what it says of the topic.
-    type Step = (&'static str, &'static str, &'static str);
+    type Event = (&'static str, &'static str, &'static str);
 
-    const DELETE: Step = ("ok", "change", r#""exists":false"#);
-    const THERE: Step = ("ok", "inspect", r#""exists":true,"settings":{"a":"1"}"#);
-    const SET: Step = ("ok", "change", r#""settings":{"a":"2"}"#);
+    const DELETE: Event = ("ok", "change", r#""exists":false"#);
+    const THERE: Event = ("ok", "inspect", r#""exists":true,"settings":{"a":"1"}"#);
+    const SET: Event = ("ok", "change", r#""settings":{"a":"2"}"#);
 
     /// Of operations six seconds apart, after what `before` has.
-    fn found(before: &str, steps: &[Step]) -> Vec<&'static str> {
+    fn found(before: &str, steps: &[Event]) -> Vec<&'static str> {
         let mut text = before.to_owned();
         for (at, (outcome, f, state)) in (1_i64..).zip(steps) {
             let time = at * 6_000_000_000;

@@ -1,5 +1,5 @@
 //! Facts derived from a history once, which the analyses share: messages, writers, readers,
-//! acknowledgements, and the log of every key (anomalies.md section 2).
+//! acknowledgements, and the log of every key.
 //!
 //! Two dialects differ in what counts as written. [`Dialect::Jepsen`] judges whole operations, as
 //! jepsen.tests.kafka does. [`Dialect::Own`] judges micro-ops: in a non-transactional send, a
@@ -7,15 +7,15 @@
 //! that timed out cannot hide a lost batch (section 8).
 
 pub(crate) mod clojure;
-mod hands;
 mod log;
 mod numbering;
 mod offsets;
+mod shards;
 
-pub(crate) use hands::Hands;
 pub use log::Log;
 pub use numbering::{NONE, Numbering, Span as ValueSpan};
 pub use offsets::Offsets;
+pub(crate) use shards::Shards;
 
 use std::sync::OnceLock;
 
@@ -206,18 +206,18 @@ impl<'h> Facts<'h> {
     /// Derives them: four passes over the records, by key on all cores.
     #[must_use]
     pub fn derive(history: &'h History, dialect: Dialect) -> Facts<'h> {
-        let hands = Hands::of(history);
-        let numbered = parallel::each(hands.deal(history.keys().iter()), |keys| {
+        let shards = Shards::of(history);
+        let numbered = parallel::each(shards.deal(history.keys().iter()), |keys| {
             let mut keys: Vec<_> = keys
                 .into_iter()
                 .map(|key| KeyRecords::new(history, key))
                 .collect();
-            number_messages(history, dialect, hands, &mut keys);
+            number_messages(history, dialect, shards, &mut keys);
             keys
         });
         let mut offsets = Vec::new();
         let mut keys = Vec::new();
-        let in_order = hands.gather(numbered).map(|key| {
+        let in_order = shards.gather(numbered).map(|key| {
             keys.push(key.facts);
             offsets.push(key.offsets);
             key.numbers
@@ -234,8 +234,8 @@ impl<'h> Facts<'h> {
             transactional: OnceLock::new(),
             last_read: OnceLock::new(),
         };
-        facts.committed = facts.judge_all(hands);
-        facts.build_logs(hands, &offsets);
+        facts.committed = facts.judge_all(shards);
+        facts.build_logs(shards, &offsets);
         facts
     }
 
@@ -359,10 +359,10 @@ impl<'h> Facts<'h> {
         }
     }
 
-    fn judge_all(&self, hands: Hands) -> Vec<bool> {
+    fn judge_all(&self, shards: Shards) -> Vec<bool> {
         let ops = self.history.ops();
         let mut committed = vec![false; ops.len()];
-        let share = ops.len().div_ceil(hands.count()).max(1);
+        let share = ops.len().div_ceil(shards.count()).max(1);
         let parts = ops.chunks(share).zip(committed.chunks_mut(share)).collect();
         parallel::each(parts, |(ops, committed): (&[Op], &mut [bool])| {
             for (op, committed) in ops.iter().zip(committed) {
@@ -389,17 +389,19 @@ impl<'h> Facts<'h> {
                     self.messages_of(run)
                         .any(|(_, n)| n != NONE && messages[n as usize].read_ok())
                 }),
-            _ => false,
+            Outcome::Fail | Outcome::Info | Outcome::Open => false,
         }
     }
 
-    fn build_logs(&mut self, hands: Hands, offsets: &[Span]) {
-        let all = hands.deal(self.history.keys().iter());
+    fn build_logs(&mut self, shards: Shards, offsets: &[Span]) {
+        let all = shards.deal(self.history.keys().iter());
         let parts = all.into_iter().enumerate().collect();
-        let logs = parallel::each(parts, |(hand, keys)| self.logs(hands, hand, &keys, offsets));
-        let logs: Vec<Log> = hands.gather(logs).collect();
+        let logs = parallel::each(parts, |(shard, keys)| {
+            self.logs(shards, shard, &keys, offsets)
+        });
+        let logs: Vec<Log> = shards.gather(logs).collect();
         let (dialect, history) = (self.dialect, self.history);
-        let keys = hands.deal(self.keys.iter_mut().zip(logs));
+        let keys = shards.deal(self.keys.iter_mut().zip(logs));
         parallel::each(keys, |keys| {
             for (facts, log) in keys {
                 facts.log = log;
@@ -412,7 +414,7 @@ impl<'h> Facts<'h> {
     }
 
     /// The logs of one hand's keys.
-    fn logs(&self, hands: Hands, hand: usize, keys: &[KeyId], offsets: &[Span]) -> Vec<Log> {
+    fn logs(&self, shards: Shards, shard: usize, keys: &[KeyId], offsets: &[Span]) -> Vec<Log> {
         let mut builders: Vec<_> = keys
             .iter()
             .map(|key| LogBuilder::new(&offsets[key.at()]))
@@ -430,8 +432,8 @@ impl<'h> Facts<'h> {
         for (id, op) in self.data_ops() {
             let runs = self.history.runs(op).iter();
             let sends = runs.filter(|run| run.kind == RunKind::Send);
-            for run in sends.filter(|run| hands.hand(run.key) == hand) {
-                let builder = &mut builders[hands.place(run.key)];
+            for run in sends.filter(|run| shards.shard(run.key) == shard) {
+                let builder = &mut builders[shards.place(run.key)];
                 for (record, number) in self.messages_of(run) {
                     let known = record.offset >= 0 && number != NONE;
                     if known && self.counts_as_written(id, op, record) {
@@ -574,17 +576,17 @@ impl KeyRecords {
 }
 
 /// Numbers the messages of one hand's keys, in the order of the history.
-fn number_messages(history: &History, dialect: Dialect, hands: Hands, keys: &mut [KeyRecords]) {
-    let Some(hand) = keys.first().map(|key| hands.hand(key.facts.key)) else {
+fn number_messages(history: &History, dialect: Dialect, shards: Shards, keys: &mut [KeyRecords]) {
+    let Some(shard) = keys.first().map(|key| shards.shard(key.facts.key)) else {
         return;
     };
     for (id, op) in history.iter().filter(|(_, op)| op.function.is_data()) {
         for run in history
             .runs(op)
             .iter()
-            .filter(|r| hands.hand(r.key) == hand)
+            .filter(|r| shards.shard(r.key) == shard)
         {
-            let key = &mut keys[hands.place(run.key)];
+            let key = &mut keys[shards.place(run.key)];
             match run.kind {
                 RunKind::Send => key.number_run(history, run, |message, record| {
                     message.sends = message.sends.saturating_add(1);
@@ -607,7 +609,7 @@ fn number_messages(history: &History, dialect: Dialect, hands: Hands, keys: &mut
                         key.read_ok.set_all(run.start, run.len);
                     }
                 }
-                _ => {}
+                RunKind::Assign | RunKind::Append | RunKind::Read | RunKind::ReadUnknown => {}
             }
         }
     }

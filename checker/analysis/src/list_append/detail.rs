@@ -28,7 +28,9 @@ pub(crate) fn detail<'h>(lists: &Lists<'h>, id: OpId, run: &Run) -> Details<'h> 
     let mop = match run.kind {
         RunKind::Append => json!(["append", key, element(lists, run.key, lists.appended(run))]),
         RunKind::Read => json!(["r", key, list()]),
-        _ => json!(["r", key, null]),
+        RunKind::Send | RunKind::Poll | RunKind::Assign | RunKind::ReadUnknown => {
+            json!(["r", key, null])
+        }
     };
     Details::new(lists.history)
         .op("op", Some(id))

@@ -82,13 +82,17 @@ fn dependency(lists: &Lists, node: u32, cursor: &mut points::Cursor) -> Option<(
         let state = match run.kind {
             RunKind::Append => lists.key(run.key).before(lists.appended(run)),
             RunKind::Read => lists.numbers(run).last().copied(),
-            _ => None,
+            RunKind::Send | RunKind::Poll | RunKind::Assign | RunKind::ReadUnknown => None,
         };
         if cursor.1 == 0 {
             cursor.1 = 1;
             let rel = match run.kind {
                 RunKind::Append => Rels::WW,
-                _ => Rels::WR,
+                RunKind::Send
+                | RunKind::Poll
+                | RunKind::Assign
+                | RunKind::Read
+                | RunKind::ReadUnknown => Rels::WR,
             };
             let writer = state.and_then(|number| writer(lists, run.key, number));
             if let Some(writer) = writer.filter(|writer| writer.0 != node) {

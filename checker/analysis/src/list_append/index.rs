@@ -10,7 +10,7 @@ use checker_history::arena::{self, Column};
 use checker_history::{History, KeyId, Op, OpId, Outcome, Record, Run, RunKind, Value};
 
 use super::readers::{Readers, Reads};
-use crate::facts::{Hands, NONE, Numbering, ValueSpan, clojure};
+use crate::facts::{NONE, Numbering, Shards, ValueSpan, clojure};
 
 /// One element of one key.
 #[derive(Clone, Copy, Debug)]
@@ -70,11 +70,11 @@ impl<'h> Lists<'h> {
     /// Derives them, by key on all cores.
     #[must_use]
     pub fn derive(history: &'h History) -> Lists<'h> {
-        let hands = Hands::of(history);
-        let keys = parallel::each(hands.deal(history.keys().iter()), |keys| {
+        let shards = Shards::of(history);
+        let keys = parallel::each(shards.deal(history.keys().iter()), |keys| {
             let keys = keys.into_iter();
             let mut keys: Vec<_> = keys.map(|key| KeyRecords::new(history, key)).collect();
-            let hand = keys.first().map(|key| hands.hand(key.lists.key));
+            let shard = keys.first().map(|key| shards.shard(key.lists.key));
             for (id, op) in history.iter().filter(|(_, op)| op.function.is_data()) {
                 let runs = history.runs(op);
                 for (at, run) in runs.iter().enumerate() {
@@ -83,8 +83,8 @@ impl<'h> Lists<'h> {
                         run.kind,
                         RunKind::Append | RunKind::Read | RunKind::ReadUnknown
                     );
-                    if of_lists && Some(hands.hand(run.key)) == hand {
-                        keys[hands.place(run.key)].take_in(history, id, op, at);
+                    if of_lists && Some(shards.shard(run.key)) == shard {
+                        keys[shards.place(run.key)].take_in(history, id, op, at);
                     }
                 }
             }
@@ -92,7 +92,7 @@ impl<'h> Lists<'h> {
             keys
         });
         let mut lists = Vec::with_capacity(history.keys().len());
-        let in_order = hands.gather(keys).map(|key| {
+        let in_order = shards.gather(keys).map(|key| {
             lists.push(key.lists);
             key.numbers
         });
@@ -276,7 +276,7 @@ impl KeyRecords {
                     false => key.longest_failed = Some(*run),
                 }
             }
-            _ => {}
+            RunKind::Send | RunKind::Poll | RunKind::Assign | RunKind::ReadUnknown => {}
         }
     }
 

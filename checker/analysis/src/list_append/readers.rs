@@ -19,7 +19,7 @@ impl Reads {
         let known = match run.kind {
             RunKind::Read => matches!(op.outcome, Outcome::Ok | Outcome::Info),
             RunKind::ReadUnknown => op.outcome == Outcome::Ok,
-            _ => false,
+            RunKind::Send | RunKind::Poll | RunKind::Assign | RunKind::Append => false,
         };
         let row = row(last) as u32;
         let before = self.seen.iter().rev();

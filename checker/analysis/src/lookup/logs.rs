@@ -34,7 +34,7 @@ pub fn among(raw: &Lookup, op: Option<&Op>, all: &[(OpId, Option<i64>)]) -> bool
 }
 
 /// One process went from one record to the next by a distance that is `wrong`.
-pub fn step_holds(raw: &Lookup, finding: &Finding, run: RunKind, wrong: fn(i64) -> bool) -> Claim {
+pub fn jump_holds(raw: &Lookup, finding: &Finding, run: RunKind, wrong: fn(i64) -> bool) -> Claim {
     let delta = integer(finding, "delta").ok_or("it has a delta")?;
     claim(wrong(delta), "its delta is of its type")?;
     let (from, to) = match finding.details.get("ops") {

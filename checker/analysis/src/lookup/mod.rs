@@ -122,7 +122,7 @@ impl<'h> Lookup<'h> {
                 match run.kind {
                     RunKind::Send => seen.sends.push((id, record.offset())),
                     RunKind::Poll => seen.polls.push((id, record.offset())),
-                    _ => {}
+                    RunKind::Assign | RunKind::Append | RunKind::Read | RunKind::ReadUnknown => {}
                 }
             }
         }

@@ -85,7 +85,7 @@ pub fn op(event: &Json) -> Option<Edn> {
             "value" => value_to_edn(function, value),
             _ => to_edn(value),
         };
-        (read(Place::Field, field), value)
+        (read(StringRole::Field, field), value)
     });
     Some(Edn::Map(entries.collect()))
 }
@@ -126,7 +126,7 @@ fn value_to_edn(function: &str, value: &Json) -> Edn {
                     "offsets" => by_key_to_edn(value),
                     _ => to_edn(value),
                 };
-                (read(Place::Field, name), value)
+                (read(StringRole::Field, name), value)
             });
             Edn::Map(entries.collect())
         }
@@ -216,7 +216,7 @@ fn by_key_to_json(map: &Edn) -> Json {
         return to_json(map);
     };
     let entries = entries.iter().map(|(key, value)| {
-        let key = spell(Place::Key, key).unwrap_or_else(|| format!("~#{key}"));
+        let key = spell(StringRole::Key, key).unwrap_or_else(|| format!("~#{key}"));
         (key, listed_to_json(value))
     });
     Json::Object(entries.collect())
@@ -229,14 +229,14 @@ fn by_key_to_edn(map: &Json) -> Edn {
     let entries = entries.iter();
     Edn::Map(
         entries
-            .map(|(key, value)| (read(Place::Key, key), to_edn(value)))
+            .map(|(key, value)| (read(StringRole::Key, key), to_edn(value)))
             .collect(),
     )
 }
 
 /// Where a string stands decides what it stands for.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum StringRole {
     /// Names of types, functions, processes and micro-ops: keywords.
     Name,
     /// Names of fields: keywords.
@@ -248,29 +248,33 @@ enum Place {
 }
 
 /// The string that JSON has for a form in that place; `None` where JSON has something better.
-fn spell(place: Place, form: &Edn) -> Option<String> {
+fn spell(place: StringRole, form: &Edn) -> Option<String> {
     match (place, form) {
-        (Place::Name | Place::Field, Edn::Keyword(name)) if is_name(name) => Some(name.clone()),
-        (Place::Value | Place::Key, Edn::Keyword(name)) if is_name(name) => {
+        (StringRole::Name | StringRole::Field, Edn::Keyword(name)) if is_name(name) => {
+            Some(name.clone())
+        }
+        (StringRole::Value | StringRole::Key, Edn::Keyword(name)) if is_name(name) => {
             Some(format!("~:{name}"))
         }
-        (Place::Key, Edn::Int(integer)) => Some(integer.to_string()),
+        (StringRole::Key, Edn::Int(integer)) => Some(integer.to_string()),
         (_, Edn::Text(text)) if read(place, text) == *form => Some(text.clone()),
-        (Place::Name | Place::Value, form) if is_plain(form) => None,
+        (StringRole::Name | StringRole::Value, form) if is_plain(form) => None,
         _ => Some(format!("~#{form}")),
     }
 }
 
 /// What a string stands for in that place. What only looks like a mark is a string.
-fn read(place: Place, text: &str) -> Edn {
+fn read(place: StringRole, text: &str) -> Edn {
     let candidate = match place {
-        Place::Name | Place::Field if is_name(text) => Some(Edn::keyword(text)),
-        Place::Key if integer(text).is_some() => integer(text).map(Edn::Int),
-        _ => match (text.strip_prefix("~:"), text.strip_prefix("~#")) {
-            (Some(name), _) if is_name(name) => Some(Edn::keyword(name)),
-            (_, Some(form)) => Parser::new(form.as_bytes()).form().ok(),
-            _ => None,
-        },
+        StringRole::Name | StringRole::Field if is_name(text) => Some(Edn::keyword(text)),
+        StringRole::Key if integer(text).is_some() => integer(text).map(Edn::Int),
+        StringRole::Name | StringRole::Field | StringRole::Key | StringRole::Value => {
+            match (text.strip_prefix("~:"), text.strip_prefix("~#")) {
+                (Some(name), _) if is_name(name) => Some(Edn::keyword(name)),
+                (_, Some(form)) => Parser::new(form.as_bytes()).form().ok(),
+                _ => None,
+            }
+        }
     };
     // Only what we would write the same way: else the string would not come back as it was.
     candidate
@@ -279,16 +283,16 @@ fn read(place: Place, text: &str) -> Edn {
 }
 
 fn spell_key(key: &Edn) -> String {
-    spell(Place::Field, key).unwrap_or_else(|| format!("~#{key}"))
+    spell(StringRole::Field, key).unwrap_or_else(|| format!("~#{key}"))
 }
 
 fn name_to_json(name: &Edn) -> Json {
-    spell(Place::Name, name).map_or_else(|| to_json(name), Json::from)
+    spell(StringRole::Name, name).map_or_else(|| to_json(name), Json::from)
 }
 
 fn name_to_edn(name: &Json) -> Edn {
     match name {
-        Json::String(text) => read(Place::Name, text),
+        Json::String(text) => read(StringRole::Name, text),
         other => to_edn(other),
     }
 }
@@ -327,7 +331,7 @@ fn large(word: &str) -> Option<u64> {
 }
 
 fn to_json(form: &Edn) -> Json {
-    if let Some(text) = spell(Place::Value, form) {
+    if let Some(text) = spell(StringRole::Value, form) {
         return Json::String(text);
     }
     match form {
@@ -370,11 +374,12 @@ fn to_edn(json: &Json) -> Edn {
             (None, Some(large)) => Edn::Word(format!("{large}N")),
             (None, None) => number.as_f64().map_or(Edn::Nil, Edn::Float),
         },
-        Json::String(text) => read(Place::Value, text),
+        Json::String(text) => read(StringRole::Value, text),
         Json::Array(items) => Edn::Vector(items.iter().map(to_edn).collect()),
         Json::Object(entries) => {
             let entries = entries.iter();
-            let pair = |(key, value): (&String, &Json)| (read(Place::Field, key), to_edn(value));
+            let pair =
+                |(key, value): (&String, &Json)| (read(StringRole::Field, key), to_edn(value));
             Edn::Map(entries.map(pair).collect())
         }
     }

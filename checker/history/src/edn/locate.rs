@@ -7,7 +7,7 @@ use crate::read::scan::{Scan, Scanner};
 
 /// One step into an event.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Step {
+pub(crate) enum PathSegment {
     /// To a member of an object.
     Member(String),
     /// To an item of a list.
@@ -15,14 +15,14 @@ pub(crate) enum Step {
 }
 
 /// The way to what stands at a byte of an event.
-pub(crate) fn way_to(event: &[u8], at: usize) -> Vec<Step> {
+pub(crate) fn way_to(event: &[u8], at: usize) -> Vec<PathSegment> {
     let mut way = Vec::new();
     // As far as it is well formed.
     let _ = walk(&mut Scanner::new(event), at, &mut way);
     way
 }
 
-fn walk(scanner: &mut Scanner, at: usize, way: &mut Vec<Step>) -> Scan<()> {
+fn walk(scanner: &mut Scanner, at: usize, way: &mut Vec<PathSegment>) -> Scan<()> {
     let object = match scanner.peek() {
         Some(b'{') => true,
         Some(b'[') => false,
@@ -35,9 +35,9 @@ fn walk(scanner: &mut Scanner, at: usize, way: &mut Vec<Step>) -> Scan<()> {
             true => {
                 let name = scanner.text()?.into_owned();
                 scanner.expect(b':', "`:`")?;
-                Step::Member(name)
+                PathSegment::Member(name)
             }
-            false => Step::Item(item),
+            false => PathSegment::Item(item),
         };
         let mut inside = scanner.clone();
         if scanner.at() > at {
@@ -55,7 +55,7 @@ fn walk(scanner: &mut Scanner, at: usize, way: &mut Vec<Step>) -> Scan<()> {
 }
 
 /// Where in the text of a form that way ends, as far as the form goes along with it.
-pub(crate) fn place(text: &[u8], way: &[Step]) -> usize {
+pub(crate) fn place(text: &[u8], way: &[PathSegment]) -> usize {
     let mut at = 0;
     let mut left = way.iter();
     loop {
@@ -80,15 +80,15 @@ pub(crate) fn place(text: &[u8], way: &[Step]) -> usize {
 }
 
 /// Where the item, or the member's value, begins behind an opening bracket.
-fn within(text: &[u8], step: &Step) -> Option<usize> {
+fn within(text: &[u8], step: &PathSegment) -> Option<usize> {
     let mut parser = Parser::new(text);
     match step {
-        Step::Item(item) => {
+        PathSegment::Item(item) => {
             for _ in 0..*item {
                 parser.form().ok()?;
             }
         }
-        Step::Member(name) => {
+        PathSegment::Member(name) => {
             let named = |key: &Edn| match key {
                 Edn::Keyword(word) | Edn::Text(word) | Edn::Word(word) => word == name,
                 other => other.to_string() == *name,

@@ -5,31 +5,8 @@ use serde_json::Value as Json;
 use super::micro_op::key;
 use super::scan::{Scan, Scanner, Within};
 use crate::KeyId;
-use crate::batch::Batch;
-use crate::events::{AuditRecord, Step};
-
-/// One key's part of a `list-offsets` value.
-#[derive(Debug)]
-pub struct SampleValue {
-    pub key: KeyId,
-    pub log_start: Option<i64>,
-    pub last_stable: Option<i64>,
-    pub high_watermark: Option<i64>,
-    pub leader: Option<i64>,
-    pub epoch: Option<i64>,
-    pub asked: Option<i64>,
-}
-
-/// One key's part of an `audit` value.
-#[derive(Debug)]
-pub struct AuditValue {
-    pub key: KeyId,
-    pub broker: i64,
-    pub high_watermark: Option<i64>,
-    pub log_start: Option<i64>,
-    pub log_end: Option<i64>,
-    pub records: Vec<AuditRecord>,
-}
+use crate::batch::{AuditValue, Batch, SampleValue};
+use crate::events::{AuditRecord, FaultStage};
 
 /// One member of an object whose names are keys.
 fn by_key(
@@ -224,14 +201,14 @@ fn audit_record(batch: &mut Batch, scanner: &mut Scanner) -> Scan<AuditRecord> {
 
 /// What a nemesis operation says of itself: fault, instance, step. Operations of other nemeses
 /// (imported histories) have none of it.
-pub(super) fn nemesis_step(value: &Json) -> Option<(String, String, Step)> {
+pub(super) fn nemesis_step(value: &Json) -> Option<(String, String, FaultStage)> {
     let step = match value.get("step")?.as_str()? {
-        "asked" => Step::Asked,
-        "effective" => Step::Effective,
-        "healed" => Step::Healed,
-        "verified" => Step::Verified,
-        "skipped" => Step::Skipped,
-        _ => Step::Other,
+        "asked" => FaultStage::Asked,
+        "effective" => FaultStage::Effective,
+        "healed" => FaultStage::Healed,
+        "verified" => FaultStage::Verified,
+        "skipped" => FaultStage::Skipped,
+        _ => FaultStage::Other,
     };
     let text = |name: &str| match value.get(name) {
         Some(Json::String(text)) => text.clone(),

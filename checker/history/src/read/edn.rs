@@ -17,7 +17,7 @@ use super::{FIRST_BYTES, event, unreadable};
 use crate::History;
 use crate::batch::Batch;
 use crate::build::Builder;
-use crate::edn::locate::{Step, place, way_to};
+use crate::edn::locate::{PathSegment, place, way_to};
 use crate::edn::{Edn, json};
 
 /// Reads a history in EDN; `name` is what errors call it.
@@ -57,7 +57,7 @@ pub(super) fn read_beside(
 }
 
 /// Where an operation stands.
-pub(super) struct Place<'a> {
+pub(super) struct FormLocation<'a> {
     /// From where it begins on, or from its value on.
     text: &'a [u8],
     line: u64,
@@ -67,7 +67,7 @@ pub(super) struct Place<'a> {
     file: &'a str,
 }
 
-impl Place<'_> {
+impl FormLocation<'_> {
     /// The operation as an event, one line of JSON.
     pub fn event(&self, op: &Edn) -> Result<String, CheckError> {
         let event = json::event(op).map(|event| event.to_string());
@@ -80,7 +80,7 @@ impl Place<'_> {
     /// What is wrong with its event is wrong with the part of it that the event was made of.
     fn malformed(&self, event: &str, fault: Fault) -> CheckError {
         let way = way_to(event.as_bytes(), fault.at);
-        let value = Step::Member("value".to_owned());
+        let value = PathSegment::Member("value".to_owned());
         let way = match (self.at_value, way.split_first()) {
             (true, Some((first, rest))) if *first == value => rest,
             (true, _) => &[],
@@ -144,7 +144,7 @@ pub(super) fn each_op<R: Read>(
     mut reader: R,
     name: &str,
     mut beside: Option<&mut Beside>,
-    mut take: impl FnMut(&Edn, &Place) -> Result<(), CheckError>,
+    mut take: impl FnMut(&Edn, &FormLocation) -> Result<(), CheckError>,
 ) -> Result<bool, CheckError> {
     let mut first = Vec::new();
     let read = reader.by_ref().take(FIRST_BYTES).read_to_end(&mut first);
@@ -161,7 +161,7 @@ pub(super) fn each_op<R: Read>(
             beside.correct(number, &mut form.edn);
         }
         number += 1;
-        let place = Place {
+        let place = FormLocation {
             text: ops.text(&form),
             line: form.line,
             column: form.column,

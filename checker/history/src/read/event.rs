@@ -449,7 +449,7 @@ fn control_payload(
 ) -> Scan<Payload> {
     match function {
         Function::Nemesis => Ok(match control::nemesis_step(json) {
-            Some((fault, id, step)) => Payload::Step {
+            Some((fault, id, step)) => Payload::Nemesis {
                 fault,
                 id,
                 step,
@@ -468,14 +468,32 @@ fn control_payload(
                 .fault("an object of settings")
                 .within("value"),
         },
-        _ if kind == EventType::Invoke => Ok(Payload::None),
-        _ => match control::group_offsets(batch, json) {
-            Some((group, offsets)) => Ok(Payload::Offsets { group, offsets }),
-            None if kind != EventType::Ok => Ok(Payload::None),
-            None => scanner
-                .moved_to(0)
-                .fault("{\"group\": g, \"offsets\": {key: offset}}")
-                .within("value"),
-        },
+        Function::Send
+        | Function::Poll
+        | Function::Txn
+        | Function::Assign
+        | Function::Subscribe
+        | Function::ChangeTopic
+        | Function::InspectTopic
+        | Function::Drain
+        | Function::Audit
+        | Function::ListOffsets
+        | Function::Crash
+        | Function::Other => {
+            unreachable!("`value` reads no tree of these, and `finish` takes that of a topic")
+        }
+        Function::CommitOffsets | Function::FetchOffsets if kind == EventType::Invoke => {
+            Ok(Payload::None)
+        }
+        Function::CommitOffsets | Function::FetchOffsets => {
+            match control::group_offsets(batch, json) {
+                Some((group, offsets)) => Ok(Payload::Offsets { group, offsets }),
+                None if kind != EventType::Ok => Ok(Payload::None),
+                None => scanner
+                    .moved_to(0)
+                    .fault("{\"group\": g, \"offsets\": {key: offset}}")
+                    .within("value"),
+            }
+        }
     }
 }

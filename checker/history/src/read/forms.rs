@@ -54,7 +54,7 @@ enum State {
 }
 
 /// What stands next in the text, and where it ends.
-enum Step {
+enum Next {
     Form(Edn, usize),
     Bracket(State),
     End,
@@ -95,7 +95,7 @@ impl<'n, R: Read> Forms<'n, R> {
                 continue;
             }
             match step {
-                Ok(Step::Form(edn, start)) => {
+                Ok(Next::Form(edn, start)) => {
                     let start = self.at + start;
                     self.count_to(start);
                     self.at += end;
@@ -109,11 +109,11 @@ impl<'n, R: Read> Forms<'n, R> {
                         start,
                     }));
                 }
-                Ok(Step::Bracket(state)) => {
+                Ok(Next::Bracket(state)) => {
                     self.at += end;
                     self.state = state;
                 }
-                Ok(Step::End) => {
+                Ok(Next::End) => {
                     self.at += end;
                     return Ok(None);
                 }
@@ -217,18 +217,18 @@ impl<'n, R: Read> Forms<'n, R> {
     }
 }
 
-fn step(parser: &mut Parser, state: State) -> Result<Step, Fault> {
+fn step(parser: &mut Parser, state: State) -> Result<Next, Fault> {
     match (parser.peek()?, state) {
-        (None, _) => Ok(Step::End),
-        (Some(b'['), State::Begun) => parser.eat(b'[').map(|_| Step::Bracket(State::Vector)),
-        (Some(b']'), State::Vector) => parser.eat(b']').map(|_| Step::Bracket(State::Closed)),
+        (None, _) => Ok(Next::End),
+        (Some(b'['), State::Begun) => parser.eat(b'[').map(|_| Next::Bracket(State::Vector)),
+        (Some(b']'), State::Vector) => parser.eat(b']').map(|_| Next::Bracket(State::Closed)),
         (Some(_), State::Closed) => Err(Fault {
             at: parser.at(),
             expected: "the end of the file: one vector of operations",
         }),
         (Some(_), _) => {
             let start = parser.at();
-            parser.form().map(|edn| Step::Form(edn, start))
+            parser.form().map(|edn| Next::Form(edn, start))
         }
     }
 }

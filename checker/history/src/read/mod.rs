@@ -4,6 +4,11 @@
 //! are parsed on all cores. A last line that was cut off
 //! in the middle (the run was killed) is left out, and [`History::truncated`] says so; any other
 //! line that is not what history.md says is an error with its place.
+//!
+//! Reading is about a third of a check. A file is cut into `pieces` of a megabyte of whole lines,
+//! which `workers` parse. Compact JSON takes a short way (`plain`): digits eight at a time, keys
+//! met before by one comparison, lists by what was read of them before (`repeats`). Anything else
+//! takes the general way (`scan`), with the same result. Distinct errors are parsed once.
 
 mod beside;
 mod control;
@@ -39,11 +44,6 @@ use scan::{Fault, Scanner};
 
 pub use edn::read_edn;
 pub use translate::{copy, edn_file_to_jsonl, edn_to_jsonl, jsonl_to_edn};
-
-pub(crate) use control::{AuditValue, SampleValue};
-pub(crate) use order::ORDINARY;
-pub(crate) use plain::ShortText;
-pub(crate) use repeats::Told;
 
 /// Name of a history in a run's folder.
 pub const HISTORY_FILE: &str = "history.jsonl";
@@ -257,7 +257,7 @@ pub fn read_line(batch: &mut Batch, line: &[u8], number: u64) -> Result<(), Chec
     }
     event::event(batch, Scanner::new(content)).map_err(|fault| {
         batch.clear();
-        let place = Place {
+        let place = LineLocation {
             file: "the run",
             line: number,
         };
@@ -285,7 +285,7 @@ impl<'a> Assembly<'a> {
 
     /// Takes the next piece; `false` if nothing after it counts.
     fn take(&mut self, piece: &mut Piece) -> bool {
-        let place = |line: u64| Place {
+        let place = |line: u64| LineLocation {
             file: self.name,
             line,
         };
@@ -324,12 +324,12 @@ impl<'a> Assembly<'a> {
     }
 }
 
-struct Place<'a> {
+struct LineLocation<'a> {
     file: &'a str,
     line: u64,
 }
 
-impl Place<'_> {
+impl LineLocation<'_> {
     fn too_large(&self, what: &'static str, limit: u64) -> CheckError {
         CheckError::TooLarge {
             file: self.file.to_owned(),

@@ -14,11 +14,8 @@ use rustc_hash::FxHashMap;
 
 use super::scan::Scanner;
 use super::{Format, Source, edn_file_to_jsonl, event, joined, read_from, unreadable};
-use crate::batch::{Batch, Head};
+use crate::batch::{Batch, CLOCK_JITTER, Head};
 use crate::{History, KeyId, Op, Process, ProcessId, RunKind, Value};
-
-/// Nanoseconds by which times may go back.
-pub(crate) const ORDINARY: i64 = 1_000_000;
 
 /// Bytes of events that are put in order, at most: they must be in memory all at once.
 const BYTES_MAX: u64 = 2 << 30;
@@ -132,7 +129,7 @@ fn order(heads: &[Head]) -> Option<Vec<usize>> {
         let mut highest = i64::MIN;
         order.iter().all(|&at| {
             highest = highest.max(times[at]);
-            times[at] > highest - ORDINARY
+            times[at] > highest - CLOCK_JITTER
         })
     };
     let as_it_stands: Vec<usize> = (0..heads.len()).collect();
@@ -214,7 +211,7 @@ mod tests {
 
     #[test]
     fn time_decides_and_else_the_index() {
-        let ms = |ms: i64| Some(ms * ORDINARY);
+        let ms = |ms: i64| Some(ms * CLOCK_JITTER);
         // Ordinary, and without anything that tells.
         assert_eq!(
             order(&heads(&[(None, Some(900_000)), (None, Some(5))])),

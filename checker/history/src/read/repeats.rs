@@ -9,29 +9,18 @@
 use memchr::{memchr_iter, memrchr};
 
 use super::scan::Scanner;
-use crate::batch::Batch;
+use crate::batch::{Batch, RecentList};
 use crate::{KeyId, Record};
-
-/// The longest list of one key that was read lately.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Told {
-    /// Where its text begins in the piece, behind the bracket.
-    text: usize,
-    /// How long that is, without the closing bracket; 0 where nothing was read yet.
-    length: usize,
-    /// Where its records begin in the batch.
-    records: usize,
-}
 
 /// Takes the integers of a list up to and with its closing bracket (`true`), or up to the first
 /// element that looks different.
 pub(super) fn elements(batch: &mut Batch, scanner: &mut Scanner, key: KeyId) -> bool {
     let (start, text) = (batch.records.len(), scanner.place());
-    if let Some(told) = batch.told(key).filter(|told| told.length > 0) {
-        let same = same_elements(scanner.piece(), told, text);
+    if let Some(recent) = batch.recent_list(key).filter(|recent| recent.length > 0) {
+        let same = same_elements(scanner.piece(), recent, text);
         if same > 0 {
             let elements = memchr_iter(b',', &scanner.piece()[text..text + same]).count() + 1;
-            let known = told.records..told.records + elements;
+            let known = recent.records..recent.records + elements;
             batch.records.extend_from_within(known);
             scanner.pass(same);
             if scanner.eat_exact(b"]") {
@@ -48,22 +37,22 @@ pub(super) fn elements(batch: &mut Batch, scanner: &mut Scanner, key: KeyId) -> 
         });
     });
     if done {
-        let told = Told {
+        let recent = RecentList {
             text,
             length: scanner.place() - 1 - text,
             records: start,
         };
-        batch.tell(key, told);
+        batch.remember_list(key, recent);
     }
     done
 }
 
 /// How many bytes of whole elements a list has in common with what was told; behind them stands a
 /// comma, or the closing bracket.
-fn same_elements(piece: &[u8], told: Told, text: usize) -> usize {
-    let same = same(piece, told.text, text, told.length);
+fn same_elements(piece: &[u8], recent: RecentList, text: usize) -> usize {
+    let same = same(piece, recent.text, text, recent.length);
     let ends = |at: usize| matches!(piece.get(at), Some(b',' | b']'));
-    match ends(told.text + same) && ends(text + same) {
+    match ends(recent.text + same) && ends(text + same) {
         true => same,
         false => memrchr(b',', &piece[text..text + same]).unwrap_or(0),
     }

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::*;
 use crate::compression::Output;
-use crate::{Function, Outcome, Process, RunKind, Step, Value};
+use crate::{FaultStage, Function, Outcome, Process, RunKind, Value};
 
 fn read(text: &str) -> Result<History, CheckError> {
     read_from(Cursor::new(text), "test.jsonl")
@@ -131,7 +131,10 @@ fn control_operations_land_in_their_tables() {
     let [step] = &history.nemesis[..] else {
         panic!("one step: {:?}", history.nemesis)
     };
-    assert_eq!((step.fault.as_str(), step.step), ("kill", Step::Effective));
+    assert_eq!(
+        (step.fault.as_str(), step.step),
+        ("kill", FaultStage::Effective)
+    );
     assert_eq!(step.targets[0]["role"], json!("leader"));
     assert_eq!(
         history.audits[0].records[1].value,

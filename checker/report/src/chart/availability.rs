@@ -1,7 +1,7 @@
 //! Gaps: when somebody waited for an acknowledgement and none came, by partition.
 
 use checker_base::text::{clip, duration, plural};
-use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Shape, Words, font};
+use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Shape, Words};
 use checker_history::KeyId;
 
 use super::{Chart, Head, Key, Picture, Sample, Timeline, span};
@@ -45,17 +45,8 @@ pub fn availability(time: Timeline<'_>, names: &Names<'_>, available: &Availabil
     }
     for (at, key) in rows.iter().enumerate() {
         let top = chart.plot().y + at as f64 * ROW;
-        let name = font::fit(
-            names.short(*key),
-            Words::SMALL.size,
-            false,
-            super::LEFT - 14.0,
-        );
-        let words = Words::SMALL.anchored(Anchor::End);
         let middle = top + ROW / 2.0;
-        chart
-            .scene
-            .words((super::LEFT - 7.0, middle + 3.5), name, words);
+        chart.name_row(names.short(*key), middle);
         if let Some((first, last)) = available.span(*key) {
             chart.scene.timed(Shape::Path {
                 parts: vec![vec![(chart.x(first), middle), (chart.x(last), middle)]],

@@ -1,7 +1,7 @@
 //! Who led which partition when: one row per partition, one block per leader epoch.
 
 use checker_base::text::{clip, plural};
-use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Shape, Words, font};
+use checker_draw::{Dash, Fill, Frame, Ink, Shape, Words};
 use checker_history::KeyId;
 
 use super::{Chart, Head, Key, Picture, Sample, Timeline, span};
@@ -42,16 +42,7 @@ pub fn leaders(time: Timeline<'_>, names: &Names<'_>, leaders: &Leaders) -> Pict
     }
     for (at, key) in rows.iter().enumerate() {
         let top = chart.plot().y + at as f64 * ROW;
-        let name = font::fit(
-            names.short(*key),
-            Words::SMALL.size,
-            false,
-            super::LEFT - 14.0,
-        );
-        let words = Words::SMALL.anchored(Anchor::End);
-        chart
-            .scene
-            .words((super::LEFT - 7.0, top + ROW / 2.0 + 3.5), name, words);
+        chart.name_row(names.short(*key), top + ROW / 2.0);
         let mut drawn_to = f64::MIN;
         for reign in &leaders.keys[key.at()] {
             // Blocks that would be slivers on slivers are left out: one stands for all of them.

@@ -212,6 +212,13 @@ impl<'a> Chart<'a> {
         }
     }
 
+    /// Writes the name of a row to the left of the plot.
+    fn name_row(&mut self, name: &str, middle: f64) {
+        let name = font::fit(name, Words::SMALL.size, false, LEFT - 14.0);
+        let words = Words::SMALL.anchored(Anchor::End);
+        self.scene.words((LEFT - 7.0, middle + 3.5), name, words);
+    }
+
     /// Words in the middle of an empty plot.
     pub fn empty(&mut self, why: &str) {
         let plot = self.plot();

@@ -116,7 +116,7 @@ pub fn availability(history: &History, bins: &Bins, floor: i64) -> Availability 
             events[key.at()].push((op.invoked.time, Event::Invoked));
             let event = match op.outcome {
                 Outcome::Ok => Event::Served,
-                _ => Event::GivenUp,
+                Outcome::Fail | Outcome::Info | Outcome::Open => Event::GivenUp,
             };
             events[key.at()].push((ended(op, bins.end), event));
         }

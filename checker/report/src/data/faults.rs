@@ -1,11 +1,12 @@
 //! Faults as bands over time: asked for, effective, healing.
 
+use checker_base::text::in_words;
 use checker_draw::ink::FaultInk;
-use checker_history::{History, Step};
+use checker_history::{FaultStage, History};
 use checker_verdict::Verdict;
 use serde_json::Value as Json;
 
-pub use checker_base::text::{message_value, people};
+pub use checker_base::text::{in_words as people, message_value};
 
 /// One fault of the run.
 #[derive(Clone, Debug, Default)]
@@ -130,22 +131,22 @@ pub fn faults(history: Option<&History>, verdict: Option<&Verdict>) -> Vec<Fault
 fn learn(fault: &mut Fault, step: &checker_history::NemesisStep) {
     let time = Some(step.at.time).filter(|time| *time >= 0);
     let slot = match step.step {
-        Step::Asked => &mut fault.asked,
-        Step::Effective => &mut fault.effective,
-        Step::Healed => &mut fault.healed,
-        Step::Verified => &mut fault.verified,
-        Step::Skipped => {
+        FaultStage::Asked => &mut fault.asked,
+        FaultStage::Effective => &mut fault.effective,
+        FaultStage::Healed => &mut fault.healed,
+        FaultStage::Verified => &mut fault.verified,
+        FaultStage::Skipped => {
             fault.skipped = true;
             return;
         }
-        Step::Other => {
-            let why = step.value.get("step").map(people);
+        FaultStage::Other => {
+            let why = step.value.get("step").map(in_words);
             fault.trouble = why.or(fault.trouble.take());
             return;
         }
     };
     if step.failed {
-        let why = step.error.as_ref().map_or_else(String::new, people);
+        let why = step.error.as_ref().map_or_else(String::new, in_words);
         fault.trouble = Some(format!("{:?} failed: {why}", step.step).to_lowercase());
     } else if slot.is_none() {
         *slot = time;
@@ -163,13 +164,13 @@ fn learn(fault: &mut Fault, step: &checker_history::NemesisStep) {
 
 /// `leader of batch-3`: what the fault was aimed at, before anybody knew who that is.
 fn role(value: &Json) -> Option<String> {
-    let role = people(value.get("role")?);
+    let role = in_words(value.get("role")?);
     let partition = value
         .get("partition")
         .filter(|partition| !partition.is_null());
     Some(match partition {
         Some(partition) if !role.contains(' ') => {
-            let partition = people(partition);
+            let partition = in_words(partition);
             format!("{role} of {partition}")
         }
         _ => role,
@@ -188,6 +189,6 @@ fn nodes(targets: &Json) -> String {
                 .map(|(name, value)| format!("{name} {}", nodes(value)));
             all.collect::<Vec<_>>().join(", ")
         }
-        other => people(other),
+        other => in_words(other),
     }
 }

@@ -82,11 +82,13 @@ impl<'a> Lookup<'a> {
             invoked: moment(op.invoked.time),
             took: match op.outcome {
                 Outcome::Open => "—".to_owned(),
-                _ => duration(ended(op, self.end) - op.invoked.time.max(0)),
+                Outcome::Ok | Outcome::Fail | Outcome::Info => {
+                    duration(ended(op, self.end) - op.invoked.time.max(0))
+                }
             },
             did: self.did(op),
             error: error.map_or_else(String::new, |error| {
-                clip(&checker_base::text::people(error), 300)
+                clip(&checker_base::text::in_words(error), 300)
             }),
         })
     }

@@ -87,7 +87,9 @@ pub fn end_of(history: &History) -> i64 {
 pub fn ended(op: &Op, end: i64) -> i64 {
     match op.outcome {
         Outcome::Open => end,
-        _ => op.completed.time.max(op.invoked.time).max(0),
+        Outcome::Ok | Outcome::Fail | Outcome::Info => {
+            op.completed.time.max(op.invoked.time).max(0)
+        }
     }
 }
 

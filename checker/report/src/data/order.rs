@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use checker_base::text::{clip, people};
+use checker_base::text::{clip, in_words};
 use checker_history::{History, KeyId, Outcome, Process, RunKind, Value};
 
 use super::ended;
@@ -20,12 +20,15 @@ pub const PLACES: usize = 256;
 
 /// A place of interest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Place {
+pub struct KeyOffset {
     /// The key.
     pub key: KeyId,
     /// The offset.
     pub offset: i64,
 }
+
+#[doc(hidden)]
+pub use KeyOffset as Place;
 
 /// What one witness has at one offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,7 +85,7 @@ impl Seen {
         self.high = Some(self.high.map_or(offset, |high| high.max(offset)));
     }
 
-    fn add(&mut self, offset: i64, value: Value, place: &Place) {
+    fn add(&mut self, offset: i64, value: Value, place: &KeyOffset) {
         self.look(offset);
         if (offset - place.offset).abs() <= AROUND {
             let values = self.values.entry(offset).or_default();
@@ -97,8 +100,8 @@ type Rows = BTreeMap<Who, Seen>;
 
 /// Looks at all places in one pass over the history.
 #[must_use]
-pub fn orders(history: &History, places: &[Place], end: i64) -> BTreeMap<Place, Order> {
-    let mut by_key: BTreeMap<KeyId, Vec<(Place, Rows)>> = BTreeMap::new();
+pub fn orders(history: &History, places: &[KeyOffset], end: i64) -> BTreeMap<KeyOffset, Order> {
+    let mut by_key: BTreeMap<KeyId, Vec<(KeyOffset, Rows)>> = BTreeMap::new();
     for place in places.iter().take(PLACES) {
         let of_key = by_key.entry(place.key).or_default();
         if !of_key.iter().any(|(known, _)| known == place) {
@@ -124,7 +127,7 @@ pub fn orders(history: &History, places: &[Place], end: i64) -> BTreeMap<Place, 
         .collect()
 }
 
-fn clients(history: &History, by_key: &mut BTreeMap<KeyId, Vec<(Place, Rows)>>, end: i64) {
+fn clients(history: &History, by_key: &mut BTreeMap<KeyId, Vec<(KeyOffset, Rows)>>, end: i64) {
     for op in history.ops().iter().filter(|op| op.function.is_data()) {
         for run in history.runs(op) {
             let Some(places) = by_key.get_mut(&run.key) else {
@@ -136,7 +139,11 @@ fn clients(history: &History, by_key: &mut BTreeMap<KeyId, Vec<(Place, Rows)>>, 
                     let time = ended(op, end);
                     reader(history, history.process(op.process), time)
                 }
-                _ => continue,
+                RunKind::Poll
+                | RunKind::Assign
+                | RunKind::Append
+                | RunKind::Read
+                | RunKind::ReadUnknown => continue,
             };
             for (place, rows) in places {
                 let near = |offset: i64| (offset - place.offset).abs() <= 4 * AROUND;
@@ -169,7 +176,7 @@ fn reader(history: &History, who: Process, time: i64) -> Who {
     Who::Reader(phase.map_or(-1, |phase| phase.at.time), name)
 }
 
-fn order(history: &History, place: Place, rows: Rows) -> Order {
+fn order(history: &History, place: KeyOffset, rows: Rows) -> Order {
     let from = (place.offset - AROUND).max(0);
     let offsets: Vec<i64> = (from..=place.offset + AROUND).collect();
     let expected = expected(&rows, &offsets);
@@ -208,7 +215,7 @@ fn expected(rows: &Rows, offsets: &[i64]) -> Vec<Option<Value>> {
 }
 
 fn cell(history: &History, seen: &Seen, offset: i64, expected: Option<Value>) -> Cell {
-    let word = |value: &Value| clip(&people(&history.values().json(*value)), 14);
+    let word = |value: &Value| clip(&in_words(&history.values().json(*value)), 14);
     match seen.values.get(&offset).map(Vec::as_slice) {
         Some([one]) if Some(*one) == expected => Cell::Message(word(one)),
         Some(several) => {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use checker_base::text::{clip, count, duration, millis, moment, people};
+use checker_base::text::{clip, count, duration, in_words, millis, moment};
 use checker_history::{History, Op};
 use serde::Serialize;
 
@@ -58,7 +58,7 @@ pub fn settings(both: &[Facts<'_>; 2]) -> Vec<Row> {
                 .into_iter()
                 .flatten()
                 .filter(|(_, value)| !value.is_null());
-            all.extend(fields.map(|(name, value)| (format!("{prefix}{name}"), people(value))));
+            all.extend(fields.map(|(name, value)| (format!("{prefix}{name}"), in_words(value))));
         }
         all
     });

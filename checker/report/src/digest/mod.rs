@@ -4,7 +4,7 @@
 mod figures;
 mod findings;
 
-use checker_base::text::{clip, people};
+use checker_base::text::{clip, in_words};
 use checker_history::History;
 use checker_verdict::{Conclusion, Verdict};
 use serde::{Deserialize, Serialize};
@@ -110,7 +110,7 @@ impl Digest {
 
 /// The settings that tell most runs apart: `partition,kill on docker, seeded bug hw-is-leo`.
 fn title<'a>(setting: impl Fn(&str) -> &'a Json) -> String {
-    let text = |name: &str| clip(&people(setting(name)), 100);
+    let text = |name: &str| clip(&in_words(setting(name)), 100);
     let mut title = match text("nemesis").as_str() {
         "" => "a run".to_owned(),
         "none" => "no faults".to_owned(),
@@ -149,8 +149,8 @@ fn started(name: &str, run: &Json) -> Option<String> {
 pub(super) fn command(name: &str, run: &Json) -> String {
     let places = ["replay", "command", "replay-command"];
     let written = match places.iter().find_map(|place| run.get(place)) {
-        Some(Json::Array(words)) => words.iter().map(people).collect::<Vec<_>>().join(" "),
-        Some(other) => people(other),
+        Some(Json::Array(words)) => words.iter().map(in_words).collect::<Vec<_>>().join(" "),
+        Some(other) => in_words(other),
         None => String::new(),
     };
     match written.is_empty() {

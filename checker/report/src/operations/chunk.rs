@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 use std::io::Write as _;
 
-use checker_base::text::{clip, message_value, people, visible};
+use checker_base::text::{clip, in_words, message_value, visible};
 use checker_history::{History, Op, OpId, Outcome, Run, RunKind, Value};
 use flate2::Compression;
 use flate2::write::ZlibEncoder;
@@ -45,7 +45,7 @@ pub type Span = Option<(i64, i64)>;
 #[serde(untagged)]
 enum Cell {
     /// What is added to the number before it in its lane.
-    Step(i64),
+    FaultStage(i64),
     /// Anything else, as it is shown.
     Text(String),
 }
@@ -53,7 +53,7 @@ enum Cell {
 /// A column of numbers that rise slowly within each lane, so that their steps compress well.
 #[derive(Default, Serialize)]
 #[serde(transparent)]
-struct Steps {
+struct Deltas {
     cells: Vec<Cell>,
     #[serde(skip)]
     last: Vec<i64>,
@@ -61,7 +61,7 @@ struct Steps {
     span: Span,
 }
 
-impl Steps {
+impl Deltas {
     fn push(&mut self, lane: usize, number: i64) {
         let (least, most) = self.span.unwrap_or((number, number));
         self.span = Some((least.min(number), most.max(number)));
@@ -71,7 +71,7 @@ impl Steps {
         if self.last.len() <= lane {
             self.last.resize(lane + 1, 0);
         }
-        self.cells.push(Cell::Step(number - self.last[lane]));
+        self.cells.push(Cell::FaultStage(number - self.last[lane]));
         self.last[lane] = number;
     }
 }
@@ -81,8 +81,8 @@ impl Steps {
 struct Columns<'a> {
     words: Vec<String>,
     // One entry for each operation.
-    index: Steps,
-    invoked: Steps,
+    index: Deltas,
+    invoked: Deltas,
     took: Vec<i64>,
     who: Vec<usize>,
     what: Vec<usize>,
@@ -94,8 +94,8 @@ struct Columns<'a> {
     key: Vec<usize>,
     messages: Vec<usize>,
     // One for each message; its lane is its key.
-    offset: Steps,
-    value: Steps,
+    offset: Deltas,
+    value: Deltas,
     #[serde(skip)]
     known: FxHashMap<Cow<'a, str>, usize>,
     #[serde(skip)]
@@ -118,7 +118,7 @@ impl<'a> Columns<'a> {
             lookup::process(history.process(op.process)).into(),
             named.unwrap_or(op.function.name()).into(),
             outcome(op.outcome).into(),
-            error.map(people).unwrap_or_default().into(),
+            error.map(in_words).unwrap_or_default().into(),
         ];
         let [who, what, outcome, error] = words.map(|word| self.word(word));
         let invoked = op.invoked.time.max(0) / 1_000;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use checker_analysis::Kind;
 use checker_analysis::definition::Tag;
-use checker_base::text::{clip, count, duration, people, plural};
+use checker_base::text::{clip, count, duration, in_words, plural};
 use serde_json::Value as Json;
 
 use crate::data::names::{self, Names};
@@ -240,7 +240,7 @@ pub fn missing(facts: &Facts<'_>) -> (u64, bool) {
         let total = witness::total(verdict, name, details);
         complete &= total == listed.len() as u64;
         most = most.max(total);
-        let word = |one: &Json, field: &str| one.get(field).map_or_else(String::new, people);
+        let word = |one: &Json, field: &str| one.get(field).map_or_else(String::new, in_words);
         seen.extend(
             listed
                 .iter()
@@ -260,7 +260,7 @@ fn settings(facts: &Facts<'_>) -> Vec<(String, String)> {
         "runtime",
     ];
     let known = names.iter().filter_map(|name| {
-        let value = clip(&people(facts.setting(name)?), 60);
+        let value = clip(&in_words(facts.setting(name)?), 60);
         (!value.is_empty()).then(|| ((*name).to_owned(), value))
     });
     let mut settings: Vec<(String, String)> = known.collect();

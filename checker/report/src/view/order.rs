@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use checker_base::text::people;
+use checker_base::text::in_words;
 use serde_json::Value as Json;
 
-use crate::data::order::{Cell, Order, PLACES, Place, orders};
+use crate::data::order::{Cell, KeyOffset, Order, PLACES, orders};
 use crate::facts::Facts;
 use crate::witness;
 
@@ -40,7 +40,7 @@ pub struct OrderView {
 
 /// All tables of the page, by key and offset.
 pub struct Orders {
-    found: BTreeMap<Place, Order>,
+    found: BTreeMap<KeyOffset, Order>,
 }
 
 /// Witnesses of one type whose neighbourhood is shown.
@@ -86,19 +86,19 @@ impl Orders {
     #[must_use]
     pub fn of(&self, facts: &Facts<'_>, witness: &Json) -> OrderView {
         let order = place_of(facts, witness).and_then(|place| self.found.get(&place));
-        let key = witness.get("key").map_or_else(String::new, people);
+        let key = witness.get("key").map_or_else(String::new, in_words);
         order.map(|order| view(&key, order)).unwrap_or_default()
     }
 }
 
-fn place(facts: &Facts<'_>, key: &str, offset: Option<i64>) -> Option<Place> {
+fn place(facts: &Facts<'_>, key: &str, offset: Option<i64>) -> Option<KeyOffset> {
     let key = facts.keys().find(key)?;
     let offset = offset.filter(|offset| (0..1 << 60).contains(offset))?;
-    Some(Place { key, offset })
+    Some(KeyOffset { key, offset })
 }
 
-fn place_of(facts: &Facts<'_>, witness: &Json) -> Option<Place> {
-    let key = people(witness.get("key")?);
+fn place_of(facts: &Facts<'_>, witness: &Json) -> Option<KeyOffset> {
+    let key = in_words(witness.get("key")?);
     let single = witness.get("offset").and_then(Json::as_i64);
     let several = || witness.get("offsets")?.as_array()?.first()?.as_i64();
     place(facts, &key, single.or_else(several))

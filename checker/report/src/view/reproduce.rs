@@ -1,6 +1,6 @@
 //! How to get this run again: settings, versions, and the schedule as it was carried out.
 
-use checker_base::text::{moment, people, visible};
+use checker_base::text::{in_words, moment, visible};
 use serde_json::Value as Json;
 
 use crate::facts::{DRAWN, Facts};
@@ -96,7 +96,7 @@ fn row(fault: &crate::data::faults::Fault) -> ScheduleRow {
 /// Leaves of nested objects, with dotted names; lists in one line.
 fn flatten(prefix: &str, json: &Json, into: &mut Vec<(String, String)>) {
     let Json::Object(fields) = json else {
-        let text = people(json);
+        let text = in_words(json);
         let cut: String = text.chars().take(400).collect();
         let value = if cut.len() < text.len() {
             format!("{cut}…")

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use checker_base::text::{clip, count, moment, people};
+use checker_base::text::{clip, count, in_words, moment};
 use checker_draw::svg;
 use checker_verdict::{Evidence, Story, Whereabouts};
 
@@ -186,7 +186,7 @@ fn view(
     StoryView {
         title: format!(
             "Message {} of {}{offset}",
-            clip(&people(&story.value), 100),
+            clip(&in_words(&story.value), 100),
             clip(&story.key, 100)
         ),
         whereabouts: whereabouts(story.whereabouts),

@@ -14,7 +14,7 @@ mod watch;
 
 pub use watch::Alarm;
 
-use checker_analysis::profile::Bench;
+use checker_analysis::profile::AppliedProfile;
 use checker_base::{CheckError, Options};
 use checker_history::batch::Batch;
 use checker_history::build::Builder;
@@ -30,7 +30,7 @@ pub struct Session {
     builder: Builder,
     watch: Watch,
     /// The profile, once there is an operation to judge.
-    bench: Option<Bench>,
+    applied: Option<AppliedProfile>,
     keeps: bool,
     lines: u64,
     violation: Option<Alarm>,
@@ -55,7 +55,7 @@ impl Session {
             batch: Batch::default(),
             builder: Builder::default(),
             watch: Watch::new(window),
-            bench: None,
+            applied: None,
             keeps: window == usize::MAX,
             lines: 0,
             violation: None,
@@ -84,13 +84,13 @@ impl Session {
             return Ok(Vec::new());
         };
         let mut alarms = Vec::new();
-        if op.function.is_data() && self.bench.is_none() {
-            let bench = Bench::new(&self.builder.history, &self.options)?;
-            self.bench = Some(bench.while_it_runs());
+        if op.function.is_data() && self.applied.is_none() {
+            let applied = AppliedProfile::new(&self.builder.history, &self.options)?;
+            self.applied = Some(applied.while_it_runs());
         }
         self.watch.completed(&self.builder, &op, &mut alarms);
-        if let Some(bench) = &self.bench {
-            alarms.iter_mut().for_each(|alarm| alarm.judge(bench));
+        if let Some(applied) = &self.applied {
+            alarms.iter_mut().for_each(|alarm| alarm.judge(applied));
         }
         if self.violation.is_none() {
             self.violation = alarms.iter().find(|alarm| !alarm.allowed).cloned();

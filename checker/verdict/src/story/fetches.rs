@@ -113,6 +113,6 @@ fn note(ops: &mut Vec<OpId>, id: OpId, limit: usize) {
 fn reader(history: &History, op: &Op) -> String {
     match history.process(op.process) {
         Process::Client(number) => format!("process {number}"),
-        _ => "a client".to_owned(),
+        Process::Nemesis | Process::Sampler | Process::Unknown => "a client".to_owned(),
     }
 }

@@ -14,7 +14,7 @@ use crate::kind::Kind;
 use crate::list_append::models;
 
 /// A model and the part of the graph that has no cycle where it holds.
-struct Claim {
+struct Acyclic {
     kind: Kind,
     model: &'static str,
     rels: Rels,
@@ -22,8 +22,8 @@ struct Claim {
     jumps: bool,
 }
 
-const fn claim(kind: Kind, model: &'static str, rels: Rels) -> Claim {
-    Claim {
+const fn claim(kind: Kind, model: &'static str, rels: Rels) -> Acyclic {
+    Acyclic {
         kind,
         model,
         rels,
@@ -31,8 +31,8 @@ const fn claim(kind: Kind, model: &'static str, rels: Rels) -> Claim {
     }
 }
 
-const fn jumping(kind: Kind, model: &'static str, rels: Rels) -> Claim {
-    Claim {
+const fn jumping(kind: Kind, model: &'static str, rels: Rels) -> Acyclic {
+    Acyclic {
         jumps: true,
         ..claim(kind, model, rels)
     }
@@ -44,7 +44,7 @@ const ALL: Rels = DATA.and(Rels::RW);
 const PROCESS: Rels = Rels::PROCESS;
 const REALTIME: Rels = Rels::REALTIME;
 
-const CLAIMS: [Claim; 13] = [
+const CLAIMS: [Acyclic; 13] = [
     claim(Kind::ExistsPl1, "read-uncommitted", WW),
     claim(Kind::ExistsPl2, "read-committed", DATA),
     jumping(Kind::ExistsPlSi, "snapshot-isolation", DATA),
@@ -134,7 +134,7 @@ pub fn look(tangle: &Tangle) -> Known {
 /// A cycle of edges of the claim's relations, where an rw edge may follow each of them if it
 /// `jumps`. The graph is doubled: a node is there once for having been reached by such an edge, and
 /// once for having been reached by an rw edge, after which another is not allowed.
-fn cycle(tangle: &Tangle, claim: &Claim) -> Option<Vec<(u32, Rels)>> {
+fn cycle(tangle: &Tangle, claim: &Acyclic) -> Option<Vec<(u32, Rels)>> {
     let count = tangle.nodes.len() as u32;
     let mut builder = GraphBuilder::new(count * 2);
     for (from, row) in (0..).zip(&tangle.out) {
@@ -172,7 +172,7 @@ fn cycle(tangle: &Tangle, claim: &Claim) -> Option<Vec<(u32, Rels)>> {
 
 /// The steps of a cycle through `start`, told by where each node of the doubled graph was reached
 /// from.
-fn steps(tangle: &Tangle, claim: &Claim, came: &[u32], start: u32) -> Vec<(u32, Rels)> {
+fn steps(tangle: &Tangle, claim: &Acyclic, came: &[u32], start: u32) -> Vec<(u32, Rels)> {
     let count = tangle.nodes.len() as u32;
     let mut steps = Vec::new();
     let mut to = start;

@@ -54,7 +54,7 @@ impl Rules {
         };
         let legal = match class.turns {
             Turns::Multiple => class.rels.and(Rels::RW),
-            _ => class.rels,
+            Turns::None | Turns::Single | Turns::Nonadjacent => class.rels,
         };
         let start = State {
             wanted: (1 << class.required.len()) - 1,

@@ -20,7 +20,7 @@ struct Net {
 }
 
 /// A path's end, and the path that it extends.
-struct Step {
+struct PathNode {
     from: u32,
     node: u32,
     state: State,
@@ -86,7 +86,7 @@ impl Net {
         start: u32,
         budget: &mut usize,
     ) -> Result<Option<Vec<u32>>, Spent> {
-        let mut steps = vec![Step {
+        let mut steps = vec![PathNode {
             from: ROOT,
             node: start,
             state: rules.start,
@@ -122,19 +122,19 @@ impl Net {
     /// Every path that extends one of these by an edge.
     fn grow(
         &self,
-        steps: &mut Vec<Step>,
+        steps: &mut Vec<PathNode>,
         open: &[u32],
         rules: &Rules,
         budget: &mut usize,
     ) -> Result<Vec<u32>, Spent> {
         let mut shell = Vec::new();
         for &path in open {
-            let Step { from, node, state } = steps[path as usize];
+            let PathNode { from, node, state } = steps[path as usize];
             for &(to, rels) in &self.rows[node as usize] {
                 *budget = budget.checked_sub(1).ok_or(Spent)?;
                 rules.step(state, rels, from == ROOT, |state| {
                     shell.push(steps.len() as u32);
-                    steps.push(Step {
+                    steps.push(PathNode {
                         from: path,
                         node: to,
                         state,
@@ -161,7 +161,7 @@ fn arrange(tangle: &Tangle, row: &mut [(u32, Rels)]) {
 }
 
 /// The step at which a path was where it ends, if it was there before.
-fn looped(steps: &[Step], path: u32) -> Option<u32> {
+fn looped(steps: &[PathNode], path: u32) -> Option<u32> {
     let end = steps[path as usize].node;
     let mut at = steps[path as usize].from;
     while at != ROOT {
@@ -175,7 +175,7 @@ fn looped(steps: &[Step], path: u32) -> Option<u32> {
 }
 
 /// The nodes of a loop, from the step where it began up to the one before its end.
-fn nodes(steps: &[Step], path: u32, since: u32) -> Vec<u32> {
+fn nodes(steps: &[PathNode], path: u32, since: u32) -> Vec<u32> {
     let mut nodes = Vec::new();
     let mut at = path;
     while at != since {

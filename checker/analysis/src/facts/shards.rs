@@ -1,7 +1,7 @@
 //! Keys dealt out to threads: each of them walks the whole history and looks at its own keys only.
 //!
 //! What is derived of one key does not depend on others, so the result is the same however many
-//! hands there are.
+//! shards there are.
 
 use checker_base::parallel;
 use checker_history::{History, KeyId};
@@ -9,19 +9,19 @@ use checker_history::{History, KeyId};
 /// Below so many operations threads are not worth their start.
 const OPERATIONS_MIN: usize = 1 << 14;
 
-/// How many hands there are: a power of two, so that finding a key's costs next to nothing.
+/// How many shards there are: a power of two, so that finding a key's costs next to nothing.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Hands {
+pub(crate) struct Shards {
     log2: u32,
 }
 
-impl Hands {
+impl Shards {
     /// As many as there are cores and keys for.
-    pub fn of(history: &History) -> Hands {
+    pub fn of(history: &History) -> Shards {
         let most = parallel::cores().min(history.keys().len()).max(1);
         match history.ops().len() < OPERATIONS_MIN {
-            true => Hands { log2: 0 },
-            false => Hands { log2: most.ilog2() },
+            true => Shards { log2: 0 },
+            false => Shards { log2: most.ilog2() },
         }
     }
 
@@ -32,11 +32,11 @@ impl Hands {
 
     /// Which of them a key belongs to.
     #[inline]
-    pub fn hand(self, key: KeyId) -> usize {
+    pub fn shard(self, key: KeyId) -> usize {
         key.at() & (self.count() - 1)
     }
 
-    /// The key's place among those of its hand.
+    /// The key's place among those of its shard.
     #[inline]
     pub fn place(self, key: KeyId) -> usize {
         key.at() >> self.log2
@@ -66,15 +66,15 @@ mod tests {
     #[test]
     fn what_is_dealt_is_gathered_in_order() {
         for log2 in 0..4 {
-            let hands = Hands { log2 };
+            let shards = Shards { log2 };
             for count in 0..20 {
-                let dealt = hands.deal((0..count).map(KeyId));
-                for (hand, keys) in dealt.iter().enumerate() {
+                let dealt = shards.deal((0..count).map(KeyId));
+                for (shard, keys) in dealt.iter().enumerate() {
                     for (place, &key) in keys.iter().enumerate() {
-                        assert_eq!((hands.hand(key), hands.place(key)), (hand, place));
+                        assert_eq!((shards.shard(key), shards.place(key)), (shard, place));
                     }
                 }
-                let gathered: Vec<_> = hands.gather(dealt).collect();
+                let gathered: Vec<_> = shards.gather(dealt).collect();
                 assert_eq!(gathered, (0..count).map(KeyId).collect::<Vec<_>>());
             }
         }

@@ -2,7 +2,7 @@
 //!
 //! One walk over the history serves the four analyses of polls and the three of sends: nearly
 //! every step goes to the next index, so only those that do not are kept. Where either index is
-//! not known the step counts as one (anomalies.md section 3).
+//! not known the step counts as one.
 //!
 //! Rules of the walk across operations, by process: the last value of a key in the last ok
 //! operation that read it, against the first in the next operation of any type that reads it; an
@@ -30,9 +30,9 @@ use crate::findings::{Details, Finding};
 /// Longer lists of messages passed over are cut.
 const SKIPPED_MAX: usize = 256;
 
-/// Two consecutive records of one key, and how far apart they stand.
+/// Two consecutive records of one key that are no neighbours in its log.
 #[derive(Clone, Copy, Debug)]
-pub struct Step {
+pub struct Jump {
     /// Their key.
     pub key: KeyId,
     /// The earlier operation.
@@ -45,7 +45,7 @@ pub struct Step {
     pub to: (Record, u32),
 }
 
-impl Step {
+impl Jump {
     /// Difference of their indices: 1 for neighbours.
     #[must_use]
     pub fn delta(&self) -> i64 {
@@ -94,20 +94,20 @@ impl Step {
 
 /// Every step that does not go to the next index.
 #[derive(Debug, Default)]
-pub struct Steps {
+pub struct Jumps {
     /// Between polled records of one operation.
-    pub within_polls: Vec<Step>,
+    pub within_polls: Vec<Jump>,
     /// Between polled records of one process's consecutive operations.
-    pub across_polls: Vec<Step>,
+    pub across_polls: Vec<Jump>,
     /// Between sends of one operation.
-    pub within_sends: Vec<Step>,
+    pub within_sends: Vec<Jump>,
     /// Between sends of one process's consecutive operations, where they do not go forward.
-    pub across_sends: Vec<Step>,
+    pub across_sends: Vec<Jump>,
 }
 
 /// A record that a later one is compared with.
 #[derive(Clone, Copy)]
-struct Place {
+struct Cursor {
     op: OpId,
     record: Record,
     index: Option<u32>,
@@ -118,7 +118,7 @@ struct Place {
 /// What a process read last of one key.
 struct Polled {
     key: KeyId,
-    last: Place,
+    last: Cursor,
     /// Only the operation, and where the record is stored, are true of the last one.
     moved: bool,
 }
@@ -130,7 +130,7 @@ impl Polled {
             offset: Record::NO_OFFSET,
             value: Value::NULL,
         };
-        let last = Place {
+        let last = Cursor {
             op,
             record,
             index: None,
@@ -149,7 +149,7 @@ impl Polled {
     }
 
     /// The last record that was read, looked up if need be.
-    fn place(&mut self, facts: &Facts) -> &mut Place {
+    fn place(&mut self, facts: &Facts) -> &mut Cursor {
         if std::mem::take(&mut self.moved) {
             let (records, numbers) = facts.read_of(self.key);
             let (record, number) = (
@@ -167,20 +167,20 @@ impl Polled {
 #[derive(Clone, Copy)]
 struct Ends {
     key: KeyId,
-    first: Place,
-    last: Place,
+    first: Cursor,
+    last: Cursor,
 }
 
 /// What one process did last to each key.
 #[derive(Default)]
 struct Last {
     polled: Vec<Polled>,
-    sent: Vec<(KeyId, Place)>,
+    sent: Vec<(KeyId, Cursor)>,
 }
 
 struct Walk<'f, 'h> {
     facts: &'f Facts<'h>,
-    steps: Steps,
+    steps: Jumps,
     by_process: FxHashMap<ProcessId, Last>,
     polled: Vec<Ends>,
     sent: Vec<Ends>,
@@ -192,15 +192,15 @@ struct Walk<'f, 'h> {
     goes_on: Vec<(KeyId, Option<usize>)>,
 }
 
-impl Steps {
+impl Jumps {
     /// Walks the history.
     #[must_use]
-    pub fn walk(facts: &Facts, watermarks: &Watermarks) -> Steps {
+    pub fn walk(facts: &Facts, watermarks: &Watermarks) -> Jumps {
         let own = facts.dialect == Dialect::Own;
         let follows = facts.keys.iter().map(|key| follows(facts, key.key));
         let mut walk = Walk {
             facts,
-            steps: Steps::default(),
+            steps: Jumps::default(),
             by_process: FxHashMap::default(),
             polled: Vec::new(),
             sent: Vec::new(),
@@ -392,7 +392,9 @@ impl Walk<'_, '_> {
                     &mut self.steps.within_sends,
                     op.outcome != Outcome::Open,
                 ),
-                _ => continue,
+                RunKind::Assign | RunKind::Append | RunKind::Read | RunKind::ReadUnknown => {
+                    continue;
+                }
             };
             extend(self.facts, id, run, ends, steps, judged);
         }
@@ -462,7 +464,7 @@ fn extend(
     op: OpId,
     run: &Run,
     ends: &mut Vec<Ends>,
-    steps: &mut Vec<Step>,
+    steps: &mut Vec<Jump>,
     judged: bool,
 ) {
     // Few keys occur in one operation, so a list is searched faster than a map.
@@ -474,7 +476,7 @@ fn extend(
             NONE => None,
             number => facts.index_of(run.key, record, number),
         };
-        let place = Place {
+        let place = Cursor {
             op,
             record,
             index,
@@ -521,9 +523,9 @@ fn follows(facts: &Facts, key: KeyId) -> Marks {
 }
 
 /// The step between two places, where it is known and does not go to the next index.
-fn step(key: KeyId, from: Place, to: Place) -> Option<Step> {
+fn step(key: KeyId, from: Cursor, to: Cursor) -> Option<Jump> {
     let (from_index, to_index) = (from.index?, to.index?);
-    (to_index != from_index.wrapping_add(1)).then_some(Step {
+    (to_index != from_index.wrapping_add(1)).then_some(Jump {
         key,
         from_op: from.op,
         to_op: to.op,
