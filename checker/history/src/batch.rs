@@ -200,6 +200,7 @@ impl Batch {
         self.forget_records(self.records_mark);
         self.corrupt.clear();
         self.sent_offsets.clear();
+        self.untold = false;
     }
 
     /// What one micro-op polled begins.

@@ -1,7 +1,9 @@
 //! One line of a history: its fields in any order, its value by its operation.
 //!
-//! The value is parsed where it stands if operation, type and process stand before it (as our own
-//! recorder writes them), and after a second look otherwise.
+//! The six fields of nearly every event take a short way, wherever they stand. What a value means
+//! depends on operation, type and process. Where it stands before one of them, plain micro-ops are
+//! read ahead, and given up if the event turns out to carry no messages; anything else is passed
+//! over and read at the end.
 
 use serde_json::Value as Json;
 
@@ -13,81 +15,47 @@ use crate::{Detail, Function, Process, TopicState};
 /// Reads one line into the batch.
 pub(super) fn event(batch: &mut Batch, mut scanner: Scanner) -> Scan<()> {
     batch.begin_event();
-    let Some((head, name)) = usual_head(&mut scanner) else {
-        scanner.expect(b'{', "an object: one event a line")?;
-        let more = !scanner.eat(b'}');
-        return fields(batch, scanner, Fields::default(), more);
-    };
-    let messages = head.function.is_data() && scanner.peek() == Some(b'[');
-    if messages {
-        micro_op::micro_ops(batch, &mut scanner).within("value")?;
-        if scanner.ends_with(b'}') {
-            batch.finish_data(head);
-            return Ok(());
-        }
-    }
-    let mut known = Fields::of(head, name);
-    match messages {
-        true => known.payload = Some(Payload::Data),
-        false => value_field(batch, &mut scanner, &mut known)?,
-    }
-    let more = scanner.more(b'}', "`,` or `}`")?;
-    fields(batch, scanner, known, more)
-}
-
-/// Reads the fields that are left, if there are `more`, and puts the event into the batch.
-#[inline(never)]
-fn fields<'a>(
-    batch: &mut Batch,
-    mut scanner: Scanner<'a>,
-    mut known: Fields<'a>,
-    mut more: bool,
-) -> Scan<()> {
+    let mut fields = Fields::default();
+    scanner.expect(b'{', "an object: one event a line")?;
+    let mut more = !scanner.eat(b'}');
     while more {
-        let name = scanner.raw_text()?.0;
-        scanner.expect(b':', "`:`")?;
-        field(batch, &mut scanner, &mut known, name)?;
-        more = scanner.more(b'}', "`,` or `}`")?;
+        let start = scanner.at();
+        if !fields.has_value() && scanner.eat_exact(b"\"value\":") {
+            value_field(batch, &mut scanner, &mut fields)?;
+        } else if plain_field(&mut scanner, &mut fields).is_none() {
+            scanner = scanner.moved_to(start);
+            field(batch, &mut scanner, &mut fields)?;
+        }
+        more = scanner.eat_exact(b",") || scanner.more(b'}', "`,` or `}`")?;
     }
     if scanner.peek().is_some() {
         return scanner.fault("the end of the line: one event a line");
     }
-    finish(batch, &scanner, known)
-}
-
-/// The fields before the value, if they stand exactly as our own recorder writes them, and the
-/// operation's name; the scanner is at the value then, and where it was otherwise.
-#[inline]
-fn usual_head<'a>(scanner: &mut Scanner<'a>) -> Option<(Head, &'a [u8])> {
-    let start = scanner.at();
-    let head = usual_fields(scanner);
-    if head.is_none() {
-        *scanner = scanner.moved_to(start);
+    match fields.of_messages_alone() {
+        Some(head) => batch.finish_data(head),
+        None => finish(batch, &scanner, fields)?,
     }
-    head
+    Ok(())
 }
 
+/// A field of a client's [`Head`], in compact JSON and for the first time. Of anything else nothing
+/// is kept, and [`field`] says what it is.
 #[inline]
-fn usual_fields<'a>(scanner: &mut Scanner<'a>) -> Option<(Head, &'a [u8])> {
-    scanner.exact(b"{\"index\":")?;
-    let index = scanner.many_digits()?;
-    scanner.exact(b",\"time\":")?;
-    let time = scanner.many_digits()?;
-    scanner.exact(b",\"process\":")?;
-    let process = Process::Client(scanner.digits()?);
-    scanner.exact(b",\"type\":")?;
-    let kind = event_type(scanner).ok()?;
-    scanner.exact(b",\"f\":")?;
-    let (function, name) = function(scanner).ok()?;
-    scanner.exact(b",\"value\":")?;
-    let head = Head {
-        index: Some(index),
-        time: Some(time),
-        process,
-        kind,
-        function,
-    };
-    Some((head, name))
+fn plain_field<'a>(scanner: &mut Scanner<'a>, fields: &mut Fields<'a>) -> Option<()> {
+    if fields.index.is_none() && scanner.eat_exact(b"\"index\":") {
+        fields.index = Some(scanner.many_digits()?);
+    } else if fields.time.is_none() && scanner.eat_exact(b"\"time\":") {
+        fields.time = Some(scanner.many_digits()?);
+    } else if fields.process.is_none() && scanner.eat_exact(b"\"process\":") {
+        fields.process = Some(Process::Client(scanner.digits()?));
+    } else if fields.kind.is_none() && scanner.eat_exact(b"\"type\":") {
+        fields.kind = Some(event_type(scanner).ok()?);
+    } else if fields.function.is_none() && scanner.eat_exact(b"\"f\":") {
+        fields.function = Some(function(scanner).ok()?);
+    } else {
+        return None;
+    }
+    Some(())
 }
 
 /// Few errors are distinct, so each is parsed once.
@@ -106,23 +74,35 @@ struct Fields<'a> {
     process: Option<Process>,
     kind: Option<EventType>,
     function: Option<(Function, &'a [u8])>,
+    /// Where the value stands, if it did before anybody knew what it means.
     value_at: Option<usize>,
+    /// The value was read as micro-ops, into the batch.
+    has_messages: bool,
     payload: Option<Payload>,
     /// What stands at `error`, and its number.
     error: Option<u32>,
     detail: Option<Box<Detail>>,
 }
 
-impl<'a> Fields<'a> {
-    fn of(head: Head, name: &'a [u8]) -> Self {
-        Self {
-            index: head.index,
-            time: head.time,
-            process: Some(head.process),
-            kind: Some(head.kind),
-            function: Some((head.function, name)),
-            ..Self::default()
-        }
+impl Fields<'_> {
+    /// The head of an event that carries messages, all read, and nothing beside them.
+    #[inline]
+    fn of_messages_alone(&self) -> Option<Head> {
+        let process = self.process?;
+        let function = effective_function(self.function?.0, process);
+        let alone = self.has_messages && self.error.is_none() && self.detail.is_none();
+        (alone && function.is_data()).then_some(Head {
+            index: self.index,
+            time: self.time,
+            process,
+            kind: self.kind?,
+            function,
+        })
+    }
+
+    #[inline]
+    fn has_value(&self) -> bool {
+        self.has_messages || self.value_at.is_some() || self.payload.is_some()
     }
 
     fn detail(&mut self) -> &mut Detail {
@@ -137,18 +117,17 @@ impl<'a> Fields<'a> {
             b"process" => self.process.is_some(),
             b"type" => self.kind.is_some(),
             b"f" => self.function.is_some(),
-            b"value" => self.payload.is_some() || self.value_at.is_some(),
+            b"value" => self.has_value(),
             _ => false,
         }
     }
 }
 
-fn field<'a>(
-    batch: &mut Batch,
-    scanner: &mut Scanner<'a>,
-    fields: &mut Fields<'a>,
-    name: &[u8],
-) -> Scan<()> {
+/// Any field, however it is written.
+#[inline(never)]
+fn field<'a>(batch: &mut Batch, scanner: &mut Scanner<'a>, fields: &mut Fields<'a>) -> Scan<()> {
+    let name = scanner.raw_text()?.0;
+    scanner.expect(b':', "`:`")?;
     if fields.has(name) {
         let name = String::from_utf8_lossy(name).into_owned();
         return scanner.fault("each field once").within(&name);
@@ -248,6 +227,7 @@ fn process(scanner: &mut Scanner) -> Scan<Process> {
     }
 }
 
+#[inline]
 fn event_type(scanner: &mut Scanner) -> Scan<EventType> {
     if scanner.eat_exact(b"\"invoke\"") {
         return Ok(EventType::Invoke);
@@ -268,6 +248,7 @@ fn event_type(scanner: &mut Scanner) -> Scan<EventType> {
     }
 }
 
+#[inline]
 fn function<'a>(scanner: &mut Scanner<'a>) -> Scan<(Function, &'a [u8])> {
     if scanner.eat_exact(b"\"send\"") {
         return Ok((Function::Send, b"send"));
@@ -300,16 +281,25 @@ fn function<'a>(scanner: &mut Scanner<'a>) -> Scan<(Function, &'a [u8])> {
     Ok((function, name))
 }
 
+#[inline]
 fn value_field(batch: &mut Batch, scanner: &mut Scanner, fields: &mut Fields) -> Scan<()> {
     match (fields.kind, fields.function, fields.process) {
         (Some(kind), Some((function, _)), Some(process)) => {
             let function = effective_function(function, process);
-            let payload = value(batch, scanner, kind, function).within("value")?;
-            fields.payload = Some(payload);
+            fields.has_messages = function.is_data() && scanner.peek() == Some(b'[');
+            match fields.has_messages {
+                true => micro_op::micro_ops(batch, scanner).within("value")?,
+                false => {
+                    fields.payload = Some(value(batch, scanner, kind, function).within("value")?)
+                }
+            }
         }
         _ => {
             fields.value_at = Some(scanner.at());
-            scanner.skip().within("value")?;
+            fields.has_messages = micro_op::read_ahead(batch, scanner);
+            if !fields.has_messages {
+                scanner.skip().within("value")?;
+            }
         }
     }
     Ok(())
@@ -370,6 +360,7 @@ fn value(
     }
 }
 
+#[inline(never)]
 fn finish(batch: &mut Batch, scanner: &Scanner, mut fields: Fields) -> Scan<()> {
     let Some(kind) = fields.kind else {
         return scanner
@@ -386,7 +377,12 @@ fn finish(batch: &mut Batch, scanner: &Scanner, mut fields: Fields) -> Scan<()> 
     };
     let process = fields.process.unwrap_or(Process::Unknown);
     let function = effective_function(function, process);
-    if let Some(at) = fields.value_at {
+    if fields.has_messages && function.is_data() {
+        fields.payload = Some(Payload::Data);
+    } else if let Some(at) = fields.value_at {
+        if fields.has_messages {
+            batch.abandon_event();
+        }
         let mut again = scanner.moved_to(at);
         fields.payload = Some(value(batch, &mut again, kind, function).within("value")?);
     }
@@ -494,6 +490,105 @@ fn control_payload(
                     .fault("{\"group\": g, \"offsets\": {key: offset}}")
                     .within("value"),
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::read::read_from;
+
+    /// All 720 orders of the usual fields.
+    fn orders() -> impl Iterator<Item = [&'static str; 6]> {
+        (0..720).map(|mut number| {
+            let mut names = ["index", "time", "process", "type", "f", "value"];
+            for at in 1..6 {
+                names.swap(at, number % (at + 1));
+                number /= at + 1;
+            }
+            names
+        })
+    }
+
+    fn line(event: &Json, order: [&str; 6], colon: &str) -> String {
+        let fields = order.map(|name| format!("\"{name}\"{colon}{}", event[name]));
+        format!("{{{}}}\n", fields.join(","))
+    }
+
+    fn events() -> Vec<Json> {
+        let send = json!(["send", "x", [0, 1]]);
+        let all = [
+            (json!(0), "send", json!([send])),
+            (json!(0), "txn", json!([send, ["poll", {"x": [[0, 1]]}]])),
+            // Read ahead in part; then wholly, and in vain.
+            (json!(0), "txn", json!([send, ["send", "y", [null, "a"]]])),
+            (json!("nemesis"), "send", json!([send, ["poll"]])),
+            (json!(1), "other", json!([send, ["poll"]])),
+            (json!(1), "other", json!([["send", "never", 1]])),
+            (json!(1), "assign", json!(["x"])),
+            (json!(2), "txn", json!([["r", "x", [1, 2]]])),
+            (json!(2), "other", json!([["r", "x", [1, 2, 3]]])),
+            (json!(2), "txn", json!([["r", "x", [1, 2, 3, 4]]])),
+            (json!(2), "poll", json!(null)),
+        ];
+        let events = all.into_iter().enumerate().map(|(at, (process, f, value))| {
+json!({"index": at, "time": at, "process": process, "type": "ok", "f": f, "value": value})
+});
+        events.collect()
+    }
+
+    #[test]
+    fn every_order_of_fields_gives_the_history_that_the_general_way_gives() {
+        let events = events();
+        let read = |order, colon| {
+            let text: String = events.iter().map(|one| line(one, order, colon)).collect();
+            let history = read_from(text.as_bytes(), "test").unwrap();
+            let values = history.values_written();
+            (
+                format!("{:?} {values:?}", history.ops()),
+                history.keys().len(),
+            )
+        };
+        let general = read(orders().last().unwrap(), " : ");
+        assert_eq!(general.1, 2);
+        for order in orders() {
+            assert_eq!(read(order, ":"), general, "{order:?}");
+        }
+    }
+
+    #[test]
+    fn the_short_way_takes_every_order() {
+        let (events, mut batch) = (events(), Batch::default());
+        for order in orders() {
+            // The first line makes the key known; the last is room to look ahead.
+            let lines = [0, 1, 0].map(|at| line(&events[at], order, ":"));
+            let (text, second) = (lines.concat(), lines[0].len());
+            event(&mut batch, Scanner::within(text.as_bytes(), 0..second)).unwrap();
+            let mut scanner = Scanner::within(text.as_bytes(), second..second + lines[1].len());
+            let mut fields = Fields::default();
+            for name in order {
+                scanner.pass(1);
+                match scanner.eat_exact(b"\"value\":") {
+                    true => value_field(&mut batch, &mut scanner, &mut fields).unwrap(),
+                    false => plain_field(&mut scanner, &mut fields).expect(name),
+                }
+            }
+            assert!(fields.of_messages_alone().is_some(), "{order:?}");
+        }
+    }
+
+    #[test]
+    fn a_field_that_stands_twice_is_refused() {
+        let order = orders().next().unwrap();
+        let event = &events()[0];
+        for name in order {
+            let twice =
+                line(event, order, ":").replacen('{', &format!("{{\"{name}\":{},", event[name]), 1);
+            let error = read_from(twice.as_bytes(), "test").unwrap_err().to_string();
+            assert!(error.contains("each field once"), "{error}");
         }
     }
 }

@@ -26,9 +26,29 @@ pub(super) fn micro_ops(batch: &mut Batch, scanner: &mut Scanner) -> Scan<()> {
     }
 }
 
+/// Takes a value of which nobody knows yet what it means, if it is a list of [`plain`] micro-ops.
+/// Those add no key and no value to the tables, so [`Batch::abandon_event`] undoes all of it.
+pub(super) fn read_ahead(batch: &mut Batch, scanner: &mut Scanner) -> bool {
+    let mut ahead = scanner.clone();
+    let mut index = 0;
+    let mut more = ahead.eat_exact(b"[");
+    while more && plain(batch, &mut ahead, index).is_some() {
+        if ahead.eat_exact(b"]") {
+            *scanner = ahead;
+            return true;
+        }
+        index += 1;
+        more = ahead.eat_exact(b",");
+    }
+    if index > 0 {
+        batch.abandon_event();
+    }
+    false
+}
+
 /// A send or a poll as our own recorder writes it, of keys met lately; nothing has happened if it
 /// is anything else.
-#[inline]
+#[inline(always)]
 fn plain(batch: &mut Batch, scanner: &mut Scanner, index: u32) -> Option<()> {
     let start = scanner.at();
     let done = match scanner.first_letter() {
@@ -44,7 +64,7 @@ fn plain(batch: &mut Batch, scanner: &mut Scanner, index: u32) -> Option<()> {
     done
 }
 
-#[inline]
+#[inline(always)]
 fn plain_send(batch: &mut Batch, scanner: &mut Scanner, index: u32) -> Option<()> {
     scanner.exact(b"[\"send\",")?;
     let key = batch.recent_keys.get(scanner.short_text()?)?;
@@ -61,7 +81,7 @@ fn plain_send(batch: &mut Batch, scanner: &mut Scanner, index: u32) -> Option<()
     Some(())
 }
 
-#[inline]
+#[inline(always)]
 fn plain_poll(batch: &mut Batch, scanner: &mut Scanner, index: u32) -> Option<()> {
     if scanner.eat_exact(b"[\"poll\"]") {
         batch.note_untold();
@@ -77,7 +97,7 @@ fn plain_poll(batch: &mut Batch, scanner: &mut Scanner, index: u32) -> Option<()
     done
 }
 
-#[inline]
+#[inline(always)]
 fn plain_polled(batch: &mut Batch, scanner: &mut Scanner, index: u32) -> Option<()> {
     batch.begin_poll();
     loop {
@@ -97,7 +117,7 @@ fn plain_polled(batch: &mut Batch, scanner: &mut Scanner, index: u32) -> Option<
     }
 }
 
-#[inline]
+#[inline(always)]
 fn plain_append(batch: &mut Batch, scanner: &mut Scanner, index: u32) -> Option<()> {
     scanner.exact(b"[\"append\",")?;
     let key = batch.recent_keys.get(scanner.short_text()?)?;
@@ -113,7 +133,7 @@ fn plain_append(batch: &mut Batch, scanner: &mut Scanner, index: u32) -> Option<
     Some(())
 }
 
-#[inline]
+#[inline(always)]
 fn plain_read(batch: &mut Batch, scanner: &mut Scanner, index: u32) -> Option<()> {
     scanner.exact(b"[\"r\",")?;
     let key = batch.recent_keys.get(scanner.short_text()?)?;
