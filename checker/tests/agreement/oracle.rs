@@ -6,7 +6,5 @@
 //!
 //! Logs: every anomaly that is no cycle, by its definition, over all pairs.
 
-#[path = "oracle/lists.rs"]
 mod lists;
-#[path = "oracle/logs.rs"]
 mod logs;

@@ -1,0 +1,8 @@
+//! The checker as it is used: commands, options, explanations, reports, and the library.
+
+mod command_line;
+mod explain;
+mod options;
+mod released;
+mod report;
+mod trials;

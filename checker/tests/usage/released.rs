@@ -1,0 +1,35 @@
+//! Programs written against the first release compile unchanged.
+
+/// `cargo test` compiles the examples. This keeps them as commit 4ce238e has them, so that a change
+/// which breaks the library's users cannot be mended here instead. What is new gets a new example.
+#[test]
+fn the_examples_are_those_that_were_released() {
+    for (name, released) in [
+        ("check_in_code.rs", 0xae41_3d27),
+        ("gallery.rs", 0xf3f2_43d1),
+        ("while_it_runs.rs", 0xed21_0176),
+    ] {
+        let path = format!("{}/examples/{name}", env!("CARGO_MANIFEST_DIR"));
+        let text = std::fs::read_to_string(path).expect(name);
+        let mut crc = flate2::Crc::new();
+        crc.update(text.replace("\r\n", "\n").as_bytes());
+        assert_eq!(crc.sum(), released, "examples/{name} was changed");
+    }
+}
+
+#[test]
+fn what_was_renamed_has_its_old_name_too() {
+    use checker::history::{FaultStage, Step, events};
+    use checker::report::{data, scene};
+    use checker::verdict::profile::Bench;
+
+    assert_eq!(
+        [Step::Healed, events::Step::Healed],
+        [FaultStage::Healed; 2]
+    );
+    assert_eq!(scene::Place::Fixed, scene::OnZoom::Fixed);
+    assert_eq!(None::<data::order::Place>, None::<data::order::KeyOffset>);
+    assert_eq!(data::faults::people(&serde_json::json!([1, "a"])), "1, a");
+    let bench = Bench::new(&checker::History::default(), &checker::Options::default());
+    assert_eq!(bench.expect("good options").profile.name, "safe");
+}
