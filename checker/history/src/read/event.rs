@@ -520,9 +520,14 @@ mod tests {
 
     fn events() -> Vec<Json> {
         let send = json!(["send", "x", [0, 1]]);
+        let long = json!(["send", "a-topic-with-a-long-name-0", [0, 1]]);
         let all = [
-            (json!(0), "send", json!([send])),
-            (json!(0), "txn", json!([send, ["poll", {"x": [[0, 1]]}]])),
+            (json!(0), "send", json!([send, long])),
+            (
+                json!(0),
+                "txn",
+                json!([send, long, ["poll", {"x": [[0, 1]]}]]),
+            ),
             // Read ahead in part; then wholly, and in vain.
             (json!(0), "txn", json!([send, ["send", "y", [null, "a"]]])),
             (json!("nemesis"), "send", json!([send, ["poll"]])),
@@ -553,7 +558,7 @@ json!({"index": at, "time": at, "process": process, "type": "ok", "f": f, "value
             )
         };
         let general = read(orders().last().unwrap(), " : ");
-        assert_eq!(general.1, 2);
+        assert_eq!(general.1, 3);
         for order in orders() {
             assert_eq!(read(order, ":"), general, "{order:?}");
         }

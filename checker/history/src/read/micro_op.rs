@@ -64,10 +64,25 @@ fn plain(batch: &mut Batch, scanner: &mut Scanner, index: u32) -> Option<()> {
     done
 }
 
+/// A key that was met before.
+#[inline(always)]
+fn known_key(batch: &Batch, scanner: &mut Scanner) -> Option<KeyId> {
+    match scanner.short_text() {
+        Some(text) => batch.recent_keys.get(text),
+        None => known_long_key(batch, scanner),
+    }
+}
+
+/// Names of real topics are seldom short.
+#[inline(never)]
+fn known_long_key(batch: &Batch, scanner: &mut Scanner) -> Option<KeyId> {
+    batch.known_key(scanner.raw_text().ok()?.0)
+}
+
 #[inline(always)]
 fn plain_send(batch: &mut Batch, scanner: &mut Scanner, index: u32) -> Option<()> {
     scanner.exact(b"[\"send\",")?;
-    let key = batch.recent_keys.get(scanner.short_text()?)?;
+    let key = known_key(batch, scanner)?;
     scanner.exact(b",")?;
     let record = match scanner.pair() {
         Some(record) => record,
@@ -101,7 +116,7 @@ fn plain_poll(batch: &mut Batch, scanner: &mut Scanner, index: u32) -> Option<()
 fn plain_polled(batch: &mut Batch, scanner: &mut Scanner, index: u32) -> Option<()> {
     batch.begin_poll();
     loop {
-        let key = batch.recent_keys.get(scanner.short_text()?)?;
+        let key = known_key(batch, scanner)?;
         if batch.polled_before(key) {
             return None;
         }
@@ -120,7 +135,7 @@ fn plain_polled(batch: &mut Batch, scanner: &mut Scanner, index: u32) -> Option<
 #[inline(always)]
 fn plain_append(batch: &mut Batch, scanner: &mut Scanner, index: u32) -> Option<()> {
     scanner.exact(b"[\"append\",")?;
-    let key = batch.recent_keys.get(scanner.short_text()?)?;
+    let key = known_key(batch, scanner)?;
     scanner.exact(b",")?;
     let value = Value::inline(scanner.digits()?)?;
     scanner.exact(b"]")?;
@@ -136,7 +151,7 @@ fn plain_append(batch: &mut Batch, scanner: &mut Scanner, index: u32) -> Option<
 #[inline(always)]
 fn plain_read(batch: &mut Batch, scanner: &mut Scanner, index: u32) -> Option<()> {
     scanner.exact(b"[\"r\",")?;
-    let key = batch.recent_keys.get(scanner.short_text()?)?;
+    let key = known_key(batch, scanner)?;
     let start = batch.records.len();
     if scanner.eat_exact(b",null]") {
         batch.push_run(RunKind::ReadUnknown, key, index, start);

@@ -153,13 +153,6 @@ impl<'a> Scanner<'a> {
         found
     }
 
-    /// Whether exactly this byte is left.
-    #[inline]
-    #[must_use]
-    pub fn ends_with(&self, byte: u8) -> bool {
-        self.line.get(self.at..) == Some(&[byte])
-    }
-
     /// What stands between another position and this one.
     #[must_use]
     pub fn since(&self, before: &Scanner) -> &'a [u8] {
