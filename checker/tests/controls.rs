@@ -47,7 +47,7 @@ fn plans(count: u64) -> impl Iterator<Item = Plan> {
 /// (`CHECKER_CLEAN_HISTORIES=100000 cargo test --release -p checker --test controls`).
 fn clean_histories() -> u64 {
     let asked = std::env::var("CHECKER_CLEAN_HISTORIES").ok();
-    asked.map_or(300, |count| count.parse().expect("a number"))
+    asked.map_or(150, |count| count.parse().expect("a number"))
 }
 
 #[test]

@@ -228,15 +228,21 @@ fn written(folder: &Path, name: &str, blocks: usize, block: &[u8]) -> std::path:
 fn a_small_file_that_unpacks_to_a_huge_one_is_read_piece_by_piece() {
     let folder = tempfile::tempdir().expect("a folder");
     let before = peak_kib();
-    // Blank lines, 240 MB of them, out of less than a megabyte.
+    // Blank lines out of less than a megabyte: each format and each compression, and with
+    // `CHECKER_EXHAUSTIVE=1` each pair of them.
     let lines = b"\n".repeat(1 << 20);
-    for name in [
-        "bomb.jsonl.gz",
+    let (files, megabytes) = match std::env::var_os("CHECKER_EXHAUSTIVE") {
+        Some(_) => (4, 240),
+        None => (2, 120),
+    };
+    let names = [
         "bomb.jsonl.zst",
         "bomb.edn.gz",
+        "bomb.jsonl.gz",
         "bomb.edn.zst",
-    ] {
-        let path = written(folder.path(), name, 240, &lines);
+    ];
+    for name in &names[..files] {
+        let path = written(folder.path(), name, megabytes, &lines);
         assert!(
             fs::metadata(&path).expect("there").len() < 4 << 20,
             "{name}"

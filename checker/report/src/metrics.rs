@@ -39,7 +39,10 @@ pub fn read(reader: impl BufRead) -> Metrics {
             continue;
         }
         metrics.lines += 1;
-        let json: Option<Json> = serde_json::from_slice(&line).ok();
+        // `parse` is compiled in serde_json, which is optimised in every profile.
+        let json: Option<Json> = str::from_utf8(&line)
+            .ok()
+            .and_then(|line| line.parse().ok());
         let read = json.and_then(|json| sample(&mut metrics.series, &json));
         match read {
             Some(count) => samples += count,

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 
 use checker_base::{Model, Options};
 
-use crate::scripts::{ENDS, LISTS, LOGS};
 use crate::{Plan, World};
 
 macro_rules! injections {
@@ -144,49 +143,7 @@ injections! {
     IncompatibleOrder = "incompatible-order",
 }
 
-/// Those that the clients, the sampler and the store of lists themselves put in, by model.
-const IN_PLACE: [(Model, &[Injection]); 2] = [
-    (
-        Model::Kafka,
-        &[
-            Injection::LostWrite,
-            Injection::Duplicate,
-            Injection::InconsistentOffsets,
-            Injection::AbortedRead,
-            Injection::UnwrittenRead,
-            Injection::PrecommittedRead,
-            Injection::PollSkip,
-            Injection::NonmonotonicPoll,
-            Injection::IntPollSkip,
-            Injection::IntNonmonotonicPoll,
-            Injection::IntNonmonotonicSend,
-            Injection::WatermarkRegression,
-        ],
-    ),
-    (
-        Model::ListAppend,
-        &[
-            Injection::AbortedRead,
-            Injection::StaleRead,
-            Injection::DuplicateElements,
-            Injection::IncompatibleOrder,
-        ],
-    ),
-];
-
 impl Injection {
-    /// Whether a history of that model can show it.
-    #[must_use]
-    pub fn shown_by(self, model: Model) -> bool {
-        let mut scripts = match model {
-            Model::Kafka => LOGS.iter().chain(ENDS),
-            Model::ListAppend => LISTS.iter().chain(&[]),
-        };
-        let mut in_place = IN_PLACE.iter().filter(|(of, _)| *of == model);
-        in_place.any(|(_, kinds)| kinds.contains(&self))
-            || scripts.any(|&(injection, _)| injection == self)
-    }
-
     /// What a plan must have for it to be put in, and a check to look for it, beyond the defaults.
     pub fn demand(self, plan: &mut Plan, options: &mut Options) {
         let name = self.name();

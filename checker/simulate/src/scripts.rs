@@ -18,6 +18,8 @@
 //!
 //! For lists: `1 ok x+1 y[1,2] z?`: appends 1 to x, reads 1 and 2 in y, and z to no avail.
 
+use checker_base::Model;
+
 use crate::Injection;
 
 /// Faults in histories of logs.
@@ -366,3 +368,47 @@ pub const LISTS: &[(Injection, &str)] = &[
     (Injection::UnwrittenRead, "1 ok x[7]"),
     (Injection::NonUniqueWrite, "1 ok x+1\n2 ok x+1\n3 ok x[1]"),
 ];
+
+/// Those that the clients, the sampler and the store of lists themselves put in, by model.
+const IN_PLACE: [(Model, &[Injection]); 2] = [
+    (
+        Model::Kafka,
+        &[
+            Injection::LostWrite,
+            Injection::Duplicate,
+            Injection::InconsistentOffsets,
+            Injection::AbortedRead,
+            Injection::UnwrittenRead,
+            Injection::PrecommittedRead,
+            Injection::PollSkip,
+            Injection::NonmonotonicPoll,
+            Injection::IntPollSkip,
+            Injection::IntNonmonotonicPoll,
+            Injection::IntNonmonotonicSend,
+            Injection::WatermarkRegression,
+        ],
+    ),
+    (
+        Model::ListAppend,
+        &[
+            Injection::AbortedRead,
+            Injection::StaleRead,
+            Injection::DuplicateElements,
+            Injection::IncompatibleOrder,
+        ],
+    ),
+];
+
+impl Injection {
+    /// Whether a history of that model can show it.
+    #[must_use]
+    pub fn shown_by(self, model: Model) -> bool {
+        let mut scripts = match model {
+            Model::Kafka => LOGS.iter().chain(ENDS),
+            Model::ListAppend => LISTS.iter().chain(&[]),
+        };
+        let mut in_place = IN_PLACE.iter().filter(|(of, _)| *of == model);
+        in_place.any(|(_, kinds)| kinds.contains(&self))
+            || scripts.any(|&(injection, _)| injection == self)
+    }
+}

@@ -34,8 +34,10 @@ fn cases() -> Vec<Case> {
 }
 
 fn case(file: &Path) -> Case {
-    let mut case: Json =
-        serde_json::from_slice(&fs::read(file).expect("a readable file")).expect("JSON");
+    let mut case: Json = fs::read_to_string(file)
+        .expect("a readable file")
+        .parse()
+        .expect("JSON");
     let events = case["history"].as_array().expect("a list of events");
     let lines: Vec<_> = events.iter().map(Json::to_string).collect();
     let name = file

@@ -30,8 +30,10 @@ fn run(case: &Json, name: &str) -> Verdict {
 }
 
 fn differences(file: &Path) -> Vec<String> {
-    let case: Json =
-        serde_json::from_slice(&fs::read(file).expect("a readable file")).expect("JSON");
+    let case: Json = fs::read_to_string(file)
+        .expect("a readable file")
+        .parse()
+        .expect("JSON");
     let name = case["name"].as_str().expect("a name");
     let verdict = run(&case, name);
     let expect = &case["expect"];

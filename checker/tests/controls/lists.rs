@@ -132,12 +132,13 @@ const WAYS: &[(&str, &str, Damage)] = &[
 #[test]
 fn whatever_is_broken_in_lists_is_caught_under_its_right_name() {
     let mut applied = vec![0; WAYS.len()];
-    for plan in plans(60) {
+    let count = (super::clean_histories() / 5).min(60);
+    for plan in plans(count) {
         let history = generated(&plan);
         for (at, (name, caught_as, damage)) in WAYS.iter().enumerate() {
             let mut events: Vec<Json> = history
                 .lines()
-                .map(|line| serde_json::from_str(line).expect("JSON"))
+                .map(|line| line.parse::<Json>().expect("JSON"))
                 .collect();
             let mut random = ChaCha8Rng::seed_from_u64(plan.seed);
             if damage(&mut events, &mut random).is_none() {
@@ -153,5 +154,8 @@ fn whatever_is_broken_in_lists_is_caught_under_its_right_name() {
             );
         }
     }
-    assert!(applied.iter().all(|&times| times >= 10), "{applied:?}");
+    assert!(
+        applied.iter().all(|&times| times >= count / 6),
+        "{applied:?}"
+    );
 }

@@ -28,7 +28,7 @@ pub struct Mutation {
 pub fn apply(mutation: &Mutation, history: &str, seed: u64) -> Option<String> {
     let events = history
         .lines()
-        .map(|line| serde_json::from_str(line).expect("JSON"));
+        .map(|line| line.parse::<Json>().expect("JSON"));
     let mut broken = Broken {
         events: events.collect(),
         random: ChaCha8Rng::seed_from_u64(seed),

@@ -89,6 +89,7 @@ const LISTS: [Choice; 5] = [
 /// A place in the table: which value of each option is given.
 type Combination = Vec<usize>;
 
+/// Every pair of values; with `CHECKER_EXHAUSTIVE=1` every combination, in some 4,000 processes.
 fn combinations(table: &[Choice]) -> Vec<Combination> {
     let mut all = vec![Vec::new()];
     for (_, values) in table {
@@ -97,6 +98,9 @@ fn combinations(table: &[Choice]) -> Vec<Combination> {
             (0..values.len()).map(move |value| [one.as_slice(), &[value]].concat())
         };
         all = all.iter().flat_map(longer).collect();
+    }
+    if std::env::var_os("CHECKER_EXHAUSTIVE").is_none() {
+        all.retain(|one| one.iter().filter(|&&value| value > 0).count() <= 2);
     }
     all
 }

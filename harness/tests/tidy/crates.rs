@@ -51,7 +51,16 @@ pub const CRATES: &[Crate] = &[
     floor("broker/api", &["broker/coordinator", "broker/security"]),
     floor("broker/model", &["broker/group", "broker/replication"]),
     floor("broker", &["broker/api", "broker/model"]),
-    floor("checker", &[]),
+    floor("checker/base", &[]),
+    pure("checker/simulate", &["checker/base"]),
+    floor("checker/draw", &["checker/base"]),
+    // It takes generated histories for its tests.
+    floor("checker/history", &["checker/simulate"]),
+    pure("checker/analysis", &["checker/history"]),
+    floor("checker/verdict", &["checker/analysis"]),
+    floor("checker/explain", &["checker/draw", "checker/verdict"]),
+    floor("checker/report", &["checker/draw", "checker/verdict"]),
+    floor("checker", &["checker/explain", "checker/report"]),
     floor("nemesis", &[]),
     floor("harness", &["broker", "checker", "nemesis"]),
 ];

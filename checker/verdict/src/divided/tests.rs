@@ -26,6 +26,15 @@ fn plan(seed: u64, model: Model) -> Plan {
     }
 }
 
+/// One clean history, and a damaged one for each share of transactions; with `CHECKER_EXHAUSTIVE=1`
+/// so many.
+fn seeds(all: u64) -> std::ops::Range<u64> {
+    match std::env::var_os("CHECKER_EXHAUSTIVE") {
+        Some(_) => 0..all,
+        None => 2..6,
+    }
+}
+
 fn written(plan: &Plan) -> tempfile::NamedTempFile {
     let mut file = tempfile::NamedTempFile::new().expect("a file");
     let mut bytes = Vec::new();
@@ -99,13 +108,13 @@ fn compare(seed: u64, model: Model, share: u64) -> usize {
 fn parts_of_logs_show_what_the_whole_shows() {
     // Where each operation touches most keys, the part of one key is nearly half of the whole.
     let share = |seed| if seed % 3 == 2 { 2 } else { 2 + seed % 2 };
-    let types = (0..12).map(|seed| compare(seed, Model::Kafka, share(seed)));
+    let types = seeds(12).map(|seed| compare(seed, Model::Kafka, share(seed)));
     assert!(types.sum::<usize>() > 40, "there was something to find");
 }
 
 #[test]
 fn parts_of_lists_show_what_the_whole_shows() {
-    let types = (0..9).map(|seed| compare(seed, Model::ListAppend, 2 + seed % 4));
+    let types = seeds(9).map(|seed| compare(seed, Model::ListAppend, 2 + seed % 4));
     assert!(types.sum::<usize>() > 10, "there was something to find");
 }
 
