@@ -2,7 +2,7 @@
 
 use nemesis::Ports;
 
-use super::plan::Node;
+use super::node::Node;
 
 /// The image that `targets/kafka/build-image.sh` makes.
 pub const IMAGE: &str = "harness-kafka:4.3.1";

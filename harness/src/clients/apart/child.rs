@@ -5,7 +5,7 @@ use std::io::{self, BufRead as _, Write as _};
 
 use rdkafka::error::KafkaResult;
 
-use super::talk::{Answer, Order, told};
+use super::talk::{Answer, Order, encode};
 use crate::clients::{BatchProducer, GroupReader, LogReader};
 use crate::exit::Exit;
 
@@ -20,7 +20,7 @@ enum Being {
 
 /// Obeys orders on standard input, and answers on standard output.
 #[must_use]
-pub fn obey_orders() -> Exit {
+pub fn serve() -> Exit {
     let mut being = Being::Nobody;
     for line in io::stdin().lock().lines() {
         let Ok(line) = line else {
@@ -117,7 +117,7 @@ fn produce(producer: &mut BatchProducer, order: Order) -> Answer {
         Order::Send { topic, run, batch } => {
             // Who gives up kills this process.
             let outcome = producer.send_batch(&topic, run, &batch, &|| false);
-            Answer::Sent(told(&outcome), outcome.epoch_bumped)
+            Answer::Sent(encode(&outcome), outcome.epoch_bumped)
         }
         Order::Commit => {
             let (kind, clean, why) = producer.commit();

@@ -4,61 +4,22 @@
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{ChildStdin, ChildStdout};
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use rdkafka::types::RDKafkaErrorCode;
 
 use super::place::Place;
-use super::talk::{Answer, Order, cut_off, heard};
+use super::talk::{Answer, Order, cut_off, decode};
+use super::work::Work;
 use crate::clients::{BatchOutcome, ClientSettings, Moved, NotCommitted, Outgoing, Received};
 use crate::history::Kind;
 use crate::runtime::slot;
-use crate::runtime::spawn::Process;
 
 /// How often somebody who waits for an answer is asked whether he gives up.
 const PATIENCE: Duration = Duration::from_millis(50);
-
-/// What a client's process is doing, for whoever wants to strike it.
-pub(super) struct Work {
-    /// The process.
-    pub process: Process,
-    progress: Mutex<Progress>,
-}
-
-#[derive(Default)]
-struct Progress {
-    /// Operations that were begun.
-    begun: u64,
-    /// Those that were answered.
-    ended: u64,
-}
-
-impl Work {
-    pub fn of(process: Process) -> Self {
-        Self {
-            process,
-            progress: Mutex::default(),
-        }
-    }
-
-    fn progress(&self) -> MutexGuard<'_, Progress> {
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// The number of the operation that it is in, if it is in one.
-    pub fn operation(&self) -> Option<u64> {
-        let progress = self.progress();
-        (progress.begun > progress.ended).then_some(progress.begun)
-    }
-
-    /// Whether that operation has been answered.
-    pub fn has_ended(&self, operation: u64) -> bool {
-        self.progress().ended >= operation
-    }
-}
 
 /// One client, of whatever sort.
 pub struct Apart {
@@ -164,7 +125,7 @@ impl Apart {
             batch: batch.to_vec(),
         };
         match self.ask(&order, give_up) {
-            Some(Answer::Sent(told, bumped)) if told.len() == batch.len() => heard(&told, bumped),
+            Some(Answer::Sent(told, bumped)) if told.len() == batch.len() => decode(&told, bumped),
             _ => cut_off(batch),
         }
     }
@@ -228,7 +189,7 @@ impl Apart {
         let mut line = serde_json::to_vec(order).expect("an order is plain data");
         line.push(b'\n');
         if order.is_work() {
-            self.work.progress().begun += 1;
+            self.work.begin();
         }
         // One that is gone cannot be told anything, and says nothing either.
         let _ = self.orders.write_all(&line);
@@ -265,8 +226,7 @@ fn listen(output: ChildStdout, tell: &Sender<Answer>, work: &Work) {
             return;
         };
         {
-            let mut progress = work.progress();
-            progress.ended = progress.begun;
+            work.end();
         }
         if tell.send(answer).is_err() {
             return;

@@ -12,7 +12,8 @@ mod child;
 mod line;
 mod place;
 mod talk;
+mod work;
 
-pub use child::obey_orders;
+pub use child::{serve, serve as obey_orders};
 pub use line::Apart;
 pub use place::{Place, Places, Tenant};

@@ -16,7 +16,7 @@ use nemesis::{Blow, Client, Clientele, Struck};
 use nix::sys::signal::Signal;
 use tokio::time::{Instant, sleep};
 
-use super::line::Work;
+use super::work::Work;
 use crate::runtime::slot;
 use crate::runtime::spawn::Spawner;
 

@@ -107,7 +107,7 @@ pub enum Told {
 }
 
 /// What is told of a batch.
-pub fn told(outcome: &BatchOutcome) -> Vec<Told> {
+pub fn encode(outcome: &BatchOutcome) -> Vec<Told> {
     let now = Instant::now();
     let ago = |at: usize| {
         let heard = outcome.heard.get(at).copied().flatten();
@@ -124,7 +124,7 @@ pub fn told(outcome: &BatchOutcome) -> Vec<Told> {
 }
 
 /// The batch again. What was under way to us makes an acknowledgement later, never earlier.
-pub fn heard(told: &[Told], epoch_bumped: bool) -> BatchOutcome {
+pub fn decode(told: &[Told], epoch_bumped: bool) -> BatchOutcome {
     let now = Instant::now();
     let at = |told: &Told| match told {
         Told::Acknowledged(_, ago) => now.checked_sub(Duration::from_micros(*ago)),
@@ -177,11 +177,12 @@ mod tests {
             ],
             ..conclude(fates)
         };
-        let line = serde_json::to_string(&Answer::Sent(told(&outcome), true)).expect("plain data");
+        let line =
+            serde_json::to_string(&Answer::Sent(encode(&outcome), true)).expect("plain data");
         let Ok(Answer::Sent(told, bumped)) = serde_json::from_str(&line) else {
             panic!("{line}");
         };
-        let again = heard(&told, bumped);
+        let again = decode(&told, bumped);
         assert!(again.epoch_bumped);
         assert_eq!(again.fates, outcome.fates);
         assert_eq!((again.kind, &again.errors), (Kind::Info, &outcome.errors));
