@@ -1,0 +1,234 @@
+//! From a connection to one on which a broker takes requests: TLS, then SASL.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::time::timeout;
+
+use crate::failure::Failure;
+use crate::login::{self, Session};
+use crate::mechanism::Mechanism;
+use crate::properties::{Properties, SettingError};
+use crate::tls::{self, Tls};
+
+/// No answer before the login comes near.
+const ANSWER_BYTES_MAX: u32 = 1 << 20;
+
+/// A connection, with TLS or without. What is written has to be flushed.
+pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send + Sync {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send + Sync> Stream for S {}
+
+/// A connection on which the broker takes requests.
+pub struct Secured {
+    /// The connection.
+    pub stream: Box<dyn Stream>,
+    /// Its session, where there is SASL.
+    pub session: Option<Session>,
+    /// What the broker answered to ApiVersions.
+    pub offered: ApiVersionsResponse,
+}
+
+/// How connections to the brokers of one cluster are secured. It prints without its secrets.
+pub struct Connector {
+    tls: Option<Tls>,
+    mechanism: Option<Arc<Mechanism>>,
+    /// What every broker's certificate is to say, whatever its address.
+    name: Option<String>,
+    /// By address: refusals that no success has followed.
+    refusals: Mutex<BTreeMap<String, String>>,
+}
+
+impl Connector {
+    /// Takes the settings of TLS and SASL, and reads the files that they name; `None` for
+    /// `security.protocol=PLAINTEXT`.
+    ///
+    /// # Errors
+    /// The first that is wrong or missing.
+    pub fn take(properties: &mut Properties) -> Result<Option<Self>, SettingError> {
+        if let Some(set) = properties.take(&["config.providers"]) {
+            return Err(
+                set.wrong("these are classes of Java's; write the values themselves into the file")
+            );
+        }
+        let Some(protocol) = properties.take(&["security.protocol"]) else {
+            return Ok(None);
+        };
+        let (tls, sasl) = protocol.one_of(&[
+            ("PLAINTEXT", (false, false)),
+            ("SSL", (true, false)),
+            ("SASL_PLAINTEXT", (false, true)),
+            ("SASL_SSL", (true, true)),
+        ])?;
+        let connector = Self {
+            tls: tls.then(|| Tls::take(properties)).transpose()?,
+            mechanism: sasl
+                .then(|| Mechanism::take(properties, &protocol).map(Arc::new))
+                .transpose()?,
+            name: None,
+            refusals: Mutex::default(),
+        };
+        Ok((tls || sasl).then_some(connector))
+    }
+
+    /// For brokers whose certificate was made before they had addresses.
+    #[must_use]
+    pub fn expecting(self, name: &str) -> Self {
+        Self {
+            name: Some(name.to_owned()),
+            ..self
+        }
+    }
+
+    /// The same as far as TLS goes, which is enough to see whether a broker is alive.
+    #[must_use]
+    pub fn without_login(&self) -> Self {
+        Self {
+            tls: self.tls.clone(),
+            mechanism: None,
+            name: self.name.clone(),
+            refusals: Mutex::default(),
+        }
+    }
+
+    /// Whether it speaks TLS.
+    #[must_use]
+    pub fn has_tls(&self) -> bool {
+        self.tls.is_some()
+    }
+
+    /// Secures a connection to that host and port. Each step has `within`.
+    ///
+    /// # Errors
+    /// Why not, as a sentence about the broker.
+    pub async fn secure(
+        &self,
+        stream: Box<dyn Stream>,
+        (host, port): (&str, u16),
+        within: Duration,
+    ) -> Result<Secured, Failure> {
+        let secured = self.steps(stream, host, within).await;
+        let address = format!("{host}:{port}");
+        match &secured {
+            Ok(_) => drop(self.refusals().remove(&address)),
+            Err(Failure::Refused(why)) => drop(self.refusals().insert(address, why.clone())),
+            Err(Failure::Broken(_) | Failure::Silent(_)) => {}
+        }
+        secured
+    }
+
+    /// The refusals since the last call that no success with the same broker has followed.
+    pub fn take_refusals(&self) -> Vec<String> {
+        let refusals = std::mem::take(&mut *self.refusals()).into_iter();
+        refusals
+            .map(|(address, why)| format!("broker {address}: {why}"))
+            .collect()
+    }
+
+    fn refusals(&self) -> MutexGuard<'_, BTreeMap<String, String>> {
+        self.refusals.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn steps(
+        &self,
+        mut stream: Box<dyn Stream>,
+        host: &str,
+        within: Duration,
+    ) -> Result<Secured, Failure> {
+        if let Some(tls) = &self.tls {
+            let shaking = timeout(
+                within,
+                tls.connect(self.name.as_deref().unwrap_or(host), stream),
+            );
+            stream = Box::new(
+                shaking
+                    .await
+                    .map_err(|_| Failure::Silent("the handshake of TLS"))??,
+            );
+        }
+        // Also without SASL: in TLS 1.3 a client learns only now that its certificate is refused.
+        let request = login::frame(&ApiVersionsRequest::default(), 0);
+        let offered: ApiVersionsResponse = login::listing(
+            &exchange(&mut stream, "ApiVersions", &request, within).await?,
+            0,
+        )?;
+        let Some(mechanism) = &self.mechanism else {
+            return Ok(Secured {
+                stream,
+                session: None,
+                offered,
+            });
+        };
+        let api = offered
+            .api_keys
+            .iter()
+            .find(|api| api.api_key == ApiKey::SaslAuthenticate as i16);
+        let version = api.ok_or_else(login::without_sasl)?.max_version.clamp(0, 1);
+        let mut session = Session::new(mechanism.clone(), version);
+        let (mut login, mut request) = session.login().await?;
+        while let Some(next) =
+            login.hear(&exchange(&mut stream, "the login", &request, within).await?)?
+        {
+            request = next;
+        }
+        Ok(Secured {
+            stream,
+            session: Some(session),
+            offered,
+        })
+    }
+}
+
+async fn exchange(
+    stream: &mut Box<dyn Stream>,
+    what: &'static str,
+    request: &[u8],
+    within: Duration,
+) -> Result<Vec<u8>, Failure> {
+    let failed = |error| tls::failure(what, &error);
+    let exchanging = async {
+        let length = u32::try_from(request.len())
+            .unwrap_or(u32::MAX)
+            .to_be_bytes();
+        let sent = async {
+            stream.write_all(&[&length, request].concat()).await?;
+            stream.flush().await
+        }
+        .await;
+        // Who has hung up may have said why.
+        let length = stream.read_u32().await.map_err(failed)?;
+        sent.map_err(failed)?;
+        if length > ANSWER_BYTES_MAX {
+            return Err(Failure::of_length(length).unwrap_or_else(login::foreign));
+        }
+        let mut answer = vec![0; length as usize];
+        stream.read_exact(&mut answer).await.map_err(failed)?;
+        Ok(answer)
+    };
+    timeout(within, exchanging)
+        .await
+        .map_err(|_| Failure::Silent(what))?
+}
+
+impl fmt::Display for Connector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.tls.as_ref().map_or("no TLS", |tls| &tls.described))?;
+        self.mechanism
+            .as_ref()
+            .map_or(Ok(()), |mechanism| write!(f, ", SASL {}", mechanism.name))
+    }
+}
+
+impl fmt::Debug for Connector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Connector({self})")
+    }
+}
+
+#[cfg(test)]
+#[path = "connector_test.rs"]
+mod tests;

@@ -1,0 +1,350 @@
+use std::process::Command;
+
+use kafka_protocol::messages::api_versions_response::ApiVersion;
+use kafka_protocol::messages::{SaslAuthenticateResponse, SaslHandshakeResponse};
+use kafka_protocol::protocol::Encodable as _;
+use rustls::server::WebPkiClientVerifier;
+use rustls::{RootCertStore, ServerConfig};
+use tokio_rustls::TlsAcceptor;
+
+use super::*;
+use crate::{Authority, Issued, stores};
+
+const WITHIN: Duration = Duration::from_secs(30);
+
+fn connector(text: &str) -> Result<Connector, SettingError> {
+    let mut properties = Properties::default();
+    properties.parse("f", text)?;
+    Ok(Connector::take(&mut properties)?.unwrap())
+}
+
+fn trusting(certificate: &str) -> String {
+    format!(
+        "security.protocol=SSL\nssl.truststore.certificates={}\n",
+        certificate.replace('\n', " ")
+    )
+}
+
+fn acceptor(issued: &Issued, clients: Option<&Authority>) -> TlsAcceptor {
+    let (key, chain) = stores::key(
+        format!("{}{}", issued.key, issued.certificate).as_bytes(),
+        None,
+        None,
+    )
+    .unwrap();
+    let verifier = clients.map_or_else(WebPkiClientVerifier::no_client_auth, |authority| {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(
+            stores::certificates(authority.certificate().as_bytes(), None).unwrap(),
+        );
+        WebPkiClientVerifier::builder(roots.into()).build().unwrap()
+    });
+    Arc::new(
+        ServerConfig::builder()
+            .with_client_cert_verifier(verifier)
+            .with_single_cert(chain, key)
+            .unwrap(),
+    )
+    .into()
+}
+
+/// A broker that answers each message of SASL with what `says` makes of the request.
+async fn serve(mut stream: impl Stream, says: fn(&str) -> String) {
+    while let Ok(length) = stream.read_u32().await {
+        let mut request = vec![0; length as usize];
+        stream.read_exact(&mut request).await.unwrap();
+        let mut answer = bytes::BytesMut::from(&request[4..8]);
+        match request[1] {
+            18 => ApiVersionsResponse::default()
+                .with_api_keys(vec![ApiVersion::default().with_api_key(36)])
+                .encode(&mut answer, 0),
+            17 => SaslHandshakeResponse::default().encode(&mut answer, 1),
+            _ => SaslAuthenticateResponse::default()
+                .with_auth_bytes(says(&String::from_utf8_lossy(&request)).into())
+                .encode(&mut answer, 0),
+        }
+        .unwrap();
+        stream.write_u32(answer.len() as u32).await.unwrap();
+        stream.write_all(&answer).await.unwrap();
+        stream.flush().await.unwrap();
+    }
+}
+
+async fn outcome(connector: &Connector, stream: impl Stream + 'static) -> String {
+    match connector
+        .secure(Box::new(stream), ("one.test", 1), WITHIN)
+        .await
+    {
+        Ok(_) => "in".to_owned(),
+        Err(Failure::Refused(why)) => why,
+        Err(other) => panic!("{other}"),
+    }
+}
+
+async fn by_tls(settings: &str, acceptor: TlsAcceptor) -> String {
+    let (here, there) = tokio::io::duplex(1 << 16);
+    tokio::spawn(async move {
+        if let Ok(stream) = acceptor.accept(there).await {
+            serve(stream, |_| String::new()).await;
+        }
+    });
+    match connector(settings) {
+        Ok(connector) => outcome(&connector, here).await,
+        Err(error) => error.0,
+    }
+}
+
+async fn by_sasl(connector: &Connector, says: fn(&str) -> String) -> String {
+    let (here, there) = tokio::io::duplex(1 << 16);
+    tokio::spawn(serve(there, says));
+    outcome(connector, here).await
+}
+
+#[track_caller]
+fn assert_says(said: &str, expected: &str) {
+    assert!(
+        if expected == "in" {
+            said == "in"
+        } else {
+            said.contains(expected)
+        },
+        "`{said}` is not `{expected}`"
+    );
+}
+
+fn expired(authority: &Authority) -> Issued {
+    authority
+        .issue_with("one.test", |params| {
+            params.not_after = rcgen::date_time_ymd(2020, 2, 3)
+        })
+        .unwrap()
+}
+
+#[tokio::test]
+async fn a_brokers_certificate_is_believed_or_it_is_said_why_not() {
+    let authority = Authority::new().unwrap();
+    let [good, other] = ["one.test", "two.test"].map(|name| authority.issue(name).unwrap());
+    let [bare, other_bare] = ["one.test", "two.test"].map(|name| {
+        authority
+            .issue_with(name, |params| params.subject_alt_names.clear())
+            .unwrap()
+    });
+    let (old, foreign) = (
+        expired(&authority),
+        Authority::new().unwrap().issue("one.test").unwrap(),
+    );
+    let usual = trusting(&authority.certificate());
+    let nameless = format!("{usual}ssl.endpoint.identification.algorithm=");
+    for (settings, issued, expected) in [
+        (&usual, &good, "in"),
+        (
+            &format!("{usual}ssl.enabled.protocols=TLSv1.2"),
+            &good,
+            "in",
+        ),
+        (&usual, &bare, "in"),
+        (&usual, &other, "is for two.test, not for one.test"),
+        (&usual, &other_bare, "is for CN=two.test, not for one.test"),
+        (&usual, &old, "expired at 2020-02-03"),
+        (&usual, &foreign, "not signed by an authority"),
+        (&nameless, &other, "in"),
+        (&nameless, &foreign, "not signed by an authority"),
+        (&trusting(&foreign.certificate), &foreign, "in"),
+        (&trusting(&old.certificate), &old, "expired at 2020-02-03"),
+        (
+            &format!("{usual}enable.ssl.certificate.verification=false"),
+            &foreign,
+            "in",
+        ),
+    ] {
+        assert_says(&by_tls(settings, acceptor(issued, None)).await, expected);
+    }
+}
+
+#[tokio::test]
+async fn a_client_shows_its_certificate() {
+    let authority = Authority::new().unwrap();
+    let [broker, client] = ["one.test", "client"].map(|name| authority.issue(name).unwrap());
+    let (old, foreign) = (
+        expired(&authority),
+        Authority::new().unwrap().issue("client").unwrap(),
+    );
+    for (certificate, key, expected) in [
+        (client.certificate.as_str(), client.key.as_str(), "in"),
+        ("", "", "wants a client certificate"),
+        (
+            &foreign.certificate,
+            &foreign.key,
+            "wants a client certificate",
+        ),
+        (
+            &old.certificate,
+            &old.key,
+            "f:3: ssl.certificate.pem: the client's certificate expired",
+        ),
+        (&client.certificate, &broker.key, "the key is not that of"),
+        (&client.certificate, "", "its key is missing"),
+    ] {
+        let [certificate, key] = [certificate, key].map(|pem| pem.replace('\n', "\\n"));
+        let settings = format!(
+            "{}ssl.certificate.pem={certificate}\nssl.key.pem={key}",
+            trusting(&authority.certificate())
+        );
+        assert_says(
+            &by_tls(&settings, acceptor(&broker, Some(&authority))).await,
+            expected,
+        );
+    }
+}
+
+#[tokio::test]
+async fn stores_are_read_as_openssl_and_keytool_write_them() {
+    let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new().unwrap());
+    let [broker, client] = ["one.test", "client"].map(|name| authority.issue(name).unwrap());
+    for (name, pem) in [
+        ("ca", authority.certificate()),
+        ("crt", client.certificate),
+        ("key", client.key),
+    ] {
+        std::fs::write(dir.path().join(name), pem).unwrap();
+    }
+    for (store, command) in [
+        (
+            "pem",
+            "openssl pkcs8 -topk8 -in key -passout pass:sesame -out pem && cat crt ca >>pem",
+        ),
+        (
+            "p12",
+            "openssl pkcs12 -export -in crt -inkey key -certfile ca -passout pass:sesame -out p12",
+        ),
+        (
+            "jks",
+            "keytool -importkeystore -srckeystore p12 -srcstorepass sesame -destkeystore jks -deststoretype JKS -deststorepass sesame",
+        ),
+    ] {
+        let made = Command::new("sh")
+            .args(["-c", command])
+            .current_dir(&dir)
+            .output()
+            .unwrap();
+        if made.status.code() == Some(127) {
+            // Past the capture of a test's output.
+            std::io::Write::write_all(
+                &mut std::io::stderr(),
+                format!("SKIPPED: no program for `{command}`\n").as_bytes(),
+            )
+            .unwrap();
+            return;
+        }
+        assert!(made.status.success(), "{made:?}");
+        let path = dir.path().join(store);
+        for (password, expected) in [("sesame", "in"), ("barley", "password")] {
+            let stores = ["trust", "key"].map(|sort| {
+                format!(
+                    "ssl.{sort}store.location={}\nssl.{sort}store.password={password}\n",
+                    path.display()
+                )
+            });
+            let settings = format!("security.protocol=ssl\n{}", stores.concat());
+            assert_says(
+                &by_tls(&settings, acceptor(&broker, Some(&authority))).await,
+                expected,
+            );
+        }
+        let bytes = std::fs::read(path).unwrap();
+        for length in 0..200 {
+            assert!(stores::key(&bytes[..length], Some("sesame"), None).is_err());
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_broker_that_does_not_know_the_password_is_not_believed() {
+    let connector = connector("security.protocol=sasl_plaintext\nsasl.mechanisms=SCRAM-SHA-256\nsasl.username=u\nsasl.password=pencil").unwrap();
+    let pretends = |request: &str| match request.split_once("n=u,") {
+        Some((_, nonce)) => format!("{nonce}x,s=AAAA,i=4096"),
+        None => "v=AAAA".to_owned(),
+    };
+    assert_says(&by_sasl(&connector, pretends).await, "does not prove");
+    assert_says(&connector.take_refusals()[0], "broker one.test:1: SCRAM");
+}
+
+#[tokio::test]
+async fn a_token_is_fetched_once_and_never_quoted() {
+    let authority = Authority::new().unwrap();
+    let acceptor = acceptor(&authority.issue("127.0.0.1").unwrap(), None);
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let settings = format!(
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=OAUTHBEARER\nhttps.ca.pem={}\n\
+         sasl.oauthbearer.token.endpoint.url=https://{}/token\n\
+         sasl.jaas.config=M required clientId=a clientSecret=b scope='c d' extension_pool=e;",
+        authority.certificate().replace('\n', " "),
+        listener.local_addr().unwrap()
+    );
+    tokio::spawn(async move {
+        for (status, body) in [
+            (200, r#"{"access_token":"t0k3n","expires_in":600}"#),
+            (401, r#"{"error":"invalid_client"}"#),
+        ] {
+            let mut stream = acceptor
+                .accept(listener.accept().await.unwrap().0)
+                .await
+                .unwrap();
+            let mut request = String::new();
+            while !request.ends_with("grant_type=client_credentials&scope=c%20d") {
+                request.push(stream.read_u8().await.unwrap().into());
+            }
+            assert!(request.starts_with("POST /token ") && request.contains("Basic YTpi"));
+            let answer = format!(
+                "HTTP/1.1 {status} -\r\ncontent-length: {}\r\n\r\n{body}",
+                body.len()
+            );
+            stream.write_all(answer.as_bytes()).await.unwrap();
+            stream.shutdown().await.unwrap();
+        }
+    });
+    let first = connector(&settings).unwrap();
+    assert_says(
+        &by_sasl(&first, str::to_owned).await,
+        "n,, auth=Bearer ***** pool=e  )",
+    );
+    assert_says(&by_sasl(&first, |_| String::new()).await, "in");
+    assert!(first.take_refusals().is_empty());
+    assert_says(
+        &by_sasl(&connector(&settings).unwrap(), str::to_owned).await,
+        "401 Unauthorized (invalid_client)",
+    );
+}
+
+#[test]
+fn what_is_wrong_is_told_with_its_line_and_without_its_value() {
+    for (text, expected) in [
+        ("TLS", "f:1: security.protocol: possible are `PLAINTEXT`"),
+        ("SASL_PLAINTEXT", "it needs sasl.mechanism"),
+        (
+            "SASL_PLAINTEXT\nsasl.mechanism=GSSAPI",
+            "f:2: sasl.mechanism: possible are",
+        ),
+        (
+            "SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.password=sesame",
+            "it needs username",
+        ),
+        (
+            "SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config=M required password=\"sesame;",
+            "f:3: sasl.jaas.config: a quote",
+        ),
+        (
+            "SSL\nssl.ca.location=absent.pem",
+            "f:2: ssl.ca.location: absent.pem: No such file",
+        ),
+        ("SSL\nssl.key.pem=sesame", "cannot be read as PEM"),
+    ] {
+        let said = connector(&format!("security.protocol={text}"))
+            .unwrap_err()
+            .0;
+        assert!(
+            said.contains(expected) && !said.contains("sesame"),
+            "{said}"
+        );
+    }
+}

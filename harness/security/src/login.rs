@@ -1,0 +1,203 @@
+//! SASL in Kafka's requests: SaslHandshake, then SaslAuthenticate until both sides are content.
+//! Whoever has the connection carries them, at its start or between other requests (KIP-368).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::{
+    RequestHeader, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
+    SaslHandshakeResponse,
+};
+use kafka_protocol::protocol::{Decodable, Encodable as _, Request, StrBytes};
+use tokio::time::Instant;
+
+use crate::failure::Failure;
+use crate::mechanism::{Credentials, Mechanism};
+use crate::secrets;
+
+/// Of the numbers that Java's clients keep for SASL.
+const CORRELATION: i32 = i32::MAX - 1;
+
+/// A request without its length.
+pub(crate) fn frame<R: Request>(request: &R, version: i16) -> Bytes {
+    let mut frame = BytesMut::new();
+    RequestHeader::default()
+        .with_request_api_key(R::KEY)
+        .with_request_api_version(version)
+        .with_correlation_id(CORRELATION)
+        .with_client_id(Some(StrBytes::from_static_str("harness")))
+        .encode(&mut frame, R::header_version(version))
+        .and_then(|()| request.encode(&mut frame, version))
+        .expect("these versions have all that is set");
+    frame.freeze()
+}
+
+/// The answer to a [`frame`].
+fn answer<M: Decodable>(frame: &[u8], version: i16) -> Result<M, Failure> {
+    let body = frame.strip_prefix(&CORRELATION.to_be_bytes());
+    body.and_then(|mut body| M::decode(&mut body, version).ok())
+        .ok_or_else(foreign)
+}
+
+/// An answer that is an error code and a list, for which the decoder makes room unseen.
+pub(crate) fn listing<M: Decodable>(frame: &[u8], version: i16) -> Result<M, Failure> {
+    match frame.get(6..8) {
+        Some([0, 0]) => answer(frame, version),
+        _ => Err(foreign()),
+    }
+}
+
+pub(crate) fn foreign() -> Failure {
+    Failure::Refused("its answer is not of Kafka's protocol; see to the port".to_owned())
+}
+
+/// For how long a broker knows who is on one connection.
+pub struct Session {
+    mechanism: Arc<Mechanism>,
+    /// Of SaslAuthenticate.
+    version: i16,
+    renew_at: Option<Instant>,
+}
+
+impl Session {
+    pub(crate) fn new(mechanism: Arc<Mechanism>, version: i16) -> Self {
+        Self {
+            mechanism,
+            version,
+            renew_at: None,
+        }
+    }
+
+    /// Whether it is time to log in again: soon the broker hangs up on any other request.
+    #[must_use]
+    pub fn is_due(&self) -> bool {
+        self.renew_at.is_some_and(|at| at <= Instant::now())
+    }
+
+    /// Begins a login, with its first request.
+    ///
+    /// # Errors
+    /// Where no token can be had.
+    pub async fn login(&mut self) -> Result<(Login<'_>, Bytes), Failure> {
+        let Mechanism {
+            name,
+            place,
+            credentials,
+        } = &*self.mechanism;
+        let nonce = secrets::random();
+        let first = match credentials {
+            Credentials::Plain(message) => message.clone(),
+            Credentials::Scram(scram) => scram.first(&nonce),
+            Credentials::Bearer(bearer) => bearer.message().await.map_err(|why| {
+                Failure::Refused(format!("there is no token for it ({place}): {why}"))
+            })?,
+        };
+        let request = frame(
+            &SaslHandshakeRequest::default().with_mechanism(name.clone().into()),
+            1,
+        );
+        Ok((
+            Login {
+                session: self,
+                nonce,
+                first: Some(first),
+                signature: None,
+            },
+            request,
+        ))
+    }
+}
+
+/// A login under way. Requests and answers are frames without their length.
+pub struct Login<'a> {
+    session: &'a mut Session,
+    nonce: String,
+    /// The client's first message, until it is sent.
+    first: Option<String>,
+    /// What a broker that knows the password says last.
+    signature: Option<String>,
+}
+
+impl Login<'_> {
+    /// Takes an answer, and gives the next request; none when the client is logged in.
+    ///
+    /// # Errors
+    /// Where one side does not accept the other.
+    pub fn hear(&mut self, frame: &[u8]) -> Result<Option<Bytes>, Failure> {
+        if let Some(first) = self.first.take() {
+            self.agreed(&listing(frame, 1)?)?;
+            return Ok(Some(self.say(first)));
+        }
+        let heard: SaslAuthenticateResponse = answer(frame, self.session.version)?;
+        if let Some(error) = ResponseError::try_from_code(heard.error_code) {
+            return Err(self.refused(heard.error_message.as_deref().unwrap_or(&error.to_string())));
+        }
+        let said = String::from_utf8_lossy(&heard.auth_bytes);
+        match (&self.session.mechanism.credentials, &self.signature) {
+            (Credentials::Scram(_), _) if said.starts_with("e=") => return Err(self.refused(&said)),
+            (Credentials::Scram(scram), None) => {
+                let (last, signature) = scram
+                    .last(&self.nonce, &said)
+                    .map_err(|why| Failure::Refused(format!("SCRAM: {why}")))?;
+                self.signature = Some(signature);
+                return Ok(Some(self.say(last)));
+            }
+            (Credentials::Scram(_), Some(signature))
+                if said.split(',').next() != Some(signature) =>
+            {
+                return Err(Failure::Refused(
+                    "SCRAM: it does not prove that it knows the password".to_owned(),
+                ));
+            }
+            // A token is refused by a challenge, without an error code.
+            (Credentials::Bearer(_), _) if !said.is_empty() => return Err(self.refused(&said)),
+            (Credentials::Plain(_) | Credentials::Scram(_) | Credentials::Bearer(_), _) => {}
+        }
+        let life = u64::try_from(heard.session_lifetime_ms)
+            .ok()
+            .filter(|ms| *ms > 0);
+        self.session.renew_at =
+            life.and_then(|ms| Instant::now().checked_add(Duration::from_millis(ms / 3 * 2)));
+        Ok(None)
+    }
+
+    fn agreed(&self, heard: &SaslHandshakeResponse) -> Result<(), Failure> {
+        let offered: Vec<&str> = heard.mechanisms.iter().map(StrBytes::as_str).collect();
+        match (heard.error_code, offered.is_empty()) {
+            (0, _) => Ok(()),
+            (_, true) => Err(without_sasl()),
+            (_, false) => Err(Failure::Refused(format!(
+                "it offers {}, not {}; see to sasl.mechanism",
+                offered.join(", "),
+                self.session.mechanism.name
+            ))),
+        }
+    }
+
+    fn say(&self, message: String) -> Bytes {
+        frame(
+            &SaslAuthenticateRequest::default().with_auth_bytes(message.into()),
+            self.session.version,
+        )
+    }
+
+    fn refused(&self, said: &str) -> Failure {
+        let Mechanism {
+            name,
+            place,
+            credentials,
+        } = &*self.session.mechanism;
+        let what = match credentials {
+            Credentials::Plain(_) | Credentials::Scram(_) => "user name or password",
+            Credentials::Bearer(_) => "token",
+        };
+        let said = secrets::hidden(said).replace(char::is_control, " ");
+        Failure::Refused(format!("it refuses the {what} of {place} ({name}: {said})"))
+    }
+}
+
+pub(crate) fn without_sasl() -> Failure {
+    Failure::Refused("it has no SASL on this port; see to security.protocol".to_owned())
+}

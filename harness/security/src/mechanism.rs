@@ -1,0 +1,95 @@
+//! Which mechanism of SASL the settings ask for, and with whose credentials.
+
+use crate::jaas;
+use crate::oauth::Bearer;
+use crate::properties::{Properties, Property, SettingError};
+use crate::scram::{Hash, Scram};
+
+/// How a client proves who it is.
+pub enum Credentials {
+    /// The one message of PLAIN.
+    Plain(String),
+    Scram(Box<Scram>),
+    Bearer(Box<Bearer>),
+}
+
+/// A mechanism, ready to be used.
+pub struct Mechanism {
+    /// As in SaslHandshake.
+    pub name: String,
+    /// Where the credentials are written.
+    pub place: String,
+    pub credentials: Credentials,
+}
+
+#[derive(Clone, Copy)]
+enum Sort {
+    Plain,
+    Scram(Hash),
+    Bearer,
+}
+
+const SORTS: [(&str, Sort); 4] = [
+    ("PLAIN", Sort::Plain),
+    ("SCRAM-SHA-256", Sort::Scram(Hash::Sha256)),
+    ("SCRAM-SHA-512", Sort::Scram(Hash::Sha512)),
+    ("OAUTHBEARER", Sort::Bearer),
+];
+
+impl Mechanism {
+    /// Takes the settings of SASL, which `protocol` asks for.
+    pub fn take(properties: &mut Properties, protocol: &Property) -> Result<Self, SettingError> {
+        let named = properties.take(&["sasl.mechanism"]).ok_or_else(|| {
+            protocol.wrong(
+                "it needs sasl.mechanism: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER",
+            )
+        })?;
+        let sort = named.one_of(&SORTS)?;
+        let mut options = properties.sibling();
+        if let Some(module) = properties.take(&["sasl.jaas.config"]) {
+            for (name, value) in jaas::options(&module.value).map_err(|why| module.wrong(why))? {
+                options.set(&module.place, &name, &value);
+            }
+        }
+        let mut account = || {
+            let mut either =
+                |ours, theirs| properties.take(&[ours]).or_else(|| options.take(&[theirs]));
+            either("sasl.username", "username").zip(either("sasl.password", "password")).ok_or_else(|| {
+                named.wrong("it needs username and password in sasl.jaas.config, or sasl.username and sasl.password")
+            })
+        };
+        let (place, credentials) = match sort {
+            Sort::Plain => {
+                let (user, password) = account()?;
+                (
+                    password.place,
+                    Credentials::Plain(format!("\0{}\0{}", user.value, password.value)),
+                )
+            }
+            Sort::Scram(hash) => {
+                let (user, password) = account()?;
+                let token = options
+                    .take(&["tokenauth"])
+                    .is_some_and(|set| set.value == "true");
+                (
+                    password.place,
+                    Credentials::Scram(Box::new(Scram::new(
+                        hash,
+                        &user.value,
+                        password.value,
+                        token,
+                    ))),
+                )
+            }
+            Sort::Bearer => {
+                let bearer = Bearer::take(properties, options, &named)?;
+                (bearer.place.clone(), Credentials::Bearer(Box::new(bearer)))
+            }
+        };
+        Ok(Self {
+            name: named.value.to_ascii_uppercase(),
+            place,
+            credentials,
+        })
+    }
+}

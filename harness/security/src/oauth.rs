@@ -1,0 +1,143 @@
+//! OAUTHBEARER (RFC 7628): where tokens come from, and the message that carries one.
+
+use std::path::PathBuf;
+
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+use serde_json::json;
+
+use crate::properties::{Properties, Property, SettingError, text_of};
+use crate::secrets;
+use crate::token_endpoint::TokenEndpoint;
+
+const UNSIGNED_SECONDS: i64 = 3600;
+
+enum Source {
+    Given(String),
+    /// Read for each login: somebody else renews it.
+    File(PathBuf),
+    Endpoint(Box<TokenEndpoint>),
+    /// Made here, for brokers that are set up for development.
+    Unsigned {
+        subject: String,
+        scope: Option<String>,
+    },
+}
+
+/// Somebody who has tokens.
+pub struct Bearer {
+    source: Source,
+    /// `name=value`
+    extensions: Vec<String>,
+    /// Where the source is named.
+    pub place: String,
+}
+
+impl Bearer {
+    /// Takes the settings of `mechanism`; `options` are those of Java's login module.
+    pub fn take(
+        properties: &mut Properties,
+        mut options: Properties,
+        mechanism: &Property,
+    ) -> Result<Self, SettingError> {
+        // Which way is meant follows from what else is set.
+        for name in [
+            "sasl.oauthbearer.method",
+            "sasl.login.callback.handler.class",
+            "enable.sasl.oauthbearer.unsecure.jwt",
+        ] {
+            properties.take(&[name]);
+        }
+        if let Some(set) = properties.take(&["sasl.oauthbearer.config"]) {
+            for (name, value) in set
+                .value
+                .split_whitespace()
+                .filter_map(|pair| pair.split_once('='))
+            {
+                options.set(&set.place, name, value);
+            }
+        }
+        let url = properties
+            .take(&["sasl.oauthbearer.token.endpoint.url"])
+            .or_else(|| options.take(&["oauth.token.endpoint.uri"]));
+        let (source, place) = if let Some(url) = url {
+            let source = match url.value.strip_prefix("file:") {
+                Some(path) => Source::File(
+                    properties.locate(path.strip_prefix("//").unwrap_or(path).as_ref()),
+                ),
+                None => Source::Endpoint(Box::new(TokenEndpoint::take(
+                    properties,
+                    &mut options,
+                    &url,
+                )?)),
+            };
+            (source, url.place)
+        } else if let Some(token) = options.take(&["oauth.access.token"]) {
+            (Source::Given(token.value), token.place)
+        } else if let Some(subject) = options.take(&["unsecuredLoginStringClaim_sub", "principal"])
+        {
+            let scope = options
+                .take(&["unsecuredLoginStringClaim_scope", "scope"])
+                .map(|set| set.value);
+            (
+                Source::Unsigned {
+                    subject: subject.value,
+                    scope,
+                },
+                subject.place,
+            )
+        } else {
+            return Err(mechanism.wrong("it needs sasl.oauthbearer.token.endpoint.url: https://... of an identity provider, or file:... with a token"));
+        };
+        let mut extensions: Vec<String> = options
+            .rest()
+            .filter_map(|set| {
+                let name = set
+                    .key
+                    .strip_prefix("extension_")
+                    .or(set.key.strip_prefix("unsecuredLoginExtension_"))?;
+                Some(format!("{name}={}", set.value))
+            })
+            .collect();
+        if let Some(set) = properties.take(&["sasl.oauthbearer.extensions"]) {
+            extensions.extend(set.value.split(',').map(|pair| pair.trim().to_owned()));
+        }
+        Ok(Self {
+            source,
+            extensions,
+            place,
+        })
+    }
+
+    /// The client's message, or why there is no token.
+    pub async fn message(&self) -> Result<String, String> {
+        let token = match &self.source {
+            Source::Given(token) => token.clone(),
+            Source::File(path) => {
+                let bytes =
+                    std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
+                text_of(&bytes).trim().to_owned()
+            }
+            Source::Endpoint(endpoint) => endpoint.token().await?,
+            Source::Unsigned { subject, scope } => unsigned(subject, scope.as_deref()),
+        };
+        secrets::remember(&token);
+        let extensions: String = self
+            .extensions
+            .iter()
+            .flat_map(|pair| [pair, "\x01"])
+            .collect();
+        Ok(format!("n,,\x01auth=Bearer {token}\x01{extensions}\x01"))
+    }
+}
+
+fn unsigned(subject: &str, scope: Option<&str>) -> String {
+    // A minute ago: a broker whose clock is behind refuses what is issued in its future.
+    let issued = jiff::Timestamp::now().as_second() - 60;
+    let mut claims = json!({"sub": subject, "iat": issued, "exp": issued + UNSIGNED_SECONDS});
+    if let Some(scope) = scope {
+        claims["scope"] = scope.split(',').collect();
+    }
+    let [header, claims] = [json!({"alg": "none"}), claims]
+        .map(|part| BASE64_URL_SAFE_NO_PAD.encode(part.to_string()));
+    format!("{header}.{claims}.")
+}

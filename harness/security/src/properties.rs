@@ -1,0 +1,282 @@
+//! Settings of a client, each with the place that it came from. No error quotes a value.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
+
+use crate::secrets;
+
+/// Names that Java does not have. A file with one of them is read as kcat reads it: a backslash
+/// is a character like any other.
+const LIBRDKAFKAS: [&str; 6] = [
+    "sasl.username",
+    "sasl.password",
+    "sasl.mechanisms",
+    "sasl.oauthbearer.client.secret",
+    "ssl.ca.location",
+    "ssl.key.location",
+];
+
+/// What is wrong with a setting: its place, its name, and the mend.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct SettingError(pub String);
+
+/// One setting.
+#[derive(Clone)]
+pub struct Property {
+    /// Its name.
+    pub key: String,
+    /// Its value, which may be secret.
+    pub value: String,
+    /// `client.properties:3`, or a flag.
+    pub place: String,
+}
+
+impl Property {
+    /// An error about it.
+    pub fn wrong(&self, what: impl Display) -> SettingError {
+        SettingError(format!("{}: {}: {what}", self.place, self.key))
+    }
+
+    /// Its name; its place where that is no setting's, but perhaps a password on a line of its own.
+    #[must_use]
+    pub fn shown(&self) -> &str {
+        let usual = |c: char| c.is_ascii_lowercase() || "._".contains(c);
+        match self.key.chars().all(usual) && !self.value.is_empty() {
+            true => &self.key,
+            false => &self.place,
+        }
+    }
+
+    /// What its value stands for, in whatever case it is written.
+    pub(crate) fn one_of<T: Copy>(&self, choices: &[(&str, T)]) -> Result<T, SettingError> {
+        let found = choices
+            .iter()
+            .find(|(name, _)| name.eq_ignore_ascii_case(&self.value));
+        found.map(|(_, meaning)| *meaning).ok_or_else(|| {
+            let names: Vec<String> = choices
+                .iter()
+                .map(|(name, _)| format!("`{name}`"))
+                .collect();
+            self.wrong(format!("possible are {}", names.join(", ")))
+        })
+    }
+}
+
+/// Settings, from which each reader takes its own: what is left, nobody has used.
+#[derive(Default)]
+pub struct Properties {
+    all: BTreeMap<String, Property>,
+    /// Where files with relative names are looked for, in this order.
+    dirs: Vec<PathBuf>,
+}
+
+impl Properties {
+    /// None yet, for somebody whose working directory is `dir`.
+    #[must_use]
+    pub fn within(dir: &Path) -> Self {
+        Self {
+            all: BTreeMap::new(),
+            dirs: vec![dir.to_owned()],
+        }
+    }
+
+    /// None yet, with files in the same places.
+    pub(crate) fn sibling(&self) -> Self {
+        Self {
+            all: BTreeMap::new(),
+            dirs: self.dirs.clone(),
+        }
+    }
+
+    /// Adds those of a file.
+    ///
+    /// # Errors
+    /// Where it cannot be read, or is no text.
+    pub fn read(&mut self, path: &Path) -> Result<(), SettingError> {
+        let (name, found) = (path.display().to_string(), self.locate(path));
+        let bytes = std::fs::read(&found)
+            .map_err(|error| SettingError(format!("{name} cannot be read: {error}")))?;
+        self.dirs.extend(found.parent().map(Path::to_owned));
+        self.parse(&name, &text_of(&bytes))
+    }
+
+    /// Adds those of a text, as `java.util.Properties` reads it.
+    ///
+    /// # Errors
+    /// Where it is none of settings.
+    pub fn parse(&mut self, name: &str, text: &str) -> Result<(), SettingError> {
+        if text.contains('\0') || text.starts_with("-----BEGIN") {
+            return Err(SettingError(format!(
+                "{name} has no KEY=VALUE lines; a store or a certificate is named in such a file, \
+                 by ssl.truststore.location or ssl.keystore.location"
+            )));
+        }
+        let text = text.replace("\r\n", "\n").replace('\r', "\n");
+        let keys: Vec<&str> = text
+            .lines()
+            .map(|line| split(line.trim_start()).0)
+            .collect();
+        let java =
+            keys.contains(&"sasl.jaas.config") || !keys.iter().any(|key| LIBRDKAFKAS.contains(key));
+        let mut lines = (1..).zip(text.lines().map(str::trim_start));
+        while let Some((number, first)) = lines.next() {
+            if first.is_empty() || first.starts_with(['#', '!']) {
+                continue;
+            }
+            let mut line = first.to_owned();
+            while java && line.chars().rev().take_while(|c| *c == '\\').count() % 2 == 1 {
+                line.pop();
+                line.push_str(lines.next().map_or("", |(_, next)| next));
+            }
+            let (place, (key, value)) = (format!("{name}:{number}"), split(&line));
+            let value = if java {
+                unescaped(value)
+            } else {
+                Some(value.to_owned())
+            };
+            let wrong = || {
+                SettingError(format!(
+                    "{place}: \\u needs four hex digits; a backslash is written \\\\"
+                ))
+            };
+            self.set(&place, key, value.ok_or_else(wrong)?.trim());
+        }
+        Ok(())
+    }
+
+    /// Sets one, in place of an earlier one of that name.
+    pub fn set(&mut self, place: &str, key: &str, value: &str) {
+        secrets::remember_setting(key, value);
+        // librdkafka has two names for it, and the later one is to win.
+        let key = if key == "sasl.mechanisms" {
+            "sasl.mechanism"
+        } else {
+            key
+        };
+        let property = Property {
+            key: key.to_owned(),
+            value: value.to_owned(),
+            place: place.to_owned(),
+        };
+        self.all.insert(key.to_owned(), property);
+    }
+
+    /// Takes the first of these names that has a value.
+    pub(crate) fn take(&mut self, names: &[&str]) -> Option<Property> {
+        names.iter().find_map(|name| {
+            self.take_even_empty(name)
+                .filter(|found| !found.value.is_empty())
+        })
+    }
+
+    pub(crate) fn take_even_empty(&mut self, name: &str) -> Option<Property> {
+        self.all.remove(name)
+    }
+
+    /// Where a file is: in the working directory, as for Kafka's tools, or beside the settings.
+    pub(crate) fn locate(&self, path: &Path) -> PathBuf {
+        let mut places = self.dirs.iter().map(|dir| dir.join(path));
+        places
+            .find(|place| place.exists())
+            .unwrap_or_else(|| path.to_owned())
+    }
+
+    /// What nobody has taken.
+    pub fn rest(self) -> impl Iterator<Item = Property> {
+        self.all.into_values()
+    }
+}
+
+/// UTF-8 or UTF-16 as editors save them; else Latin-1, which Java takes all properties for.
+pub(crate) fn text_of(bytes: &[u8]) -> String {
+    let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
+        let units: Vec<u16> = rest.as_chunks().0.iter().copied().map(unit).collect();
+        String::from_utf16_lossy(&units)
+    };
+    match bytes {
+        [0xFF, 0xFE, rest @ ..] => wide(rest, u16::from_le_bytes),
+        [0xFE, 0xFF, rest @ ..] => wide(rest, u16::from_be_bytes),
+        [0xEF, 0xBB, 0xBF, rest @ ..] | rest => match std::str::from_utf8(rest) {
+            Ok(text) => text.to_owned(),
+            Err(_) => rest.iter().copied().map(char::from).collect(),
+        },
+    }
+}
+
+fn split(line: &str) -> (&str, &str) {
+    let (key, rest) = line.split_at(line.find(['=', ':', ' ', '\t']).unwrap_or(line.len()));
+    let rest = rest.trim_start();
+    (key, rest.strip_prefix(['=', ':']).unwrap_or(rest))
+}
+
+fn unescaped(value: &str) -> Option<String> {
+    let (mut units, mut chars) = (Vec::new(), value.chars());
+    while let Some(mut next) = chars.next() {
+        if next == '\\' {
+            next = match chars.next()? {
+                'u' => {
+                    let (digits, rest) = chars.as_str().split_at_checked(4)?;
+                    units.push(u16::from_str_radix(digits, 16).ok()?);
+                    chars = rest.chars();
+                    continue;
+                }
+                'n' => '\n',
+                'r' => '\r',
+                't' => '\t',
+                'f' => '\x0c',
+                itself => itself,
+            };
+        }
+        units.extend_from_slice(next.encode_utf16(&mut [0; 2]));
+    }
+    Some(String::from_utf16_lossy(&units))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(bytes: &[u8]) -> Vec<String> {
+        let mut properties = Properties::default();
+        properties.parse("f", &text_of(bytes)).unwrap();
+        properties
+            .rest()
+            .map(|p| format!("{} {}={}", p.place, p.key, p.value))
+            .collect()
+    }
+
+    #[test]
+    fn javas_syntax_is_read_however_it_was_saved() {
+        let text = "a = x \\\r\n   y\r\n# no \\\r\nb:\\u00e9\\\\\r\n\r\nc  \u{e9}=#  ";
+        let wide = format!("\u{feff}{text}")
+            .encode_utf16()
+            .flat_map(u16::to_le_bytes)
+            .collect();
+        let latin = text.chars().map(|c| c as u8).collect();
+        let forms: [Vec<u8>; 4] = [text.into(), format!("\u{feff}{text}").into(), wide, latin];
+        for form in forms {
+            assert_eq!(
+                read(&form),
+                ["f:1 a=x y", "f:4 b=\u{e9}\\", "f:6 c=\u{e9}=#"]
+            );
+        }
+    }
+
+    #[test]
+    fn librdkafka_has_no_escapes() {
+        assert_eq!(
+            read(b"sasl.password=a\\u\\\nz=1"),
+            ["f:1 sasl.password=a\\u\\", "f:2 z=1"]
+        );
+    }
+
+    #[test]
+    fn a_stray_line_is_named_by_its_place() {
+        let mut properties = Properties::default();
+        properties.parse("f", "acks=1\nswordfish").unwrap();
+        let shown: Vec<String> = properties.rest().map(|p| p.shown().to_owned()).collect();
+        assert_eq!(shown, ["acks", "f:2"]);
+    }
+}

@@ -1,0 +1,133 @@
+//! Certificates and keys out of PEM, DER, PKCS #12 and JKS, told apart by what is in them.
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use p12_keystore::{KeyStore, Pkcs12Archive, Pkcs12ImportPolicy};
+use pkcs5::der::asn1::AnyRef;
+use pkcs5::der::{Decode as _, Reader as _, SliceReader};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+
+use crate::jks;
+use crate::properties::text_of;
+
+const WRONG_KEY_PASSWORD: &str = "the key is encrypted, and ssl.key.password does not open it";
+const OLD_CIPHER: &str =
+    "the key is encrypted in an old way; `openssl pkcs8 -topk8 -v2 aes256` converts it";
+
+/// Certificates, of which the first is that of the key, if there is one.
+pub type Chain = Vec<CertificateDer<'static>>;
+
+/// Every certificate in a store.
+pub fn certificates(bytes: &[u8], password: Option<&str>) -> Result<Chain, String> {
+    let blocks = pem(bytes)?;
+    let found: Vec<Vec<u8>> = if bytes.starts_with(&jks::MAGIC) {
+        let entries = jks::entries(bytes, password)?.into_iter();
+        entries
+            .flat_map(|entry| entry.certificates)
+            .map(Vec::from)
+            .collect()
+    } else if !blocks.is_empty() {
+        blocks
+            .into_iter()
+            .filter(|(label, _)| label == "CERTIFICATE")
+            .map(|(_, der)| der)
+            .collect()
+    } else if x509_parser::parse_x509_certificate(bytes).is_ok() {
+        vec![bytes.to_vec()]
+    } else {
+        let archive =
+            Pkcs12Archive::from_pkcs12(bytes, password.unwrap_or("")).map_err(unopened)?;
+        archive
+            .certs
+            .iter()
+            .map(|bag| bag.cert.as_der().to_vec())
+            .collect()
+    };
+    Ok(found.into_iter().map(CertificateDer::from).collect())
+}
+
+/// The first key in a store, and its certificates as far as they are there.
+pub fn key(
+    bytes: &[u8],
+    password: Option<&str>,
+    key_password: Option<&str>,
+) -> Result<(PrivateKeyDer<'static>, Chain), String> {
+    const NONE: &str = "there is no private key in it";
+    let key_password = key_password.or(password).unwrap_or("");
+    let blocks = pem(bytes)?;
+    let (key, chain) = if bytes.starts_with(&jks::MAGIC) {
+        let mut entries = jks::entries(bytes, password)?.into_iter();
+        let (key, chain) = entries
+            .find_map(|entry| Some((entry.key?, entry.certificates)))
+            .ok_or(NONE)?;
+        let key = jks::unprotect(encrypted(key)?.1, key_password).ok_or(WRONG_KEY_PASSWORD)?;
+        (
+            key,
+            chain.into_iter().map(|der| der.to_vec().into()).collect(),
+        )
+    } else if !blocks.is_empty() {
+        let (label, mut key) = blocks
+            .into_iter()
+            .find(|(label, _)| label.ends_with("PRIVATE KEY"))
+            .ok_or(NONE)?;
+        if label.starts_with("ENCRYPTED") {
+            let (scheme, data) = encrypted(&key)?;
+            let scheme = pkcs5::EncryptionScheme::from_der(scheme)
+                .ok()
+                .filter(|scheme| scheme.pbes2().is_some());
+            key = scheme
+                .ok_or(OLD_CIPHER)?
+                .decrypt(key_password, data)
+                .map_err(|_| WRONG_KEY_PASSWORD)?;
+        }
+        (key, certificates(bytes, None)?)
+    } else {
+        let store = KeyStore::from_pkcs12(
+            bytes,
+            password.unwrap_or(key_password),
+            Pkcs12ImportPolicy::Strict,
+        )
+        .map_err(unopened)?;
+        let (_, entry) = store.private_key_chain().ok_or(NONE)?;
+        let chain = entry
+            .certs()
+            .iter()
+            .map(|certificate| certificate.as_der().to_vec().into());
+        (entry.key().as_der().to_vec(), chain.collect())
+    };
+    Ok((PrivateKeyDer::try_from(key)?, chain))
+}
+
+fn unopened(error: p12_keystore::error::Error) -> String {
+    match error {
+        p12_keystore::error::Error::MacError(_) => {
+            "the store's password is wrong or missing".to_owned()
+        }
+        other => format!("it cannot be read as PEM, JKS or PKCS #12 ({other})"),
+    }
+}
+
+/// The algorithm and the data of an `EncryptedPrivateKeyInfo`.
+fn encrypted(der: &[u8]) -> Result<(&[u8], &[u8]), String> {
+    let parts = || -> pkcs5::der::Result<_> {
+        let mut reader = SliceReader::new(AnyRef::from_der(der)?.value())?;
+        Ok((reader.tlv_bytes()?, AnyRef::decode(&mut reader)?.value()))
+    };
+    parts().map_err(|error| format!("its key is damaged ({error})"))
+}
+
+/// Labels and contents. As the value of a property PEM has lost its lines, which the readers of
+/// libraries insist on.
+fn pem(bytes: &[u8]) -> Result<Vec<(String, Vec<u8>)>, &'static str> {
+    const DAMAGED: &str = "its PEM is damaged or cut short";
+    let text = text_of(bytes).replace("\\n", "\n");
+    let blocks = text.split("-----BEGIN ").skip(1).map(|block| {
+        let (label, rest) = block.split_once("-----").ok_or(DAMAGED)?;
+        let (body, _) = rest.split_once("-----END ").ok_or(DAMAGED)?;
+        if body.contains("Proc-Type:") {
+            return Err(OLD_CIPHER);
+        }
+        let der = BASE64_STANDARD.decode(body.split_whitespace().collect::<String>());
+        Ok((label.to_owned(), der.map_err(|_| DAMAGED)?))
+    });
+    blocks.collect()
+}

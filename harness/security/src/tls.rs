@@ -1,0 +1,274 @@
+//! TLS as the `ssl.*` settings ask for it, and its errors in an operator's words.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use rustls::crypto::ring::{default_provider, sign::any_supported_type};
+use rustls::pki_types::{ServerName, UnixTime};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::version::{TLS12, TLS13};
+use rustls::{
+    AlertDescription as Alert, CertificateError, ClientConfig, Error, InconsistentKeys,
+    SupportedProtocolVersion,
+};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+
+use crate::failure::Failure;
+use crate::properties::{Properties, Property, SettingError};
+use crate::stores::{self, Chain};
+use crate::verifier::{Checks, Verifier, in_force};
+
+/// Whom a client trusts, and who it is.
+#[derive(Clone)]
+pub struct Tls {
+    connector: TlsConnector,
+    /// For people.
+    pub described: String,
+}
+
+impl Tls {
+    /// Takes the settings of TLS.
+    pub fn take(properties: &mut Properties) -> Result<Self, SettingError> {
+        let (checks, identity) = (checks(properties)?, identity(properties)?);
+        let described = format!(
+            "TLS{}{}",
+            if identity.is_some() {
+                " with a client certificate"
+            } else {
+                ""
+            },
+            match checks {
+                Checks::All => "",
+                Checks::NotTheName => " (names are not checked)",
+                Checks::Nothing => " (certificates are not checked)",
+            }
+        );
+        let verifier = Verifier::new(trusted(properties)?, checks);
+        let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+            .with_protocol_versions(&versions(properties)?)
+            .expect("ring has ciphers for both versions")
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(verifier));
+        let config = match identity {
+            Some(key) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key))),
+            None => builder.with_no_client_auth(),
+        };
+        Ok(Self {
+            connector: Arc::new(config).into(),
+            described,
+        })
+    }
+
+    /// Shakes hands with the server that is to be `host`.
+    pub async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        host: &str,
+        stream: S,
+    ) -> Result<TlsStream<S>, Failure> {
+        let name = ServerName::try_from(host.to_owned()).map_err(|_| {
+            Failure::Refused(format!("`{host}` is no name that a certificate can have"))
+        })?;
+        self.connector
+            .connect(name, stream)
+            .await
+            .map_err(|error| failure("the handshake of TLS", &error))
+    }
+}
+
+fn checks(properties: &mut Properties) -> Result<Checks, SettingError> {
+    let checks = match properties.take_even_empty("ssl.endpoint.identification.algorithm") {
+        Some(set) => set.one_of(&[
+            ("https", Checks::All),
+            ("none", Checks::NotTheName),
+            ("", Checks::NotTheName),
+        ])?,
+        None => Checks::All,
+    };
+    match properties.take(&["enable.ssl.certificate.verification"]) {
+        Some(set) => set.one_of(&[("true", checks), ("false", Checks::Nothing)]),
+        None => Ok(checks),
+    }
+}
+
+fn versions(
+    properties: &mut Properties,
+) -> Result<Vec<&'static SupportedProtocolVersion>, SettingError> {
+    let mut versions = vec![("TLSv1.3", &TLS13), ("TLSv1.2", &TLS12)];
+    if let Some(set) = properties.take(&["ssl.enabled.protocols"]) {
+        versions.retain(|(name, _)| set.value.contains(name));
+        if versions.is_empty() {
+            return Err(set.wrong("possible are TLSv1.2 and TLSv1.3"));
+        }
+    }
+    Ok(versions.into_iter().map(|(_, version)| version).collect())
+}
+
+/// Reads what a setting holds, or what is in the file or the files of the directory that it names.
+fn open<T>(
+    properties: &Properties,
+    set: &Property,
+    read: impl Fn(&[u8]) -> Result<T, String>,
+) -> Result<T, SettingError> {
+    if !set.key.ends_with(".location") || set.value.contains("-----BEGIN") {
+        return read(set.value.as_bytes()).map_err(|why| set.wrong(why));
+    }
+    let path = properties.locate(Path::new(&set.value));
+    let bytes = match std::fs::read_dir(&path) {
+        Ok(files) => Ok(files
+            .flatten()
+            .flat_map(|file| std::fs::read(file.path()))
+            .flatten()
+            .collect()),
+        Err(_) => std::fs::read(&path).map_err(|error| error.to_string()),
+    };
+    bytes
+        .and_then(|bytes| read(&bytes))
+        .map_err(|why| set.wrong(format!("{}: {why}", set.value)))
+}
+
+fn trusted(properties: &mut Properties) -> Result<Chain, SettingError> {
+    // What a store is, it says itself.
+    properties.take(&["ssl.truststore.type"]);
+    let password = properties
+        .take(&["ssl.truststore.password"])
+        .map(|set| set.value);
+    let names = [
+        "ssl.truststore.certificates",
+        "ssl.truststore.location",
+        "ssl.ca.pem",
+        "ssl.ca.location",
+    ];
+    let Some(set) = properties.take(&names).filter(|set| set.value != "probe") else {
+        return Ok(rustls_native_certs::load_native_certs().certs);
+    };
+    let trusted = open(properties, &set, |bytes| {
+        stores::certificates(bytes, password.as_deref())
+    })?;
+    match trusted.is_empty() {
+        true => Err(set.wrong("there is no certificate in it")),
+        false => Ok(trusted),
+    }
+}
+
+fn identity(properties: &mut Properties) -> Result<Option<CertifiedKey>, SettingError> {
+    properties.take(&["ssl.keystore.type"]);
+    let [password, key_password] = ["ssl.keystore.password", "ssl.key.password"]
+        .map(|name| properties.take(&[name]).map(|set| set.value));
+    let apart = properties.take(&[
+        "ssl.keystore.certificate.chain",
+        "ssl.certificate.pem",
+        "ssl.certificate.location",
+    ]);
+    let store = properties.take(&[
+        "ssl.keystore.key",
+        "ssl.keystore.location",
+        "ssl.key.pem",
+        "ssl.key.location",
+    ]);
+    let Some(store) = store else {
+        return apart.map_or(Ok(None), |set| {
+            Err(set.wrong("its key is missing: set ssl.keystore.key or ssl.key.location"))
+        });
+    };
+    let (key, mut chain) = open(properties, &store, |bytes| {
+        stores::key(bytes, password.as_deref(), key_password.as_deref())
+    })?;
+    if let Some(set) = &apart {
+        chain = open(properties, set, |bytes| stores::certificates(bytes, None))?;
+    }
+    let named = apart.as_ref().unwrap_or(&store);
+    let own = chain.first().ok_or_else(|| named.wrong("the key's certificate is missing: set ssl.keystore.certificate.chain or ssl.certificate.location"))?;
+    in_force(own, UnixTime::now())
+        .map_err(|error| named.wrong(format!("the client's certificate {}", unbelieved(&error))))?;
+    let key = any_supported_type(&key).map_err(|_| {
+        store.wrong("the key is none of RSA (2048 to 4096 bits), P-256, P-384, Ed25519")
+    })?;
+    let certified = CertifiedKey::new(chain, key);
+    // Whatever else rustls dislikes about it is for the broker to judge.
+    if certified.keys_match() == Err(InconsistentKeys::KeyMismatch.into()) {
+        return Err(store.wrong("the key is not that of the client's certificate"));
+    }
+    Ok(Some(certified))
+}
+
+/// What an error of a connection means that came during `what`.
+pub fn failure(what: &str, error: &io::Error) -> Failure {
+    let Some(error) = error
+        .get_ref()
+        .and_then(|inner| inner.downcast_ref::<Error>())
+    else {
+        return Failure::Broken(format!("it hung up during {what} ({})", error.kind()));
+    };
+    Failure::Refused(match error {
+        Error::InvalidCertificate(error) => format!("its certificate {}", unbelieved(error)),
+        Error::AlertReceived(
+            alert @ (Alert::CertificateRequired
+            | Alert::BadCertificate
+            | Alert::UnknownCA
+            | Alert::CertificateUnknown
+            | Alert::CertificateExpired
+            | Alert::CertificateRevoked
+            | Alert::DecryptError),
+        ) => format!(
+            "it wants a client certificate that it trusts ({alert:?}); see to ssl.keystore.location or ssl.certificate.location"
+        ),
+        // So says a broker that is being shut down.
+        Error::AlertReceived(
+            alert @ (Alert::UserCanceled | Alert::CloseNotify | Alert::InternalError),
+        ) => {
+            return Failure::Broken(format!("it hung up during {what} ({alert:?})"));
+        }
+        Error::InvalidMessage(_) => {
+            "it does not speak TLS; see to the port and to security.protocol".to_owned()
+        }
+        other => format!("there is no agreement on TLS: {other}"),
+    })
+}
+
+/// The end of a sentence about a certificate.
+fn unbelieved(error: &CertificateError) -> String {
+    const UNTRUSTED: &str = "is not signed by an authority that is trusted; name that in ssl.truststore.location or ssl.ca.location";
+    let date = |time: &UnixTime| {
+        jiff::Timestamp::from_second(time.as_secs().cast_signed()).unwrap_or(jiff::Timestamp::MAX)
+    };
+    match error {
+        CertificateError::ExpiredContext { not_after, .. } => {
+            format!("expired at {}; renew it", date(not_after))
+        }
+        CertificateError::NotValidYetContext { not_before, .. } => format!(
+            "is not valid before {}; see to the clocks",
+            date(not_before)
+        ),
+        CertificateError::NotValidForNameContext {
+            expected,
+            presented,
+        } => {
+            // They come as `DnsName("a")` and `IpAddress(b)`.
+            let names: Vec<&str> = presented
+                .iter()
+                .map(|name| {
+                    name.split(['(', ')'])
+                        .nth(1)
+                        .unwrap_or(name)
+                        .trim_matches('"')
+                })
+                .collect();
+            format!(
+                "is for {}, not for {}; use a name that it has, or leave ssl.endpoint.identification.algorithm empty",
+                names.join(", "),
+                expected.to_str()
+            )
+        }
+        CertificateError::UnknownIssuer | CertificateError::BadSignature => UNTRUSTED.to_owned(),
+        other => match other.to_string() {
+            why if why.contains("CaUsedAsEndEntity") => UNTRUSTED.to_owned(),
+            why if why.contains("UnsupportedCertVersion") => {
+                "is of X.509 version 1; issue it again with a subjectAltName".to_owned()
+            }
+            why => format!("is not accepted: {why}"),
+        },
+    }
+}

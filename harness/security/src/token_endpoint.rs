@@ -1,0 +1,189 @@
+//! Tokens of an identity provider, by the grant `client_credentials` (RFC 6749, 4.4).
+
+use std::error::Error;
+use std::time::Duration;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use http_body_util::{BodyExt as _, Limited};
+use hyper::{Request, Uri, header};
+use hyper_util::rt::TokioIo;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::Value as Json;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::sync::Mutex;
+use tokio::time::{Instant, timeout};
+
+use crate::properties::{Properties, Property, SettingError};
+use crate::secrets;
+use crate::tls::Tls;
+
+const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+const ANSWER_BYTES_MAX: usize = 1 << 20;
+/// Where the provider does not say how long a token lasts.
+const USUAL_SECONDS: u64 = 60;
+/// A provider that failed is left alone for so long, however many clients connect.
+const REST: Duration = Duration::from_secs(2);
+
+type Anyhow<T> = Result<T, Box<dyn Error + Send + Sync>>;
+
+struct Held {
+    token: Result<String, String>,
+    renew_at: Instant,
+    ends_at: Instant,
+}
+
+pub struct TokenEndpoint {
+    host: String,
+    port: u16,
+    tls: Option<Tls>,
+    request: Request<String>,
+    held: Mutex<Option<Held>>,
+}
+
+impl TokenEndpoint {
+    /// Takes what is needed to ask at `url`; `options` are those of Java's login module.
+    pub fn take(
+        properties: &mut Properties,
+        options: &mut Properties,
+        url: &Property,
+    ) -> Result<Self, SettingError> {
+        let malformed = || url.wrong("it is no URL that begins with https://, http:// or file:");
+        let uri: Uri = url.value.parse().map_err(|_| malformed())?;
+        let mut either = |names: &[&str], in_module: &[&str]| {
+            properties
+                .take(names)
+                .or_else(|| options.take(in_module))
+                .map(|set| set.value)
+        };
+        let id = either(
+            &[
+                "sasl.oauthbearer.client.id",
+                "sasl.oauthbearer.client.credentials.client.id",
+            ],
+            &["clientId", "oauth.client.id"],
+        );
+        let secret = either(
+            &[
+                "sasl.oauthbearer.client.secret",
+                "sasl.oauthbearer.client.credentials.client.secret",
+            ],
+            &["clientSecret", "oauth.client.secret"],
+        );
+        let (id, secret) = id.zip(secret).ok_or_else(|| url.wrong("it needs clientId and clientSecret in sasl.jaas.config, or sasl.oauthbearer.client.id and sasl.oauthbearer.client.secret"))?;
+        let mut form = "grant_type=client_credentials".to_owned();
+        if let Some(scope) = either(&["sasl.oauthbearer.scope"], &["scope", "oauth.scope"]) {
+            form.push_str(&format!(
+                "&scope={}",
+                utf8_percent_encode(&scope, NON_ALPHANUMERIC)
+            ));
+        }
+        // The provider has an authority of its own, which Java names in the login module.
+        for (theirs, ours) in [
+            ("https.ca.location", "ssl.ca.location"),
+            ("https.ca.pem", "ssl.ca.pem"),
+            ("oauth.ssl.truststore.location", "ssl.truststore.location"),
+            ("oauth.ssl.truststore.password", "ssl.truststore.password"),
+        ] {
+            if let Some(set) = properties
+                .take(&[theirs])
+                .or_else(|| options.take(&[theirs]))
+            {
+                options.set(&set.place, ours, &set.value);
+            }
+        }
+        let (tls, usual_port) = match uri.scheme_str() {
+            Some("https") => (Some(Tls::take(options)?), 443),
+            Some("http") => (None, 80),
+            _ => return Err(malformed()),
+        };
+        let host = uri.host().ok_or_else(malformed)?;
+        let basic = BASE64_STANDARD.encode(format!("{id}:{secret}"));
+        secrets::remember(&basic);
+        let request = Request::post(uri.path_and_query().map_or("/", |path| path.as_str()))
+            .header(
+                header::HOST,
+                uri.port()
+                    .map_or(host.to_owned(), |port| format!("{host}:{port}")),
+            )
+            .header(header::AUTHORIZATION, format!("Basic {basic}"))
+            .header(header::ACCEPT, "application/json")
+            .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
+            .body(form);
+        Ok(Self {
+            host: host.trim_matches(['[', ']']).to_owned(),
+            port: uri.port_u16().unwrap_or(usual_port),
+            tls,
+            request: request.map_err(|_| malformed())?,
+            held: Mutex::default(),
+        })
+    }
+
+    /// A token with half of its life before it; an older one while the provider gives none.
+    pub async fn token(&self) -> Result<String, String> {
+        let mut held = self.held.lock().await;
+        if let Some(held) = held.as_ref().filter(|held| Instant::now() < held.renew_at) {
+            return held.token.clone();
+        }
+        let fetched = timeout(ANSWER_WITHIN, self.fetch())
+            .await
+            .unwrap_or_else(|_| Err("it does not answer".into()));
+        let now = Instant::now();
+        let next = match (fetched, held.take().filter(|old| now < old.ends_at)) {
+            (Ok((token, life)), _) => Held {
+                token: Ok(token),
+                renew_at: now + life / 2,
+                ends_at: now + life,
+            },
+            (Err(_), Some(old)) => Held {
+                renew_at: now + REST,
+                ..old
+            },
+            (Err(why), None) => Held {
+                token: Err(format!(
+                    "identity provider {}:{}: {why}",
+                    self.host, self.port
+                )),
+                renew_at: now + REST,
+                ends_at: now,
+            },
+        };
+        held.insert(next).token.clone()
+    }
+
+    async fn fetch(&self) -> Anyhow<(String, Duration)> {
+        let stream = TcpStream::connect((self.host.as_str(), self.port)).await?;
+        match &self.tls {
+            Some(tls) => self.ask(tls.connect(&self.host, stream).await?).await,
+            None => self.ask(stream).await,
+        }
+    }
+
+    async fn ask(
+        &self,
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    ) -> Anyhow<(String, Duration)> {
+        let (mut sender, connection) =
+            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+        // It ends with the sender, and its errors come out of that.
+        tokio::spawn(connection);
+        let (head, body) = sender
+            .send_request(self.request.clone())
+            .await?
+            .into_parts();
+        let body = Limited::new(body, ANSWER_BYTES_MAX)
+            .collect()
+            .await?
+            .to_bytes();
+        let answer: Json = serde_json::from_slice(&body).unwrap_or_default();
+        let Some(token) = answer["access_token"]
+            .as_str()
+            .filter(|_| head.status.is_success())
+        else {
+            let why = secrets::hidden(answer["error"].as_str().unwrap_or("no access_token"));
+            return Err(format!("it answers {} ({})", head.status, why.escape_debug()).into());
+        };
+        let seconds = answer["expires_in"].as_u64().unwrap_or(USUAL_SECONDS);
+        Ok((token.to_owned(), Duration::from_secs(seconds.min(86_400))))
+    }
+}
