@@ -13,6 +13,7 @@
 //! * [`artifacts`]: the programs that nodes run: this one, in other roles
 //! * [`runtime`]: where a cluster runs: containers, network namespaces, plain processes
 //! * [`wire`]: a proxy that understands Kafka's protocol, for faults of requests and answers
+//! * [`secure`]: clusters behind TLS and passwords; what is made on somebody else's
 //! * [`located`]: mistakes in files, with their line; [`called`]: commands for users
 //! * [`bench`]: how fast it is; [`matrix`]: which seeded bug is found, how often;
 //!   [`power`]: what the runs so far support
@@ -43,6 +44,7 @@ pub mod run;
 pub mod runtime;
 pub mod sampler;
 pub mod schedule_file;
+pub mod secure;
 pub mod seed;
 pub mod stored;
 pub mod value;

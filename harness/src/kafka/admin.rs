@@ -6,7 +6,8 @@ use std::time::Duration;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{
-    CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest, MetadataResponse, TopicName,
+    CreateTopicsRequest, DeleteGroupsRequest, DeleteTopicsRequest, GroupId, MetadataRequest,
+    MetadataResponse, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
 
@@ -16,6 +17,7 @@ const METADATA_VERSION_MAX: i16 = 12;
 const CREATE_TOPICS_VERSION_MAX: i16 = 7;
 /// The last version in which topics are told by a list of names.
 const DELETE_TOPICS_VERSION_MAX: i16 = 5;
+const DELETE_GROUPS_VERSION_MAX: i16 = 2;
 
 /// A broker as another broker advertises it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -253,4 +255,37 @@ async fn delete(
                 .unwrap_or_default(),
         }),
     }
+}
+
+/// Asks one broker to remove groups, and takes those off the list that are gone.
+pub(super) async fn delete_groups(
+    conn: &mut Conn,
+    groups: &mut Vec<String>,
+    within: Duration,
+) -> Result<(), RequestError> {
+    let version = conn.version_of::<DeleteGroupsRequest>(DELETE_GROUPS_VERSION_MAX)?;
+    let names = groups.iter().map(|name| GroupId(name.clone().into()));
+    let request = DeleteGroupsRequest::default().with_groups_names(names.collect());
+    let mut refusals = Vec::new();
+    for result in conn
+        .ask("DeleteGroups", &request, version, within)
+        .await?
+        .results
+    {
+        match name_of(result.error_code).as_str() {
+            "NONE" | "GROUP_ID_NOT_FOUND" => groups.retain(|name| name != result.group_id.as_str()),
+            code => refusals.push(code.to_owned()),
+        }
+    }
+    let weightiest = refusals
+        .into_iter()
+        .max_by_key(|code| code != "NOT_COORDINATOR");
+    weightiest.map_or(Ok(()), |code| {
+        Err(RequestError::Refused {
+            address: conn.address().to_owned(),
+            what: "DeleteGroups",
+            code,
+            message: String::new(),
+        })
+    })
 }

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker::meta::image::Endpoint;
-use broker::net::{self, TcpStream};
+use broker::net;
 use bytes::{Buf, Bytes, BytesMut};
+use harness_security::{Connector, Failure, Session, Stream};
 use kafka_protocol::messages::{ApiVersionsRequest, RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{
     Decodable, Encodable, HeaderVersion, Request, StrBytes, VersionRange,
@@ -27,6 +28,14 @@ pub enum RequestError {
         /// Where.
         address: String,
         /// The operating system's word.
+        why: String,
+    },
+    /// TLS or SASL: one side does not accept the other.
+    #[error("broker {address}: {why}")]
+    Denied {
+        /// Who.
+        address: String,
+        /// Why, and the mend.
         why: String,
     },
     /// No answer in time.
@@ -96,11 +105,25 @@ fn explain(message: &str) -> String {
 }
 
 impl RequestError {
+    fn of(failure: Failure, address: &str, within: Duration) -> Self {
+        let address = address.to_owned();
+        match failure {
+            Failure::Refused(why) => Self::Denied { address, why },
+            Failure::Broken(why) => Self::Broken { address, why },
+            Failure::Silent(what) => Self::Timeout {
+                address,
+                what,
+                within,
+            },
+        }
+    }
+
     /// A short name for the history: Kafka's where there is one.
     #[must_use]
     pub fn code(&self) -> &str {
         match self {
             RequestError::Unreachable { .. } => "UNREACHABLE",
+            RequestError::Denied { .. } => "DENIED",
             RequestError::Timeout { .. } => "TIMEOUT",
             RequestError::Broken { .. } => "DISCONNECTED",
             RequestError::Protocol { .. } => "PROTOCOL",
@@ -123,7 +146,8 @@ fn endpoint(address: &str) -> Option<Endpoint> {
 
 /// A connection to one broker.
 pub struct Conn {
-    stream: TcpStream,
+    stream: Box<dyn Stream>,
+    session: Option<Session>,
     address: String,
     correlation: i32,
     offered: BTreeMap<i16, VersionRange>,
@@ -137,23 +161,51 @@ impl Conn {
     /// # Errors
     /// Where there is no broker, or it does not answer within `within`.
     pub async fn open(address: &str, within: Duration) -> Result<Conn, RequestError> {
+        Self::secured(address, None, within).await
+    }
+
+    /// The same with TLS and SASL, where there is a connector.
+    ///
+    /// # Errors
+    /// Also where one side does not accept the other ([`RequestError::Denied`]).
+    pub async fn secured(
+        address: &str,
+        connector: Option<&Connector>,
+        within: Duration,
+    ) -> Result<Conn, RequestError> {
         let unreachable = |why: String| RequestError::Unreachable {
             address: address.to_owned(),
             why,
         };
         let endpoint = endpoint(address).ok_or_else(|| unreachable("no HOST:PORT".to_owned()))?;
         let connected = net::connect(&endpoint, within).await;
-        let stream = connected.map_err(|e| unreachable(e.to_string()))?;
+        let stream = Box::new(connected.map_err(|e| unreachable(e.to_string()))?);
+        let (stream, session, offered): (Box<dyn Stream>, _, _) = match connector {
+            Some(connector) => {
+                let secured = connector
+                    .secure(stream, (&endpoint.host, endpoint.port), within)
+                    .await;
+                let secured = secured.map_err(|why| RequestError::of(why, address, within))?;
+                (secured.stream, secured.session, Some(secured.offered))
+            }
+            None => (stream, None, None),
+        };
         let mut conn = Conn {
             stream,
+            session,
             address: address.to_owned(),
             correlation: 0,
             offered: BTreeMap::new(),
             broken: false,
         };
-        let answer = conn
-            .exchange("ApiVersions", &ApiVersionsRequest::default(), 0, within)
-            .await?;
+        // Before a login Apache Kafka hangs up on who asks twice.
+        let answer = match offered {
+            Some(answer) => answer,
+            None => {
+                conn.exchange("ApiVersions", &ApiVersionsRequest::default(), 0, within)
+                    .await?
+            }
+        };
         for api in answer.api_keys {
             let range = VersionRange {
                 min: api.min_version,
@@ -173,7 +225,7 @@ impl Conn {
     /// Whether this connection can be used again.
     #[must_use]
     pub fn usable(&self) -> bool {
-        !self.broken
+        !self.broken && !self.session.as_ref().is_some_and(Session::is_due)
     }
 
     /// The newest version of `R` that both sides speak, at most `up_to`.
@@ -230,12 +282,12 @@ impl Conn {
         self.correlation = self.correlation.wrapping_add(1);
         let frame = self.frame(request, version)?;
         let address = self.address.clone();
-        match timeout(within, self.stream.write_all(&frame)).await {
+        match timeout(within, self.send(&frame)).await {
             Ok(Ok(())) => {
                 self.broken = false;
                 Ok(())
             }
-            Ok(Err(error)) => Err(self.broke(error.to_string())),
+            Ok(Err(error)) => Err(error),
             Err(_) => Err(RequestError::Timeout {
                 address,
                 what,
@@ -332,7 +384,9 @@ impl Conn {
 
     async fn send(&mut self, frame: &[u8]) -> Result<(), RequestError> {
         let sent = self.stream.write_all(frame).await;
-        sent.map_err(|e| self.broke(e.to_string()))
+        sent.map_err(|e| self.broke(e.to_string()))?;
+        let flushed = self.stream.flush().await;
+        flushed.map_err(|e| self.broke(e.to_string()))
     }
 
     async fn receive(&mut self) -> Result<Bytes, RequestError> {
@@ -340,7 +394,11 @@ impl Conn {
             address: self.address.clone(),
             why: e.to_string(),
         };
-        let length = self.stream.read_u32().await.map_err(broke)? as usize;
+        let length = self.stream.read_u32().await.map_err(broke)?;
+        if let Some(failure) = Failure::of_length(length) {
+            return Err(RequestError::of(failure, &self.address, Duration::ZERO));
+        }
+        let length = length as usize;
         if length > FRAME_BYTES_MAX {
             return Err(self.protocol(format!("an answer of {length} bytes")));
         }

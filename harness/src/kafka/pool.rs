@@ -1,10 +1,13 @@
 //! One connection to each broker, opened when needed, and opened anew after a failure.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
+use harness_security::Connector;
 use tokio::sync::Mutex;
 
+use super::admin::delete_groups;
 use super::{
     ClusterView, Conn, Coordinated, CreateTopic, PartitionOffsets, PartitionView, QuestionUnknown,
     QuorumLeader, RequestError, create_topic, delete_topics, describe_cluster, find_coordinator,
@@ -14,6 +17,7 @@ use super::{
 /// The brokers of a cluster by id, each asked on its own connection.
 pub struct Brokers {
     slots: BTreeMap<i32, Slot>,
+    connector: Option<Arc<Connector>>,
     /// Held by who asks in the name of a process of the history, which does one thing at a time.
     pub turn: Mutex<()>,
 }
@@ -37,8 +41,23 @@ impl Brokers {
             .collect();
         Self {
             slots,
+            connector: None,
             turn: Mutex::new(()),
         }
+    }
+
+    /// The same with TLS and SASL, where there is a connector.
+    #[must_use]
+    pub fn secured(self, connector: Option<Arc<Connector>>) -> Self {
+        Self { connector, ..self }
+    }
+
+    /// A further connection to one of them.
+    ///
+    /// # Errors
+    /// As [`Conn::secured`].
+    pub async fn open(&self, address: &str, within: Duration) -> Result<Conn, RequestError> {
+        Conn::secured(address, self.connector.as_deref(), within).await
     }
 
     /// Learns the brokers of a cluster from any of its `bootstrap` addresses.
@@ -46,6 +65,18 @@ impl Brokers {
     /// # Errors
     /// The last failure, where none of them answers.
     pub async fn discover(bootstrap: &str, within: Duration) -> Result<Self, RequestError> {
+        Self::discover_secured(bootstrap, None, within).await
+    }
+
+    /// The same with TLS and SASL, where there is a connector.
+    ///
+    /// # Errors
+    /// The last failure, where none of them answers.
+    pub async fn discover_secured(
+        bootstrap: &str,
+        connector: Option<Arc<Connector>>,
+        within: Duration,
+    ) -> Result<Self, RequestError> {
         let mut last = RequestError::Unreachable {
             address: bootstrap.to_owned(),
             why: "no address was given".to_owned(),
@@ -55,15 +86,14 @@ impl Brokers {
             .map(str::trim)
             .filter(|a| !a.is_empty())
         {
-            let view = match Conn::open(address, within).await {
+            let view = match Conn::secured(address, connector.as_deref(), within).await {
                 Ok(mut conn) => describe_cluster(&mut conn, None, within).await,
                 Err(error) => Err(error),
             };
             match view {
                 Ok(view) if !view.brokers.is_empty() => {
-                    return Ok(Self::new(
-                        view.brokers.into_iter().map(|b| (b.id, b.address)),
-                    ));
+                    let named = view.brokers.into_iter().map(|b| (b.id, b.address));
+                    return Ok(Self::new(named).secured(connector));
                 }
                 Ok(_) => {}
                 Err(error) => last = error,
@@ -97,7 +127,7 @@ impl Brokers {
     ) -> Result<ClusterView, RequestError> {
         let slot = self.slot(id)?;
         let mut guard = slot.conn.lock().await;
-        let conn = opened(&slot.address, &mut guard, within).await?;
+        let conn = self.opened(&slot.address, &mut guard, within).await?;
         describe_cluster(conn, topic, within).await
     }
 
@@ -122,7 +152,7 @@ impl Brokers {
     ) -> Result<Option<QuorumLeader>, QuestionUnknown> {
         let asked = self.slots.values().map(|slot| async move {
             let mut guard = slot.conn.lock().await;
-            let conn = opened(&slot.address, &mut guard, within).await?;
+            let conn = self.opened(&slot.address, &mut guard, within).await?;
             quorum_leader(conn, within).await
         });
         quorum::newest_leader(futures_util::future::join_all(asked).await)
@@ -133,7 +163,7 @@ impl Brokers {
     pub async fn coordinator(&self, whose: Coordinated<'_>, within: Duration) -> Option<i32> {
         let asked = self.slots.values().map(|slot| async move {
             let mut guard = slot.conn.lock().await;
-            let conn = opened(&slot.address, &mut guard, within).await.ok()?;
+            let conn = self.opened(&slot.address, &mut guard, within).await.ok()?;
             find_coordinator(conn, whose, within).await.ok()?
         });
         let answers = futures_util::future::join_all(asked).await;
@@ -153,7 +183,7 @@ impl Brokers {
     ) -> Result<BTreeMap<i32, PartitionOffsets>, RequestError> {
         let slot = self.slot(id)?;
         let mut guard = slot.conn.lock().await;
-        let conn = opened(&slot.address, &mut guard, within).await?;
+        let conn = self.opened(&slot.address, &mut guard, within).await?;
         list_offsets(conn, topic, partitions, within).await
     }
 
@@ -169,7 +199,7 @@ impl Brokers {
         let mut last = None;
         for slot in self.slots.values() {
             let mut guard = slot.conn.lock().await;
-            let result = match opened(&slot.address, &mut guard, within).await {
+            let result = match self.opened(&slot.address, &mut guard, within).await {
                 Ok(conn) => create_topic(conn, topic, within).await,
                 Err(error) => Err(error),
             };
@@ -197,7 +227,7 @@ impl Brokers {
         let mut last = None;
         for slot in self.slots.values() {
             let mut guard = slot.conn.lock().await;
-            let result = match opened(&slot.address, &mut guard, within).await {
+            let result = match self.opened(&slot.address, &mut guard, within).await {
                 Ok(conn) => delete_topics(conn, topics, within).await,
                 Err(error) => Err(error),
             };
@@ -209,11 +239,40 @@ impl Brokers {
         Err(last.unwrap_or_else(|| self.unknown(-1)))
     }
 
+    /// Removes groups. Each broker is asked for all, and does it for those that it coordinates.
+    ///
+    /// # Errors
+    /// Why one of them is still there (`NON_EMPTY_GROUP` among the reasons).
+    pub async fn delete_groups(
+        &self,
+        groups: &[String],
+        within: Duration,
+    ) -> Result<(), RequestError> {
+        let (mut left, mut why) = (groups.to_vec(), None::<RequestError>);
+        for slot in self.slots.values() {
+            if left.is_empty() {
+                break;
+            }
+            let mut guard = slot.conn.lock().await;
+            let result = match self.opened(&slot.address, &mut guard, within).await {
+                Ok(conn) => delete_groups(conn, &mut left, within).await,
+                Err(error) => Err(error),
+            };
+            why = why
+                .filter(|why| why.code() != "NOT_COORDINATOR" || result.is_ok())
+                .or(result.err());
+        }
+        match left.is_empty() {
+            true => Ok(()),
+            false => Err(why.unwrap_or_else(|| self.unknown(-1))),
+        }
+    }
+
     /// Asks a broker about a topic in the way that makes it, where brokers do that.
     pub async fn touch_topic(&self, topic: &str, within: Duration) {
         for slot in self.slots.values() {
             let mut guard = slot.conn.lock().await;
-            if let Ok(conn) = opened(&slot.address, &mut guard, within).await
+            if let Ok(conn) = self.opened(&slot.address, &mut guard, within).await
                 && touch_topic(conn, topic, within).await.is_ok()
             {
                 return;
@@ -231,18 +290,19 @@ impl Brokers {
             why: format!("known brokers are {:?}", self.ids()),
         }
     }
-}
 
-async fn opened<'a>(
-    address: &str,
-    slot: &'a mut Option<Conn>,
-    within: Duration,
-) -> Result<&'a mut Conn, RequestError> {
-    if !slot.as_ref().is_some_and(Conn::usable) {
-        *slot = None;
-        *slot = Some(Conn::open(address, within).await?);
+    async fn opened<'a>(
+        &self,
+        address: &str,
+        slot: &'a mut Option<Conn>,
+        within: Duration,
+    ) -> Result<&'a mut Conn, RequestError> {
+        if !slot.as_ref().is_some_and(Conn::usable) {
+            *slot = None;
+            *slot = Some(self.open(address, within).await?);
+        }
+        Ok(slot.as_mut().expect("it was just opened"))
     }
-    Ok(slot.as_mut().expect("it was just opened"))
 }
 
 /// What most say: who is cut off may still name whom it knew last.

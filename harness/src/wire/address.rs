@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 
+use async_trait::async_trait;
 use bytes::Bytes;
+use harness_security::Connector;
 use kafka_protocol::messages::{
     ApiKey, ApiVersionsResponse, BrokerId, DescribeClusterResponse, FetchResponse,
     FindCoordinatorResponse, MetadataResponse, ProduceResponse,
@@ -16,7 +18,9 @@ use nemesis::{ClusterError, NodeId};
 use tokio::sync::Mutex;
 
 use super::frame::Head;
-use super::front::Front;
+use super::front::{Between, Front};
+use super::odd::Odd;
+use super::pump::Renaming;
 use super::shapes::{Shaped, decode, encode};
 
 /// Answers that name brokers, with the versions that are understood. Others are not offered to
@@ -42,12 +46,47 @@ pub struct Addresses {
     me: Weak<Addresses>,
     /// Fronts of the addresses that clients begin with.
     first: Mutex<Vec<Front>>,
+    connector: Option<Arc<Connector>>,
+}
+
+impl Front {
+    /// Opens one in front of a broker's listener, on the loopback. Where the broker names itself,
+    /// `addresses` put in its place where clients are to come. What it answers may be made odd.
+    ///
+    /// # Errors
+    /// Where no port is left.
+    pub fn open(
+        behind: (String, u16),
+        addresses: Weak<Addresses>,
+        odd: Option<Arc<Odd>>,
+    ) -> std::io::Result<Self> {
+        let between = Between {
+            wire: Arc::default(),
+            connector: addresses.upgrade().and_then(|all| all.connector.clone()),
+            addresses: Some(addresses),
+            odd,
+        };
+        Self::with(behind, between)
+    }
+}
+
+#[async_trait]
+impl Renaming for Addresses {
+    async fn rename(&self, head: Head, answer: Bytes) -> Bytes {
+        self.ours(head, answer).await
+    }
 }
 
 impl Addresses {
     /// No fronts yet.
     pub fn new() -> Arc<Self> {
+        Self::secured(None)
+    }
+
+    /// The same for brokers that want TLS or SASL, which the fronts speak for the clients.
+    pub fn secured(connector: Option<Arc<Connector>>) -> Arc<Self> {
         Arc::new_cyclic(|me| Self {
+            connector,
             fronts: Mutex::default(),
             me: me.clone(),
             first: Mutex::default(),

@@ -10,20 +10,19 @@ use broker::meta::image::Endpoint;
 use broker::net::{self, TcpListener, TcpStream};
 use broker::sim::net::SimListener;
 use broker::sim::world;
+use harness_security::Connector;
 use nemesis::wire::{WireOrder, WireStatus};
 use nemesis::{ClusterError, NodeId};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
 
-use super::Wire;
-use super::address::Addresses;
 use super::odd::Odd;
-use super::pump::{Pump, reset};
+use super::pump::{Pump, Renaming, reset};
+use super::upstream::Upstream;
+use super::{Wire, owner};
 
 /// After an accept that failed (no descriptors left, as a rule).
 const PAUSE: Duration = Duration::from_millis(100);
-/// For the connection to the broker; the client has lost its patience by then.
-const CONNECT_WITHIN: Duration = Duration::from_secs(60);
 
 /// The place of one broker; closed when dropped, with all its connections.
 pub struct Front {
@@ -36,26 +35,16 @@ pub struct Front {
 }
 
 impl Front {
-    /// Opens one in front of a broker's listener, on the loopback. Where the broker names itself,
-    /// `addresses` put in its place where clients are to come. What it answers may be made odd.
-    ///
-    /// # Errors
-    /// Where no port is left.
-    pub fn open(
-        behind: (String, u16),
-        addresses: Weak<Addresses>,
-        odd: Option<Arc<Odd>>,
-    ) -> io::Result<Self> {
+    /// Opens one in front of a broker's listener, on the loopback.
+    pub(super) fn with(behind: (String, u16), between: Between) -> io::Result<Self> {
+        if between.connector.is_some() {
+            owner::can_be_told()?;
+        }
         let listener = listen()?;
         let address = listener.local_addr()?;
-        let wire: Arc<Wire> = Arc::default();
+        let wire = between.wire.clone();
         let behind = Arc::new(Mutex::new(behind));
-        let between = Between {
-            wire: wire.clone(),
-            addresses,
-            odd,
-        };
-        let serving = tokio::spawn(serve(listener, behind.clone(), between));
+        let serving = tokio::spawn(serve(listener, address, behind.clone(), between));
         Ok(Self {
             address,
             wire,
@@ -87,24 +76,30 @@ fn listen() -> io::Result<TcpListener> {
 }
 
 /// What stands between clients and a broker.
-#[derive(Clone)]
-struct Between {
-    wire: Arc<Wire>,
-    addresses: Weak<Addresses>,
-    odd: Option<Arc<Odd>>,
+#[derive(Clone, Default)]
+pub(super) struct Between {
+    pub wire: Arc<Wire>,
+    pub addresses: Option<Weak<dyn Renaming>>,
+    pub odd: Option<Arc<Odd>>,
+    pub connector: Option<Arc<Connector>>,
 }
 
-async fn serve(listener: TcpListener, behind: Arc<Mutex<(String, u16)>>, between: Between) {
+async fn serve(
+    listener: TcpListener,
+    here: SocketAddr,
+    behind: Arc<Mutex<(String, u16)>>,
+    between: Between,
+) {
     let mut connections = JoinSet::new();
     loop {
         while connections.try_join_next().is_some() {}
         match listener.accept().await {
-            Ok((client, _)) => {
+            Ok((client, from)) => {
                 let behind = behind.lock().unwrap_or_else(PoisonError::into_inner);
                 let (host, port) = behind.clone();
                 let behind = Endpoint { host, port };
                 let between = between.clone();
-                connections.spawn(async move { between.carry(client, behind).await });
+                connections.spawn(async move { between.carry(client, (from, here), behind).await });
             }
             Err(error) => {
                 tracing::debug!("accepting a client: {error}");
@@ -115,14 +110,25 @@ async fn serve(listener: TcpListener, behind: Arc<Mutex<(String, u16)>>, between
 }
 
 impl Between {
-    async fn carry(&self, client: TcpStream, behind: Endpoint) {
+    async fn carry(
+        &self,
+        client: TcpStream,
+        (from, here): (SocketAddr, SocketAddr),
+        behind: Endpoint,
+    ) {
+        // Whoever gets through acts with the user's credentials.
+        if self.connector.is_some() && !owner::is_this_user(from, here).await {
+            tracing::debug!("{here}: turned away {from}, which is gone or of another user");
+            reset(client);
+            return;
+        }
         // An error means that the client is gone already, which shows.
         let _ = net::tune(&client);
-        let Ok(broker) = net::connect(&behind, CONNECT_WITHIN).await else {
+        let Some(broker) = Upstream::open(&behind, self.connector.as_deref()).await else {
             reset(client);
             return;
         };
-        let addresses = self.addresses.upgrade();
+        let addresses = self.addresses.as_ref().and_then(Weak::upgrade);
         let pump = Pump::new(&self.wire, addresses.as_deref(), self.odd.as_deref());
         pump.run(client, broker).await;
     }
@@ -133,6 +139,7 @@ pub struct Fronts {
     fronts: BTreeMap<NodeId, (Front, SocketAddr)>,
     /// How the brokers are odd, if they are.
     odd: Option<Arc<Odd>>,
+    connector: Option<Arc<Connector>>,
 }
 
 impl Fronts {
@@ -140,7 +147,17 @@ impl Fronts {
     #[must_use]
     pub fn of(odd: Option<Arc<Odd>>) -> Self {
         let fronts = BTreeMap::new();
-        Self { fronts, odd }
+        Self {
+            fronts,
+            odd,
+            connector: None,
+        }
+    }
+
+    /// The same in front of brokers that want TLS or SASL, which the fronts speak for the clients.
+    #[must_use]
+    pub fn secured(self, connector: Option<Arc<Connector>>) -> Self {
+        Self { connector, ..self }
     }
 
     /// Opens one in front of the client listener of a node, and says where it is.
@@ -150,7 +167,12 @@ impl Fronts {
     pub fn open(&mut self, node: NodeId, behind: SocketAddr) -> io::Result<SocketAddr> {
         let host = behind.ip().to_string();
         // The broker advertises the front itself: nothing is to be put in its place.
-        let front = Front::open((host, behind.port()), Weak::new(), self.odd.clone())?;
+        let between = Between {
+            odd: self.odd.clone(),
+            connector: self.connector.clone(),
+            ..Between::default()
+        };
+        let front = Front::with((host, behind.port()), between)?;
         let address = front.address;
         self.fronts.insert(node, (front, behind));
         Ok(address)

@@ -6,6 +6,7 @@
 //! * [`answer`]: answers that are not the broker's
 //! * [`memory`]: metadata as it was before
 //! * [`front`], [`pump`]: where clients come to, and what goes through
+//! * [`upstream`]: TLS and SASL, spoken for the clients; [`owner`]: for whose clients
 //! * [`odd`]: brokers that answer as others may
 //! * [`address`]: somebody else's brokers name themselves; clients have to come here
 //!
@@ -17,8 +18,10 @@ mod frame;
 mod front;
 mod memory;
 pub mod odd;
+mod owner;
 mod pump;
 mod shapes;
+mod upstream;
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};

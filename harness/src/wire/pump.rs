@@ -5,19 +5,21 @@ use std::future::pending;
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use broker::net::{OwnedReadHalf, OwnedWriteHalf, TcpStream};
 use bytes::{Buf as _, Bytes};
+use harness_security::Session;
 use kafka_protocol::messages::{ApiKey, ProduceResponse};
 use nemesis::Client;
 use nemesis::wire::Lie;
 use tokio::io::AsyncWriteExt as _;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::address::Addresses;
 use super::frame::{FRAME_BYTES_MAX, Frames, Head, push};
 use super::memory::{Memory, Question};
 use super::odd::{Asked, Odd, Telling};
+use super::upstream::{Answers, ToBroker, Upstream};
 use super::{Fate, Wire, answer};
 
 /// Requests without an answer on one connection; then its client has to wait.
@@ -30,12 +32,21 @@ const LATE_ANSWER: Duration = Duration::from_secs(3);
 /// Longer than any fault.
 const FOREVER: Duration = Duration::from_secs(86_400);
 
+/// Who puts other addresses in place of the brokers' own.
+#[async_trait]
+pub trait Renaming: Send + Sync {
+    /// The answer as the client is to get it.
+    async fn rename(&self, head: Head, answer: Bytes) -> Bytes;
+}
+
 /// What comes next from the broker, or in its stead.
 enum Expected {
     /// The answer to this request, and what is done with it.
     Answer(Head, Then),
     /// An answer that nobody waits for.
     Surplus,
+    /// The answer to a request of the proxy's own.
+    Ours(oneshot::Sender<Bytes>),
     /// This is handed on, and the broker was not asked.
     Instead(Bytes),
 }
@@ -87,7 +98,7 @@ impl Copy {
 /// Carries one connection.
 pub struct Pump<'a> {
     wire: &'a Wire,
-    addresses: Option<&'a Addresses>,
+    addresses: Option<&'a dyn Renaming>,
     odd: Option<&'a Odd>,
     /// Whose it is, if it is a client's of the workload.
     caller: OnceLock<Client>,
@@ -95,7 +106,7 @@ pub struct Pump<'a> {
 
 impl<'a> Pump<'a> {
     /// Of whom is known when it has asked something.
-    pub fn new(wire: &'a Wire, addresses: Option<&'a Addresses>, odd: Option<&'a Odd>) -> Self {
+    pub fn new(wire: &'a Wire, addresses: Option<&'a dyn Renaming>, odd: Option<&'a Odd>) -> Self {
         Self {
             wire,
             addresses,
@@ -105,14 +116,17 @@ impl<'a> Pump<'a> {
     }
 
     /// Until it ends.
-    pub async fn run(&self, client: TcpStream, broker: TcpStream) {
+    pub async fn run(&self, client: TcpStream, broker: Upstream) {
         let (from_client, mut to_client) = client.into_split();
-        let (from_broker, mut to_broker) = broker.into_split();
+        let Upstream {
+            mut answers,
+            mut to_broker,
+            session,
+        } = broker;
         let (expect, mut expected) = mpsc::channel(EXPECTED_MAX);
         let mut requests = Frames::of(from_client);
-        let mut answers = Frames::of(from_broker);
         let ending = {
-            let up = self.up(&mut requests, &mut to_broker, expect);
+            let up = self.up(&mut requests, &mut to_broker, session, expect);
             let down = self.down(&mut answers, &mut to_client, &mut expected);
             tokio::pin!(up, down);
             tokio::select! {
@@ -141,7 +155,8 @@ impl<'a> Pump<'a> {
     async fn up(
         &self,
         requests: &mut Frames<OwnedReadHalf>,
-        broker: &mut OwnedWriteHalf,
+        broker: &mut ToBroker,
+        mut session: Option<Session>,
         expect: mpsc::Sender<Due>,
     ) -> Ending {
         let mut copies: Vec<Copy> = Vec::new();
@@ -170,6 +185,11 @@ impl<'a> Pump<'a> {
                 self.wire.meets(*self.caller.get_or_init(|| client));
             }
             self.while_cut_off().await;
+            if let Some(session) = session.as_mut().filter(|session| session.is_due())
+                && log_in_again(session, broker, &expect).await.is_none()
+            {
+                return Ending::Closed;
+            }
             let is_produce = head.api() == Some(ApiKey::Produce);
             let is_answered = !is_produce || answer::wants_answer(head, &frame);
             let fate = self.wire.fate(head, &frame);
@@ -208,7 +228,7 @@ impl<'a> Pump<'a> {
                     self.wire.hit(&copy.tag);
                 }
             }
-            if broker.write_all(&bytes).await.is_err() {
+            if broker.send(&bytes).await.is_err() {
                 // Why, the broker's side tells.
                 return Ending::Closed;
             }
@@ -218,7 +238,7 @@ impl<'a> Pump<'a> {
     async fn send_copy(
         &self,
         copy: Copy,
-        broker: &mut OwnedWriteHalf,
+        broker: &mut ToBroker,
         expect: &mpsc::Sender<Due>,
     ) -> bool {
         if copy.answered && expect.send((Expected::Surplus, None)).await.is_err() {
@@ -227,7 +247,7 @@ impl<'a> Pump<'a> {
         let mut bytes = Vec::new();
         push(&mut bytes, &copy.frame);
         self.wire.hit(&copy.tag);
-        broker.write_all(&bytes).await.is_ok()
+        broker.send(&bytes).await.is_ok()
     }
 
     /// What is expected of a request, and what of it goes to the broker.
@@ -285,7 +305,7 @@ impl<'a> Pump<'a> {
     /// Answers, from the broker to the client.
     async fn down(
         &self,
-        answers: &mut Frames<OwnedReadHalf>,
+        answers: &mut Answers,
         client: &mut OwnedWriteHalf,
         expected: &mut mpsc::Receiver<Due>,
     ) -> Ending {
@@ -305,6 +325,15 @@ impl<'a> Pump<'a> {
                     Ok(None) => return Ending::Closed,
                     Err(_) => return Ending::Reset,
                 },
+                Some((Expected::Ours(asker), _)) => match answers.next().await {
+                    Ok(Some(answer)) => {
+                        // Who asked is gone only with the connection.
+                        let _ = asker.send(answer);
+                        continue;
+                    }
+                    Ok(None) => return Ending::Closed,
+                    Err(_) => return Ending::Reset,
+                },
                 Some((Expected::Answer(head, then), asked)) => {
                     let answer = match answers.next().await {
                         Ok(Some(answer)) => answer,
@@ -320,7 +349,7 @@ impl<'a> Pump<'a> {
                     }
                     let mut answer = self.treated(head, answer, then).await;
                     if let Some(addresses) = self.addresses {
-                        answer = addresses.ours(head, answer).await;
+                        answer = addresses.rename(head, answer).await;
                     }
                     match self.odd {
                         Some(odd) => odd.tells(head, asked, answer),
@@ -328,7 +357,11 @@ impl<'a> Pump<'a> {
                     }
                 }
             };
-            sleep(telling.late).await;
+            // Even a sleep of no time lasts until the timer's next millisecond. In a simulation
+            // that costs nothing, and is part of what a seed stands for.
+            if !telling.late.is_zero() || broker::sim::world::current().is_some() {
+                sleep(telling.late).await;
+            }
             self.while_cut_off().await;
             if let Some(ending) = hand_on(telling, client).await {
                 return ending;
@@ -398,13 +431,13 @@ impl<'a> Pump<'a> {
         &self,
         late: Late,
         mut expected: mpsc::Receiver<Due>,
-        answers: &mut Frames<OwnedReadHalf>,
-        broker: &mut OwnedWriteHalf,
+        answers: &mut Answers,
+        broker: &mut ToBroker,
     ) {
         self.while_it_holds(&late.tag, late.delay).await;
         let mut bytes = Vec::new();
         push(&mut bytes, &late.frame);
-        if broker.write_all(&bytes).await.is_err() {
+        if broker.send(&bytes).await.is_err() {
             return;
         }
         self.wire.hit(&late.tag);
@@ -421,6 +454,27 @@ impl<'a> Pump<'a> {
         // Whether it answered is nobody's concern.
         let _ = timeout(LATE_ANSWER, listening).await;
     }
+}
+
+/// Between two requests of the client, which notices nothing. Why it failed is told by the login of
+/// the client's next connection.
+async fn log_in_again(
+    session: &mut Session,
+    broker: &mut ToBroker,
+    expect: &mpsc::Sender<Due>,
+) -> Option<()> {
+    let (mut login, first) = session.login().await.ok()?;
+    let mut next = Some(first);
+    while let Some(request) = next {
+        let (asker, answer) = oneshot::channel();
+        expect.send((Expected::Ours(asker), None)).await.ok()?;
+        let mut bytes = Vec::new();
+        push(&mut bytes, &request);
+        broker.send(&bytes).await.ok()?;
+        next = login.hear(&answer.await.ok()?).ok()?;
+    }
+    tracing::debug!("logged in again");
+    Some(())
 }
 
 /// A request that is under way for long.
@@ -446,7 +500,7 @@ async fn hand_on(telling: Telling, client: &mut OwnedWriteHalf) -> Option<Ending
 }
 
 /// Takes every answer, and hands none on, until the broker closes.
-async fn lose_all(answers: &mut Frames<OwnedReadHalf>, expected: &mut mpsc::Receiver<Due>) {
+async fn lose_all(answers: &mut Answers, expected: &mut mpsc::Receiver<Due>) {
     loop {
         tokio::select! {
             answer = answers.next() => {

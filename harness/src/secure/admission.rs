@@ -1,0 +1,83 @@
+//! Whether brokers let our clients in. It is asked before anything is done: clients that are turned
+//! away look like a cluster that does not answer.
+
+use std::net::SocketAddrV4;
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use harness_security::Connector;
+use kafka_protocol::messages::SaslHandshakeRequest;
+use nemesis::agent::ProbeResult;
+use tokio::time::Instant;
+
+use crate::kafka::{Conn, RequestError, describe_cluster};
+
+const WITHIN: Duration = Duration::from_secs(5);
+
+/// Tries each address. A broker that is down or silent refuses nobody.
+///
+/// # Errors
+/// The first refusal, in one line with its mend.
+pub async fn check(addresses: &[&str], connector: Option<&Connector>) -> Result<(), RequestError> {
+    try_join_all(
+        addresses
+            .iter()
+            .map(|address| one(address.trim(), connector)),
+    )
+    .await
+    .map(drop)
+}
+
+async fn one(address: &str, connector: Option<&Connector>) -> Result<(), RequestError> {
+    let open = || Conn::secured(address, connector, WITHIN);
+    // A broker that is spoken to in the wrong way hangs up without a word.
+    let why = match open().await {
+        Err(denied @ RequestError::Denied { .. }) => return Err(denied),
+        Err(RequestError::Broken { .. }) if connector.is_some_and(Connector::has_tls) => {
+            let plain = Conn::open(address, WITHIN).await.ok();
+            plain.map(|_| "it does not speak TLS; see to the port and to security.protocol".to_owned())
+        }
+        Err(_) => None,
+        Ok(mut conn) => match describe_cluster(&mut conn, None, WITHIN).await {
+            Err(RequestError::Broken { .. }) => mechanisms(open().await.ok()).await.map(|offered| {
+                format!("it wants a login by SASL ({offered}); set security.protocol to SASL_SSL or SASL_PLAINTEXT (--client-config-file)")
+            }),
+            Ok(_) | Err(_) => None,
+        },
+    };
+    let address = address.to_owned();
+    why.map_or(Ok(()), |why| Err(RequestError::Denied { address, why }))
+}
+
+/// What a broker offers to who names no mechanism.
+async fn mechanisms(conn: Option<Conn>) -> Option<String> {
+    let request = SaslHandshakeRequest::default();
+    let answer = conn?.ask("SaslHandshake", &request, 1, WITHIN).await.ok()?;
+    let offered: Vec<&str> = answer.mechanisms.iter().map(|name| name.as_str()).collect();
+    (!offered.is_empty()).then(|| offered.join(", "))
+}
+
+/// What the agent's probe tells of a plain port, of one with TLS; `to` is where `address` is.
+pub async fn probe(
+    to: SocketAddrV4,
+    address: &str,
+    connector: &Connector,
+    limit: Duration,
+) -> ProbeResult {
+    let began = Instant::now();
+    let opened = Conn::secured(address, Some(&connector.without_login()), limit).await;
+    let took = u64::try_from(began.elapsed().as_micros()).ok();
+    let (connect_us, answer_us, error) = match opened {
+        // Who refuses us is alive, and must not be started a second time.
+        Ok(_) | Err(RequestError::Denied { .. }) => (took, took, None),
+        Err(RequestError::Unreachable { why, .. }) => (None, None, Some(why)),
+        Err(RequestError::Timeout { .. }) => (took, None, Some("timeout".to_owned())),
+        Err(other) => (took, None, Some(other.to_string())),
+    };
+    ProbeResult {
+        to,
+        connect_us,
+        answer_us,
+        error,
+    }
+}

@@ -1,0 +1,76 @@
+//! Which further settings of a user reach librdkafka: those of sizes, times and codecs. What a
+//! client promises (acks, retries, isolation, commits) the history states, and the verdict rests
+//! on it.
+
+use checker::suggest::nearest;
+use harness_security::{Property, SettingError};
+use rdkafka::ClientConfig;
+
+/// The name that is given to librdkafka, then others for the same, its own or Java's.
+const FREE: &[&[&str]] = &[
+    &["api.version.request.timeout.ms"],
+    &["batch.num.messages"],
+    &["batch.size"],
+    &["compression.level"],
+    &["compression.type", "compression.codec"],
+    &["connections.max.idle.ms"],
+    &["fetch.max.bytes"],
+    &["fetch.message.max.bytes", "max.partition.fetch.bytes"],
+    &["fetch.min.bytes"],
+    &["fetch.wait.max.ms", "fetch.max.wait.ms"],
+    &["linger.ms", "queue.buffering.max.ms"],
+    &["message.max.bytes", "max.request.size"],
+    &["receive.message.max.bytes"],
+    &["reconnect.backoff.max.ms"],
+    &["reconnect.backoff.ms"],
+    &["request.timeout.ms"],
+    &["retry.backoff.max.ms"],
+    &["retry.backoff.ms"],
+    &["socket.connection.setup.timeout.ms"],
+    &["socket.timeout.ms"],
+];
+
+/// Settings for which the harness has a flag.
+const FLAGS: [(&str, &str); 7] = [
+    ("acks", "--acks"),
+    ("bootstrap.servers", "--bootstrap"),
+    ("delivery.timeout.ms", "--delivery-timeout"),
+    ("enable.idempotence", "--no-idempotence"),
+    ("group.id", "--prefix"),
+    ("message.timeout.ms", "--delivery-timeout"),
+    ("transactional.id", "--transactions"),
+];
+
+/// What becomes of a setting.
+pub enum Use {
+    /// librdkafka gets it by this name.
+    As(&'static str),
+    /// Nothing, and why.
+    None(String),
+}
+
+/// An error where librdkafka does not take the value.
+pub fn use_of(set: &Property) -> Result<Use, SettingError> {
+    let key = set.key.as_str();
+    if let Some(names) = FREE.iter().find(|names| names.contains(&key)) {
+        return match ClientConfig::new()
+            .set(names[0], &set.value)
+            .create_native_config()
+        {
+            Ok(_) => Ok(Use::As(names[0])),
+            Err(_) => Err(set.wrong("librdkafka does not take this value")),
+        };
+    }
+    let why = if let Some((_, flag)) = FLAGS.iter().find(|(name, _)| *name == key) {
+        format!("the harness sets it; see {flag}")
+    } else if key.contains("ssl.") || key.contains("sasl.") {
+        "unknown, or without effect with this security.protocol and sasl.mechanism".to_owned()
+    } else if let Some(near) = nearest(key, FREE.concat().into_iter().chain(["security.protocol"]))
+    {
+        format!("it cannot be set; did you mean `{near}`?")
+    } else {
+        "unknown, or the verdict rests on it; docs/secured-clusters.md lists what can be set"
+            .to_owned()
+    };
+    Ok(Use::None(why))
+}
