@@ -4,6 +4,7 @@
 //! only one command has stand with that command.
 
 mod ci_args;
+mod client_args;
 mod limits;
 mod names;
 mod odd_list;
@@ -16,6 +17,8 @@ mod validate;
 mod workloads;
 
 pub use ci_args::CiArgs;
+pub use client_args::ClientArgs;
+pub(crate) use client_args::read_broker_config;
 pub(crate) use odd_list::ODDITIES;
 pub use odd_list::OddList;
 pub(crate) use run_args::{BUGS, parse_seconds};

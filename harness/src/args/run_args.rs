@@ -9,6 +9,7 @@ use clap::{Args, ValueEnum};
 use nemesis::{Fault, FaultKind, Platform};
 
 use super::ci_args::CiArgs;
+use super::client_args::{ClientArgs, read_broker_config};
 use super::names::Names;
 use super::odd_list::{ODDITIES, OddList};
 use super::settings;
@@ -19,6 +20,7 @@ use crate::artifacts::lacks_groups;
 use crate::clients::Acks;
 use crate::runtime::disks;
 use crate::schedule_file::ScheduleFile;
+use crate::secure::concealed;
 use crate::value::MIN_BYTES;
 use crate::wire::odd::Oddity;
 use checker::suggest::nearest;
@@ -238,8 +240,8 @@ pub struct RunArgs {
     /// run's schedule.toml; its settings hold where no flag says otherwise.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["nemesis", "overlap"])]
     pub schedule: Option<PathBuf>,
-    /// Print the schedule of faults and do nothing; as TOML it can be edited and given to
-    /// --schedule.
+    /// Print the schedule of faults, and what would be done to somebody else's cluster, and do
+    /// nothing; as TOML the schedule can be edited and given to --schedule.
     #[arg(long, value_enum, value_name = "FORM", num_args = 0..=1, require_equals = true,
         default_missing_value = "text")]
     pub dry_run: Option<Form>,
@@ -268,6 +270,9 @@ pub struct RunArgs {
     /// stopped, paused and started; implies --runtime external.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["bootstrap", "driver"])]
     pub compose: Option<PathBuf>,
+    /// How the clients get in.
+    #[command(flatten)]
+    pub clients: ClientArgs,
     /// What is about the job on a build server.
     #[command(flatten)]
     pub ci: CiArgs,
@@ -371,6 +376,23 @@ impl RunArgs {
         file.check(&self.limits())?;
         self.set_faults(file.faults());
         Ok(())
+    }
+
+    /// Reads the clients' settings, and the secrets that a stored run lacks.
+    ///
+    /// # Errors
+    /// What is wrong or missing.
+    pub fn read_secrets(&mut self) -> Result<(), String> {
+        if self.runtime() == RuntimeName::Sim && self.clients.is_given() {
+            return Err("--runtime sim has neither TLS nor librdkafka: leave away --secure, --client-config and --client-config-file".to_owned());
+        }
+        if self.keep && self.clients.secure {
+            return Err("--keep and --secure exclude each other: authority and password end with the harness".to_owned());
+        }
+        let of_reference = self.is_our_broker();
+        read_broker_config(&mut self.target.broker_config, of_reference)?;
+        concealed::recover(&mut self.topic_config)?;
+        self.clients.read(self.runtime() == RuntimeName::External)
     }
 
     /// Faults from elsewhere than a seed.

@@ -4,6 +4,7 @@ use clap::{Args, ValueEnum};
 use nemesis::{FaultKind, Platform};
 
 use crate::runtime::Program;
+use crate::secure::concealed;
 
 /// Whose broker is under test in a cluster that the harness starts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -124,7 +125,8 @@ impl TargetArgs {
 
 /// Settings as flags of a command line.
 pub(super) fn setting_flags(flag: &str, settings: &[Setting]) -> Vec<String> {
-    let words = |(key, value): &Setting| [flag.to_owned(), format!("{key}={value}")];
+    let words =
+        |(key, value): &Setting| [flag.to_owned(), concealed::word(&format!("{key}={value}"))];
     settings.iter().flat_map(words).collect()
 }
 

@@ -6,7 +6,8 @@ use std::time::Duration;
 use clap::Args;
 
 use crate::args::{
-    DurabilityName, RunArgs, RuntimeName, Setting, Target, TargetArgs, parse_seconds, parse_setting,
+    ClientArgs, DurabilityName, RunArgs, RuntimeName, Setting, Target, TargetArgs, parse_seconds,
+    parse_setting, read_broker_config,
 };
 
 /// What is measured, and where.
@@ -33,6 +34,12 @@ pub struct BenchArgs {
     /// A setting of every broker, may be repeated; with one --target only.
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_setting)]
     pub broker_config: Vec<Setting>,
+    /// How the clients get in.
+    #[command(flatten)]
+    pub clients: ClientArgs,
+    /// Say what would be measured, and made on the cluster, and do nothing.
+    #[arg(long)]
+    pub dry_run: bool,
     /// Brokers of the cluster.
     #[arg(long, default_value_t = 3, value_name = "N",
         value_parser = clap::value_parser!(u32).range(1..=9))]
@@ -97,6 +104,16 @@ impl BenchArgs {
             image: self.image.clone().filter(|_| target == Target::Kafka),
             broker_config: self.broker_config.clone(),
         }
+    }
+
+    /// Reads the clients' settings, and secrets of brokers.
+    pub(super) fn read_secrets(&mut self) -> Result<(), String> {
+        let theirs = self.bootstrap.is_some();
+        read_broker_config(
+            &mut self.broker_config,
+            !theirs && self.targets.contains(&Target::Broker),
+        )?;
+        self.clients.read(theirs)
     }
 
     /// What cannot be asked for together.

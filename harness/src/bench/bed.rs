@@ -1,7 +1,7 @@
 //! The cluster that is measured: ours, in a runtime, or somebody else's.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -11,13 +11,15 @@ use tokio::time::Instant;
 
 use super::args::BenchArgs;
 use super::plan::Case;
-use crate::args::{DurabilityName, Target};
+use crate::args::{ClientArgs, DurabilityName, Target};
 use crate::clients::{ClientSettings, Library, Manners, Who};
 use crate::kafka::{CreateTopic, RequestError, newest};
 use crate::run::folder::Folder;
 use crate::run::site::{Site, kafka_durability};
 use crate::run::{Own, journal_dir};
 use crate::runtime::ClusterSpec;
+use crate::secure::claim::{Claim, Names};
+use crate::secure::concealed;
 
 const WITHIN: Duration = Duration::from_secs(10);
 const WHOLE_WITHIN: Duration = Duration::from_secs(60);
@@ -36,8 +38,7 @@ pub struct Bed {
     spec: Option<ClusterSpec>,
     replicas: i16,
     min_isr: i32,
-    /// Topics that were made.
-    made: Mutex<Vec<String>>,
+    clients: ClientArgs,
 }
 
 impl Bed {
@@ -79,8 +80,10 @@ impl Bed {
                     odd: None,
                     disks: false,
                     clocks: false,
+                    connector: None,
+                    private: None,
                 };
-                let site = Site::start(own.kind, &own.artifacts, &spec).await?;
+                let site = Site::start(own.kind, &own.artifacts, &spec, &args.clients).await?;
                 let named = format!(
                     "{} {brand}brokers in {}, {word}",
                     args.brokers,
@@ -89,10 +92,14 @@ impl Bed {
                 (site, Some(journal), named, Some(spec))
             }
             (None, Some(bootstrap)) => {
-                let site = Site::external(bootstrap).await?;
+                let site = Site::external(bootstrap, &args.clients, &args.out).await?;
                 (site, None, format!("the cluster at {bootstrap}"), None)
             }
             (None, None) => anyhow::bail!("neither a runtime nor --bootstrap"),
+        };
+        let named = match &site.entrance.access.connector {
+            Some(connector) => format!("{named} ({connector}, through the harness's proxy)"),
+            None => named,
         };
         let brokers = site.brokers.ids().len();
         let bed = Self {
@@ -103,7 +110,7 @@ impl Bed {
             spec,
             replicas: i16::try_from(brokers.min(3)).unwrap_or(3),
             min_isr: i32::try_from(brokers.min(2)).unwrap_or(2),
-            made: Mutex::default(),
+            clients: args.clients.clone(),
         };
         if let Err(error) = bed.site.ready().await {
             bed.down().await?;
@@ -119,12 +126,23 @@ impl Bed {
             return Ok(());
         };
         self.site.down().await?;
-        self.site = Site::start(own.kind, &own.artifacts, spec).await?;
+        self.site = Site::start(own.kind, &own.artifacts, spec, &self.clients).await?;
         self.site.ready().await
     }
 
-    /// Creates a topic of that case and waits until all its replicas are in sync.
-    pub async fn topic(&self, name: &str, partitions: i32) -> anyhow::Result<()> {
+    /// Writes down what is about to be made, where the cluster is somebody else's.
+    pub fn claim(&self, topics: Vec<String>, groups: Vec<String>) -> anyhow::Result<()> {
+        self.site
+            .claim
+            .as_ref()
+            .map_or(Ok(()), |claim| claim.add(&Names { topics, groups }))
+    }
+
+    /// Creates a topic, waits until all its replicas are in sync, and gives its name.
+    pub async fn topic(&self, partitions: i32) -> anyhow::Result<String> {
+        let stem = self.site.claim.as_ref().map_or("", Claim::stem);
+        let name = &format!("{stem}bench-{}", uuid::Uuid::new_v4().simple());
+        self.claim(vec![name.clone()], Vec::new())?;
         let topic = CreateTopic {
             name,
             partitions,
@@ -133,12 +151,11 @@ impl Bed {
             settings: &[],
         };
         let created = self.site.brokers.create_topic(&topic, WITHIN * 3).await;
-        self.remember(name);
         match created {
             Ok(()) | Err(RequestError::Unsupported { .. }) => {}
             Err(error) => return Err(error).context(format!("topic {name} cannot be created")),
         }
-        self.whole(name, partitions).await
+        self.whole(name, partitions).await.map(|()| name.clone())
     }
 
     /// Waits until every partition has a leader and all replicas in sync.
@@ -169,47 +186,27 @@ impl Bed {
             acks,
             idempotence: acks == crate::clients::Acks::All,
             delivery_timeout: DELIVERY_TIMEOUT,
+            tuning: self.clients.access.tuning.clone(),
             library: Library::Librdkafka,
             manners: Manners::default(),
             who: Who::default(),
         }
     }
 
-    /// Takes the cluster down; of somebody else's, only the topics that were made.
+    /// Takes the cluster down; of somebody else's, only the topics and groups that were made.
     pub async fn down(&self) -> anyhow::Result<()> {
-        if !self.site.is_ours() {
-            self.remove_topics().await;
+        if let Some(claim) = &self.site.claim
+            && let Err(left) = claim.remove(&self.site.brokers).await
+        {
+            say!("{left:#}");
         }
+        concealed::wipe_logs(self.folder.path());
         self.site.down().await?;
         if let Some(journal) = &self.journal {
             // Nothing is left of the cluster: the journal has nothing more to tell.
             std::fs::remove_file(journal.path()).context("the journal cannot be removed")?;
         }
         Ok(())
-    }
-}
-
-impl Bed {
-    fn remember(&self, topic: &str) {
-        let mut made = self.made.lock().unwrap_or_else(PoisonError::into_inner);
-        made.push(topic.to_owned());
-    }
-
-    fn made(&self) -> Vec<String> {
-        let made = self.made.lock().unwrap_or_else(PoisonError::into_inner);
-        made.clone()
-    }
-
-    async fn remove_topics(&self) {
-        let topics = self.made();
-        if topics.is_empty() {
-            return;
-        }
-        let removed = self.site.brokers.delete_topics(&topics, WITHIN).await;
-        if let Err(error) = removed {
-            let names = topics.join(", ");
-            say!("left on the cluster, remove by hand: topics {names} ({error})");
-        }
     }
 }
 

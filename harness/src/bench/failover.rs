@@ -68,8 +68,7 @@ async fn one(bed: &Bed, controller_too: bool) -> anyhow::Result<Failover> {
         .runtime
         .clone()
         .context("only our own are killed")?;
-    let topic = format!("bench-{}", uuid::Uuid::new_v4().simple());
-    bed.topic(&topic, PARTITIONS).await?;
+    let topic = bed.topic(PARTITIONS).await?;
     let roles = MetadataRoles::new(bed.site.brokers.clone(), Arc::from(topic.as_str()));
     let (partition, node) = chosen(&roles, controller_too).await?;
     let case = Case {

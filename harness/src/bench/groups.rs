@@ -36,17 +36,19 @@ pub struct Timed {
 
 /// Measures one case on a topic of its own.
 pub async fn run(bed: &Bed, case: GroupCase, seconds: Duration) -> anyhow::Result<Timed> {
-    let topic = format!("bench-{}", uuid::Uuid::new_v4().simple());
-    bed.topic(&topic, PARTITIONS).await?;
+    let topic = bed.topic(PARTITIONS).await?;
     let (clients, groups) = match case {
         GroupCase::Rebalance { members } => (members, 1),
         GroupCase::Commits { groups } => (groups, groups),
     };
+    let groups: Vec<String> = (0..groups)
+        .map(|number| format!("{topic}-{number}"))
+        .collect();
+    bed.claim(Vec::new(), groups.clone())?;
     let mut all = Vec::new();
     let deadline = Instant::now() + DONE_WITHIN;
-    for number in 0..clients {
-        let group = format!("{topic}-{}", number % groups);
-        let mut coordinator = Coordinator::new(&bed.site.bootstrap, &group, &topic, ANSWER_WITHIN);
+    for (_, group) in (0..clients).zip(groups.iter().cycle()) {
+        let mut coordinator = Coordinator::new(&bed.site.bootstrap, group, &topic, ANSWER_WITHIN);
         while let Err(error) = coordinator.committed(&[0]).await {
             anyhow::ensure!(
                 !error.is_unsupported() && Instant::now() < deadline,

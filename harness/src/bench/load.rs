@@ -133,8 +133,7 @@ impl ProducerContext<NoCustomPartitioner> for Reports {
 
 /// Measures one case on a topic of its own.
 pub async fn run(bed: &Bed, case: &Case, seconds: Duration) -> anyhow::Result<Measured> {
-    let topic = format!("bench-{}", uuid::Uuid::new_v4().simple());
-    bed.topic(&topic, case.partitions).await?;
+    let topic = bed.topic(case.partitions).await?;
     let epoch = Instant::now();
     let meter = Arc::new(Meter {
         epoch,
@@ -267,7 +266,8 @@ fn produce(
         .set("queue.buffering.max.messages", messages.to_string())
         .set("queue.buffering.max.kbytes", kilobytes.to_string())
         .set("request.timeout.ms", REQUEST_TIMEOUT_MS)
-        .set("socket.timeout.ms", REQUEST_TIMEOUT_MS);
+        .set("socket.timeout.ms", REQUEST_TIMEOUT_MS)
+        .extend(settings.tuning.iter().cloned());
     // A producer that polls for its reports itself would spin through each last millisecond of its
     // patience, and take the brokers' cores: half of all CPU time went there once.
     let producer: ThreadedProducer<Reports, NoCustomPartitioner> =
@@ -336,7 +336,7 @@ fn read(
     let mut config = settings.reader();
     // librdkafka assigns to members of a group only; offsets are given and none is committed, so no
     // coordinator is needed, and a broker without one will do.
-    config.set("group.id", "bench");
+    config.set("group.id", topic);
     let consumer: BaseConsumer = config.create()?;
     let mut share = TopicPartitionList::new();
     for partition in 0..case.partitions {

@@ -21,6 +21,7 @@ use anyhow::Context as _;
 
 use crate::args::{DurabilityName, Target};
 use crate::exit::Exit;
+use crate::secure::{claim, concealed};
 use bed::Bed;
 use plan::{Case, Load};
 
@@ -30,7 +31,12 @@ pub use results::Results;
 /// `harness bench`.
 #[must_use]
 pub fn main(args: &BenchArgs) -> Exit {
-    match prepared(args) {
+    let mut args = args.clone();
+    if let Err(why) = args.read_secrets() {
+        say!("error: {why}");
+        return Exit::Usage;
+    }
+    match prepared(&args) {
         Ok(()) => Exit::Valid,
         Err(error) => {
             say!("error: {error:#}");
@@ -41,7 +47,11 @@ pub fn main(args: &BenchArgs) -> Exit {
 
 fn prepared(args: &BenchArgs) -> anyhow::Result<()> {
     // Before a cluster is started for nothing.
-    plan::cases(args).map_err(anyhow::Error::msg)?;
+    let cases = plan::cases(args).map_err(anyhow::Error::msg)?;
+    if args.dry_run {
+        describe(args, &cases);
+        return Ok(());
+    }
     // Before anything asynchronous: namespaces are entered with one thread.
     let own = match &args.bootstrap {
         Some(_) => None,
@@ -58,6 +68,7 @@ fn prepared(args: &BenchArgs) -> anyhow::Result<()> {
             );
         }
     }
+    concealed::wipe_command_line();
     let tokio = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
@@ -81,6 +92,29 @@ fn prepared(args: &BenchArgs) -> anyhow::Result<()> {
     });
     tokio.shutdown_background();
     done
+}
+
+/// `--dry-run`.
+fn describe(args: &BenchArgs, cases: &[Case]) {
+    let loads = cases
+        .iter()
+        .map(|case| format!("{} (a topic of {} partitions)", case.name, case.partitions));
+    let groups = plan::of_groups(args).into_iter().map(|case| case.name());
+    let all: Vec<String> = loads.chain(groups).collect();
+    match args.json {
+        true => tell!("{}", serde_json::json!({"cases": all})),
+        false => tell!("{}", all.join("\n")),
+    }
+    args.clients.access.tell();
+    if let Some(bootstrap) = &args.bootstrap {
+        say!(
+            "On the cluster at {bootstrap} each case is measured for {:?}, most at full speed, on topics and groups {}*. \
+             They are removed at the end, as are those that killed runs in {} left there; no others are touched.",
+            args.seconds,
+            claim::pattern(&args.clients.prefix),
+            args.out.display()
+        );
+    }
 }
 
 /// Tells several clusters side by side, and keeps that as a page of its own.
@@ -113,6 +147,7 @@ async fn on_one_cluster(
 ) -> anyhow::Result<Results> {
     let mut bed = Bed::up(args, own, target, durability).await?;
     say!("{} is up; results in {}", bed.named, bed.folder.shown(""));
+    bed.site.entrance.access.tell();
     let measured = measure(args, &mut bed, own, durability).await;
     // Down in any case: what failed is told after it.
     let down = bed.down().await;

@@ -57,7 +57,8 @@ pub enum Command {
     Index(IndexArgs),
     /// Lay two runs on one time axis, and say what differs.
     Diff(DiffArgs),
-    /// Remove what a killed harness left: rules, containers, networks, namespaces.
+    /// Remove what a killed harness left: rules, containers, networks, namespaces; topics and
+    /// groups on somebody else's cluster.
     Heal {
         /// Folder of the runs, with the journals of their faults.
         #[arg(long, default_value = "results", value_name = "DIR")]

@@ -76,7 +76,10 @@ fn understand(arguments: Vec<OsString>, around: &settings::Surroundings) -> Resu
         return command_of(&matches);
     }
     let wrong = |error: settings::SettingError| {
-        say!("error: {error}");
+        say!(
+            "error: {}",
+            harness_security::secrets::masked(&error.to_string())
+        );
         Exit::Usage
     };
     let mut layers = settings::layers(&clap, around).map_err(wrong)?;
@@ -131,6 +134,10 @@ fn understand(arguments: Vec<OsString>, around: &settings::Surroundings) -> Resu
 
 /// Tells what clap has to say; help is no error.
 fn print_usage(error: &clap::Error) -> Exit {
+    if let Some(refusal) = settings::refusal_of_secret(error) {
+        say!("{refusal}");
+        return Exit::Usage;
+    }
     // Nothing can be done where even standard error is closed.
     let _ = error.print();
     match error.kind() {
@@ -171,7 +178,7 @@ fn carry_out(command: Command) -> Exit {
             profile,
         } => check::check(&path, profile.as_deref(), json),
         Command::Report { dir, json } => check::report(&dir, json),
-        Command::Client => crate::clients::apart::obey_orders(),
+        Command::Client => crate::clients::apart::serve(),
         Command::List { what, json } => list::list(what, json),
         // It was shown when the settings were read.
         Command::Config(_) => Exit::Valid,

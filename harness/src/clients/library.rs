@@ -13,21 +13,11 @@ use tokio::sync::oneshot;
 use super::apart::Apart;
 use super::own::{OwnMember, OwnProducer, OwnReader};
 use super::{
-    BatchOutcome, BatchProducer, ClientSettings, GroupReader, LogReader, Moved, NotCommitted,
-    Outgoing, Received,
+    BatchOutcome, BatchProducer, ClientSettings, GroupReader, Library, LogReader, Moved,
+    NotCommitted, Outgoing, Received,
 };
 use crate::history::Kind;
 use crate::kafka::Membership;
-
-/// Which library.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Library {
-    /// librdkafka, which everybody uses.
-    #[default]
-    Librdkafka,
-    /// Ours, which lives on the runtime that it is polled by.
-    Own,
-}
 
 /// A producer of either library; see [`BatchProducer`].
 pub enum Producer {

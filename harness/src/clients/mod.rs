@@ -30,10 +30,10 @@ mod testing;
 
 pub use apart::{Place, Places};
 pub use group::{GroupReader, Moved, NotCommitted};
-pub use library::{Library, Member, Producer, Reader, beside, finished};
+pub use library::{Member, Producer, Reader, beside, finished};
 pub use manners::{Breach, Breaches, Manners, OffsetReset};
 pub use outcome::{BatchOutcome, ErrorSummary, Fate, code_name, code_text, conclude};
 pub use producer::{BatchProducer, Outgoing};
 pub use proof::Asked;
 pub use reader::{LogReader, ReadError, ReadProblem, Received};
-pub use settings::{Acks, ClientSettings, Who};
+pub use settings::{Acks, ClientSettings, Library, Who};

@@ -9,8 +9,18 @@ use nemesis::Client;
 use rdkafka::ClientConfig;
 use serde::{Deserialize, Serialize};
 
+use super::Manners;
 use super::apart::Place;
-use super::{Library, Manners};
+
+/// Which library.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Library {
+    /// librdkafka, which everybody uses.
+    #[default]
+    Librdkafka,
+    /// Ours, which lives on the runtime that it is polled by.
+    Own,
+}
 
 /// What a producer waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,6 +77,8 @@ pub struct ClientSettings {
     pub idempotence: bool,
     /// A message that is not acknowledged for this long is given up (`message.timeout.ms`).
     pub delivery_timeout: Duration,
+    /// The user's settings of librdkafka, which win over ours; none of them is secret.
+    pub tuning: Vec<(String, String)>,
     /// What the clients are made of.
     #[serde(skip)]
     pub library: Library,
@@ -108,6 +120,11 @@ impl ClientSettings {
         config
     }
 
+    fn tuned(&self, mut config: ClientConfig) -> ClientConfig {
+        config.extend(self.tuning.iter().cloned());
+        config
+    }
+
     /// The configuration of a producer.
     #[must_use]
     pub fn producer(&self) -> ClientConfig {
@@ -130,7 +147,7 @@ impl ClientSettings {
             // What idempotence gives for free: a retry must not overtake a later batch.
             config.set("max.in.flight.requests.per.connection", "1");
         }
-        config
+        self.tuned(config)
     }
 
     /// The configuration of a member of a group. It commits when it is told to.
@@ -166,7 +183,7 @@ impl ClientSettings {
             // By default a reader whose queue was full rests for a second.
             .set("fetch.queue.backoff.ms", "10")
             .set("queued.max.messages.kbytes", "65536");
-        config
+        self.tuned(config)
     }
 }
 

@@ -21,6 +21,7 @@ pub fn settings(bootstrap: &str, delivery_timeout: Duration) -> ClientSettings {
         acks: Acks::All,
         idempotence: true,
         delivery_timeout,
+        tuning: Vec::new(),
         library: Library::Librdkafka,
         manners: Manners::default(),
         who: Who::default(),

@@ -9,11 +9,12 @@ use serde_json::json;
 use super::housekeeping::heal_others;
 use super::place::{Place, own_runtime};
 use super::power_loss_args::PowerLossArgs;
-use super::{driven, folder, phases, publish, repeat, series, simulated, unstarted};
+use super::{driven, folder, footprint, phases, publish, repeat, series, simulated, unstarted};
 use crate::args::{CiArgs, Form, RunArgs, RuntimeName, schedule_of};
 use crate::ci::Shard;
 use crate::exit::Exit;
 use crate::runtime::driver::Driver;
+use crate::secure::concealed;
 use crate::seed;
 
 /// `harness run`.
@@ -29,7 +30,10 @@ pub fn main(args: &RunArgs) -> Exit {
 
 /// A run whose faults are known, if they are not drawn.
 pub(super) fn carry_out(args: &RunArgs) -> Exit {
-    let shard = match args.validate().and_then(|()| shard_of(args)) {
+    let mut args = args.clone();
+    let read = args.validate().and_then(|()| args.read_secrets());
+    let args = &args;
+    let shard = match read.and_then(|()| shard_of(args)) {
         Ok(shard) => shard,
         Err(why) => {
             say!("error: {why}");
@@ -63,6 +67,11 @@ pub(super) fn carry_out(args: &RunArgs) -> Exit {
     if let Some(form) = args.dry_run {
         let form = if args.json { Form::Json } else { form };
         tell_raw!("{}", shown(args, &schedule, form));
+        args.clients.access.tell();
+        if args.runtime() == RuntimeName::External {
+            // Standard output is the schedule alone.
+            say!("{}", footprint::described(args, driver.as_deref()));
+        }
         return Exit::Valid;
     }
     let run = match args.runtime() {
@@ -146,6 +155,7 @@ fn prepare_and_run(
         (None, Some(bootstrap)) => Place::Theirs(bootstrap.clone()),
         (None, None) => Place::Own(own_runtime(args)?),
     };
+    concealed::wipe_command_line();
     let tokio = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()

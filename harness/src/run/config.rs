@@ -5,6 +5,7 @@ use serde_json::{Value as Json, json};
 use super::place::Place;
 use crate::args::{RunArgs, Setting};
 use crate::history::{Event, Kind, Process, Recorder, Value};
+use crate::secure::concealed;
 
 /// Every setting.
 #[must_use]
@@ -49,6 +50,16 @@ pub fn config(args: &RunArgs, seed: u64, place: Option<&Place>, faults: usize) -
     if args.members() > 0 {
         config["members"] = json!(args.members());
     }
+    let clients = &args.clients;
+    if clients.secure {
+        config["secure"] = json!(true);
+    }
+    if let Some(file) = &clients.client_config_file {
+        config["client-config-file"] = json!(file.to_string_lossy());
+    }
+    if !clients.client_config.is_empty() {
+        config["client-config"] = settings(&clients.client_config);
+    }
     if args.change_topics {
         config["change-topics"] = json!(true);
     }
@@ -64,7 +75,9 @@ pub fn config(args: &RunArgs, seed: u64, place: Option<&Place>, faults: usize) -
 
 /// What was asked for by name, the later one where a name is there twice.
 fn settings(settings: &[Setting]) -> Json {
-    let named = settings.iter().map(|(k, v)| (k.clone(), json!(v)));
+    let named = settings
+        .iter()
+        .map(|(k, v)| (k.clone(), json!(concealed::value(k, v))));
     Json::Object(named.collect())
 }
 

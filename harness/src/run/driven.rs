@@ -21,13 +21,14 @@ type Refusal = (Exit, String);
 /// The exit of a file that cannot be used, of faults that it does not offer, or of brokers that
 /// cannot be found, and why.
 pub fn read(args: &RunArgs) -> Result<(RunArgs, Option<Arc<dyn Driver>>), Refusal> {
+    let connector = args.clients.access.connector.as_deref();
     let driver: Arc<dyn Driver> = match (&args.driver, &args.compose) {
         (None, None) => return Ok((args.clone(), None)),
         (Some(path), _) => match FileDriver::read(path) {
             Ok(driver) => Arc::new(driver),
             Err(error) => return failed(Exit::BadInput, &error),
         },
-        (None, Some(path)) => match block_on(ComposeDriver::find(path)) {
+        (None, Some(path)) => match block_on(ComposeDriver::find_secured(path, connector)) {
             Ok(Ok(driver)) => Arc::new(driver),
             Ok(Err(why)) => return failed(Exit::Infrastructure, &why),
             Err(error) => return failed(Exit::Internal, &error),

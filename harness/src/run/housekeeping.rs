@@ -6,6 +6,7 @@ use super::threads::block_on;
 use crate::exit::Exit;
 use crate::runtime;
 use crate::runtime::doctor::Health;
+use crate::secure::claim;
 
 /// Where the journals of faults are.
 pub(crate) fn journal_dir(out: &Path) -> PathBuf {
@@ -24,36 +25,46 @@ pub(super) fn heal_others(out: &Path) -> anyhow::Result<()> {
 /// `harness heal`.
 #[must_use]
 pub fn heal(out: &Path, json: bool) -> Exit {
-    match block_on(runtime::heal(&journal_dir(out), true)) {
-        Ok(Ok(healed)) if json => {
-            let (removed, alive) = (&healed.removed, &healed.alive);
-            tell!(
-                "{}",
-                serde_json::json!({"removed": removed, "left-alone": alive})
-            );
-            Exit::Valid
-        }
-        Ok(Ok(healed)) => {
-            for line in &healed.removed {
-                tell!("removed {line}");
-            }
-            for line in &healed.alive {
-                tell!("left alone: {line}");
-            }
-            if healed.removed.is_empty() {
-                tell!("nothing was left behind");
-            }
-            Exit::Valid
-        }
+    let (healed, left) = match block_on(heal_all(&journal_dir(out))) {
+        Ok(Ok(done)) => done,
         Ok(Err(error)) => {
             say!("error: {error}");
-            Exit::Infrastructure
+            return Exit::Infrastructure;
         }
         Err(error) => {
             say!("error: {error:#}");
-            Exit::Internal
+            return Exit::Internal;
+        }
+    };
+    let (removed, alive) = (&healed.removed, &healed.alive);
+    if json {
+        tell!(
+            "{}",
+            serde_json::json!({"removed": removed, "left-alone": alive})
+        );
+    } else {
+        removed.iter().for_each(|line| tell!("removed {line}"));
+        alive.iter().for_each(|line| tell!("left alone: {line}"));
+        if removed.is_empty() && left.is_empty() {
+            tell!("nothing was left behind");
         }
     }
+    left.iter().for_each(|line| say!("error: {line}"));
+    if left.is_empty() {
+        Exit::Valid
+    } else {
+        Exit::Infrastructure
+    }
+}
+
+/// What was healed, and what is left on somebody else's cluster. Topics are tried twice: healing
+/// stops brokers that were started for the run, and starts those that it had killed.
+async fn heal_all(dir: &Path) -> Result<(runtime::Healed, Vec<String>), runtime::RuntimeError> {
+    let (before, _) = claim::heal(dir).await;
+    let mut healed = runtime::heal(dir, true).await?;
+    let (after, left) = claim::heal(dir).await;
+    healed.removed.extend(before.into_iter().chain(after));
+    Ok((healed, left))
 }
 
 /// `harness doctor`: exit 0 where a run is possible.

@@ -9,11 +9,12 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use super::faults::AtWork;
+use super::footprint;
 use super::interrupt::Patience;
 use super::phases::{DRAIN_PATIENCE, Run};
 use super::site::Site;
 use super::threads::on_thread;
-use crate::args::{RunArgs, Workload};
+use crate::args::RunArgs;
 use crate::clients::{ClientSettings, Library, Manners, Places, Who, finished};
 use crate::workload::large_batch;
 use crate::workload::pace::Pace;
@@ -83,16 +84,15 @@ pub(super) fn change_topics(
 impl Run<'_> {
     pub(super) async fn make_topics(&mut self) -> anyhow::Result<()> {
         let identity = self.identity;
-        let count = match self.args.workload {
-            Workload::LargeBatch => self.args.repeat,
-            _ => 1,
-        };
-        let word = match self.args.workload {
-            Workload::LargeBatch => "large",
-            _ => "batch",
-        };
-        for number in 0..count {
-            let name: Arc<str> = Arc::from(format!("{word}-{:06x}.{number}", identity & 0xFF_FFFF));
+        let names = footprint::main_topics(self.args, |word| match &self.site.claim {
+            Some(claim) => format!("{}{word}", claim.stem()),
+            None => format!("{word}-{:06x}", identity & 0xFF_FFFF),
+        });
+        if let Some(claim) = &self.site.claim {
+            claim.add(&footprint::names(self.args, &names))?;
+        }
+        for (number, name) in (0..).zip(names) {
+            let name: Arc<str> = Arc::from(name);
             let partitions = self.site.create_topic(&name, self.args).await?;
             let clients = match self.topics.first() {
                 Some(first) => first.on_topic(name),
@@ -102,6 +102,7 @@ impl Run<'_> {
                         acks: self.args.acks,
                         idempotence: self.args.idempotence(),
                         delivery_timeout: self.args.delivery_timeout,
+                        tuning: self.args.clients.access.tuning.clone(),
                         library: Library::Librdkafka,
                         manners: Manners::default(),
                         who: Who::default(),

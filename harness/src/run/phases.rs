@@ -33,6 +33,8 @@ use crate::history::{self, Event, Kind, Process, Recorder, Value, Violation};
 use crate::power;
 use crate::runtime::{self, ClusterSpec, RuntimeError};
 use crate::sampler;
+use crate::secure::claim::Claim;
+use crate::secure::concealed;
 use crate::seed::{self, Use};
 use crate::wire::odd::Odd;
 use crate::workload::Clients;
@@ -134,11 +136,12 @@ pub async fn run(
         outcome.beside.broken.push(error.to_string());
     }
     let verdict = outcome.judge(args, &folder).await;
+    concealed::wipe_logs(folder.path());
     let summary = json!({
         "started": started,
         "command": replay,
         "flags": repeat::flags(args, seed),
-        "arguments": std::env::args().collect::<Vec<_>>(),
+        "arguments": std::env::args().map(|word| concealed::word(&word)).collect::<Vec<_>>(),
         "seed": seed,
         "config": config,
         "sort": sort.await?,
@@ -285,6 +288,8 @@ fn cluster_spec(around: &Surroundings<'_>, journal: &Journal) -> ClusterSpec {
         wire: around.schedule.needs_wire() || !around.args.odd().is_empty(),
         odd: Odd::new(around.args.odd(), around.seed),
         broker_args: Vec::new(),
+        connector: None,
+        private: None,
     }
 }
 
@@ -301,9 +306,9 @@ async fn with_site(around: Surroundings<'_>, place: &Place) -> anyhow::Result<Ou
             Site::own(own.kind, &own.artifacts, args, around.seed, spec).await
         }
         (Place::Driven(driver), Some(journal)) => {
-            Site::driven(driver.clone(), run_id(folder), folder, journal).await
+            Site::driven(driver.clone(), run_id(folder), folder, journal, args).await
         }
-        (Place::Theirs(bootstrap), _) => Site::external(bootstrap).await,
+        (Place::Theirs(bootstrap), _) => Site::external(bootstrap, &args.clients, &args.out).await,
         (_, None) => bail!("there is no journal of faults"),
     };
     let site = match site {
@@ -316,6 +321,7 @@ async fn with_site(around: Surroundings<'_>, place: &Place) -> anyhow::Result<Ou
             return Ok(Outcome::without_cluster(error, closed(journal)));
         }
     };
+    site.entrance.access.tell();
     let mut run = Run {
         args,
         seed: around.seed,
@@ -375,7 +381,10 @@ async fn leave(
         broken.extend(closed(journal));
         match site.keep().await {
             Ok(()) => {
-                let at = &site.bootstrap;
+                let at = site
+                    .claim
+                    .as_ref()
+                    .map_or(site.bootstrap.as_str(), Claim::bootstrap);
                 match site.is_ours() {
                     true => say!("the cluster is left running at {at}; `harness heal` removes it"),
                     false => say!("the run's topics are left on the cluster at {at}"),
@@ -428,7 +437,9 @@ fn open_journal(
 
 /// How runtimes and the journal name the run.
 fn run_id(folder: &Folder) -> String {
-    folder.name().to_lowercase()
+    // Runs of one seed and one second in two folders must not share their containers' names.
+    let place = crc32c::crc32c(folder.path().as_os_str().as_encoded_bytes()) & 0xFFFF;
+    format!("{}-{place:04x}", folder.name().to_lowercase())
 }
 
 fn enter_phase(recorder: &Recorder, board: &Board, name: &str) -> anyhow::Result<()> {
@@ -459,6 +470,8 @@ impl Run<'_> {
 
     pub(super) async fn phases(&mut self, began: Instant) -> anyhow::Result<()> {
         self.site.ready().await?;
+        // Those of ports that were only tried, and of brokers that were coming up.
+        self.site.entrance.access.take_refusals();
         self.note("ready-seconds", json!(began.elapsed().as_secs_f64()));
         self.make_topics().await?;
         let (stop_sampling, sampling_stops) = watch::channel(false);
@@ -473,6 +486,10 @@ impl Run<'_> {
         stop_sampling.send_replace(true);
         // Both tasks end by themselves once told; they return nothing.
         let _ = tokio::join!(metrics, sampling);
+        // What clients that were locked out did not see says nothing about the cluster.
+        let refusals = self.site.entrance.access.take_refusals().into_iter();
+        self.broken
+            .extend(refusals.map(|why| format!("clients were locked out during the run: {why}")));
         result?;
         if let Some(runtime) = self.site.runtime.clone()
             && self.patience() == Patience::Whole
@@ -493,27 +510,23 @@ impl Run<'_> {
 
     /// Removes what is left on somebody else's cluster, and stores what its brokers logged.
     async fn tidy_up(&mut self) {
-        if self.site.is_ours() {
+        let Some(claim) = &self.site.claim else {
             return;
-        }
+        };
         for failure in self.site.gather_logs().await {
             say!("{failure}");
         }
-        if self.args.keep || self.topics.is_empty() {
+        if self.args.keep {
+            self.broken
+                .extend(claim.give_up().err().map(|error| format!("{error:#}")));
             return;
         }
         let topics = self.topics.iter().map(|c| c.topic.to_string());
         let topics: Vec<String> = topics.chain(self.changed.keys().cloned()).collect();
-        match self
-            .site
-            .brokers
-            .delete_topics(&topics, ASK_WITHIN * 5)
-            .await
-        {
-            Ok(()) => self.note("topics", json!({"removed": topics})),
+        match claim.remove(&self.site.brokers).await {
+            Ok(_) => self.note("topics", json!({"removed": topics})),
             Err(error) => {
-                let names = topics.join(", ");
-                say!("left on the cluster, remove by hand: topics {names} ({error})");
+                say!("{error:#}");
                 self.note("topics", json!({"left": topics, "why": error.to_string()}));
             }
         }

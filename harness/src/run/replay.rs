@@ -87,11 +87,21 @@ fn settings(args: &ReplayArgs, stored: &Json) -> anyhow::Result<RunArgs> {
     let otherwise = |word: &&str| {
         let flag = word.trim_start_matches("--").split('=').next();
         let flag = flag.unwrap_or_default();
-        let elsewhere = runtime != there && flag == "bootstrap";
+        let other_clients =
+            runtime == RuntimeName::Sim || runtime != there && there == RuntimeName::External;
+        let elsewhere = match flag {
+            "bootstrap" => runtime != there,
+            "client-config-file" => other_clients || args.client_config_file.is_some(),
+            "client-config" | "secure" => other_clients,
+            _ => false,
+        };
         !["runtime", "partitions", "members", "schedule"].contains(&flag) && !elsewhere
     };
     let words = words.iter().filter_map(Json::as_str).filter(otherwise);
     let mut words: Vec<String> = words.map(str::to_owned).collect();
+    if let Some(file) = &args.client_config_file {
+        words.push(format!("--client-config-file={}", file.display()));
+    }
     // Another runtime has another default.
     if let Some(partitions) = config["partitions"].as_u64() {
         words.push(format!("--partitions={partitions}"));

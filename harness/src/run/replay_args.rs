@@ -43,6 +43,9 @@ pub struct ReplayArgs {
     /// Another seed for everything but the faults [default: the run's].
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
+    /// The clients' settings [default: the file that the run had].
+    #[arg(long, value_name = "FILE")]
+    pub client_config_file: Option<PathBuf>,
     /// Print the schedule of faults and do nothing.
     #[arg(long, value_enum, value_name = "FORM", num_args = 0..=1, require_equals = true,
         default_missing_value = "text")]

@@ -22,6 +22,7 @@ use crate::args::{RunArgs, settings};
 use crate::called::{CALLED, called};
 use crate::ci::Shard;
 use crate::exit::Exit;
+use crate::secure::concealed;
 use crate::stored::{Run, Sorts};
 
 /// Carries out the runs. The first that fails ends them, unless they are to keep going; one that
@@ -30,6 +31,7 @@ use crate::stored::{Run, Sorts};
 /// # Errors
 /// Where a run cannot be started.
 pub fn main(args: &RunArgs, first: u64, shard: Shard) -> anyhow::Result<Exit> {
+    concealed::wipe_command_line();
     block_on(all(args, first, shard))?
 }
 
@@ -101,6 +103,9 @@ async fn one(args: &RunArgs, seed: u64, interrupts: &Interrupts) -> anyhow::Resu
     command.args(repeat::flags(args, seed)).arg("--out");
     command.arg(&args.out).env(settings::NONE, "1");
     command.env(CALLED, called());
+    let settings = args.target.broker_config.iter().chain(&args.topic_config);
+    let secret = settings.filter(|(key, value)| concealed::value(key, value) != value);
+    command.envs(secret.map(|(key, value)| (concealed::variable(key), value)));
     if args.json {
         command.arg("--json");
     }

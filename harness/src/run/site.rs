@@ -1,6 +1,7 @@
 //! The cluster under test: one of our own in some runtime, or somebody else's.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,15 +9,21 @@ use anyhow::{Context as _, bail};
 use nemesis::{Journal, NodeId, NodeState};
 use tokio::time::Instant;
 
-use crate::args::{DurabilityName, RunArgs, Target};
+use crate::args::{ClientArgs, DurabilityName, RunArgs, Target};
 use crate::artifacts::Artifacts;
 use crate::kafka::{Brokers, ClusterView, CreateTopic, RequestError, newest};
+use crate::run::entrance::Entrance;
 use crate::run::folder::Folder;
+use crate::run::housekeeping::journal_dir;
 use crate::runtime::driver::{self, Driven, Driver};
 use crate::runtime::{self, ClusterSpec, Program, Runtime, RuntimeKind};
+use crate::secure::admission;
+use crate::secure::claim::Claim;
 
 /// The cluster comes up within this time, or never.
 const UP_WITHIN: Duration = Duration::from_secs(120);
+/// A broker that is coming up knows its users by then.
+const ADMITS_WITHIN: Duration = Duration::from_secs(10);
 const WITHIN: Duration = Duration::from_secs(2);
 const AGAIN: Duration = Duration::from_millis(100);
 /// WAL files are this small, so that rolls and reads from disk happen in every run.
@@ -33,12 +40,16 @@ pub struct Site {
     pub brokers: Arc<Brokers>,
     /// The same, past whoever makes them odd: the nemesis has to hit.
     pub direct: Arc<Brokers>,
-    /// `bootstrap.servers`.
+    /// `bootstrap.servers`: those of the proxy, where the cluster is secured.
     pub bootstrap: String,
     /// Where each broker's `/metrics` are.
     pub admin: Vec<(i32, String)>,
     /// Who works the processes, where they are somebody else's.
     pub driven: Option<Arc<Driven>>,
+    /// How clients get in.
+    pub entrance: Entrance,
+    /// What is made there, where the cluster is somebody else's.
+    pub claim: Option<Claim>,
 }
 
 impl Site {
@@ -57,7 +68,7 @@ impl Site {
             broker_args: broker_args(args, seed),
             ..spec
         };
-        Self::start(kind, artifacts, &spec).await
+        Self::start(kind, artifacts, &spec, &args.clients).await
     }
 
     /// Brings up the cluster of that specification.
@@ -68,9 +79,12 @@ impl Site {
         kind: RuntimeKind,
         artifacts: &Artifacts,
         spec: &ClusterSpec,
+        clients: &ClientArgs,
     ) -> anyhow::Result<Self> {
+        let spec = &mut spec.clone();
+        let entrance = Entrance::to_ours(spec, clients)?;
         let runtime = runtime::up(kind, spec, artifacts).await?;
-        let site = Self::around(runtime.clone(), spec.program);
+        let site = Self::around(runtime.clone(), spec.program, entrance);
         let site = site.and_then(|site| match spec.odd {
             Some(_) => site.asked_as_by_clients(runtime.as_ref()),
             None => Ok(site),
@@ -84,7 +98,11 @@ impl Site {
         }
     }
 
-    fn around(runtime: Arc<dyn Runtime>, program: Program) -> anyhow::Result<Self> {
+    fn around(
+        runtime: Arc<dyn Runtime>,
+        program: Program,
+        entrance: Entrance,
+    ) -> anyhow::Result<Self> {
         let mut addresses = Vec::new();
         let mut admin = Vec::new();
         for node in runtime.nodes() {
@@ -95,7 +113,7 @@ impl Site {
                 admin.push((id, runtime.admin_address(node)?.to_string()));
             }
         }
-        let brokers = Arc::new(Brokers::new(addresses));
+        let brokers = Arc::new(Brokers::new(addresses).secured(entrance.access.connector.clone()));
         Ok(Self {
             direct: brokers.clone(),
             brokers,
@@ -103,6 +121,8 @@ impl Site {
             admin,
             runtime: Some(runtime),
             driven: None,
+            entrance,
+            claim: None,
         })
     }
 
@@ -129,24 +149,74 @@ impl Site {
         run_id: String,
         folder: &Folder,
         journal: &Journal,
+        args: &RunArgs,
     ) -> anyhow::Result<Self> {
-        let driven = driver::up(driver, run_id, folder.path(), journal).await?;
-        let site = Self {
-            driven: Some(driven.clone()),
-            ..Self::around(driven, Program::Kafka)?
+        let access = &args.clients.access;
+        let nodes = driver.nodes().await.map_err(anyhow::Error::msg)?;
+        let addresses: Vec<&str> = nodes.iter().map(|node| node.address.as_str()).collect();
+        admission::check(&addresses, access.connector.as_deref()).await?;
+        let driven = driver::up_secured(driver, run_id, folder.path(), journal, access).await?;
+        let entering = async {
+            let named = driven.bootstrap();
+            let (entrance, bootstrap) = Entrance::to_theirs(&named, access).await?;
+            let mut site = Self {
+                driven: Some(driven.clone()),
+                bootstrap,
+                ..Self::around(driven.clone(), Program::Kafka, entrance)?
+            };
+            if access.connector.is_some() {
+                // By their names, which are in their certificates.
+                let by_name = site
+                    .brokers
+                    .ids()
+                    .into_iter()
+                    .zip(named.split(',').map(str::to_owned));
+                site.brokers = Arc::new(Brokers::new(by_name).secured(access.connector.clone()));
+                site.direct = site.brokers.clone();
+            }
+            site.check_ids(&named).await?;
+            site.claimed(&named, &args.clients, &args.out).await
         };
-        match site.check_ids().await {
-            Ok(()) => Ok(site),
-            Err(error) => {
-                site.down().await?;
-                Err(error)
+        let site = entering.await;
+        if site.is_err() {
+            driven.down().await?;
+        }
+        site
+    }
+
+    /// From that time on, a broker that turns our clients away is not waited for.
+    async fn admitted_by(&self, time: Instant) -> anyhow::Result<()> {
+        if Instant::now() >= time {
+            let addresses: Vec<&str> = self.direct.addresses().map(|(_, at)| at).collect();
+            admission::check(&addresses, self.entrance.access.connector.as_deref()).await?;
+        }
+        Ok(())
+    }
+
+    /// Removes what killed runs left on this cluster, and begins the list of what this one makes.
+    async fn claimed(
+        mut self,
+        named: &str,
+        clients: &ClientArgs,
+        out: &Path,
+    ) -> anyhow::Result<Self> {
+        let dir = journal_dir(out);
+        let mut abandoned = Claim::abandoned(&dir);
+        abandoned.retain(|claim| claim.bootstrap() == named);
+        for claim in abandoned {
+            match claim.remove(&self.brokers).await {
+                Ok(what) => say!("left by a killed run, removed: {what}"),
+                Err(left) => say!("{left:#}"),
             }
         }
+        let claim = Claim::open(&dir, &clients.prefix, named, clients.access.source.clone());
+        self.claim = Some(claim.with_context(|| format!("{} cannot be written", dir.display()))?);
+        Ok(self)
     }
 
     /// That brokers are where the driver says, by what they themselves say: a fault must not hit
     /// another one than it is told to.
-    async fn check_ids(&self) -> anyhow::Result<()> {
+    async fn check_ids(&self, named: &str) -> anyhow::Result<()> {
         let deadline = Instant::now() + UP_WITHIN;
         let ids: BTreeSet<i32> = self.brokers.ids().into_iter().collect();
         loop {
@@ -159,6 +229,8 @@ impl Site {
             if known == ids {
                 break;
             }
+            self.admitted_by(deadline - UP_WITHIN + ADMITS_WITHIN)
+                .await?;
             if !known.is_subset(&ids) || Instant::now() > deadline {
                 bail!(
                     "the driver names brokers {ids:?}, and the cluster has {known:?}; ids in a \
@@ -169,7 +241,7 @@ impl Site {
         }
         let views = self.brokers.views(None, WITHIN).await;
         let told = views.values().flat_map(|view| &view.brokers);
-        let ours: Vec<(&str, i32)> = self.bootstrap.split(',').zip(self.brokers.ids()).collect();
+        let ours: Vec<(&str, i32)> = named.split(',').zip(self.brokers.ids()).collect();
         for broker in told {
             let named = ours.iter().find(|(at, _)| *at == broker.address);
             if let Some((at, id)) = named.filter(|(_, id)| *id != broker.id) {
@@ -177,7 +249,10 @@ impl Site {
                 bail!("the driver says that broker {id} is at {at}, where broker {is} is");
             }
         }
-        Ok(())
+        // Clients go where brokers say that they are, which a certificate has to fit as well.
+        let told = views.values().take(1).flat_map(|view| &view.brokers);
+        let told: Vec<&str> = told.map(|broker| broker.address.as_str()).collect();
+        Ok(admission::check(&told, self.entrance.access.connector.as_deref()).await?)
     }
 
     /// Between two looks at a cluster that is not ready. Only processes of the reference broker,
@@ -210,19 +285,26 @@ impl Site {
     ///
     /// # Errors
     /// Where none of the addresses answers.
-    pub async fn external(bootstrap: &str) -> anyhow::Result<Self> {
-        let brokers = Brokers::discover(bootstrap, WITHIN)
+    pub async fn external(named: &str, clients: &ClientArgs, out: &Path) -> anyhow::Result<Self> {
+        let connector = &clients.access.connector;
+        admission::check(&named.split(',').collect::<Vec<_>>(), connector.as_deref()).await?;
+        let brokers = Brokers::discover_secured(named, connector.clone(), WITHIN)
             .await
-            .with_context(|| format!("no cluster at --bootstrap {bootstrap}"))?;
+            .with_context(|| format!("no cluster at --bootstrap {named}"))?;
         let brokers = Arc::new(brokers);
-        Ok(Self {
+        let (entrance, bootstrap) = Entrance::to_theirs(named, &clients.access).await?;
+        let site = Self {
             runtime: None,
             direct: brokers.clone(),
             brokers,
-            bootstrap: bootstrap.to_owned(),
+            bootstrap,
             admin: Vec::new(),
             driven: None,
-        })
+            entrance,
+            claim: None,
+        };
+        site.admitted_by(Instant::now()).await?;
+        site.claimed(named, clients, out).await
     }
 
     /// Waits until every broker answers, knows all the others and a controller.
@@ -241,6 +323,8 @@ impl Site {
             if views.len() == all.len() && views.values().all(complete) {
                 return Ok(());
             }
+            self.admitted_by(deadline - UP_WITHIN + ADMITS_WITHIN)
+                .await?;
             if Instant::now() > deadline {
                 let seen: Vec<String> = views
                     .iter()

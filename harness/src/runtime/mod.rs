@@ -31,6 +31,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures_util::future::try_join_all;
+use harness_security::Connector;
 use nemesis::{Cluster, ClusterError, FaultKind, NodeId, Platform, journal};
 
 use crate::artifacts::Artifacts;
@@ -174,6 +175,10 @@ pub struct ClusterSpec {
     pub wire: bool,
     /// How that proxy makes the brokers odd, if it does.
     pub odd: Option<Arc<Odd>>,
+    /// The TLS and SASL that the brokers want, which that proxy speaks for the clients.
+    pub connector: Option<Arc<Connector>>,
+    /// A directory with secrets, which every broker is to find at this same path.
+    pub private: Option<PathBuf>,
 }
 
 /// A cluster that is up. Dropping it does not take it down: call [`Runtime::down`].
@@ -358,6 +363,7 @@ pub struct Healed {
 ///
 /// Clusters that were to be kept (`--keep`) go only where `kept` says so.
 pub async fn heal(journal_dir: &Path, kept: bool) -> Result<Healed, RuntimeError> {
+    crate::secure::private::remove_abandoned();
     let mut healed = Healed::default();
     let reading = format!("reading the journals in {}", journal_dir.display());
     let found = journal::find(journal_dir).map_err(RuntimeError::at(reading))?;

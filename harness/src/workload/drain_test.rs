@@ -35,6 +35,7 @@ fn events(path: &Path) -> Vec<Json> {
 
 fn clients_of(bootstrap: String, recorder: history::Recorder) -> Clients {
     let settings = ClientSettings {
+        tuning: Vec::new(),
         bootstrap,
         acks: Acks::All,
         idempotence: true,

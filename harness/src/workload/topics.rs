@@ -28,6 +28,11 @@ const PATIENCE: Duration = Duration::from_secs(15);
 /// By topic, its last change, unless that is undecided.
 pub type Changed = BTreeMap<String, Option<TopicState>>;
 
+/// The topics that may be made beside that of the workload.
+pub fn names(topic: &str) -> impl Iterator<Item = String> {
+    (0..TOPICS).map(move |number| format!("{topic}.side{number}"))
+}
+
 /// Changes topics through one broker after the other until the clients are stopped, at a pace that
 /// fills `time`.
 pub async fn change(clients: &Clients, brokers: &Brokers, time: Duration) -> Changed {
@@ -36,8 +41,7 @@ pub async fn change(clients: &Clients, brokers: &Brokers, time: Duration) -> Cha
     let replicas = i16::try_from(addresses.len().min(3)).unwrap_or(3);
     let pause = PAUSE.max(time / TOPICS / 2);
     let mut in_turn = addresses.iter().cycle();
-    for number in 0..TOPICS as usize {
-        let topic = format!("{}.side{number}", clients.topic);
+    for (number, topic) in names(&clients.topic).enumerate() {
         let state = |exists, settings| TopicState {
             topic: topic.clone(),
             exists,
@@ -59,7 +63,7 @@ pub async fn change(clients: &Clients, brokers: &Brokers, time: Duration) -> Cha
                 let Some(address) = in_turn.next().filter(|_| !clients.stopping()) else {
                     return changed;
                 };
-                if let Ok(conn) = Conn::open(address, WITHIN).await {
+                if let Ok(conn) = brokers.open(address, WITHIN).await {
                     break conn;
                 }
             };
@@ -119,7 +123,7 @@ pub async fn inspect(
     loop {
         for (broker, wanted) in std::mem::take(&mut open) {
             clients.recorder.record(event(Kind::Invoke, Json::Null));
-            let answer = ask(broker, &wanted.topic).await;
+            let answer = ask(brokers, broker, &wanted.topic).await;
             clients.recorder.record(match &answer {
                 Ok(state) => event(Kind::Ok, json!(state)),
                 Err(error) => event(Kind::Fail, Json::Null).with_error(Some(told(error))),
@@ -145,8 +149,12 @@ pub async fn inspect(
     }
 }
 
-async fn ask((id, address): (i32, &str), topic: &str) -> Result<TopicState, RequestError> {
-    let mut conn = Conn::open(address, WITHIN).await?;
+async fn ask(
+    brokers: &Brokers,
+    (id, address): (i32, &str),
+    topic: &str,
+) -> Result<TopicState, RequestError> {
+    let mut conn = brokers.open(address, WITHIN).await?;
     let view = kafka::describe_cluster(&mut conn, Some(topic), WITHIN).await?;
     let value = kafka::setting_of(&mut conn, topic, SETTING, WITHIN).await?;
     Ok(TopicState {

@@ -122,6 +122,7 @@ fn settings(bootstrap: String) -> ClientSettings {
         acks: Acks::All,
         idempotence: true,
         delivery_timeout: Duration::from_secs(30),
+        tuning: Vec::new(),
         library: Library::Librdkafka,
         manners: Manners::default(),
         who: Who::default(),

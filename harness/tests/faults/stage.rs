@@ -267,6 +267,8 @@ impl Stage {
             clocks: program == Program::Kafka,
             broker_args: Vec::new(),
             odd: None,
+            connector: None,
+            private: None,
             wire,
         };
         let cluster = runtime::up(kind, &spec, artifacts).await;

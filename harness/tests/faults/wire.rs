@@ -110,6 +110,7 @@ impl Traffic {
             acks: Acks::All,
             idempotence: true,
             delivery_timeout: Duration::from_secs(30),
+            tuning: Vec::new(),
             library: Library::Librdkafka,
             manners: harness::clients::Manners::default(),
             who: harness::clients::Who::default(),

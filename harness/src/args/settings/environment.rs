@@ -5,11 +5,12 @@ use clap::Command;
 use super::{
     COMMANDS, Layer, Origin, RUN, Setting, SettingError, complaint, flag, flags, is_list, is_switch,
 };
+use crate::secure::concealed;
 use checker::suggest::nearest;
 
 const PREFIX: &str = "HARNESS_";
 /// Variables of that prefix that are no flags: the harness's own, and one of the docker runtime.
-const OTHERS: [&str; 2] = ["HARNESS_INTERNAL_", "HARNESS_DOCKER_"];
+const OTHERS: [&str; 3] = ["HARNESS_INTERNAL_", "HARNESS_DOCKER_", concealed::VARIABLES];
 
 /// Reads every variable that is ours.
 ///
@@ -54,7 +55,18 @@ pub fn layer(clap: &Command, variables: &[(String, String)]) -> Result<Layer, Se
 /// Lists have commas between their values.
 fn split(value: &str, list: bool) -> Vec<String> {
     if list {
-        value.split(',').map(|one| one.trim().to_owned()).collect()
+        let mut values: Vec<String> = Vec::new();
+        for piece in value.split(',') {
+            // The rest of a secret with a comma must not be quoted as a mistake.
+            match values
+                .last_mut()
+                .filter(|last| !piece.contains('=') && concealed::word(last) != **last)
+            {
+                Some(secret) => secret.extend([",", piece]),
+                None => values.push(piece.trim().to_owned()),
+            }
+        }
+        values
     } else {
         vec![value.to_owned()]
     }

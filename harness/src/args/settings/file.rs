@@ -6,7 +6,9 @@ use clap::{Arg, Command};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use super::{COMMANDS, Layer, Origin, RUN, Setting, complaint, flag, flags, is_list, is_switch};
+use super::{
+    COMMANDS, Layer, Origin, RUN, Setting, complaint, flag, flags, is_list, is_pairs, is_switch,
+};
 use crate::located::{Mistake, Text, sort, word};
 
 /// Reads `harness.toml`.
@@ -146,12 +148,6 @@ fn values(text: Text<'_>, arg: &Arg, value: &Spanned<DeValue<'_>>) -> Result<Vec
             None => refused(value, "one value"),
         },
     }
-}
-
-/// Whether its values are `KEY=VALUE`.
-fn is_pairs(arg: &Arg) -> bool {
-    let names = arg.get_value_names().unwrap_or_default();
-    names.iter().any(|name| name.as_str() == "KEY=VALUE")
 }
 
 /// `a.b = 1` is a table in a table.

@@ -23,12 +23,14 @@ use std::path::{Path, PathBuf};
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use harness_security::secrets;
 
 pub use show::show;
 
 use super::workloads::Workload;
 use crate::located::Mistake;
 use crate::schedule_file::ScheduleFile;
+use crate::secure::concealed;
 
 /// Commands with settings: those whose flags are all that they take.
 pub const COMMANDS: [&str; 4] = [RUN, "bench", "matrix", "power-loss"];
@@ -247,12 +249,28 @@ pub fn resolve(
     all
 }
 
-/// The flags that a command line gave, with their values, in the order of the help.
+/// The flags that a command line gave, with their values, in the order of the help. They are
+/// stored and shown, so secrets are left out.
 #[must_use]
 pub fn given(clap: &Command, command: &str, matches: &ArgMatches) -> Vec<Given> {
     let given = flags(clap, command).filter(|arg| is_given(matches, arg));
     let name = |arg: &Arg| arg.get_long().unwrap_or_default().to_owned();
-    given.map(|arg| (name(arg), raw(matches, arg))).collect()
+    given
+        .map(|arg| (name(arg), without_secrets(arg, &raw(matches, arg))))
+        .collect()
+}
+
+fn without_secrets(arg: &Arg, values: &[String]) -> Vec<String> {
+    match is_pairs(arg) {
+        true => values.iter().map(|pair| concealed::word(pair)).collect(),
+        false => values.to_vec(),
+    }
+}
+
+/// Whether its values are `KEY=VALUE`.
+fn is_pairs(arg: &Arg) -> bool {
+    let names = arg.get_value_names().unwrap_or_default();
+    names.iter().any(|name| name.as_str() == "KEY=VALUE")
 }
 
 fn is_given(matches: &ArgMatches, arg: &Arg) -> bool {
@@ -325,12 +343,25 @@ pub fn without_switches(clap: &Command, arguments: Vec<OsString>) -> (Vec<OsStri
     (rest, off)
 }
 
+/// What to say in place of an error that quotes a secret, which may go on over several lines.
+#[must_use]
+pub fn refusal_of_secret(error: &clap::Error) -> Option<String> {
+    let text = secrets::masked(&error.to_string());
+    let (before, _) = text
+        .split_once(secrets::HIDDEN)
+        .filter(|_| error.use_stderr())?;
+    Some(format!(
+        "{before}{}'; a setting is KEY=VALUE on one line, and secrets of clients belong into --client-config-file FILE",
+        secrets::HIDDEN
+    ))
+}
+
 /// What clap says of one setting alone.
 fn complaint(clap: &Command, command: &str, words: &[String]) -> Option<String> {
     let line = ["harness", command].map(str::to_owned);
     let line = line.into_iter().chain(words.iter().cloned());
     let error = clap.clone().try_get_matches_from(line).err()?;
-    let text = error.to_string();
+    let text = refusal_of_secret(&error).unwrap_or_else(|| error.to_string());
     let first = text.split("\n\nFor more").next().unwrap_or_default();
     let first = first.trim_start_matches("error: ").trim();
     // On one line: what the choices are, and what was meant.

@@ -3,7 +3,9 @@
 use clap::{Arg, ArgMatches, Command};
 use serde_json::json;
 
-use super::{COMMANDS, Layer, Origin, RUN, Setting, flags, is_list, is_switch, resolve};
+use super::{
+    COMMANDS, Layer, Origin, RUN, Setting, flags, is_list, is_switch, resolve, without_secrets,
+};
 
 struct Line {
     command: &'static str,
@@ -48,7 +50,7 @@ fn value(arg: &Arg, setting: &Setting) -> String {
         let on = setting.values.iter().any(|value| value == "true");
         return on.to_string();
     }
-    setting.values.join(",")
+    without_secrets(arg, &setting.values).join(",")
 }
 
 fn default(arg: &Arg) -> String {

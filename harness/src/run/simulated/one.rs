@@ -262,6 +262,8 @@ impl<'a> Stage<'a> {
             brokers,
             admin: Vec::new(),
             driven: None,
+            entrance: Default::default(),
+            claim: None,
         };
         Self {
             addresses,
@@ -310,6 +312,7 @@ impl<'a> Stage<'a> {
             acks: self.args.acks,
             idempotence: self.args.idempotence(),
             delivery_timeout: self.args.delivery_timeout,
+            tuning: Vec::new(),
             library: Library::Own,
             manners: self.args.sim.manners(),
             who: Who::default(),

@@ -18,6 +18,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use bollard::Docker;
 use bollard::models::{ContainerCreateBody, Mount, MountType};
 use bollard::query_parameters::ContainerArchiveInfoOptionsBuilder;
+use harness_security::Connector;
 use nemesis::{ClockReading, ClusterError, NodeId, Skew};
 use tokio::time::{Instant, sleep};
 
@@ -143,12 +144,27 @@ pub async fn read(
     brokers: Vec<i32>,
     node: NodeId,
 ) -> Result<ClockReading, ClusterError> {
-    let reading = ask(&address.to_string(), &brokers, node.0 as i32).await;
+    read_secured(address, None, brokers, node).await
+}
+
+/// The same with TLS and SASL, where there is a connector.
+pub(super) async fn read_secured(
+    address: SocketAddr,
+    connector: Option<&Connector>,
+    brokers: Vec<i32>,
+    node: NodeId,
+) -> Result<ClockReading, ClusterError> {
+    let reading = ask(&address.to_string(), connector, &brokers, node.0 as i32).await;
     reading.map_err(|error| refused(node, error.to_string()))
 }
 
-async fn ask(address: &str, brokers: &[i32], broker: i32) -> Result<ClockReading, RequestError> {
-    let mut conn = Conn::open(address, ANSWER).await?;
+async fn ask(
+    address: &str,
+    connector: Option<&Connector>,
+    brokers: &[i32],
+    broker: i32,
+) -> Result<ClockReading, RequestError> {
+    let mut conn = Conn::secured(address, connector, ANSWER).await?;
     if time_of_day(&mut conn, brokers, broker, ANSWER)
         .await
         .is_err()

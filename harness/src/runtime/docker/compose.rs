@@ -18,6 +18,7 @@ use bollard::query_parameters::{
     ListContainersOptionsBuilder, LogsOptionsBuilder, StopContainerOptionsBuilder,
 };
 use futures_util::StreamExt as _;
+use harness_security::Connector;
 use nemesis::{FaultKind, NodeId};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -40,6 +41,8 @@ const FORMED_WITHIN: Duration = Duration::from_secs(30);
 const AGAIN: Duration = Duration::from_millis(200);
 /// A container ends within this when it is asked to.
 const GRACE_SECONDS: i32 = 10;
+/// Where published ports are; a certificate may have either name.
+const HOSTS: [&str; 2] = ["127.0.0.1", "localhost"];
 
 /// A broker and its container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,6 +74,14 @@ impl ComposeDriver {
     /// # Errors
     /// What is missing, and what would help.
     pub async fn find(file: &Path) -> Result<Self, String> {
+        Self::find_secured(file, None).await
+    }
+
+    /// The same with TLS and SASL, where there is a connector.
+    pub(crate) async fn find_secured(
+        file: &Path,
+        connector: Option<&Connector>,
+    ) -> Result<Self, String> {
         let file = file
             .canonicalize()
             .map_err(|error| format!("{}: {error}", file.display()))?;
@@ -97,7 +108,7 @@ impl ComposeDriver {
                  another engine in DOCKER_HOST ({description})"
             ));
         }
-        let brokers = brokers(&containers).await?;
+        let brokers = brokers(&containers, connector).await?;
         let members = members(&brokers, &containers)?;
         Ok(Self { file, members })
     }
@@ -157,21 +168,29 @@ fn container(found: ContainerSummary) -> Container {
 
 /// The brokers, as soon as all that answer name the same ones, and every container that looks like
 /// a broker answers.
-async fn brokers(containers: &[Container]) -> Result<Vec<BrokerView>, String> {
+async fn brokers(
+    containers: &[Container],
+    connector: Option<&Connector>,
+) -> Result<Vec<BrokerView>, String> {
     let deadline = Instant::now() + FORMED_WITHIN;
     loop {
         let mut heard = Vec::new();
         for container in containers {
-            heard.push(named_by(container).await);
+            heard.push(named_by(container, connector).await);
         }
         let late = Instant::now() >= deadline;
+        let refusals = connector.map(Connector::take_refusals).unwrap_or_default();
+        // A port that does not answer yet may be the one that lets us in.
+        let ports: usize = containers.iter().map(|one| one.ports.len()).sum();
+        let refused = !refusals.is_empty() && (late || refusals.len() == ports * HOSTS.len());
         match formed(containers, &heard) {
+            Err(Unformed::Nobody) if refused => return Err(refusals.join("; ")),
             Ok(brokers) => return Ok(brokers),
             Err(Unformed::Late(brokers)) if late => return Ok(brokers),
             Err(Unformed::Nobody) if late => {
                 return Err(
                     "no broker answers at any port that the containers publish; publish the port \
-                     of each broker, and advertise it at 127.0.0.1"
+                     of each broker, and advertise it at 127.0.0.1; TLS and SASL need --client-config-file"
                         .to_owned(),
                 );
             }
@@ -182,9 +201,15 @@ async fn brokers(containers: &[Container]) -> Result<Vec<BrokerView>, String> {
 }
 
 /// The brokers that a container names, if it is one.
-async fn named_by(container: &Container) -> Option<Vec<BrokerView>> {
-    for port in &container.ports {
-        let Ok(mut conn) = Conn::open(&format!("127.0.0.1:{port}"), WITHIN).await else {
+async fn named_by(container: &Container, connector: Option<&Connector>) -> Option<Vec<BrokerView>> {
+    let hosts = HOSTS.iter().take(connector.map_or(1, |_| HOSTS.len()));
+    for address in hosts.flat_map(|host| {
+        container
+            .ports
+            .iter()
+            .map(move |port| format!("{host}:{port}"))
+    }) {
+        let Ok(mut conn) = Conn::secured(&address, connector, WITHIN).await else {
             continue;
         };
         match describe_cluster(&mut conn, None, WITHIN).await {

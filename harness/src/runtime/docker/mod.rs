@@ -21,6 +21,7 @@ mod holders;
 mod image;
 mod logs;
 mod network;
+mod private;
 mod runtime;
 mod signals;
 
@@ -140,7 +141,7 @@ pub async fn up(
             },
             signalled: Mutex::default(),
             nodes: Vec::new(),
-            fronts: Fronts::of(spec.odd.clone()),
+            fronts: Fronts::of(spec.odd.clone()).secured(spec.connector.clone()),
             disks: BTreeMap::new(),
             clocks: None,
             agent: artifacts.agent.clone(),
@@ -267,6 +268,14 @@ impl Containers {
         created.map_err(engine::on(id, "creating the broker"))?;
         if self.disks.contains_key(&id) {
             self.check_disk_is_seen(id).await?;
+        }
+        if let Some(dir) = &self.spec.private {
+            let copied = private::copy_in(&self.docker, &name, dir).await;
+            copied.map_err(|why| ClusterError::Refused {
+                what: "copying keys into the container".to_owned(),
+                node: id,
+                why,
+            })?;
         }
         if self.clocks.is_some() {
             let possible = clocks::possible(&self.docker, &name, &self.images.broker).await;
@@ -553,7 +562,8 @@ impl Cluster for Containers {
 
     async fn read_clock(&self, node: NodeId) -> Result<ClockReading, ClusterError> {
         let ids = self.nodes.iter().map(|node| node.id.0 as i32);
-        clocks::read(self.direct_address(node)?, ids.collect(), node).await
+        let connector = self.spec.connector.as_deref();
+        clocks::read_secured(self.direct_address(node)?, connector, ids.collect(), node).await
     }
 
     async fn state(&self, node: NodeId) -> Result<NodeState, ClusterError> {

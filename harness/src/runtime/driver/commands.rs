@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use async_trait::async_trait;
+use harness_security::secrets;
 use nemesis::{FaultKind, Firewall, NodeId};
 use serde_json::{Value as Json, json};
 
@@ -37,11 +38,22 @@ impl FileDriver {
             value.ok_or(format!("`{name}` is missing"))
         };
         let path = PathBuf::from(text("file")?);
-        let file = DriverFile::parse(&path, text("text")?.to_owned());
+        let file = match text("text") {
+            Ok(text) => DriverFile::parse(&path, text.to_owned()),
+            Err(_) => DriverFile::read(&path),
+        };
         file.map(Self::of).map_err(|error| error.to_string())
     }
 
     fn of(file: DriverFile) -> Self {
+        // Commands may print what they are given.
+        secrets::remember_in(&file.text);
+        for (name, value) in &file.variables {
+            secrets::remember_setting(name, value);
+        }
+        for (name, value) in std::env::vars_os() {
+            secrets::remember_setting(&name.to_string_lossy(), &value.to_string_lossy());
+        }
         let path = std::path::absolute(&file.path).unwrap_or_else(|_| file.path.clone());
         let dir = path.parent().unwrap_or(&path).to_owned();
         let (limit, common) = (file.limit, file.variables.clone());
@@ -116,7 +128,14 @@ impl Driver for FileDriver {
 
     fn stored(&self) -> Json {
         let path = std::path::absolute(&self.file.path).unwrap_or_else(|_| self.file.path.clone());
-        json!({"driver": "file", "file": path, "text": self.file.text})
+        let secret = secrets::remember_in(&self.file.text)
+            || self
+                .file
+                .variables
+                .iter()
+                .any(|(name, _)| secrets::is_secret(name));
+        let text = (!secret).then_some(&self.file.text);
+        json!({"driver": "file", "file": path, "text": text})
     }
 }
 

@@ -11,14 +11,20 @@ use serde_json::Value as Json;
 use super::{Driven, Driver, FileDriver, STARTED_KIND};
 use crate::runtime::docker::ComposeDriver;
 use crate::runtime::{Healed, RuntimeError};
+use crate::secure::{Access, Source};
 
 const STORED: &str = "driver.json";
 
 /// Writes down how the processes of this run are worked.
-pub(super) fn store(dir: &Path, driver: &dyn Driver) -> Result<(), RuntimeError> {
+pub(super) fn store(dir: &Path, driver: &dyn Driver, access: &Access) -> Result<(), RuntimeError> {
     let path = dir.join(STORED);
     let writing = format!("writing {}", path.display());
-    std::fs::write(&path, format!("{:#}\n", driver.stored())).map_err(RuntimeError::at(writing))
+    let mut stored = driver.stored();
+    if access.connector.is_some() {
+        stored["client"] =
+            serde_json::to_value(&access.source).map_err(RuntimeError::at(&writing))?;
+    }
+    std::fs::write(&path, format!("{stored:#}\n")).map_err(RuntimeError::at(writing))
 }
 
 /// Brings the nodes of open leases back to where they answer, and ends those that had been
@@ -31,9 +37,9 @@ pub async fn heal(dir: &Path, open: &[Lease], healed: &mut Healed) -> Result<(),
     if open.is_empty() || !path.exists() {
         return Ok(());
     }
-    let driver =
+    let (driver, access) =
         restored(&path).map_err(RuntimeError::at(format!("reading {}", path.display())))?;
-    let cluster = Driven::of(driver, String::new(), dir).await?;
+    let cluster = Driven::of(driver, String::new(), dir, &access).await?;
     let (started, faults): (Vec<&Lease>, Vec<&Lease>) =
         open.iter().partition(|lease| lease.kind == STARTED_KIND);
     let started: Vec<NodeId> = started
@@ -69,12 +75,14 @@ pub async fn heal(dir: &Path, open: &[Lease], healed: &mut Healed) -> Result<(),
     Ok(())
 }
 
-fn restored(path: &Path) -> Result<Arc<dyn Driver>, String> {
+fn restored(path: &Path) -> Result<(Arc<dyn Driver>, Access), String> {
     let text = std::fs::read_to_string(path).map_err(|error| error.to_string())?;
     let stored: Json = serde_json::from_str(&text).map_err(|error| error.to_string())?;
+    let source: Source = serde_json::from_value(stored["client"].clone()).unwrap_or_default();
+    let access = source.read().map_err(|error| error.0)?;
     match stored["driver"].as_str() {
-        Some("compose") => Ok(Arc::new(ComposeDriver::restored(&stored)?)),
-        Some("file") => Ok(Arc::new(FileDriver::restored(&stored)?)),
+        Some("compose") => Ok((Arc::new(ComposeDriver::restored(&stored)?), access)),
+        Some("file") => Ok((Arc::new(FileDriver::restored(&stored)?), access)),
         other => Err(format!("there is no driver {other:?}")),
     }
 }

@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::{join_all, try_join_all};
+use harness_security::{Connector, secrets};
 use nemesis::agent::{AgentCommand, AgentReply, Probe, ProbeResult, work};
 use nemesis::journal::Lease;
 use nemesis::{
@@ -31,6 +32,7 @@ use tokio::time::{Instant, sleep};
 use self::file::{NodeEntry, Verb};
 use super::plan::API_VERSIONS;
 use super::{Runtime, RuntimeError, RuntimeKind, data};
+use crate::secure::{Access, admission};
 
 pub use commands::FileDriver;
 pub use heal::heal;
@@ -98,6 +100,8 @@ pub struct Driven {
     places: Vec<Place>,
     driver: Arc<dyn Driver>,
     firewall: Option<Box<dyn Firewall>>,
+    /// The TLS that the brokers want, if any.
+    tls: Option<Arc<Connector>>,
     /// Brokers that were down and have been started for this run.
     started: Mutex<Vec<NodeId>>,
 }
@@ -112,8 +116,19 @@ pub async fn up(
     dir: &Path,
     journal: &Journal,
 ) -> Result<Arc<Driven>, RuntimeError> {
-    let cluster = Arc::new(Driven::of(driver, run_id, dir).await?);
-    heal::store(dir, cluster.driver.as_ref())?;
+    up_secured(driver, run_id, dir, journal, &Access::default()).await
+}
+
+/// The same for brokers that may speak TLS.
+pub(crate) async fn up_secured(
+    driver: Arc<dyn Driver>,
+    run_id: String,
+    dir: &Path,
+    journal: &Journal,
+    access: &Access,
+) -> Result<Arc<Driven>, RuntimeError> {
+    let cluster = Arc::new(Driven::of(driver, run_id, dir, access).await?);
+    heal::store(dir, cluster.driver.as_ref(), access)?;
     if let Err(error) = cluster.begin(journal).await {
         return Err(error.after(cluster.down().await));
     }
@@ -121,7 +136,12 @@ pub async fn up(
 }
 
 impl Driven {
-    async fn of(driver: Arc<dyn Driver>, run_id: String, dir: &Path) -> Result<Self, RuntimeError> {
+    async fn of(
+        driver: Arc<dyn Driver>,
+        run_id: String,
+        dir: &Path,
+        access: &Access,
+    ) -> Result<Self, RuntimeError> {
         let asking = format!("asking {} for the brokers", driver.name());
         let entries = driver.nodes().await.map_err(RuntimeError::at(asking))?;
         let firewall = driver.firewall(&entries, &dir.join("brokers"));
@@ -132,6 +152,7 @@ impl Driven {
             places,
             driver,
             firewall,
+            tls: access.connector.clone().filter(|it| it.has_tls()),
             started: Mutex::default(),
         })
     }
@@ -264,7 +285,7 @@ impl Driven {
             // Then what its commands said is all that there is.
             _ => tokio::fs::read(&commands).await.unwrap_or_default(),
         };
-        let text = String::from_utf8_lossy(&log);
+        let text = secrets::hidden(&String::from_utf8_lossy(&log));
         let lines: Vec<&str> = text
             .lines()
             .filter(|line| !line.trim().is_empty())
@@ -329,6 +350,15 @@ impl Driven {
     }
 
     async fn probe(&self, to: Vec<SocketAddrV4>, limit: Duration) -> Vec<ProbeResult> {
+        if let Some(tls) = &self.tls {
+            let places = to
+                .iter()
+                .filter_map(|to| self.places.iter().find(|place| place.at == *to));
+            return join_all(
+                places.map(|place| admission::probe(place.at, &place.entry.address, tls, limit)),
+            )
+            .await;
+        }
         let order = AgentCommand::Probe(Probe {
             to,
             timeout_ms: u32::try_from(limit.as_millis()).unwrap_or(u32::MAX),

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
+use harness_security::secrets;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use tokio::process::{Child, Command};
@@ -110,7 +111,13 @@ impl Shell {
 
     fn command(&self, command: &str, variables: &Variables) -> Command {
         let mut process = Command::new("sh");
-        process.args(["-c", command]);
+        // Every user can read arguments; only this one can read the environment.
+        match secrets::remember_in(command) {
+            true => process
+                .args(["-c", r#"eval "unset DRIVER_COMMAND; $DRIVER_COMMAND""#])
+                .env("DRIVER_COMMAND", command),
+            false => process.args(["-c", command]),
+        };
         process.current_dir(&self.dir).stdin(Stdio::null());
         process.envs(self.common.iter().cloned());
         process.envs(variables.iter().map(|(name, value)| (name, value)));
@@ -154,7 +161,7 @@ fn end_group(group: Option<u32>) {
 }
 
 fn failure(status: ExitStatus, said: &str) -> String {
-    let said = said.trim();
+    let said = secrets::hidden(said.trim());
     match said.is_empty() {
         true => format!("it ended with {status} and said nothing"),
         false => format!("it ended with {status}: {said}"),

@@ -117,7 +117,7 @@ pub async fn up(
         tickets: Arc::default(),
         taken: Taken::default(),
         doors: Mutex::default(),
-        fronts: Fronts::of(spec.odd.clone()),
+        fronts: Fronts::of(spec.odd.clone()).secured(spec.connector.clone()),
         spawner: Spawner::start(),
     };
     let begun = cluster.begin(network, listeners).await;

@@ -123,7 +123,7 @@ pub async fn up(
         program,
         agent: artifacts.agent.clone(),
         spawner: Spawner::start(),
-        fronts: Fronts::of(spec.odd.clone()),
+        fronts: Fronts::of(spec.odd.clone()).secured(spec.connector.clone()),
     };
     let begun = cluster.begin().await;
     let cluster = Arc::new(cluster);

@@ -1,15 +1,12 @@
 //! Apache Kafka under the harness, as a user starts it.
 //!
-//! It needs Docker and the image of `targets/kafka/build-image.sh`; where that is absent the test
-//! says so and passes, with REQUIRE_KAFKA=1 it fails instead.
+//! It needs Docker and the image of `targets/kafka/build-image.sh`, and REQUIRE_KAFKA=1.
 
-mod skipped;
-
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use serde_json::Value as Json;
 
-const IMAGE: &str = "harness-kafka:4.3.1";
+use crate::skipped;
 
 /// A death that is held for longer than Kafka needs to notice it (a session of 2 s) and to elect,
 /// however fast or slow the machine; it begins when much has been acknowledged.
@@ -21,26 +18,18 @@ kind = "kill"
 target = { role = "leader", partition = 0 }
 "#;
 
-fn image_is_there() -> bool {
-    let inspected = Command::new("docker")
-        .args(["image", "inspect", IMAGE])
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .status();
-    if inspected.is_ok_and(|status| status.success()) {
-        return true;
+/// Whether tests are to be run that start Apache Kafka.
+pub fn is_wanted() -> bool {
+    let wanted = std::env::var("REQUIRE_KAFKA").is_ok_and(|value| value == "1");
+    if !wanted {
+        skipped::tell("Apache Kafka takes minutes; REQUIRE_KAFKA=1 asks for it");
     }
-    let required = std::env::var("REQUIRE_KAFKA").is_ok_and(|value| value == "1");
-    assert!(!required, "REQUIRE_KAFKA=1, but there is no {IMAGE}");
-    skipped::tell(&format!(
-        "no image {IMAGE}; `targets/kafka/build-image.sh` makes it"
-    ));
-    false
+    wanted
 }
 
 #[test]
 fn apache_kafka_survives_the_death_of_a_node_and_the_history_says_whose_it_is() {
-    if !image_is_there() {
+    if !is_wanted() {
         return;
     }
     let out = tempfile::tempdir().expect("temp dir");

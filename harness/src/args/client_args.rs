@@ -1,0 +1,90 @@
+//! How the clients get into a cluster, and what they may touch there.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use harness_security::secrets;
+
+use super::target_args::{Setting, parse_setting};
+use crate::secure::{Access, Source, concealed};
+
+/// Leaves room for the rest of a topic's name.
+const PREFIX_BYTES_MAX: usize = 150;
+
+/// Flags about the clients (docs/secured-clusters.md).
+#[derive(Clone, Debug, Args)]
+pub struct ClientArgs {
+    /// TLS, SASL and more for every client: a `client.properties` as Kafka's tools take it, or with
+    /// librdkafka's names (docs/secured-clusters.md). Only its path is stored.
+    #[arg(long, value_name = "FILE")]
+    pub client_config_file: Option<PathBuf>,
+    /// A setting of every client, may be repeated, and wins over the file's
+    /// (`compression.type=lz4`). Secrets are refused: they belong into --client-config-file.
+    #[arg(long, value_name = "KEY=VALUE", value_parser = parse_setting)]
+    pub client_config: Vec<Setting>,
+    /// The cluster that the harness starts demands TLS and SCRAM-SHA-512 of its clients, with an
+    /// authority, a certificate and a password that are made for it.
+    #[arg(long)]
+    pub secure: bool,
+    /// What the names of topics, groups and transactions begin with on somebody else's cluster.
+    #[arg(long, default_value = "harness-", value_name = "TEXT", value_parser = parse_prefix)]
+    pub prefix: String,
+    /// What the settings come to, once they are read.
+    #[arg(skip)]
+    pub access: Access,
+}
+
+impl ClientArgs {
+    /// Reads the settings, for somebody else's cluster or for one of ours.
+    ///
+    /// # Errors
+    /// What is wrong with them, and where.
+    pub fn read(&mut self, theirs: bool) -> Result<(), String> {
+        let source = Source {
+            dir: std::env::current_dir().unwrap_or_default(),
+            file: self.client_config_file.clone(),
+            settings: self.client_config.clone(),
+        };
+        self.access = source.read().map_err(|error| error.0)?;
+        if theirs && self.secure {
+            return Err("--secure is for a cluster that the harness starts; somebody else's is entered by --client-config-file FILE".to_owned());
+        }
+        if !theirs && self.access.connector.is_some() {
+            return Err("security.protocol is for somebody else's cluster: give --bootstrap, --driver or --compose; one that the harness starts gets TLS and SASL by --secure".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Whether anything is asked of real clients.
+    #[must_use]
+    pub fn is_given(&self) -> bool {
+        self.secure || self.client_config_file.is_some() || !self.client_config.is_empty()
+    }
+}
+
+/// Gives hidden settings of brokers their values back.
+///
+/// # Errors
+/// Where one is missing, or a secret would become a flag of the reference broker.
+pub fn read_broker_config(settings: &mut [Setting], of_reference: bool) -> Result<(), String> {
+    concealed::recover(settings)?;
+    match settings
+        .iter()
+        .find(|(key, value)| of_reference && secrets::remember_setting(key, value))
+    {
+        Some((key, _)) => Err(format!(
+            "--broker-config {key}: the reference broker takes secrets in files only; see --secure"
+        )),
+        None => Ok(()),
+    }
+}
+
+fn parse_prefix(text: &str) -> Result<String, String> {
+    let legal = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+    match (1..=PREFIX_BYTES_MAX).contains(&text.len()) && text.chars().all(legal) {
+        true => Ok(text.to_owned()),
+        false => Err(format!(
+            "a prefix has 1 to {PREFIX_BYTES_MAX} letters, digits, `.`, `_` and `-`"
+        )),
+    }
+}

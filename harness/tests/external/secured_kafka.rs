@@ -1,0 +1,170 @@
+//! Apache Kafka as the independent check of our TLS and SASL (REQUIRE_KAFKA=1).
+
+use std::process::Command;
+
+use harness::runtime::KAFKA_IMAGE;
+
+use crate::kafka::is_wanted;
+use crate::secured::{CLIENT, assert_nothing_stays, assert_refusals_are_told, make_foreign_topic};
+use crate::watched::{SHORT, Watched, assert_says, until};
+
+/// One broker with every mechanism, which wants client certificates, and a login every 3 s.
+const SERVER: &str = r#"process.roles=broker,controller
+node.id=1
+controller.quorum.voters=1@localhost:9094
+listeners=CLIENT://:9092,INNER://localhost:9093,CONTROLLER://localhost:9094
+listener.security.protocol.map=CLIENT:SASL_SSL,INNER:PLAINTEXT,CONTROLLER:PLAINTEXT
+inter.broker.listener.name=INNER
+controller.listener.names=CONTROLLER
+log.dirs=/data/log
+offsets.topic.replication.factor=1
+offsets.topic.num.partitions=2
+group.initial.rebalance.delay.ms=0
+connections.max.reauth.ms=3000
+ssl.keystore.type=PEM
+ssl.keystore.location=/given/broker.pem
+ssl.truststore.type=PEM
+ssl.truststore.location=/given/ca.pem
+listener.name.client.ssl.client.auth=required
+sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER
+listener.name.client.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_tester="{password}";
+listener.name.client.scram-sha-256.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;
+listener.name.client.scram-sha-512.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;
+listener.name.client.oauthbearer.sasl.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required unsecuredLoginStringClaim_sub="broker";
+"#;
+
+const LIBRDKAFKA: &str = "security.protocol=sasl_ssl
+ssl.ca.location=ca.pem
+ssl.certificate.location=client.pem
+ssl.key.location=client.pem
+sasl.username=tester
+sasl.password={password}
+sasl.oauthbearer.config=principal=tester
+";
+
+struct Container(String);
+
+impl Drop for Container {
+    fn drop(&mut self) {
+        let _ = Command::new("docker").args(["rm", "-fv", &self.0]).output();
+    }
+}
+
+/// As compose would start it; gives its address.
+fn start(user: &mut Watched) -> (String, Container) {
+    let free = std::net::TcpListener::bind("127.0.0.1:0")
+        .unwrap()
+        .local_addr()
+        .unwrap();
+    let address = format!("localhost:{}", free.port());
+    user.certify("localhost");
+    user.write("server", SERVER);
+    user.write("compose.yaml", "");
+    user.write("client.properties", CLIENT);
+    user.write(
+        "users",
+        &[256, 512]
+            .map(|bits| {
+                format!("--add-scram SCRAM-SHA-{bits}=[name=tester,password={{password}}]\n")
+            })
+            .concat(),
+    );
+    let dir = user.path("").display().to_string();
+    let started = Command::new("docker")
+        .args(["run", "-d", "--user=0", "--entrypoint=/bin/sh"])
+        .args([
+            format!("--publish={free}:9092"),
+            format!("--volume={dir}:/given:ro"),
+        ])
+        .arg(format!(
+            "--label=com.docker.compose.project.config_files={dir}compose.yaml"
+        ))
+        .args([
+            KAFKA_IMAGE,
+            "-c",
+            include_str!("../../../targets/kafka/start.sh"),
+        ])
+        .args(["start", "@/given/server", "format@/given/users"])
+        .arg(format!(
+            "advertised.listeners=CLIENT://{address},INNER://localhost:9093"
+        ))
+        .output()
+        .unwrap();
+    assert!(started.status.success(), "{started:?}");
+    let container = Container(String::from_utf8_lossy(&started.stdout).trim().to_owned());
+    until("it serves", || make_foreign_topic(user, &address));
+    (address, container)
+}
+
+#[test]
+fn every_mechanism_gets_in_and_stays_in() {
+    if !is_wanted() {
+        return;
+    }
+    let mut user = Watched::new();
+    let (address, _container) = start(&mut user);
+    assert_refusals_are_told(&mut user, &address);
+    user.write("kcat.conf", LIBRDKAFKA);
+    let line = format!(
+        "{} --bootstrap {address} --client-config-file kcat.conf --client-config",
+        SHORT.replace("--time 2", "--time 5")
+    );
+    for mechanism in ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"] {
+        let mut command = user.command(&format!("{line} sasl.mechanism={mechanism}"));
+        let said = user.watch(command.env("RUST_LOG", "debug").spawn().unwrap(), 0);
+        assert_says(
+            &said,
+            &format!("TLS with a client certificate, SASL {mechanism}"),
+        );
+        assert_says(&said, "logged in again");
+    }
+    user.write("token", "{password}");
+    let no_jwt = format!(
+        "{line} sasl.mechanism=OAUTHBEARER --client-config sasl.oauthbearer.token.endpoint.url=file:token"
+    );
+    assert_says(&user.run(&no_jwt, 5), "it refuses the token");
+    let file = "--client-config-file client.properties";
+    let by_number = address.replace("localhost", "127.0.0.1");
+    assert_says(
+        &user.run(&format!("--bootstrap {by_number} {file}"), 5),
+        "is for localhost, not for 127.0.0.1",
+    );
+    let measured = user.run(
+        &format!("bench --bootstrap {address} {file} --only rebalance --members 2 --seconds 2"),
+        0,
+    );
+    assert!(!measured.contains("not measured"), "{measured}");
+    user.run(
+        &format!("{SHORT} --compose compose.yaml {file} --recovery-limit 120"),
+        0,
+    );
+    assert_nothing_stays(&mut user, &address);
+}
+
+#[test]
+fn the_main_job_leaves_no_secret_with_either_broker() {
+    if !is_wanted() {
+        return;
+    }
+    for (target, settings) in [
+        (
+            "kafka",
+            "broker-config = ['delegation.token.secret.key={password}']",
+        ),
+        ("broker", ""),
+    ] {
+        let mut user = Watched::new();
+        user.write("harness.toml", settings);
+        let said = user.run(
+            &format!("--secure --target {target} --nemesis partition --seed 1"),
+            0,
+        );
+        println!("{said}");
+        assert_eq!(
+            user.secrets.len(),
+            3,
+            "the run's key and password are known"
+        );
+        user.assert_tight();
+    }
+}

@@ -1,0 +1,264 @@
+//! The harness under watch: known secrets are searched for in what it prints, in every file that it
+//! leaves, and in the list of processes while it runs.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
+use std::time::{Duration, Instant};
+
+use harness_security::{Authority, secrets};
+
+/// A run that is over in seconds.
+pub const SHORT: &str = "--messages 400 --batch 50 --time 2 --size 100..3000 --producers 1 --trickles 1 --consumers 1 --partitions 2";
+
+/// Waits for something.
+pub fn until(what: &str, mut is_so: impl FnMut() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(600);
+    while !is_so() {
+        assert!(Instant::now() < deadline, "never: {what}");
+        // A poll's pause.
+        std::thread::sleep(Duration::from_millis(40));
+    }
+}
+
+/// An address of the loopback that no other test has.
+pub fn own_address() -> String {
+    let [a, b, ..] = *uuid::Uuid::new_v4().as_bytes();
+    format!("127.9.{a}.{}", b % 250 + 1)
+}
+
+/// A user's working directory.
+pub struct Watched {
+    dir: tempfile::TempDir,
+    /// One of the secrets.
+    pub password: String,
+    pub secrets: BTreeSet<String>,
+    /// Command lines and output.
+    seen: BTreeSet<(&'static str, Vec<u8>)>,
+}
+
+impl Watched {
+    pub fn new() -> Self {
+        let (dir, password) = (tempfile::tempdir().unwrap(), secrets::random());
+        fs::create_dir(dir.path().join("tmp")).unwrap();
+        Self {
+            dir,
+            secrets: [password.clone()].into(),
+            password,
+            seen: BTreeSet::new(),
+        }
+    }
+
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    /// Writes a file, with the password in place of `{password}`.
+    pub fn write(&self, name: &str, text: &str) {
+        fs::write(self.path(name), text.replace("{password}", &self.password)).unwrap();
+    }
+
+    pub fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).unwrap_or_default()
+    }
+
+    /// `ca.pem`, and `broker.pem` and `client.pem` with their keys.
+    pub fn certify(&mut self, host: &str) {
+        let authority = Authority::new().unwrap();
+        self.write("ca.pem", &authority.certificate());
+        for (file, name) in [("broker.pem", host), ("client.pem", "client")] {
+            let issued = authority.issue(name).unwrap();
+            self.write(file, &format!("{}{}", issued.key, issued.certificate));
+            self.secrets
+                .extend(issued.key.lines().nth(2).map(str::to_owned));
+        }
+    }
+
+    pub fn command(&self, line: &str) -> Command {
+        let said = File::create(self.path("said")).unwrap();
+        let mut command = Command::new(env!("CARGO_BIN_EXE_harness"));
+        command.args(
+            line.replace("{password}", &self.password)
+                .split_whitespace(),
+        );
+        command
+            .current_dir(&self.dir)
+            .env("TMPDIR", self.path("tmp"));
+        command.stdout(said.try_clone().unwrap()).stderr(said);
+        command
+    }
+
+    /// Runs the harness, which is to end with that code; gives what it said.
+    #[track_caller]
+    pub fn run(&mut self, line: &str, code: i32) -> String {
+        self.watch(self.command(line).spawn().unwrap(), code)
+    }
+
+    #[track_caller]
+    pub fn watch(&mut self, mut harness: Child, code: i32) -> String {
+        until("the harness ends", || {
+            self.look();
+            harness.try_wait().unwrap().is_some()
+        });
+        let said = self.read("said");
+        assert_eq!(harness.wait().unwrap().code(), Some(code), "{said}");
+        self.seen.insert(("output", said.clone().into()));
+        said
+    }
+
+    /// Notes what `ps` would show, and learns the secrets that `--secure` has made.
+    pub fn look(&mut self) {
+        let processes = fs::read_dir("/proc").unwrap().flatten();
+        let lines = processes.flat_map(|process| fs::read(process.path().join("cmdline")));
+        self.seen.extend(lines.map(|line| ("process", line)));
+        for path in files(&self.path("tmp")) {
+            let text = fs::read_to_string(&path).unwrap_or_default();
+            let secret = match path.file_name().unwrap().to_str() {
+                Some("users") => text
+                    .trim_end_matches([']', '\n'])
+                    .rsplit_once('=')
+                    .map(|(_, it)| it),
+                Some("key.pem") => text.lines().nth(2),
+                _ => None,
+            };
+            self.secrets.extend(secret.map(str::to_owned));
+        }
+    }
+
+    /// Where a secret is.
+    pub fn leaks(&self) -> BTreeSet<String> {
+        let leaks = |bytes: &[u8]| {
+            self.secrets
+                .iter()
+                .any(|secret| memchr::memmem::find(bytes, secret.as_bytes()).is_some())
+        };
+        let seen = self
+            .seen
+            .iter()
+            .filter(|(_, bytes)| leaks(bytes))
+            .map(|(what, _)| (*what).to_owned());
+        let left = ["results", "tmp"]
+            .into_iter()
+            .flat_map(|dir| files(&self.path(dir)));
+        let left = left.filter(|path| leaks(&fs::read(path).unwrap()));
+        seen.chain(left.map(|path| path.file_name().unwrap().display().to_string()))
+            .collect()
+    }
+
+    #[track_caller]
+    pub fn assert_tight(&self) {
+        assert_eq!(self.leaks(), BTreeSet::new());
+    }
+}
+
+fn files(dir: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(dir)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path());
+    paths
+        .flat_map(|path| {
+            if path.is_dir() {
+                files(&path)
+            } else {
+                vec![path]
+            }
+        })
+        .collect()
+}
+
+#[track_caller]
+pub fn assert_says(said: &str, expected: &str) {
+    assert!(said.contains(expected), "no `{expected}` in:\n{said}");
+}
+
+#[test]
+fn a_planted_secret_is_found_and_one_that_is_known_by_its_name_is_not() {
+    let cluster = rdkafka::mocking::MockCluster::new(1).unwrap();
+    let line = format!("{SHORT} --bootstrap {}", cluster.bootstrap_servers());
+    let mut planted = Watched::new();
+    planted.run(&format!("{line} --broker-config harmless={{password}}"), 0);
+    for place in [
+        "process",
+        "output",
+        "history.jsonl",
+        "run.json",
+        "schedule.toml",
+        "report.html",
+    ] {
+        assert!(
+            planted.leaks().contains(place),
+            "{place}: {:?}",
+            planted.leaks()
+        );
+    }
+
+    let mut user = Watched::new();
+    let series = format!("{line} --seeds 2 --broker-config ssl.key.password={{password}}");
+    let harness = user.command(&series).spawn().unwrap();
+    // Nothing can hide what was typed before the program has begun.
+    until("it has begun", || !user.read("said").is_empty());
+    assert_says(&user.watch(harness, 0), "ssl.key.password=[hidden]");
+    assert_says(
+        &user.run("replay results/latest", 64),
+        "set HARNESS_SECRET_SSL_KEY_PASSWORD",
+    );
+    user.assert_tight();
+}
+
+#[test]
+fn no_setting_that_is_shown_or_refused_gives_a_secret_away() {
+    let mut user = Watched::new();
+    for (file, line, code, expected) in [
+        (
+            "broker-config = { ssl.key.password = '{password}' }",
+            "config",
+            0,
+            "[hidden]",
+        ),
+        (
+            "broker-config = ['a.secret={password}']",
+            "--target kafka --dry-run=toml",
+            0,
+            "[hidden]",
+        ),
+        (
+            "broker-config = ['a.secret={password}']",
+            "--dry-run",
+            64,
+            "in files only",
+        ),
+        (
+            "broker-config = [\"a.secret=x\\n{password}\"]",
+            "config",
+            64,
+            "harness.toml:1",
+        ),
+        (
+            "sasl.password = '{password}",
+            "config",
+            64,
+            "harness.toml:1",
+        ),
+        (
+            "client-config = ['sasl.password={password}']",
+            "--dry-run",
+            64,
+            "--client-config-file",
+        ),
+    ] {
+        user.write("harness.toml", file);
+        assert_says(&user.run(line, code), expected);
+        user.assert_tight();
+    }
+    let value = format!("a=1,a.password=x,{}", user.password);
+    let harness = user
+        .command("config")
+        .env("HARNESS_BROKER_CONFIG", value)
+        .spawn()
+        .unwrap();
+    assert_says(&user.watch(harness, 0), "a=1,a.password=[hidden]");
+    user.assert_tight();
+}
