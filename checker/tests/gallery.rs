@@ -344,7 +344,7 @@ fn row(case: &Case) -> String {
         Model::Kafka => {
             let clause = Profile::named("safe").expect("a profile").clause(case.kind);
             format!(
-                "**{}**: {} ({})",
+                "**{}**<br>{}<br>Source: {}",
                 clause.allowed.says(),
                 clause.why,
                 clause.source

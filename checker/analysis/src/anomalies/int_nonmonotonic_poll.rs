@@ -3,18 +3,13 @@
 //! As `int-poll-skip`, but the later message stands at or before the earlier one; reading one
 //! message twice is a step of zero.
 
-use checker_history::RunKind;
-use serde_json::Value as Json;
-
+use super::nonmonotonic_poll::{describe, recheck};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
 use crate::evidence::jumps::Jumps;
 use crate::evidence::rebalances::Rebalances;
-use crate::findings::{Finding, Findings};
+use crate::findings::Findings;
 use crate::kind::Kind;
-use crate::lookup::logs::jump_holds;
-use crate::lookup::{Claim, Lookup};
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
-use crate::wording::{field, operations_of, pair};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "int-nonmonotonic-poll",
@@ -58,19 +53,6 @@ fn find(context: &Context, jumps: &Jumps, _: &Rebalances, findings: &mut Finding
     for jump in jumps.within_polls.iter().filter(|jump| jump.delta() < 1) {
         findings.add(Kind::IntNonmonotonicPoll, jump.key, || jump.within(facts));
     }
-}
-
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
-    jump_holds(raw, finding, RunKind::Poll, |delta| delta < 1)
-}
-
-fn describe(witness: &Json) -> String {
-    let key = field(witness, "key");
-    format!(
-        "On {key}, a consumer went from message {} ({}).",
-        pair(witness, "values", "to"),
-        operations_of(witness)
-    )
 }
 
 #[cfg(test)]

@@ -3,18 +3,13 @@
 //! Within one completion of any type, two consecutive sends to a key stand in the log the other
 //! way round (or at one offset).
 
-use checker_history::RunKind;
-use serde_json::Value as Json;
-
+use super::nonmonotonic_send::{describe, recheck};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
 use crate::evidence::jumps::Jumps;
 use crate::evidence::rebalances::Rebalances;
-use crate::findings::{Finding, Findings};
+use crate::findings::Findings;
 use crate::kind::Kind;
-use crate::lookup::logs::jump_holds;
-use crate::lookup::{Claim, Lookup};
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
-use crate::wording::{field, operations_of, pair};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "int-nonmonotonic-send",
@@ -72,19 +67,6 @@ fn find(context: &Context, jumps: &Jumps, _: &Rebalances, findings: &mut Finding
     for jump in jumps.within_sends.iter().filter(|jump| jump.delta() < 1) {
         findings.add(Kind::IntNonmonotonicSend, jump.key, || jump.within(facts));
     }
-}
-
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
-    jump_holds(raw, finding, RunKind::Send, |delta| delta < 1)
-}
-
-fn describe(witness: &Json) -> String {
-    let key = field(witness, "key");
-    format!(
-        "On {key}, a producer's messages {} got offsets in the wrong order ({}).",
-        pair(witness, "values", "and"),
-        operations_of(witness)
-    )
 }
 
 #[cfg(test)]

@@ -24,7 +24,7 @@ use crate::facts::{Dialect, Facts, KeyFacts, Message, NONE, clojure};
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim};
-use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
+use crate::promise::{Allowed, Guarantee, ProfileId, Rule, rule, source};
 use crate::wording::{field, message};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -47,33 +47,7 @@ const IN_LOGS: InLogs = InLogs {
         "an acknowledged message is never lost: every in-sync replica had it",
         source::ACKS,
     ),
-    exceptions: &[
-        rule(
-            Allowed::LeaderChangedUnread,
-            "only the leader had it",
-            source::ACKS,
-        )
-        .under(ProfileId::Acks1),
-        rule(
-            Allowed::Unread,
-            "nobody waited for the broker to have it",
-            source::ACKS,
-        )
-        .under(ProfileId::AtMostOnce),
-        rule(
-            Allowed::LeaderChanged,
-            "one broker may have been the only one in sync, and have lost it",
-            source::KIP_966,
-        )
-        .under(ProfileId::OneCopy),
-        rule(
-            Allowed::BeforeKip890,
-            "a delayed abort of an earlier transaction may abort a later one that is then \
-             committed",
-            source::KIP_890,
-        )
-        .under(ProfileId::Txn),
-    ],
+    exceptions: EXCEPTIONS,
     guarantee: Some(Guarantee::Durability),
     tags: &[Tag::Jepsen, Tag::Loss, Tag::Compaction],
     counted: Counted::Each(
@@ -84,6 +58,35 @@ const IN_LOGS: InLogs = InLogs {
     search: Search::Messages(find),
     recheck,
 };
+
+/// What excuses a loss, however it is proven.
+pub(super) const EXCEPTIONS: &[(ProfileId, Rule)] = &[
+    rule(
+        Allowed::LeaderChangedUnread,
+        "only the leader had it",
+        source::ACKS,
+    )
+    .under(ProfileId::Acks1),
+    rule(
+        Allowed::Unread,
+        "nobody waited for the broker to have it",
+        source::ACKS,
+    )
+    .under(ProfileId::AtMostOnce),
+    rule(
+        Allowed::LeaderChanged,
+        "one broker may have been the only one in sync, and have lost it",
+        source::KIP_966,
+    )
+    .under(ProfileId::OneCopy),
+    rule(
+        Allowed::BeforeKip890,
+        "a delayed abort of an earlier transaction may abort a later one that is then \
+         committed",
+        source::KIP_890,
+    )
+    .under(ProfileId::Txn),
+];
 
 /// Finds lost writes.
 fn find(context: &Context, _: &Passes, claims: &mut Claims, findings: &mut Findings) {

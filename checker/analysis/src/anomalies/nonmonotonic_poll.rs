@@ -75,11 +75,11 @@ fn find<'h>(
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+pub(super) fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     jump_holds(raw, finding, RunKind::Poll, |delta| delta < 1)
 }
 
-fn describe(witness: &Json) -> String {
+pub(super) fn describe(witness: &Json) -> String {
     let key = field(witness, "key");
     format!(
         "On {key}, a consumer went from message {} ({}).",

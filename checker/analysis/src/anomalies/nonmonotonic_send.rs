@@ -74,11 +74,11 @@ fn find(context: &Context, jumps: &Jumps, _: &Rebalances, findings: &mut Finding
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+pub(super) fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     jump_holds(raw, finding, RunKind::Send, |delta| delta < 1)
 }
 
-fn describe(witness: &Json) -> String {
+pub(super) fn describe(witness: &Json) -> String {
     let key = field(witness, "key");
     format!(
         "On {key}, a producer's messages {} got offsets in the wrong order ({}).",

@@ -18,6 +18,7 @@ mod on_no_replica;
 
 use serde_json::Value as Json;
 
+use super::lost_write;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
 use crate::evidence::claims::Claims;
 use crate::evidence::named_ends::NamedEnds;
@@ -28,7 +29,7 @@ use crate::facts::{Facts, Message, NONE};
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim, integer};
-use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
+use crate::promise::{Allowed, Guarantee, rule, source};
 use crate::wording::{field, has, message};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -51,33 +52,7 @@ const IN_LOGS: InLogs = InLogs {
         "what was acknowledged or delivered once stays readable",
         source::DESIGN,
     ),
-    exceptions: &[
-        rule(
-            Allowed::LeaderChangedUnread,
-            "only the leader had it",
-            source::ACKS,
-        )
-        .under(ProfileId::Acks1),
-        rule(
-            Allowed::Unread,
-            "nobody waited for the broker to have it",
-            source::ACKS,
-        )
-        .under(ProfileId::AtMostOnce),
-        rule(
-            Allowed::LeaderChanged,
-            "one broker may have been the only one in sync, and have lost it",
-            source::KIP_966,
-        )
-        .under(ProfileId::OneCopy),
-        rule(
-            Allowed::BeforeKip890,
-            "a delayed abort of an earlier transaction may abort a later one that is then \
-             committed",
-            source::KIP_890,
-        )
-        .under(ProfileId::Txn),
-    ],
+    exceptions: lost_write::EXCEPTIONS,
     guarantee: Some(Guarantee::Durability),
     tags: &[Tag::Loss, Tag::Compaction],
     counted: Counted::Each(
