@@ -7,6 +7,7 @@
 //! Elle (elle.consistency-model), whose names and edges these are.
 
 use std::collections::BTreeSet;
+use std::sync::LazyLock;
 
 use checker_base::CheckError;
 
@@ -443,23 +444,25 @@ pub fn standing(ruled_out: &Names) -> Vec<String> {
 /// The same of those models all of whose anomalies were `tested` for.
 #[must_use]
 pub fn standing_of(ruled_out: &Names, tested: impl Fn(&str) -> bool) -> Vec<String> {
-    let stands = |model: &str| {
-        let prohibited = prohibited_by(model);
-        let known = !prohibited.is_empty() && prohibited.iter().all(|anomaly| tested(anomaly));
-        known && !ruled_out.contains(model)
-    };
-    let models = MODELS.iter().map(|(name, _)| *name);
-    let all = models.chain(LEAVES.iter().copied());
-    let strongest = all.filter(|&model| {
-        let mut stronger = stronger(model).into_iter().filter(|other| *other != model);
-        stands(model) && !stronger.any(stands)
+    // Each model with what it prohibits and those that are stronger: to work that out takes longer
+    // than the check of a small history.
+    static CLOSURES: LazyLock<Vec<(&str, Names, Names)>> = LazyLock::new(|| {
+        let models = MODELS.iter().map(|(name, _)| *name);
+        let all = models.chain(LEAVES.iter().copied());
+        all.map(|model| (model, prohibited(&[model]), stronger(model)))
+            .collect()
     });
-    strongest.map(str::to_owned).collect()
-}
-
-fn prohibited_by(model: &str) -> Names {
-    let proper = names().into_iter().find(|name| *name == model);
-    proper.map_or(Names::new(), |model| prohibited(&[model]))
+    let standing = CLOSURES.iter().filter(|(model, prohibited, _)| {
+        !ruled_out.contains(model)
+            && !prohibited.is_empty()
+            && prohibited.iter().all(|anomaly| tested(anomaly))
+    });
+    let standing: Vec<_> = standing.collect();
+    let strongest = standing.iter().filter(|(model, _, stronger)| {
+        let mut others = standing.iter().map(|(other, ..)| other);
+        !others.any(|other| other != model && stronger.contains(other))
+    });
+    strongest.map(|(model, ..)| (*model).to_owned()).collect()
 }
 
 #[cfg(test)]
