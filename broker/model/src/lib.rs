@@ -16,4 +16,5 @@ mod ghost;
 pub mod kips;
 pub mod properties;
 mod replica;
+mod state;
 pub mod system;

@@ -1,13 +1,13 @@
 //! What must hold in every state, and what must be possible.
 
 use broker_base::types::{BrokerId, Durability};
-use stateright::Property;
+use stateright::{Model, Property};
 
 use crate::replica::Replica;
-use crate::system::{Bounds, State, System, slot};
+use crate::state::{Bounds, State, slot};
 
 /// Every property within these bounds.
-pub fn all(bounds: &Bounds) -> Vec<Property<System>> {
+pub fn all<M: Model<State = State>>(bounds: &Bounds) -> Vec<Property<M>> {
     let mut all = vec![
         Property::always(SAFETY[0], |_, state: &State| state.ghost.broken.is_none()),
         Property::always(SAFETY[1], |_, state: &State| leader_is_complete(state)),
@@ -20,7 +20,7 @@ pub fn all(bounds: &Bounds) -> Vec<Property<System>> {
 
 /// What must be possible within bounds that allow it: a model in which nothing happens proves
 /// nothing.
-fn expected(bounds: &Bounds) -> Vec<Property<System>> {
+fn expected<M: Model<State = State>>(bounds: &Bounds) -> Vec<Property<M>> {
     let mut expected = vec![
         Property::sometimes("a record is acknowledged", |_, state: &State| {
             !state.ghost.acknowledged.is_empty()

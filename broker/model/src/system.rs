@@ -6,12 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use broker_base::seeded_bug::BugSet;
-use broker_base::types::{Acks, BrokerEpoch, BrokerId, Durability, LeaderEpoch, Offset};
+use broker_base::types::{Acks, BrokerId, Durability, LeaderEpoch};
 use broker_controller::command::LogClaim;
-use broker_replication::cluster::PartitionMeta;
 use broker_replication::core::Effect;
 use broker_replication::follower::{FetchAnswer, FetchPosition, FollowStep, LeaderSaid};
-use broker_replication::isr::{AlterReply, Proposal};
+use broker_replication::isr::AlterReply;
 use broker_replication::leader::{Completion, FetchOutcome, FollowerFetch};
 use broker_replication::log_facts::LogFacts;
 use stateright::{Model, Property};
@@ -20,131 +19,12 @@ use crate::controller::Controller;
 use crate::ghost::Ghost;
 use crate::properties::{self, holds_committed};
 use crate::replica::{ListLog, Record, Replica, index};
+pub use crate::state::Bounds;
+use crate::state::{Action, Message, State, Waiter, slot};
 
 /// When events happen, and when ticks do: see `Replica::new`.
 const NOW: Duration = Duration::ZERO;
 const LATER: Duration = Duration::from_secs(1);
-
-/// How far the model goes.
-#[derive(Clone, Copy, Debug)]
-pub struct Bounds {
-    /// Records that clients send.
-    pub records: u8,
-    /// Leader epochs.
-    pub epochs: i32,
-    /// Committed changes of the partition (partition epochs after the first).
-    pub changes: i32,
-    /// Brokers' sessions that may end.
-    pub fences: u8,
-    /// Fetches that are not answered at once: the request, or the answer, stays under way.
-    pub delayed: u8,
-    /// Answers of the controller that may get lost.
-    pub lost_replies: u8,
-    /// Processes that may die and start again: with all of their log in fsync mode, with any
-    /// part of it in replicated mode.
-    pub crashes: u8,
-    /// Controllers that may fall over while proposals are under way.
-    pub failovers: u8,
-    /// Elections without anybody leaving.
-    pub moves: u8,
-    /// The third broker begins outside of the ISR.
-    pub third_outside: bool,
-    /// Clients also send with acks=1, where acks=all is refused.
-    pub acks_one: bool,
-    /// When a record counts as held.
-    pub durability: Durability,
-}
-
-impl Bounds {
-    pub const SMALL: Bounds = Bounds {
-        records: 1,
-        epochs: 2,
-        changes: 2,
-        fences: 0,
-        delayed: 0,
-        lost_replies: 0,
-        crashes: 0,
-        failovers: 0,
-        moves: 9,
-        third_outside: false,
-        acks_one: false,
-        durability: Durability::Fsync,
-    };
-}
-
-/// What is under way.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Message {
-    Fetch {
-        to: BrokerId,
-        fetch: FollowerFetch,
-    },
-    Answer {
-        to: BrokerId,
-        answer: FetchAnswer,
-        records: Vec<Record>,
-    },
-    Alter {
-        from: BrokerId,
-        epoch: BrokerEpoch,
-        proposal: Proposal,
-    },
-    Altered {
-        to: BrokerId,
-        proposal: Proposal,
-        reply: AlterReply,
-    },
-}
-
-/// A producer that waits for acks=all.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Waiter {
-    at: BrokerId,
-    epoch: LeaderEpoch,
-    offset: Offset,
-    record: Record,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct State {
-    pub replicas: Vec<Replica>,
-    pub controller: Controller,
-    /// Every image that the controller has committed.
-    pub images: Vec<Arc<PartitionMeta>>,
-    pub network: Vec<Message>,
-    pub waiters: Vec<Waiter>,
-    pub sent: u8,
-    pub lost: u8,
-    pub fenced: u8,
-    pub delayed: u8,
-    pub crashed: u8,
-    pub failed_over: u8,
-    pub moved: u8,
-    pub ghost: Ghost,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Action {
-    Produce(BrokerId),
-    /// A follower's fetch with its answer, at once.
-    Fetch(BrokerId),
-    /// A follower's fetch that stays under way.
-    DelayFetch(BrokerId),
-    /// A follower's fetch whose answer stays under way.
-    DelayAnswer(BrokerId),
-    Deliver(Message),
-    LoseReply(Message),
-    Tick(BrokerId),
-    Adopt(BrokerId),
-    Fence(BrokerId),
-    Unfence(BrokerId),
-    MoveLeader(BrokerId),
-    /// The process dies and starts again with the first so many records.
-    Crash(BrokerId, usize),
-    /// Another broker becomes the controller: whoever waits for a decision hears of none, and
-    /// the proposal may yet be decided.
-    Failover,
-}
 
 pub struct System {
     bounds: Bounds,
@@ -154,10 +34,6 @@ pub struct System {
     until: Option<Instant>,
     /// unless the search is over, and the way to what it found is asked for.
     searched: AtomicBool,
-}
-
-pub fn slot(id: BrokerId) -> usize {
-    usize::try_from(id.get() - 1).expect("brokers are numbered from 1")
 }
 
 impl System {

@@ -265,10 +265,6 @@ pub const TABLE: &[Entry] = &[
         checked: &[
             link(
                 "model/tests/model/main.rs",
-                "fn m11_no_epoch_fence_is_found",
-            ),
-            link(
-                "model/tests/model/main.rs",
                 "fn kip_320_fetches_of_other_epochs_are_fenced",
             ),
             link(

@@ -36,11 +36,14 @@ pub fn current() -> Option<Arc<Process>> {
     HERE.with_borrow(|here| here.as_ref()?.process.clone())
 }
 
+/// Where the harness and its clients are.
+pub const OUTSIDE: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 254);
+
 /// The machine whose code runs now; [`OUTSIDE`] for the harness.
 #[must_use]
 pub fn machine() -> Ipv4Addr {
     HERE.with_borrow(|here| here.as_ref().map(|here| here.machine))
-        .unwrap_or(super::world::OUTSIDE)
+        .unwrap_or(OUTSIDE)
 }
 
 fn within<T>(here: Here, work: impl FnOnce() -> T) -> T {
@@ -273,6 +276,3 @@ impl<F: Future + Send + 'static> Future for Hosted<F> {
 fn told(panic: &(dyn Any + Send)) -> String {
     contain::message(panic)
 }
-
-/// Where the harness and its clients are.
-pub const OUTSIDE: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 254);

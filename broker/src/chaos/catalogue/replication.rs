@@ -219,7 +219,10 @@ pub(super) const REPLICATION: &[Entry] = &[
         needs: Needs::Any,
         fate: Fate::Found,
         shown: &[
-            link("model/tests/model/main.rs", "m11_no_epoch_fence_is_found"),
+            link(
+                "model/tests/model/main.rs",
+                "kip_320_fetches_of_other_epochs_are_fenced",
+            ),
             link(
                 "replication/src/leader_test.rs",
                 "m11_takes_a_fetch_of_an_older_epoch_for_progress",

@@ -1,0 +1,138 @@
+//! A state of the whole cluster, the actions that change it, and their bounds.
+
+use std::sync::Arc;
+
+use broker_base::types::{BrokerEpoch, BrokerId, Durability, LeaderEpoch, Offset};
+use broker_replication::cluster::PartitionMeta;
+use broker_replication::follower::FetchAnswer;
+use broker_replication::isr::{AlterReply, Proposal};
+use broker_replication::leader::FollowerFetch;
+
+use crate::controller::Controller;
+use crate::ghost::Ghost;
+use crate::replica::{Record, Replica};
+
+/// How far the model goes.
+#[derive(Clone, Copy, Debug)]
+pub struct Bounds {
+    /// Records that clients send.
+    pub records: u8,
+    /// Leader epochs.
+    pub epochs: i32,
+    /// Committed changes of the partition (partition epochs after the first).
+    pub changes: i32,
+    /// Brokers' sessions that may end.
+    pub fences: u8,
+    /// Fetches that are not answered at once: the request, or the answer, stays under way.
+    pub delayed: u8,
+    /// Answers of the controller that may get lost.
+    pub lost_replies: u8,
+    /// Processes that may die and start again: with all of their log in fsync mode, with any
+    /// part of it in replicated mode.
+    pub crashes: u8,
+    /// Controllers that may fall over while proposals are under way.
+    pub failovers: u8,
+    /// Elections without anybody leaving.
+    pub moves: u8,
+    /// The third broker begins outside of the ISR.
+    pub third_outside: bool,
+    /// Clients also send with acks=1, where acks=all is refused.
+    pub acks_one: bool,
+    /// When a record counts as held.
+    pub durability: Durability,
+}
+
+impl Bounds {
+    pub const SMALL: Bounds = Bounds {
+        records: 1,
+        epochs: 2,
+        changes: 2,
+        fences: 0,
+        delayed: 0,
+        lost_replies: 0,
+        crashes: 0,
+        failovers: 0,
+        moves: 9,
+        third_outside: false,
+        acks_one: false,
+        durability: Durability::Fsync,
+    };
+}
+
+/// What is under way.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Message {
+    Fetch {
+        to: BrokerId,
+        fetch: FollowerFetch,
+    },
+    Answer {
+        to: BrokerId,
+        answer: FetchAnswer,
+        records: Vec<Record>,
+    },
+    Alter {
+        from: BrokerId,
+        epoch: BrokerEpoch,
+        proposal: Proposal,
+    },
+    Altered {
+        to: BrokerId,
+        proposal: Proposal,
+        reply: AlterReply,
+    },
+}
+
+/// A producer that waits for acks=all.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Waiter {
+    pub at: BrokerId,
+    pub epoch: LeaderEpoch,
+    pub offset: Offset,
+    pub record: Record,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct State {
+    pub replicas: Vec<Replica>,
+    pub controller: Controller,
+    /// Every image that the controller has committed.
+    pub images: Vec<Arc<PartitionMeta>>,
+    pub network: Vec<Message>,
+    pub waiters: Vec<Waiter>,
+    pub sent: u8,
+    pub lost: u8,
+    pub fenced: u8,
+    pub delayed: u8,
+    pub crashed: u8,
+    pub failed_over: u8,
+    pub moved: u8,
+    pub ghost: Ghost,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Action {
+    Produce(BrokerId),
+    /// A follower's fetch with its answer, at once.
+    Fetch(BrokerId),
+    /// A follower's fetch that stays under way.
+    DelayFetch(BrokerId),
+    /// A follower's fetch whose answer stays under way.
+    DelayAnswer(BrokerId),
+    Deliver(Message),
+    LoseReply(Message),
+    Tick(BrokerId),
+    Adopt(BrokerId),
+    Fence(BrokerId),
+    Unfence(BrokerId),
+    MoveLeader(BrokerId),
+    /// The process dies and starts again with the first so many records.
+    Crash(BrokerId, usize),
+    /// Another broker becomes the controller: whoever waits for a decision hears of none, and
+    /// the proposal may yet be decided.
+    Failover,
+}
+
+pub fn slot(id: BrokerId) -> usize {
+    usize::try_from(id.get() - 1).expect("brokers are numbered from 1")
+}
