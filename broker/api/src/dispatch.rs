@@ -192,6 +192,7 @@ impl Dispatcher {
                 version,
                 decode(key, version, body)?,
             ),
+            ApiKey::DescribeClientQuotas => crate::describe_client_quotas::handle(version),
             _ => unreachable!("{key:?} is in the table of versions but has no handler"),
         })
     }

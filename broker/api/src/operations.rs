@@ -26,3 +26,7 @@ pub const GROUP: i32 = ANY | READ | DELETE;
 pub const fn if_asked(asked: bool, operations: i32) -> i32 {
     if asked { operations } else { i32::MIN }
 }
+
+// Its released name.
+#[doc(hidden)]
+pub use if_asked as told;

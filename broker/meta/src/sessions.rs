@@ -306,7 +306,7 @@ mod tests {
         sessions.heartbeat(
             at(2),
             Heartbeat {
-                profile,
+                profile: profile.clone(),
                 reads_users: false,
                 ..beat(7, 7)
             },
@@ -315,6 +315,18 @@ mod tests {
         assert_eq!(sessions.new_profiles(1, &first).len(), 1);
         assert_eq!(sessions.new_profiles(2, &first), [], "one is silent");
         assert_eq!(sessions.new_profiles(1, &restarted), [], "rolled back");
+        assert!(!sessions.all_read_users(1, &first), "it is of format 2");
+        sessions.heartbeat(
+            at(3),
+            Heartbeat {
+                profile,
+                reads_users: true,
+                ..beat(7, 7)
+            },
+            &first,
+        );
+        assert!(sessions.all_read_users(1, &first));
+        assert!(!sessions.all_read_users(2, &first) && !sessions.all_read_users(1, &restarted));
     }
 
     #[test]

@@ -12,7 +12,7 @@ fn expect(broker: &Single, request: &[&str], answer: &[&str]) {
 }
 
 /// Key, lowest and highest version of every API, as ApiVersions lists them.
-const LIST: [&str; 40] = [
+const LIST: [&str; 41] = [
     "0000 0000 000b", // Produce: 0-2 advertised, not served (KAFKA-18659)
     "0001 0004 000c", // Fetch
     "0002 0001 000a", // ListOffsets
@@ -53,12 +53,13 @@ const LIST: [&str; 40] = [
     "0024 0000 0002", // SaslAuthenticate
     "0032 0000 0000", // DescribeUserScramCredentials
     "0033 0000 0000", // AlterUserScramCredentials
+    "0030 0000 0001", // DescribeClientQuotas
 ];
 
 #[test]
 fn api_versions() {
     let broker = Single::start();
-    let v0: Vec<&str> = [&["00000007", "0000", "00000028"][..], &LIST].concat();
+    let v0: Vec<&str> = [&["00000007", "0000", "00000029"][..], &LIST].concat();
     expect(&broker, &["0012 0000 00000007 ffff"], &v0);
     let v1 = [&v0[..], &["00000000"]].concat(); // + throttle time
     expect(&broker, &["0012 0001 00000007 ffff"], &v1);
@@ -67,7 +68,7 @@ fn api_versions() {
     // correlation id and the error.
     let tagged = LIST.map(|row| [row, "00"]).concat();
     let v3 = [
-        &["00000007", "0000", "29"][..],
+        &["00000007", "0000", "2a"][..],
         &tagged,
         &["00000000", "00"],
     ]
@@ -88,7 +89,7 @@ fn api_versions() {
 #[test]
 fn api_versions_of_an_unknown_version_is_answered_in_v0_with_error_35() {
     let broker = Single::start();
-    let answer = [&["00000007", "0023", "00000028"][..], &LIST].concat();
+    let answer = [&["00000007", "0023", "00000029"][..], &LIST].concat();
     let mut connection = broker.connect();
     // Nothing after the correlation id is looked at: it is of a version that we cannot know.
     let got = connection.ask(&hex(&["0012 0063 00000007", "deadbeef"]));

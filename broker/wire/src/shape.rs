@@ -300,6 +300,7 @@ const fn shape(key: ApiKey) -> Option<&'static Shape> {
         ApiKey::SaslAuthenticate => &admin::SASL_AUTHENTICATE,
         ApiKey::DescribeUserScramCredentials => &admin::DESCRIBE_USER_SCRAM_CREDENTIALS,
         ApiKey::AlterUserScramCredentials => &admin::ALTER_USER_SCRAM_CREDENTIALS,
+        ApiKey::DescribeClientQuotas => &admin::DESCRIBE_CLIENT_QUOTAS,
         ApiKey::DeleteRecords => &DELETE_RECORDS,
         ApiKey::InitProducerId => &INIT_PRODUCER_ID,
         ApiKey::OffsetForLeaderEpoch => &OFFSET_FOR_LEADER_EPOCH,

@@ -68,6 +68,10 @@ fn sample(key: ApiKey, version: i16) -> Bytes {
             encoded(&describe_user_scram_credentials(), version)
         }
         ApiKey::AlterUserScramCredentials => encoded(&alter_user_scram_credentials(), version),
+        ApiKey::DescribeClientQuotas => encoded(
+            &DescribeClientQuotasRequest::default().with_components(vec![Default::default(); 2]),
+            version,
+        ),
         other => of_groups::sample(other, version),
     }
 }
@@ -284,6 +288,7 @@ fn decoded_length(key: ApiKey, version: i16, body: &Bytes) -> Option<usize> {
             of::<DescribeUserScramCredentialsRequest>(version, body)
         }
         ApiKey::AlterUserScramCredentials => of::<AlterUserScramCredentialsRequest>(version, body),
+        ApiKey::DescribeClientQuotas => of::<DescribeClientQuotasRequest>(version, body),
         other => of_groups::decoded_length(other, version, body),
     }
 }

@@ -77,6 +77,7 @@ pub const CLIENT: &[ApiVersionRange] = &[
     api(ApiKey::SaslAuthenticate, 0, 2),
     api(ApiKey::DescribeUserScramCredentials, 0, 0),
     api(ApiKey::AlterUserScramCredentials, 0, 0),
+    api(ApiKey::DescribeClientQuotas, 0, 1),
 ];
 
 /// What followers may ask for: Fetch by topic id (13+), with the replica's epoch (15+) and the

@@ -134,3 +134,11 @@ pub(super) const ALTER_USER_SCRAM_CREDENTIALS: Shape = Shape {
         ])),
     ],
 };
+
+pub(super) const DESCRIBE_CLIENT_QUOTAS: Shape = Shape {
+    flexible_since: 1,
+    rows: &[
+        always(Structs(&[always(Text), always(INT8), always(Text)])),
+        always(INT8),
+    ],
+};

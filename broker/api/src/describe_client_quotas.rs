@@ -1,0 +1,13 @@
+//! DescribeClientQuotas (48): this broker has no quotas. `kafka-configs` asks before it lists
+//! users.
+
+use kafka_protocol::messages::DescribeClientQuotasResponse;
+
+use crate::{Pending, encode, ready};
+
+/// No filter finds any.
+#[must_use]
+pub fn handle(version: i16) -> Pending {
+    let none = DescribeClientQuotasResponse::default().with_error_message(None);
+    ready(encode(&none.with_entries(Some(Vec::new())), version))
+}
