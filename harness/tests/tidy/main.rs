@@ -3,6 +3,7 @@
 //! Each rule reads the sources that git tracks and names file, line and mend for every breach;
 //! each has a small test of its own below, so that a rule that stops biting is noticed.
 
+mod circles;
 mod crates;
 mod guards;
 mod links;
