@@ -62,7 +62,11 @@ pub const CRATES: &[Crate] = &[
     floor("checker/report", &["checker/draw", "checker/verdict"]),
     floor("checker", &["checker/explain", "checker/report"]),
     floor("nemesis", &[]),
-    floor("harness", &["broker", "checker", "nemesis"]),
+    floor("harness/security", &[]),
+    floor(
+        "harness",
+        &["broker", "checker", "nemesis", "harness/security"],
+    ),
 ];
 
 /// The crate whose `src` holds that file.
