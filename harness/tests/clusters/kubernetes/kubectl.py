@@ -22,7 +22,7 @@ CONTROLLER, REPLICATION, CLIENT = 9090, 9091, 9094
 # A JVM needs longer; the harness has to see a broker gone before it is back.
 RECREATED_AFTER = 3
 # As tini does: passes SIGTERM on, and ends with its child.
-INIT = '"$@" & trap \'kill $!; wait $!; exit\' TERM; wait $!'
+INIT = '"$@" & trap \'kill $!; wait $!; exit $?\' TERM; wait $!'
 
 
 def run(line, **more):
