@@ -175,8 +175,12 @@ pub fn find(dir: &Path) -> io::Result<Vec<Found>> {
 }
 
 /// Whether the run that wrote this journal is alive. A file that is gone is a run that is over.
+/// One that cannot be opened is another user's, whose cluster on a shared engine is left alone.
 pub fn alive(path: &Path) -> bool {
-    matches!(read(path.to_owned()), Ok(Some(found)) if found.alive())
+    match read(path.to_owned()) {
+        Ok(found) => found.is_some_and(|found| found.alive()),
+        Err(error) => error.kind() == io::ErrorKind::PermissionDenied,
+    }
 }
 
 fn read(path: PathBuf) -> io::Result<Option<Found>> {
@@ -270,6 +274,19 @@ mod tests {
         left.close().unwrap();
         assert!(find(dir.path()).unwrap().is_empty());
         assert!(!alive(&path));
+    }
+
+    #[test]
+    fn the_run_of_another_user_is_not_taken_for_dead() {
+        use std::os::unix::fs::PermissionsExt as _;
+        let file = tempfile::NamedTempFile::new().unwrap();
+        assert!(!alive(file.path()));
+        fs::set_permissions(&file, fs::Permissions::from_mode(0o444)).unwrap();
+        // Root may open anything: this thread is nobody for a moment.
+        let before = nix::unistd::setfsuid(65_534.into());
+        let found = alive(file.path());
+        nix::unistd::setfsuid(before);
+        assert!(found);
     }
 
     #[test]

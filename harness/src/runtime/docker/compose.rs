@@ -93,7 +93,7 @@ impl ComposeDriver {
         let options = ListContainersOptionsBuilder::default()
             .filters(&std::collections::HashMap::from([("label", vec![FILES])]))
             .build();
-        let all = docker.list_containers(Some(options)).await;
+        let all = engine::steadily(|| docker.list_containers(Some(options.clone()))).await;
         let all = all.map_err(|error| engine::message(&error))?;
         let mine = all.into_iter().filter(|one| is_of(one, &file));
         let containers: Vec<Container> = mine.map(container).collect();

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use bollard::Docker;
 use bollard::errors::Error;
+use bollard::models::ContainerState;
 use nemesis::{ClusterError, NodeId};
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::endpoint;
 
@@ -21,6 +22,7 @@ pub const HOST: &str = "harness.host";
 
 /// An engine that is there answers within this.
 const PATIENCE: Duration = Duration::from_secs(10);
+const AGAIN: Duration = Duration::from_millis(20);
 
 /// An engine that answers.
 pub struct Engine {
@@ -76,7 +78,8 @@ pub fn is_missing(error: &Error) -> bool {
 /// Whether the engine says that a container is in the wanted state already: what is to be started
 /// runs, what is to be killed does not.
 pub fn is_so_already(error: &Error) -> bool {
-    has_status(error, &[304, 409])
+    // Podman says it with 500.
+    has_status(error, &[304, 409]) || message(error).starts_with("can only kill running")
 }
 
 /// Takes as done what the engine says is so already.
@@ -85,6 +88,26 @@ pub fn settled(done: Result<(), bollard::errors::Error>) -> Result<(), bollard::
         Err(error) if is_so_already(&error) => Ok(()),
         other => other,
     }
+}
+
+/// Asks about containers until the answer can be read: those of Podman pass through states that
+/// Docker's API does not have (`stopped`, `initialized`).
+pub async fn steadily<T, F: Future<Output = Result<T, Error>>>(
+    ask: impl Fn() -> F,
+) -> Result<T, Error> {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        match ask().await {
+            Err(Error::JsonDataError { .. }) if Instant::now() < deadline => sleep(AGAIN).await,
+            answer => return answer,
+        }
+    }
+}
+
+/// The state of a container.
+pub async fn state(docker: &Docker, container: &str) -> Result<ContainerState, Error> {
+    let inspected = steadily(|| docker.inspect_container(container, None)).await?;
+    Ok(inspected.state.unwrap_or_default())
 }
 
 fn has_status(error: &Error, wanted: &[u16]) -> bool {
@@ -108,6 +131,10 @@ pub fn on(node: NodeId, what: &str) -> impl Fn(Error) -> ClusterError + use<> {
 pub fn message(error: &Error) -> String {
     match error {
         Error::DockerResponseServerError { message, .. } => message.clone(),
+Error::JsonDataError { message, .. } if message.contains("`initialized`") => {
+"Podman has a container that was attached to and never started; `podman ps -a` shows it \
+             as Initialized, `podman rm -f` removes it".to_owned()
+}
         other => other.to_string(),
     }
 }

@@ -83,7 +83,7 @@ fn alive(labels: &HashMap<String, String>, dead: &[Found]) -> Option<String> {
             "it was started on host {name:?}, whose journals cannot be seen from here"
         ));
     }
-    journal::alive(path).then(|| "its harness is running".to_owned())
+    journal::alive(path).then(|| "its harness is running, or is another user's".to_owned())
 }
 
 /// Everything with our label, by run.
@@ -107,7 +107,7 @@ async fn list(docker: &Docker, run: Option<&str>) -> Result<BTreeMap<String, Lef
         .all(true)
         .filters(&filters)
         .build();
-    let containers = docker.list_containers(Some(options)).await;
+    let containers = engine::steadily(|| docker.list_containers(Some(options.clone()))).await;
     for container in containers.map_err(listing("containers"))? {
         let names = container.names.unwrap_or_default();
         let name = names

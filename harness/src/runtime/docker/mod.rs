@@ -568,12 +568,8 @@ impl Cluster for Containers {
 
     async fn state(&self, node: NodeId) -> Result<NodeState, ClusterError> {
         self.known(node)?;
-        let inspected = self
-            .docker
-            .inspect_container(&self.broker(node), None)
-            .await;
-        let inspected = inspected.map_err(engine::on(node, "asking for the broker's state"))?;
-        let state = inspected.state.unwrap_or_default();
+        let state = engine::state(&self.docker, &self.broker(node)).await;
+        let state = state.map_err(engine::on(node, "asking for the broker's state"))?;
         Ok(match state.status {
             Some(ContainerStateStatusEnum::RUNNING) if self.signalled().contains(&node) => {
                 NodeState::Paused

@@ -4,7 +4,7 @@ use bollard::Docker;
 use bollard::errors::Error;
 use bollard::query_parameters::KillContainerOptionsBuilder;
 
-use super::engine::settled;
+use super::engine::{settled, state};
 
 /// What makes a container stand still.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +42,5 @@ pub async fn resume(docker: &Docker, container: &str) -> Result<(), Error> {
 }
 
 async fn is_frozen(docker: &Docker, container: &str) -> Result<bool, Error> {
-    let state = docker.inspect_container(container, None).await?.state;
-    Ok(state.and_then(|state| state.paused) == Some(true))
+    Ok(state(docker, container).await?.paused == Some(true))
 }
