@@ -143,10 +143,31 @@ jobs:
     steps:
       - uses: actions/checkout@v6
       - run: |
-          for bound in three-records delayed; do
+          for bound in three-records delayed kip-279 kip-320 kip-903 kip-966-last-replica \
+            kip-966-strict-min-isr; do
             cargo run --release -p broker --example model -- --bound "$bound"
           done
       - run: CHECKER_CLEAN_HISTORIES=50000 cargo test --release -p checker --test controls
+      - run: >
+          CHECKER_EXHAUSTIVE=1 cargo test --release -p checker -p checker-verdict --
+          under_every_combination unpacks_to_a_huge_one show_what_the_whole_shows
+  faults:
+    # Every fault where `cargo test` takes a sample, as an ordinary user, on Docker and Podman.
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    env:
+      ALL_FAULTS: "1"
+    steps:
+      - uses: actions/checkout@v6
+      - name: Allow namespaces and disks
+        run: |
+          sudo apt-get update -q
+          sudo apt-get install -q -y podman slirp4netns uidmap fuse3
+          sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+          echo user_allow_other | sudo tee -a /etc/fuse.conf
+      - run: REQUIRE_DOCKER=1 cargo test -p harness --test faults
+      - run: cargo test -p harness --lib dies_between_the_steps_of_a_commit
+      - run: ci/rootless podman docker containers
   upgrade:
     # Beside the released broker, which is built from the repository's history.
     runs-on: ubuntu-latest
@@ -198,7 +219,7 @@ jobs:
         run: |
           export REQUIRE_KAFKA=1
           unset GITHUB_ACTIONS
-          cargo test -p harness --test kafka
+          cargo test -p harness --test external kafka:: -- --test-threads 1
           cargo test -p harness --test faults the_clock_of_apache_kafka
       - name: Safe settings
         run: |

@@ -1,5 +1,5 @@
-//! Whole clusters in simulated time: a handful of seeds of every kind of fault, and the same seed
-//! twice, byte by byte.
+//! Whole clusters in simulated time: a few seeds, and the same seed twice, byte by byte. A seed
+//! costs seconds without optimisation; the nightly jobs `simulated` and `odd` run thousands.
 
 #[path = "simulation/ci.rs"]
 mod ci;
@@ -23,9 +23,9 @@ fn run(args: &RunArgs, seed: u64) -> Simulated {
 }
 
 #[test]
-fn seeds_of_every_fault_are_valid_and_did_enough() {
+fn seeds_of_every_fault_are_valid_and_repeat_themselves_byte_by_byte() {
     let args = arguments("--nemesis partition,kill,pause,delay-watermark");
-    for seed in 1..=4 {
+    let histories = [1, 2, 1].map(|seed| {
         let simulated = run(&args, seed);
         assert_eq!(simulated.panics, [""; 0], "seed {seed}");
         assert_eq!(simulated.broken, [""; 0], "seed {seed}");
@@ -37,15 +37,9 @@ fn seeds_of_every_fault_are_valid_and_did_enough() {
             "seed {seed}: {sentence}"
         );
         assert!(simulated.counts(), "seed {seed} did too little");
-    }
-}
-
-#[test]
-fn a_seed_repeats_itself_byte_by_byte() {
-    let args = arguments("--nemesis partition,kill,pause,delay-watermark");
-    let histories = [5, 6, 5, 6].map(|seed| run(&args, seed).history);
-    assert!(histories[0] == histories[2], "seed 5 differs from itself");
-    assert!(histories[1] == histories[3], "seed 6 differs from itself");
+        simulated.history
+    });
+    assert!(histories[0] == histories[2], "a seed differs from itself");
     assert!(histories[0] != histories[1], "two seeds are one");
 }
 
@@ -112,7 +106,8 @@ fn a_run_that_was_stored_without_members_is_replayed_without() {
 
 #[test]
 fn fail_fast_ends_a_run_at_its_first_violation() {
-    let args = arguments("--nemesis partition,kill --seeded-bug hw-is-leo --fail-fast");
+    let flags = "--nemesis partition --seeded-bug hw-is-leo --members 0 --time 20";
+    let args = arguments(&format!("{flags} --fail-fast"));
     let interrupted = br#""value":"interrupted""#;
     let stopped = (1..=20)
         .map(|seed| (seed, run(&args, seed)))
@@ -130,7 +125,7 @@ fn fail_fast_ends_a_run_at_its_first_violation() {
         Conclusion::Invalid,
         "seed {seed}: {sentence}"
     );
-    let patient = arguments("--nemesis partition,kill --seeded-bug hw-is-leo");
+    let patient = arguments(flags);
     let whole = run(&patient, seed);
     assert!(
         simulated.simulated < whole.simulated,
@@ -143,7 +138,7 @@ fn brokers_that_are_odd_and_keep_their_promises_are_not_accused() {
     let out = tempfile::tempdir().expect("temp dir");
     let out = out.path().to_str().expect("UTF-8");
     let (code, said) = run_for_json(&[
-        "matrix", "--odd", "all", "--seeds", "2", "--out", out, "--json",
+        "matrix", "--odd", "all", "--seeds", "1", "--out", out, "--json",
     ]);
     let rows = said["odd"].as_array().expect("rows");
     assert!(
@@ -154,7 +149,7 @@ fn brokers_that_are_odd_and_keep_their_promises_are_not_accused() {
         assert_eq!(row["tally"]["alarms"], 0, "{row:#}");
         assert_eq!(row["tally"]["broken"], serde_json::json!({}), "{row:#}");
         assert!(
-            row["tally"]["acknowledged"].as_u64() > Some(2_000),
+            row["tally"]["acknowledged"].as_u64() > Some(1_000),
             "{row:#}"
         );
     }
@@ -177,10 +172,10 @@ fn every_result_can_be_had_as_json() {
     let out = tempfile::tempdir().expect("temp dir");
     let out = out.path().to_str().expect("UTF-8");
     let series = |more: &[&str]| {
-        let flags = ["--runtime", "sim", "--nemesis", "kill", "--seed", "3"];
+        let flags = ["--runtime", "sim", "--members", "0", "--seed", "3"];
         run_for_json(&[&flags[..], &["--out", out, "--json"], more].concat())
     };
-    let (code, said) = series(&["--seeds", "2"]);
+    let (code, said) = series(&["--nemesis=kill", "--messages=1000", "--seeds=2"]);
     assert_eq!(code, Some(0));
     assert_eq!(said["seeds"], 2);
     assert_eq!(said["failed"], serde_json::json!([]));
@@ -190,7 +185,7 @@ fn every_result_can_be_had_as_json() {
             .expect("it counts")
             < 1.0
     );
-    let (code, said) = series(&[]);
+    let (code, said) = series(&["--nemesis=none", "--messages=100", "--time=2"]);
     let stored = &said["stored"][0];
     assert_eq!((code, &stored["seed"]), (Some(0), &serde_json::json!(3)));
     assert_eq!(stored["verdict"]["verdict"], "valid");

@@ -222,7 +222,3 @@ fn note(event: &Event, received: &mut Received) {
         received.problems.push(ReadProblem::of(None, code));
     }
 }
-
-#[cfg(test)]
-#[path = "group_test.rs"]
-mod tests;

@@ -21,12 +21,8 @@ mod producer;
 mod proof;
 mod reader;
 mod reports;
-#[cfg(test)]
-mod scripted;
 mod sent;
 mod settings;
-#[cfg(test)]
-mod testing;
 
 pub use apart::{Place, Places};
 pub use group::{GroupReader, Moved, NotCommitted};

@@ -279,7 +279,3 @@ fn proves_refusal(error: &RDKafkaError) -> bool {
     let mut proofs = Asked::Transaction.refusals().iter();
     proofs.any(|code| code_name(*code) == name)
 }
-
-#[cfg(test)]
-#[path = "producer_test.rs"]
-mod tests;

@@ -88,7 +88,3 @@ impl Asked {
         self.refusals().contains(&code)
     }
 }
-
-#[cfg(test)]
-#[path = "proof_test.rs"]
-mod tests;

@@ -283,7 +283,3 @@ impl Drop for NativeMessages {
         }
     }
 }
-
-#[cfg(test)]
-#[path = "reader_test.rs"]
-mod tests;

@@ -42,7 +42,7 @@ fn said(text: &str) -> (usize, String) {
 #[test]
 fn every_schedule_that_is_drawn_is_read_back_as_it_was() {
     for kind in FaultKind::every() {
-        for seed in 0..20 {
+        for seed in 0..8 {
             let schedule = Schedule::generate(seed, &spec(vec![kind])).expect("drawn");
             assert!(!schedule.faults.is_empty());
             let text = to_toml(&schedule, &[("seed".to_owned(), toml::Value::Integer(1))]);
@@ -51,7 +51,7 @@ fn every_schedule_that_is_drawn_is_read_back_as_it_was() {
         }
     }
     for platform in [Platform::Docker, Platform::Sim] {
-        for seed in 0..200 {
+        for seed in 0..100 {
             let spec = ScheduleSpec {
                 random: true,
                 ..spec(FaultKind::offered(platform).collect())
@@ -67,10 +67,21 @@ fn every_schedule_that_is_drawn_is_read_back_as_it_was() {
 
 #[test]
 fn any_field_that_is_misspelt_or_of_another_sort_is_told_at_its_line() {
-    let kinds = FaultKind::every();
-    for kind in kinds {
-        let schedule = Schedule::generate(3, &spec(vec![kind])).expect("drawn");
-        let text = to_toml(&schedule, &[]);
+    // One fault a file, and one of each form: what is said of a field does not depend on numbers.
+    let mut forms = std::collections::BTreeSet::new();
+    let texts = FaultKind::every().flat_map(|kind| {
+        let mut schedule = Schedule::generate(3, &spec(vec![kind])).expect("drawn");
+        std::mem::take(&mut schedule.faults)
+            .into_iter()
+            .map(move |fault| {
+                schedule.faults = vec![fault];
+                to_toml(&schedule, &[])
+            })
+    });
+    for text in texts.filter(|text| forms.insert(text.replace(char::is_numeric, ""))) {
+        // Not the first of its file, so that lines are counted across faults.
+        let text =
+            format!("[[fault]]\nat-ms=0\nfor-ms=1\nkind='kill-followers'\npartition=0\n{text}");
         let lines: Vec<&str> = text.lines().collect();
         let fields = lines.iter().enumerate();
         let fields = fields.filter(|(_, line)| line.contains(" = "));

@@ -291,7 +291,3 @@ fn record_end(
     );
     clients.recorder.record(event.with_error(error));
 }
-
-#[cfg(test)]
-#[path = "drain_test.rs"]
-mod tests;

@@ -2,8 +2,7 @@
 
 /// To whoever runs the tests.
 pub fn tell(why: &str) {
-    let errors = std::fs::File::options().append(true).open("/dev/stderr");
+    // Only the print macros are captured. Where it cannot be written, nobody reads it either.
     let line = format!("SKIPPED: {why}\n");
-    // Where there is no such file, nobody reads it either.
-    let _ = errors.map(|mut errors| std::io::Write::write_all(&mut errors, line.as_bytes()));
+    let _ = std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes());
 }

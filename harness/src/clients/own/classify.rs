@@ -66,7 +66,3 @@ pub fn code_of(code: i16) -> Code {
     let known = RDKafkaRespErr::try_from(i32::from(code)).map(Code::from);
     known.ok().filter(|_| code >= 0).unwrap_or(Code::Unknown)
 }
-
-#[cfg(test)]
-#[path = "classify_test.rs"]
-mod tests;

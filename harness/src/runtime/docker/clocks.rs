@@ -245,7 +245,7 @@ pub async fn examine() -> Result<String, String> {
 mod tests {
     use super::*;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_file_says_how_far_ahead_its_clock_is() {
         let dir = tempfile::tempdir().unwrap();
         let node = NodeId(2);

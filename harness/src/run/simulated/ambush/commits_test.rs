@@ -161,12 +161,18 @@ fn nothing_acknowledged_is_lost_when_a_broker_dies_between_the_steps_of_a_commit
         "meta-applied",
     ];
     let ways = [Crash::Kill, Crash::PowerLoss, Crash::TornWrites];
+    // A power loss takes the most; the nightly job tries every way.
+    let all = std::env::var("ALL_FAULTS").is_ok_and(|value| value == "1");
     for (seed, moment) in (100..).step_by(10).zip(moments) {
-        let deaths: u32 = (seed..)
+        let plays = (seed..)
             .zip(ways)
-            .map(|(seed, how)| play(seed, moment, how))
-            .sum();
+            .filter(|(_, how)| all || matches!(how, Crash::PowerLoss));
+        let each: Vec<u32> = plays.map(|(seed, how)| play(seed, moment, how)).collect();
+        let (deaths, plays) = (each.iter().sum::<u32>(), each.len() as u32);
         println!("{moment}: {deaths} brokers died");
-        assert!(deaths >= 3 * ROUNDS - 3, "{moment}: only {deaths} died");
+        assert!(
+            deaths >= plays * (ROUNDS - 1),
+            "{moment}: only {deaths} died"
+        );
     }
 }

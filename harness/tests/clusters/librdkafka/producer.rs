@@ -1,11 +1,14 @@
 //! The producer against librdkafka's own mock cluster.
 
+use std::time::Duration;
+
+use harness::clients::{BatchProducer, Fate, Outgoing};
+use harness::history::Kind;
 use rdkafka::mocking::MockCluster;
 use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
+use tokio::time::Instant;
 
-use super::*;
-use crate::clients::testing::{Silent, settings};
-use crate::history::Kind;
+use super::testing::{Silent, settings};
 
 const TOPIC: &str = "t";
 const RUN: u64 = 7;

@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
+use harness::clients::own::classify::code_of;
+use harness::clients::{Asked, ClientSettings, Library};
+use harness::history::Kind;
 use rdkafka::mocking::MockCluster;
-use rdkafka::types::RDKafkaApiKey;
+use rdkafka::types::{RDKafkaApiKey, RDKafkaErrorCode as Code, RDKafkaRespErr};
 
-use super::*;
-use crate::clients::testing::{ask_all, errors, one_each, send, settings};
-use crate::clients::{ClientSettings, Library};
-use crate::history::Kind;
+use super::testing::{ask_all, errors, one_each, send, settings};
 
 const TOPIC: &str = "t";
 /// The mock broker closes the connection, with the request in it.
@@ -28,7 +28,7 @@ const DIFFERENCES: &[(Code, &str)] = &[(
 )];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Told {
+enum Repeated {
     /// The error once; then the broker takes it.
     Once,
     /// The error whenever it is asked.
@@ -36,12 +36,12 @@ enum Told {
 }
 
 /// What comes of one message that is answered with an error.
-fn outcome(library: Library, error: RDKafkaRespErr, told: Told) -> Kind {
+fn outcome(library: Library, error: RDKafkaRespErr, repeated: Repeated) -> Kind {
     let cluster = MockCluster::new(1).expect("mock cluster");
     cluster.create_topic(TOPIC, 1, 1).expect("topic");
-    let times = match told {
-        Told::Once => 1,
-        Told::ForEver => FOR_EVER,
+    let times = match repeated {
+        Repeated::Once => 1,
+        Repeated::ForEver => FOR_EVER,
     };
     cluster.request_errors(RDKafkaApiKey::Produce, &vec![error; times]);
     let settings = ClientSettings {
@@ -61,10 +61,11 @@ fn expected(code: Code) -> Kind {
 }
 
 /// What it comes to for librdkafka, and for us.
-fn both(error: RDKafkaRespErr, told: Told) -> [Kind; 2] {
-    let ask = || [Library::Librdkafka, Library::Own].map(|library| outcome(library, error, told));
+fn both(error: RDKafkaRespErr, repeated: Repeated) -> [Kind; 2] {
+    let ask =
+        || [Library::Librdkafka, Library::Own].map(|library| outcome(library, error, repeated));
     let as_expected = |[theirs, ours]: &[Kind; 2]| {
-        theirs == ours && (told == Told::Once || *ours == expected(error.into()))
+        theirs == ours && (repeated == Repeated::Once || *ours == expected(error.into()))
     };
     let mut tries = std::iter::repeat_with(ask).take(TRIES);
     let first = tries.next().expect("there is a try");
@@ -77,24 +78,24 @@ fn both(error: RDKafkaRespErr, told: Told) -> [Kind; 2] {
 #[test]
 fn every_error_means_to_us_what_it_means_to_librdkafka() {
     let errors = [errors(), vec![DISCONNECT]].concat();
-    let told = [Told::Once, Told::ForEver];
+    let repeated = [Repeated::Once, Repeated::ForEver];
     let asked = errors
         .iter()
-        .flat_map(|error| told.map(|told| (*error, told)));
-    let asked: Vec<(RDKafkaRespErr, Told)> = asked.collect();
-    let found = ask_all(&asked, |(error, told)| {
-        (Code::from(*error), *told, both(*error, *told))
+        .flat_map(|error| repeated.map(|repeated| (*error, repeated)));
+    let asked: Vec<(RDKafkaRespErr, Repeated)> = asked.collect();
+    let found = ask_all(&asked, |(error, repeated)| {
+        (Code::from(*error), *repeated, both(*error, *repeated))
     });
     let mut unexplained = Vec::new();
     let mut explained = Vec::new();
-    for (code, told, [theirs, ours]) in &found {
-        println!("{code:?} {told:?}: theirs {theirs:?}, ours {ours:?}");
-        if *told == Told::ForEver && *ours != expected(*code) {
-            unexplained.push((code, told, theirs, ours));
+    for (code, repeated, [theirs, ours]) in &found {
+        println!("{code:?} {repeated:?}: theirs {theirs:?}, ours {ours:?}");
+        if *repeated == Repeated::ForEver && *ours != expected(*code) {
+            unexplained.push((code, repeated, theirs, ours));
         } else if theirs != ours {
             match DIFFERENCES.iter().any(|(known, _)| known == code) {
                 true => explained.push(*code),
-                false => unexplained.push((code, told, theirs, ours)),
+                false => unexplained.push((code, repeated, theirs, ours)),
             }
         }
     }

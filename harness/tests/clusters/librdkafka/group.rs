@@ -1,8 +1,12 @@
-use rdkafka::mocking::MockCluster;
-use rdkafka::types::RDKafkaApiKey;
+//! What the answers to a commit prove.
 
-use super::*;
-use crate::clients::testing::{ask_all, errors, settings};
+use std::time::Duration;
+
+use harness::clients::{Asked, GroupReader, NotCommitted};
+use rdkafka::mocking::MockCluster;
+use rdkafka::types::{RDKafkaApiKey, RDKafkaErrorCode as Code, RDKafkaRespErr};
+
+use super::testing::{ask_all, errors, settings};
 
 const TOPIC: &str = "t";
 

@@ -1,18 +1,19 @@
 //! Each code that is said to prove something, as librdkafka reports it; and what looks like one and
-//! proves nothing. What brokers say to Produce is in `own/classify_test.rs`, for both clients; what
-//! they say to OffsetCommit in `group_test.rs`.
+//! proves nothing. What brokers say to Produce is in `classify.rs`, for both clients; what
+//! they say to OffsetCommit in `group.rs`.
 
 use std::time::Duration;
 
+use harness::clients::{
+    Asked, BatchOutcome, BatchProducer, ClientSettings, Fate, Library, code_text,
+};
+use harness::history::Kind;
 use rdkafka::mocking::MockCluster;
 use rdkafka::producer::DefaultProducerContext;
-use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
+use rdkafka::types::{RDKafkaApiKey, RDKafkaErrorCode as Code, RDKafkaRespErr};
 
-use super::*;
-use crate::clients::scripted::{Says, Scripted, TOPIC};
-use crate::clients::testing::{Silent, ask_all, errors, one_each, send, settings};
-use crate::clients::{BatchOutcome, BatchProducer, ClientSettings, Fate, Library, code_text};
-use crate::history::Kind;
+use super::scripted::{Says, Scripted, TOPIC};
+use super::testing::{Silent, ask_all, errors, one_each, send, settings};
 
 const WITHIN: Duration = Duration::from_secs(10);
 
@@ -29,7 +30,11 @@ fn no_other_code_has_the_sentence_of_one_that_proves_something() {
     let all = -200..=200;
     let known = all.filter_map(|number| RDKafkaRespErr::try_from(number).ok());
     for code in known.map(Code::from) {
-        for proof in MESSAGE.iter().filter(|proof| **proof != code) {
+        for proof in Asked::Message
+            .refusals()
+            .iter()
+            .filter(|proof| **proof != code)
+        {
             assert_ne!(code_text(code), code_text(*proof), "{code:?} and {proof:?}");
         }
     }

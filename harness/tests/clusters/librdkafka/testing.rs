@@ -6,10 +6,11 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use harness::clients::own::OwnProducer;
+use harness::clients::{
+    Acks, BatchOutcome, BatchProducer, ClientSettings, Library, Manners, Outgoing, Who,
+};
 use rdkafka::types::RDKafkaRespErr;
-
-use super::own::OwnProducer;
-use super::{Acks, BatchOutcome, BatchProducer, ClientSettings, Library, Manners, Outgoing, Who};
 
 /// Clusters that are asked at once: they wait most of the time.
 const AT_A_TIME: usize = 24;

@@ -1,17 +1,20 @@
 //! Producers, consumers and drains against librdkafka's mock cluster, and the history they leave.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
+use harness::clients::{Acks, ClientSettings, Library, Manners, Who, finished};
+use harness::history;
+use harness::workload::drain::{Ranges, Waits, drain};
+use harness::workload::pace::Pace;
+use harness::workload::plan::{Plan, PlanSpec};
+use harness::workload::{Clients, consumers, probe, producers};
 use rdkafka::mocking::MockCluster;
 use serde_json::Value as Json;
-
-use super::*;
-use crate::clients::{Acks, ClientSettings, Library, Manners, Who, finished};
-use crate::history;
-use crate::workload::pace::Pace;
-use crate::workload::plan::{Plan, PlanSpec};
-use crate::workload::{consumers, probe, producers};
+use tokio::time::Instant;
 
 const RUN: u64 = 99;
 
@@ -65,7 +68,7 @@ fn until(what: &str, condition: impl Fn() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(30);
     while !condition() {
         assert!(Instant::now() < deadline, "{what} did not happen");
-        std::thread::yield_now();
+        std::thread::sleep(Duration::from_millis(1)); // a poll's pause
     }
 }
 
@@ -124,10 +127,10 @@ fn ends_in(
     runtime.block_on(async {
         let mut ranges = Ranges::new();
         for address in cluster.bootstrap_servers().split(',') {
-            let mut conn = crate::kafka::Conn::open(address, within)
+            let mut conn = harness::kafka::Conn::open(address, within)
                 .await
                 .expect("opens");
-            let offsets = crate::kafka::list_offsets(&mut conn, &clients.topic, 3, within)
+            let offsets = harness::kafka::list_offsets(&mut conn, &clients.topic, 3, within)
                 .await
                 .expect("answers");
             for (partition, answer) in offsets {
@@ -193,7 +196,7 @@ fn an_end_that_nobody_serves_leaves_the_drain_short() {
     )));
     // One record is there, and two are claimed to be.
     let ranges = Ranges::from([(0, (0, 1)), (1, (0, 2))]);
-    let drained = block_on(drain(&clients, &ranges, 1, waits(600)));
+    let drained = block_on(drain(&clients, &ranges, 1, waits(2_000)));
     assert_eq!(drained.short, BTreeMap::from([(1, 1)]));
     thread.finish().expect("history");
     let events = events(&path);

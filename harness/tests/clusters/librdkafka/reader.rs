@@ -1,19 +1,23 @@
 //! The reader against librdkafka's own mock cluster.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use harness::clients::{
+    BatchProducer, ClientSettings, LogReader, Outgoing, ReadError, ReadProblem, Received,
+    code_name, code_text,
+};
+use harness::history::Kind;
+use harness::kafka::Conn;
+use harness::value;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{BrokerId, FetchRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use rdkafka::mocking::MockCluster;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
+use rdkafka::types::RDKafkaErrorCode;
 
-use super::*;
-use crate::clients::scripted::{Says, Scripted};
-use crate::clients::testing::{self, Silent};
-use crate::clients::{BatchProducer, Outgoing};
-use crate::history::Kind;
-use crate::kafka::Conn;
+use super::scripted::{Says, Scripted};
+use super::testing::{self, Silent};
 
 const TOPIC: &str = "t";
 const RUN: u64 = 7;
@@ -123,7 +127,13 @@ fn an_error_that_nobody_knows_is_told_and_ends_nothing() {
     let settings = settings(&brokers.bootstrap);
     let mut reader = LogReader::start(&settings, TOPIC, RUN, &[(0, 0)]).expect("reader");
     let all = poll_until(&mut reader, |all| all.problems.len() >= 2);
-    let expected = ReadProblem::of(Some(0), RDKafkaErrorCode::Unknown);
+    let code = RDKafkaErrorCode::Unknown;
+    let expected = ReadProblem {
+        partition: Some(0),
+        code: code_name(code).into(),
+        message: code_text(code),
+        ends: false,
+    };
     assert_eq!(all.problems[..2], [expected.clone(), expected]);
 }
 

@@ -1,0 +1,70 @@
+//! Offsets that librdkafka makes up are not believed.
+
+use std::time::Duration;
+
+use harness::clients::{Acks, BatchOutcome, BatchProducer, ClientSettings, Fate, Outgoing};
+use rdkafka::mocking::MockCluster;
+use rdkafka::types::{RDKafkaApiKey, RDKafkaErrorCode as Code, RDKafkaRespErr};
+
+use super::scripted::{Says, Scripted};
+use super::testing::settings;
+
+const TOPIC: &str = "t";
+
+fn producer(bootstrap: &str, acks: Acks) -> BatchProducer {
+    let settings = ClientSettings {
+        acks,
+        idempotence: acks == Acks::All,
+        ..settings(bootstrap, Duration::from_secs(20))
+    };
+    BatchProducer::new(&settings).expect("producer")
+}
+
+fn send(producer: &mut BatchProducer, messages: i64) -> BatchOutcome {
+    let each = (0..messages).map(|value| Outgoing {
+        partition: 0,
+        value,
+        bytes: 32,
+    });
+    producer.send_batch(TOPIC, 7, &each.collect::<Vec<_>>(), &|| false)
+}
+
+fn given(outcome: &BatchOutcome) -> Vec<Option<i64>> {
+    let offset = |fate: &Fate| match fate {
+        Fate::Acknowledged(offset) => *offset,
+        other => panic!("not acknowledged: {other:?}"),
+    };
+    outcome.fates.iter().map(offset).collect()
+}
+
+#[test]
+fn what_was_stored_before_has_no_offset() {
+    let cluster = MockCluster::new(1).expect("mock cluster");
+    cluster.create_topic(TOPIC, 1, 1).expect("topic");
+    let mut producer = producer(&cluster.bootstrap_servers(), Acks::All);
+    let first = send(&mut producer, 50);
+    assert_eq!(given(&first), (0..50).map(Some).collect::<Vec<_>>());
+    let duplicate = RDKafkaRespErr::RD_KAFKA_RESP_ERR_DUPLICATE_SEQUENCE_NUMBER;
+    cluster.request_errors(RDKafkaApiKey::Produce, &[duplicate]);
+    assert_eq!(given(&send(&mut producer, 50)), [None; 50]);
+    // The next ones are the broker's again.
+    let next = given(&send(&mut producer, 50));
+    assert_eq!(next, (50..100).map(Some).collect::<Vec<_>>());
+}
+
+#[test]
+fn an_offset_beside_a_duplicate_is_not_believed() {
+    let duplicate = Code::DuplicateSequenceNumber as i16;
+    let brokers = Scripted::start(&[Says::Code(duplicate, 0)]);
+    let mut producer = producer(&brokers.bootstrap, Acks::All);
+    assert_eq!(given(&send(&mut producer, 50)), [None; 50]);
+}
+
+#[test]
+fn without_an_answer_no_message_has_an_offset() {
+    let cluster = MockCluster::new(1).expect("mock cluster");
+    cluster.create_topic(TOPIC, 1, 1).expect("topic");
+    let mut producer = producer(&cluster.bootstrap_servers(), Acks::Zero);
+    // The 1002nd of a set would be at 0.
+    assert_eq!(given(&send(&mut producer, 5000)), vec![None; 5000]);
+}
