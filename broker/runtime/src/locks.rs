@@ -2,7 +2,7 @@
 //!
 //! Each lock has a name, a place in one order, and a line on what it guards ([`REGISTRY`]); each
 //! counts how often it was taken, how often that had to wait, how long, and how long it was held
-//! at the longest. `docs/locks.md` is written from both (`cargo run -p broker --example locks`).
+//! at the longest. `cargo run -p broker --example locks` writes both into `docs/dev/testing.md`.
 //!
 //! In debug builds a lock that is taken out of order panics at once, whether or not anybody else
 //! was there to make it a deadlock, and a watchdog reports who waits for long and on whom

@@ -1,4 +1,4 @@
-//! `docs/locks.md`: every lock with its order, what it guards, and what was measured of it.
+//! The end of `docs/dev/testing.md`: every lock with its order, what it guards, and its figures.
 
 use std::fmt::Write;
 use std::time::Duration;
@@ -35,19 +35,18 @@ fn time(span: Duration) -> String {
     }
 }
 
-/// The page, with the figures of this process. `load` says what the process had to do.
+/// The section on locks, with the figures of this process. `load` says what the process had to do.
 #[must_use]
 pub fn page(load: &str) -> String {
     let mut out = format!(
-        "# Locks\n\n\
-         Written by `cargo run -p broker --example locks` from the code \
-         (`broker/runtime/src/locks/`) and from what it measured; do not edit.\n\n\
-         A thread takes locks in ascending order only; debug builds panic when one does not, and \
-         report whoever waits for ten seconds, with the holder. Appends take `wal-queue` once a \
-         batch. A fetch, a listing of offsets and a request for metadata take none: what they \
-         read is published (`broker/replica/src/publication.rs`, checked with loom), and a test \
-         counts (`broker/tests/replication/reading.rs`). The same figures are in `/metrics`, as \
-         `broker_lock_*`.\n\n\
+        "## Locks\n\n\
+         This section is written by `cargo run -p broker --example locks`.\n\n\
+         A thread takes locks in ascending order only. Debug builds panic otherwise, and \
+         report any wait of ten seconds along with the holder. An append takes `wal-queue` \
+         once a batch. Fetch, ListOffsets and Metadata take no lock, because they read \
+         published views; `broker/tests/replication/reading.rs` checks that. `/metrics` has \
+         the same figures as `broker_lock_*`, with times in both `_seconds` and \
+         `_microseconds`.\n\n\
          Measured: {load}\n\n\
          | order | lock | where | what it guards | taken | had to wait | longest wait | \
          longest hold |\n\
