@@ -1,31 +1,25 @@
-//! Documentation that points at a file of the repository points at one that everybody has.
+//! The manual is true to the repository: here its links and paths, in the modules below its
+//! commands and examples.
+
+mod cargo;
+mod commands;
+mod examples;
+mod page;
+mod shell;
 
 use std::path::{Component, Path, PathBuf};
 
-use super::source;
-
-/// Where the links of a Markdown text lead, with their lines: targets inside the repository,
-/// as they are written, without the part after `#` and without titles.
-fn targets(text: &str) -> Vec<(usize, &str)> {
-    let links = text.lines().enumerate().flat_map(|(at, line)| {
-        line.split("](")
-            .skip(1)
-            .filter_map(move |rest| Some((at + 1, rest.split_once(')')?.0)))
-    });
-    let inside = links.filter(|(_, target)| !target.contains("://"));
-    inside
-        .map(|(at, target)| (at, target.split(['#', ' ']).next().unwrap_or_default()))
-        .filter(|(_, target)| !target.is_empty())
-        .collect()
-}
+use page::{PAGES, Page, enforce, is_tracked};
 
 /// The path that a link of a file means, from the repository's root.
 fn resolve(from: &str, target: &str) -> PathBuf {
     let mut path = PathBuf::from(from);
-    path.pop();
+    if !target.is_empty() {
+        path.pop();
+    }
     for part in Path::new(target).components() {
         match part {
-            Component::ParentDir => _ = path.pop(),
+            Component::ParentDir if path.pop() => {}
             Component::CurDir => {}
             part => path.push(part),
         }
@@ -33,31 +27,75 @@ fn resolve(from: &str, target: &str) -> PathBuf {
     path
 }
 
-#[test]
-fn links_of_the_documentation_lead_somewhere() {
-    let files = source::files();
-    let held = |path: &Path| files.iter().any(|file| Path::new(file).starts_with(path));
-    let pages: Vec<&String> = files.iter().filter(|file| file.ends_with(".md")).collect();
-    assert!(pages.len() > 10, "only {} pages found", pages.len());
+fn dead_links(page: &Page) -> Vec<String> {
     let mut breaches = Vec::new();
-    for page in pages {
-        let text = std::fs::read_to_string(source::root().join(page)).expect("the page is there");
-        for (line, target) in targets(&text) {
-            if !held(&resolve(page, target)) {
-                breaches.push(format!(
-                    "  {page}:{line}: {target} is not in the repository"
-                ));
-            }
+    for (line, link) in page.links.iter().filter(|(_, link)| !link.contains("://")) {
+        let (target, anchor) = link.split_once('#').unwrap_or((link, ""));
+        let path = resolve(&page.path, target);
+        let has_anchor = |other: &Page| {
+            Path::new(&other.path) == path && other.anchors.iter().any(|known| known == anchor)
+        };
+        if !is_tracked(&path) {
+            breaches.push(page.breach(*line, &format!("{target} is not in the repository")));
+        } else if !anchor.is_empty() && !PAGES.iter().any(has_anchor) {
+            breaches.push(page.breach(*line, &format!("{link} is no heading")));
         }
     }
-    assert!(breaches.is_empty(), "dead links\n{}", breaches.join("\n"));
+    breaches
+}
+
+/// A word of code is taken for a path if it begins with one of the repository's folders.
+fn dead_paths(page: &Page) -> Vec<String> {
+    let is_dead = |word: &&String| {
+        let top = word.split_once('/').map_or("", |(top, _)| top);
+        // Runs write into `results`.
+        let ours = !["", "results"].contains(&top) && is_tracked(top);
+        ours && !word.contains(['*', '<', '{']) && !is_tracked(word)
+    };
+    let mut breaches = Vec::new();
+    for command in shell::commands(page) {
+        for word in command.words.iter().filter(is_dead) {
+            breaches.push(page.breach(command.line, &format!("{word} is not in the repository")));
+        }
+    }
+    breaches
 }
 
 #[test]
-fn links_are_found_and_resolved() {
-    let text =
-        "see [a](../b/c.md#d \"a title\"), [web](https://x.org) and\n[here](#top) ![p](p.png)";
-    assert_eq!(targets(text), [(1, "../b/c.md"), (2, "p.png")]);
-    assert_eq!(resolve("docs/x.md", "../b/c.md"), Path::new("b/c.md"));
-    assert_eq!(resolve("docs/x.md", "p.png"), Path::new("docs/p.png"));
+fn links_lead_to_files_and_headings() {
+    enforce(dead_links);
+}
+
+#[test]
+fn paths_and_scripts_exist() {
+    enforce(dead_paths);
+}
+
+#[test]
+fn the_readme_lists_every_page() {
+    let readme = PAGES.iter().find(|page| page.path == "README.md").unwrap();
+    for Page { path, .. } in PAGES.iter().filter(|page| page.path.starts_with("docs/")) {
+        let listed = readme.links.iter().any(|(_, link)| link == path);
+        assert!(listed, "add {path} to the table in README.md");
+    }
+}
+
+#[test]
+fn planted_dead_links_and_paths_are_found() {
+    let found = |text| {
+        let page = Page::new("docs/runs.md", text);
+        dead_links(&page).len() + dead_paths(&page).len()
+    };
+    let alive = "[a](../README.md#limits) [b](#what-valid-does-not-say) `broker/src/`";
+    assert_eq!(found(alive), 0);
+    for dead in [
+        "![a](gone.png)",
+        "[a](../README.md#gone)",
+        "[a](../../README.md)",
+        "[a](#limits)",
+        "`broker/src/gone.rs`",
+        "```sh\npackaging/gone\n```",
+    ] {
+        assert_eq!(found(dead), 1, "{dead}");
+    }
 }

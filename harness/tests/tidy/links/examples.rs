@@ -1,0 +1,120 @@
+//! Example files are read by the code that users give them to, and blocks marked `sh run` are run.
+
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Result, bail, ensure};
+use checker::cli::{Cli, Command as Checker};
+use checker::explain;
+use clap::Parser as _;
+use harness::runtime::driver::file::DriverFile;
+use serde_json::Value;
+
+use super::page::{Block, Page, enforce, is_tracked};
+use super::shell;
+use crate::source;
+
+/// The blocks of a page share one folder, in their order.
+fn broken_examples(page: &Page) -> Vec<String> {
+    let dir = tempfile::tempdir().expect("a scratch folder");
+    let broken = |block: &Block| {
+        let error = try_out(block, dir.path()).err()?;
+        Some(page.breach(block.line, &format!("{error:#}")))
+    };
+    page.blocks.iter().filter_map(broken).collect()
+}
+
+fn try_out(block: &Block, dir: &Path) -> Result<()> {
+    let Block { label, text, .. } = block;
+    if label == "run" {
+        return shell::of_block(block)
+            .iter()
+            .try_for_each(|one| run(one, dir));
+    }
+    let file = dir.join(if label.is_empty() { "example" } else { label });
+    std::fs::write(&file, text)?;
+    match block.language.as_str() {
+        "toml" if label == "driver.toml" => _ = DriverFile::read(&file)?,
+        "toml" => _ = text.parse::<toml::Table>()?,
+        "json" if text.contains("\"invoke\"") => _ = checker::history::read::read_path(&file)?,
+        "json" => _ = serde_json::from_str::<Value>(text)?,
+        _ => {}
+    }
+    Ok(())
+}
+
+fn run(command: &shell::Command, dir: &Path) -> Result<()> {
+    let (words, expected) = (&command.words, command.exit);
+    let (exit, said) = match words[0].as_str() {
+        "harness" => {
+            // Without the environment, the settings of whoever runs the tests do not count.
+            let output = Command::new(env!("CARGO_BIN_EXE_harness"))
+                .args(&words[1..])
+                .env_clear()
+                .current_dir(dir)
+                .output()?;
+            (output.status.code(), String::from_utf8(output.stderr)?)
+        }
+        "checker" => (Some(run_checker(words, dir)?), String::new()),
+        other => bail!("this test cannot run {other}"),
+    };
+    let line = words.join(" ");
+    ensure!(
+        exit == Some(expected),
+        "{line}: exit {exit:?}, not {expected}\n{said}"
+    );
+    Ok(())
+}
+
+/// Through the library: cargo builds no other package's program for a test.
+fn run_checker(words: &[String], dir: &Path) -> Result<i32> {
+    let place = |path: &Path| match is_tracked(path) {
+        true => source::root().join(path),
+        false => dir.join(path),
+    };
+    match Cli::try_parse_from(words)?.command {
+        Checker::Check(it) => {
+            let verdict = checker::check_path(&place(&it.path), &it.by.options())?;
+            return Ok(verdict.verdict.exit_code());
+        }
+        Checker::Explain(it) => {
+            explain::explain_path(&place(&it.path), &it.by.options(), &it.finding.parse()?)?;
+        }
+        Checker::Trace(it) => {
+            explain::trace_path(&place(&it.path), &it.by.options(), &it.key, &it.value)?;
+        }
+        other => bail!("this test cannot run {other:?}"),
+    }
+    Ok(0)
+}
+
+#[test]
+fn examples_do_what_the_pages_say() {
+    enforce(broken_examples);
+}
+
+#[test]
+fn the_worked_example_of_an_anomaly_applies() {
+    let fits = |how: &[&str]| {
+        let mut git = Command::new("git");
+        git.args(["apply", "--check", "docs/dev/add-an-anomaly.patch"]);
+        let output = git.args(how).current_dir(source::root()).output();
+        output.expect("git runs").status.success()
+    };
+    // A reader may have applied it.
+    assert!(fits(&[]) || fits(&["--reverse"]), "make the patch anew");
+}
+
+#[test]
+fn planted_broken_examples_are_found() {
+    for block in [
+        "sh run\nharness list workloads # exit 1",
+        "sh run\nchecker check gone.jsonl",
+        "toml driver.toml\n[comands]",
+        "toml harness.toml\nmesages = 5\n```\n```sh run\nharness config",
+        "json\n{\"process\":0,\"type\":\"invoke\",\"f\":\"send\",\"value\":[[\"sent\"]]}",
+    ] {
+        let page = Page::new("a.md", &format!("```{block}\n```"));
+        assert_eq!(broken_examples(&page).len(), 1, "{block}");
+    }
+}
