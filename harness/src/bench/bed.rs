@@ -186,7 +186,7 @@ impl Bed {
             acks,
             idempotence: acks == crate::clients::Acks::All,
             delivery_timeout: DELIVERY_TIMEOUT,
-            tuning: self.clients.access.tuning.clone(),
+            tuning: self.site.entrance.access.for_librdkafka(),
             library: Library::Librdkafka,
             manners: Manners::default(),
             who: Who::default(),

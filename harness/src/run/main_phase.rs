@@ -102,7 +102,7 @@ impl Run<'_> {
                         acks: self.args.acks,
                         idempotence: self.args.idempotence(),
                         delivery_timeout: self.args.delivery_timeout,
-                        tuning: self.args.clients.access.tuning.clone(),
+                        tuning: self.site.entrance.access.for_librdkafka(),
                         library: Library::Librdkafka,
                         manners: Manners::default(),
                         who: Who::default(),

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::tuning::{self, Use};
 
 const FLAG: &str = "--client-config";
+const LOGIN_WITHIN_MS: &str = "15000";
 
 /// Where the clients' settings are. It holds no secret, and is stored for whoever heals.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -76,6 +77,22 @@ impl Source {
 }
 
 impl Access {
+    /// What librdkafka is told beyond the harness's usual settings.
+    #[must_use]
+    pub fn for_librdkafka(&self) -> Vec<(String, String)> {
+        // TLS and the login are within what a client takes for one request. Who gives up on a slow
+        // broker and begins anew makes it slower, until nobody gets in.
+        let limits = [
+            "socket.connection.setup.timeout.ms",
+            "api.version.request.timeout.ms",
+        ];
+        let limits = limits.into_iter().filter(|_| self.connector.is_some());
+        limits
+            .map(|name| (name.to_owned(), LOGIN_WITHIN_MS.to_owned()))
+            .chain(self.tuning.iter().cloned())
+            .collect()
+    }
+
     /// Says what was made of the settings, if there are any.
     pub fn tell(&self) {
         if let Some(connector) = &self.connector {

@@ -44,6 +44,16 @@ impl<R: AsyncRead + Unpin> Frames<R> {
             }
         }
     }
+
+    /// Returns when the other end has hung up; what it says until then is kept for [`Self::next`].
+    pub async fn hung_up(&mut self) {
+        while self.buffer.len() < ROOM {
+            if !matches!(self.from.read_buf(&mut self.buffer).await, Ok(1..)) {
+                return;
+            }
+        }
+        std::future::pending().await
+    }
 }
 
 /// Takes a whole frame off the front of a buffer, if there is one.
@@ -176,6 +186,14 @@ mod tests {
         let mut frames = Frames::of(&b"\x7f\xff\xff\xff"[..]);
         let error = frames.next().await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::InvalidData);
+    }
+
+    #[tokio::test]
+    async fn nothing_is_lost_by_waiting_for_the_end() {
+        let bytes = framed(b"one");
+        let mut frames = Frames::of(&bytes[..]);
+        frames.hung_up().await;
+        assert_eq!(frames.next().await.unwrap().unwrap(), &b"one"[..]);
     }
 
     proptest! {

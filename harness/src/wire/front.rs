@@ -16,6 +16,7 @@ use nemesis::{ClusterError, NodeId};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
 
+use super::frame::Frames;
 use super::odd::Odd;
 use super::pump::{Pump, Renaming, reset};
 use super::upstream::Upstream;
@@ -116,21 +117,30 @@ impl Between {
         (from, here): (SocketAddr, SocketAddr),
         behind: Endpoint,
     ) {
-        // Whoever gets through acts with the user's credentials.
-        if self.connector.is_some() && !owner::is_this_user(from, here).await {
-            tracing::debug!("{here}: turned away {from}, which is gone or of another user");
-            reset(client);
-            return;
-        }
         // An error means that the client is gone already, which shows.
         let _ = net::tune(&client);
-        let Some(broker) = Upstream::open(&behind, self.connector.as_deref()).await else {
-            reset(client);
+        let (from_client, to_client) = client.into_split();
+        let mut requests = Frames::of(from_client);
+        let broker = match &self.connector {
+            None => Upstream::open(&behind, None).await,
+            // Whoever gets through acts with the user's credentials.
+            Some(_) if !owner::is_this_user(from, here).await => {
+                tracing::debug!("{here}: turned away {from}, which is gone or of another user");
+                None
+            }
+            // Logins for clients that have given up would keep a busy broker from all others.
+            Some(connector) => tokio::select! {
+                broker = Upstream::open(&behind, Some(connector)) => broker,
+                () = requests.hung_up() => None,
+            },
+        };
+        let Some(broker) = broker else {
+            reset(to_client);
             return;
         };
         let addresses = self.addresses.as_ref().and_then(Weak::upgrade);
         let pump = Pump::new(&self.wire, addresses.as_deref(), self.odd.as_deref());
-        pump.run(client, broker).await;
+        pump.run(requests, to_client, broker).await;
     }
 }
 

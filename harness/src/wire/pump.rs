@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use broker::net::{OwnedReadHalf, OwnedWriteHalf, TcpStream};
+use broker::net::{OwnedReadHalf, OwnedWriteHalf};
 use bytes::{Buf as _, Bytes};
 use harness_security::Session;
 use kafka_protocol::messages::{ApiKey, ProduceResponse};
@@ -116,15 +116,18 @@ impl<'a> Pump<'a> {
     }
 
     /// Until it ends.
-    pub async fn run(&self, client: TcpStream, broker: Upstream) {
-        let (from_client, mut to_client) = client.into_split();
+    pub async fn run(
+        &self,
+        mut requests: Frames<OwnedReadHalf>,
+        mut to_client: OwnedWriteHalf,
+        broker: Upstream,
+    ) {
         let Upstream {
             mut answers,
             mut to_broker,
             session,
         } = broker;
         let (expect, mut expected) = mpsc::channel(EXPECTED_MAX);
-        let mut requests = Frames::of(from_client);
         let ending = {
             let up = self.up(&mut requests, &mut to_broker, session, expect);
             let down = self.down(&mut answers, &mut to_client, &mut expected);
@@ -142,7 +145,7 @@ impl<'a> Pump<'a> {
             return;
         }
         // Both halves go at once: then the client is told.
-        reset_half(to_client);
+        reset(to_client);
         drop(requests);
         if let Ending::Late(frame, tag, delay) = ending {
             let late = Late { frame, tag, delay };
@@ -527,11 +530,7 @@ async fn until(time: Option<Instant>) {
 }
 
 /// Ends a connection, which the other end is told by a reset.
-pub fn reset(stream: TcpStream) {
-    reset_half(stream.into_split().1);
-}
-
-fn reset_half(half: OwnedWriteHalf) {
+pub fn reset(half: OwnedWriteHalf) {
     match half {
         OwnedWriteHalf::Kernel(half) => {
             // An error means that it is closed already.

@@ -14,11 +14,8 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 
 use super::frame::Frames;
 
-/// For the connection; the client has lost its patience by then.
+/// For the connection, and each step of securing it; the client has lost its patience by then.
 const CONNECT_WITHIN: Duration = Duration::from_secs(60);
-/// For each step of securing it. Clients that come again and again to a broker that stands still
-/// must not use up the descriptors.
-const STEP_WITHIN: Duration = Duration::from_secs(10);
 
 /// What the broker says.
 pub type Answers = Frames<Box<dyn AsyncRead + Unpin + Send>>;
@@ -49,7 +46,11 @@ impl Upstream {
             return Some(Self::of(stream.into_split(), None));
         };
         let secured = connector
-            .secure(Box::new(stream), (&broker.host, broker.port), STEP_WITHIN)
+            .secure(
+                Box::new(stream),
+                (&broker.host, broker.port),
+                CONNECT_WITHIN,
+            )
             .await;
         let secured = secured
             .inspect_err(|why| tracing::debug!("{broker:?}: {why}"))

@@ -223,7 +223,8 @@ fn drive(user: &mut Watched, after_kill: &str) -> String {
     let harness = env!("CARGO_BIN_EXE_harness");
     user.write("driver.toml", &format!(
         "[commands]\nstart = 'API_TOKEN={{password}}; echo $API_TOKEN; cat /proc/$$/cmdline >>results/ps; \
-         {harness} {arguments} & echo $! >pid'\nkill = 'kill -9 $(cat pid); {after_kill}'\nlogs = 'cat users'\n\
+         {harness} {arguments} & echo $! >pid'\n\
+         kill = 'kill -9 $(cat pid); {after_kill}'\nlogs = 'cat users'\n\
          [[node]]\nid = 1\naddress = '{address}'\n"
     ));
     format!("{SHORT} --driver driver.toml --client-config-file client.properties")
