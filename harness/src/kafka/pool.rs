@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use harness_security::Connector;
 use tokio::sync::Mutex;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 use super::admin::delete_groups;
 use super::{
@@ -13,6 +15,9 @@ use super::{
     QuorumLeader, RequestError, create_topic, delete_topics, describe_cluster, find_coordinator,
     list_offsets, quorum, quorum_leader, touch_topic,
 };
+
+/// Each step of TLS and SASL has at least this long.
+const LOGIN_STEP: Duration = Duration::from_secs(4);
 
 /// The brokers of a cluster by id, each asked on its own connection.
 pub struct Brokers {
@@ -25,6 +30,8 @@ pub struct Brokers {
 struct Slot {
     address: String,
     conn: Mutex<Option<Conn>>,
+    /// At most one.
+    login: Mutex<JoinSet<Result<Conn, RequestError>>>,
 }
 
 impl Brokers {
@@ -34,6 +41,7 @@ impl Brokers {
         let slot = |address| Slot {
             address,
             conn: Mutex::new(None),
+            login: Mutex::default(),
         };
         let slots = addresses
             .into_iter()
@@ -127,7 +135,7 @@ impl Brokers {
     ) -> Result<ClusterView, RequestError> {
         let slot = self.slot(id)?;
         let mut guard = slot.conn.lock().await;
-        let conn = self.opened(&slot.address, &mut guard, within).await?;
+        let conn = self.opened(slot, &mut guard, within).await?;
         describe_cluster(conn, topic, within).await
     }
 
@@ -152,7 +160,7 @@ impl Brokers {
     ) -> Result<Option<QuorumLeader>, QuestionUnknown> {
         let asked = self.slots.values().map(|slot| async move {
             let mut guard = slot.conn.lock().await;
-            let conn = self.opened(&slot.address, &mut guard, within).await?;
+            let conn = self.opened(slot, &mut guard, within).await?;
             quorum_leader(conn, within).await
         });
         quorum::newest_leader(futures_util::future::join_all(asked).await)
@@ -163,7 +171,7 @@ impl Brokers {
     pub async fn coordinator(&self, whose: Coordinated<'_>, within: Duration) -> Option<i32> {
         let asked = self.slots.values().map(|slot| async move {
             let mut guard = slot.conn.lock().await;
-            let conn = self.opened(&slot.address, &mut guard, within).await.ok()?;
+            let conn = self.opened(slot, &mut guard, within).await.ok()?;
             find_coordinator(conn, whose, within).await.ok()?
         });
         let answers = futures_util::future::join_all(asked).await;
@@ -183,7 +191,7 @@ impl Brokers {
     ) -> Result<BTreeMap<i32, PartitionOffsets>, RequestError> {
         let slot = self.slot(id)?;
         let mut guard = slot.conn.lock().await;
-        let conn = self.opened(&slot.address, &mut guard, within).await?;
+        let conn = self.opened(slot, &mut guard, within).await?;
         list_offsets(conn, topic, partitions, within).await
     }
 
@@ -199,7 +207,7 @@ impl Brokers {
         let mut last = None;
         for slot in self.slots.values() {
             let mut guard = slot.conn.lock().await;
-            let result = match self.opened(&slot.address, &mut guard, within).await {
+            let result = match self.opened(slot, &mut guard, within).await {
                 Ok(conn) => create_topic(conn, topic, within).await,
                 Err(error) => Err(error),
             };
@@ -227,7 +235,7 @@ impl Brokers {
         let mut last = None;
         for slot in self.slots.values() {
             let mut guard = slot.conn.lock().await;
-            let result = match self.opened(&slot.address, &mut guard, within).await {
+            let result = match self.opened(slot, &mut guard, within).await {
                 Ok(conn) => delete_topics(conn, topics, within).await,
                 Err(error) => Err(error),
             };
@@ -254,7 +262,7 @@ impl Brokers {
                 break;
             }
             let mut guard = slot.conn.lock().await;
-            let result = match self.opened(&slot.address, &mut guard, within).await {
+            let result = match self.opened(slot, &mut guard, within).await {
                 Ok(conn) => delete_groups(conn, &mut left, within).await,
                 Err(error) => Err(error),
             };
@@ -272,7 +280,7 @@ impl Brokers {
     pub async fn touch_topic(&self, topic: &str, within: Duration) {
         for slot in self.slots.values() {
             let mut guard = slot.conn.lock().await;
-            if let Ok(conn) = self.opened(&slot.address, &mut guard, within).await
+            if let Ok(conn) = self.opened(slot, &mut guard, within).await
                 && touch_topic(conn, topic, within).await.is_ok()
             {
                 return;
@@ -293,15 +301,52 @@ impl Brokers {
 
     async fn opened<'a>(
         &self,
-        address: &str,
-        slot: &'a mut Option<Conn>,
+        slot: &Slot,
+        conn: &'a mut Option<Conn>,
         within: Duration,
     ) -> Result<&'a mut Conn, RequestError> {
-        if !slot.as_ref().is_some_and(Conn::usable) {
-            *slot = None;
-            *slot = Some(self.open(address, within).await?);
+        if !conn.as_ref().is_some_and(Conn::usable) {
+            *conn = None;
+            *conn = Some(match &self.connector {
+                Some(connector) => slot.logged_in(connector, within).await?,
+                None => Conn::open(&slot.address, within).await?,
+            });
         }
-        Ok(slot.as_mut().expect("it was just opened"))
+        Ok(conn.as_mut().expect("it was just opened"))
+    }
+}
+
+impl Slot {
+    /// A login that takes longer than `within` goes on for whoever asks next. To begin anew each
+    /// time would never end with a slow broker, and make it slower.
+    async fn logged_in(
+        &self,
+        connector: &Arc<Connector>,
+        within: Duration,
+    ) -> Result<Conn, RequestError> {
+        let mut login = self.login.lock().await;
+        // A failure that nobody waited for is no news of the broker as it is now.
+        if let Some(Ok(Ok(conn))) = login.try_join_next()
+            && conn.usable()
+        {
+            return Ok(conn);
+        }
+        if login.is_empty() {
+            let (address, connector) = (self.address.clone(), connector.clone());
+            login.spawn(async move {
+                Conn::secured(&address, Some(&connector), within.max(LOGIN_STEP)).await
+            });
+        }
+        match timeout(within, login.join_next()).await {
+            Ok(ended) => ended
+                .and_then(Result::ok)
+                .expect("a login was begun, and does not panic"),
+            Err(_) => Err(RequestError::Timeout {
+                address: self.address.clone(),
+                what: "the login",
+                within,
+            }),
+        }
     }
 }
 

@@ -152,7 +152,8 @@ fn the_main_job_leaves_no_secret_with_either_broker() {
     }
     for (target, settings) in [
         (
-            "kafka",
+            // Three cold JVMs with TLS are slow on a busy machine.
+            "kafka --size 100..300 --delivery-timeout 180 --recovery-limit 120",
             "broker-config = ['delegation.token.secret.key={password}']",
         ),
         ("broker", ""),
