@@ -121,18 +121,20 @@ impl Between {
         let _ = net::tune(&client);
         let (from_client, to_client) = client.into_split();
         let mut requests = Frames::of(from_client);
-        let broker = match &self.connector {
-            None => Upstream::open(&behind, None).await,
+        let connector = self.connector.as_deref();
+        let opening = async {
             // Whoever gets through acts with the user's credentials.
-            Some(_) if !owner::is_this_user(from, here).await => {
+            if connector.is_some() && !owner::is_this_user(from, here).await {
                 tracing::debug!("{here}: turned away {from}, which is gone or of another user");
-                None
+                return None;
             }
+            Upstream::open(&behind, connector).await
+        };
+        let broker = tokio::select! {
+            biased;
             // Logins for clients that have given up would keep a busy broker from all others.
-            Some(connector) => tokio::select! {
-                broker = Upstream::open(&behind, Some(connector)) => broker,
-                () = requests.hung_up() => None,
-            },
+            () = requests.hung_up(), if connector.is_some() => None,
+            broker = opening => broker,
         };
         let Some(broker) = broker else {
             reset(to_client);
