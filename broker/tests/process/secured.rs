@@ -38,6 +38,8 @@ fn kcat(broker: &Running, dir: &Path, arguments: &str) -> Result<String, String>
     let output = Command::new("timeout")
         .args(["60", "kcat", "-m", "30", "-b", &broker.client.to_string()])
         .args(arguments.split_whitespace())
+        // Cargo points it at the harness's librdkafka, which has no TLS.
+        .env_remove("LD_LIBRARY_PATH")
         .current_dir(dir)
         .output()
         .unwrap();

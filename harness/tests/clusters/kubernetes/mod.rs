@@ -137,10 +137,14 @@ fn pods_are_cut_off_paused_killed_and_restarted() {
             faults.map(|(kind, ..)| kind)
         );
         assert_eq!(pods.policies(), 0);
-        // By SIGKILL, in good order, and all three by SIGKILL between the complete passes.
+        // By SIGKILL, by SIGTERM, and all three by SIGKILL between the complete passes. SIGTERM may
+        // reach a broker that has only just been restarted and has no handler yet: 143, not 0.
         let exits = fs::read_to_string(pods.dir.join("exits")).expect("pods were replaced");
-        let well: Vec<bool> = exits.lines().map(|code| code == "0").collect();
-        assert_eq!(well, [false, true, false, false, false], "{exits}");
+        let codes: Vec<_> = exits.lines().collect();
+        assert!(
+            matches!(codes[..], ["137", "0" | "143", "137", "137", "137"]),
+            "{exits}"
+        );
     });
 }
 
