@@ -46,6 +46,7 @@ pub mod sampler;
 pub mod schedule_file;
 pub mod secure;
 pub mod seed;
+mod sockets;
 pub mod stored;
 pub mod value;
 pub mod wire;

@@ -254,7 +254,8 @@ fn clients_that_are_locked_out_midway_accuse_nobody() {
 fn faults_of_the_wire_act_on_a_cluster_that_is_secured_by_a_flag() {
     let mut user = Watched::new();
     let said = user.run(
-        "--secure --nemesis drop-response --seed 1 --time 10 --messages 2000 --batch 100",
+        "--secure --runtime local --nemesis drop-response --seed 1 \
+         --time 10 --messages 2000 --batch 100",
         0,
     );
     assert_says(&said, "clients: TLS, SASL SCRAM-SHA-512");

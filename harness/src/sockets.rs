@@ -1,0 +1,162 @@
+//! What the kernel knows of the calling end of a connection over the loopback.
+
+use std::fs::File;
+use std::io::{self, BufRead as _, BufReader, Read as _};
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, TcpListener};
+use std::sync::LazyLock;
+
+use socket2::{Socket, Type};
+use tokio::sync::Mutex;
+
+/// Connections over IPv4, and those of programs that speak IPv4 through IPv6 sockets.
+const TABLES: [&str; 2] = ["/proc/self/net/tcp", "/proc/self/net/tcp6"];
+/// A table changes while it is read, and then a line may be left out.
+const TRIES: usize = 3;
+const ESTABLISHED: u8 = 1;
+
+/// Whether the kernel can be asked about one socket; some are built without that.
+static KERNEL_ANSWERS: LazyLock<bool> = LazyLock::new(|| {
+    TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).is_ok_and(|listener| {
+        let nobody = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0);
+        matches!(listener.local_addr(), Ok(SocketAddr::V4(at)) if asked(at, nobody).is_some())
+    })
+});
+/// The table is read by one at a time: it grows with every client that gives up and comes again.
+static READING: Mutex<()> = Mutex::const_new(());
+
+/// One socket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Known {
+    state: u8,
+    user: u32,
+    /// 0 once no process has it open.
+    pub inode: u32,
+}
+
+impl Known {
+    /// Whose it is, while it is open: a socket that was closed is listed as root's.
+    pub fn user(self) -> Option<u32> {
+        (self.state == ESTABLISHED).then_some(self.user)
+    }
+}
+
+/// Whether this system tells.
+pub fn can_be_told() -> io::Result<()> {
+    let table = TABLES[0];
+    let opened = File::open(table).map(drop);
+    opened.map_err(|error| io::Error::new(error.kind(), format!("{table}: {error}")))
+}
+
+/// The socket at `from` that is connected to `here`.
+pub async fn calling(from: SocketAddr, here: SocketAddr) -> Option<Known> {
+    let (SocketAddr::V4(from), SocketAddr::V4(here)) = (from, here) else {
+        return None;
+    };
+    if *KERNEL_ANSWERS {
+        return asked(from, here);
+    }
+    let turn = READING.lock().await;
+    let reading = tokio::task::spawn_blocking(move || {
+        let _turn = turn;
+        listed(from, here)
+    });
+    reading.await.ok().flatten()
+}
+
+/// One socket, by sock_diag(7). The kernel has answered when the write returns.
+fn asked(local: SocketAddrV4, remote: SocketAddrV4) -> Option<Known> {
+    const BY_FAMILY: [u8; 2] = 20_u16.to_ne_bytes();
+    // An `nlmsghdr`, then an `inet_diag_req_v2` for any state and without a cookie.
+    let mut request = [0; 72];
+    request[..4].copy_from_slice(&72_u32.to_ne_bytes());
+    request[4..6].copy_from_slice(&BY_FAMILY);
+    request[6..8].copy_from_slice(&(libc::NLM_F_REQUEST as u16).to_ne_bytes());
+    request[16..18].copy_from_slice(&[libc::AF_INET as u8, libc::IPPROTO_TCP as u8]);
+    request[20..24].fill(0xFF);
+    request[24..26].copy_from_slice(&local.port().to_be_bytes());
+    request[26..28].copy_from_slice(&remote.port().to_be_bytes());
+    request[28..32].copy_from_slice(&local.ip().octets());
+    request[44..48].copy_from_slice(&remote.ip().octets());
+    request[64..].fill(0xFF);
+    let mut kernel = Socket::new(
+        libc::AF_NETLINK.into(),
+        Type::DGRAM,
+        Some(libc::NETLINK_SOCK_DIAG.into()),
+    )
+    .ok()?;
+    kernel.set_nonblocking(true).ok()?;
+    kernel.send(&request).ok()?;
+    // An `nlmsghdr`, then an `inet_diag_msg`, which ends with user and inode.
+    let mut answer = [0; 88];
+    kernel.read_exact(&mut answer).ok()?;
+    (answer[4..6] == BY_FAMILY).then_some(Known {
+        state: answer[17],
+        user: u32::from_ne_bytes(*answer[80..].first_chunk()?),
+        inode: u32::from_ne_bytes(*answer[84..].first_chunk()?),
+    })
+}
+
+/// One socket, out of the tables of all.
+fn listed(local: SocketAddrV4, remote: SocketAddrV4) -> Option<Known> {
+    let [local, remote] = [local, remote].map(|at| {
+        let ip = u32::from_ne_bytes(at.ip().octets());
+        format!("{ip:08X}:{:04X}", at.port())
+    });
+    let tables = (0..TRIES).flat_map(|_| TABLES).flat_map(File::open);
+    let mut lines = tables.flat_map(|table| BufReader::new(table).lines().map_while(Result::ok));
+    lines.find_map(|line| in_line(&line, &local, &remote))
+}
+
+/// `sl local remote state queues timer retransmits uid timeout inode ...`
+fn in_line(line: &str, local: &str, remote: &str) -> Option<Known> {
+    // The end of a true IPv6 address may look like any of IPv4.
+    let mapped = format!("{:024X}", u32::from_ne_bytes([0, 0, 0xFF, 0xFF]));
+    let is = |field: &str, end| field.strip_prefix(&mapped).unwrap_or(field) == end;
+    let mut fields = line.split_ascii_whitespace().skip(1);
+    if !is(fields.next()?, local) || !is(fields.next()?, remote) {
+        return None;
+    }
+    Some(Known {
+        state: u8::from_str_radix(fields.next()?, 16).ok()?,
+        user: fields.nth(3)?.parse().ok()?,
+        inode: fields.nth(1)?.parse().ok()?,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpStream;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_kernel_and_its_table_tell_the_same() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let [from, here] = [stream.local_addr(), stream.peer_addr()]
+            .map(|at| SocketAddrV4::new(Ipv4Addr::LOCALHOST, at.unwrap().port()));
+        let known = calling(from.into(), here.into()).await.unwrap();
+        let file = nix::sys::stat::fstat(&stream).unwrap();
+        assert_eq!(
+            (known.user(), u64::from(known.inode)),
+            (Some(file.st_uid), file.st_ino)
+        );
+        assert_eq!(listed(from, here), Some(known));
+    }
+
+    #[test]
+    fn an_entry_is_read_from_either_table() {
+        let four = "   1: 0100007F:A3F2 0100417F:2384 01 00000000:00000000 02:00000D50 00000000 \
+                    1000        0 4711 2 0000000000000000 20 4 30 10 -1";
+        let six = "   1: 0000000000000000FFFF00000100007F:A3F2 \
+                   0000000000000000FFFF00000100417F:2384 01 00000000:00000000 00:00000000 \
+                   00000000  1000        0 4712 1 0000000000000000 20 0 0 10 -1";
+        let (local, remote) = ("0100007F:A3F2", "0100417F:2384");
+        let read = |line| in_line(line, local, remote).map(|known| (known.user(), known.inode));
+        assert_eq!(read(four), Some((Some(1000), 4711)));
+        assert_eq!(read(six), Some((Some(1000), 4712)));
+        assert_eq!(in_line(&six.replace("FFFF", "ABCD"), local, remote), None);
+        assert_eq!(in_line(four, remote, local), None);
+        assert_eq!(read(""), None);
+    }
+}
