@@ -166,23 +166,14 @@ impl Run<'_> {
             }
         }
         self.enter("main")?;
-        let start = Instant::now();
         let places = self.places();
         let clients = clients.apart(places);
         let (sending, reading) = (clients.group(), clients.group());
-        let producing = self.start_producers(&sending, start)?;
+        let producing = self.start_producers(&sending, Instant::now())?;
         let consuming = self.start_consumers(&reading)?;
         self.until_all_produce(&clients).await;
-        // A fault that hits a cluster in which nothing was acknowledged proves nothing: where that
-        // took longer than the quiet before the first fault, the whole schedule is put off.
-        let quiet = self
-            .schedule
-            .faults
-            .iter()
-            .map(|fault| fault.at_ms)
-            .min()
-            .unwrap_or(0);
-        let start = start + start.elapsed().saturating_sub(Duration::from_millis(quiet));
+        // Only now the clock starts: a fault proves nothing where nothing was acknowledged.
+        let start = Instant::now();
         let changing = change_topics(self.args, self.site, &sending);
         let nemesis = self.begin_faults(&clients, start);
         self.wait_for_main(&clients, &nemesis, start).await;

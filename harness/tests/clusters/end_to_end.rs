@@ -3,11 +3,12 @@
 //! Where a runtime does not work its tests say so and pass; with REQUIRE_DOCKER=1 those of Docker
 //! fail instead.
 
+use std::collections::BTreeSet;
 use std::process::{Child, Command, Stdio};
 
 use serde_json::Value as Json;
 
-use crate::support::{LIGHT, assert_exit, harness, run, stored, until};
+use crate::support::{LIGHT, assert_exit, harness, run, schedule, stored, until};
 
 /// Whether the doctor finds that a runtime works here; says so where it does not.
 fn works(runtime: &str) -> bool {
@@ -89,6 +90,36 @@ fn a_watermark_that_lags_is_caught_without_any_fault_on_every_runtime() {
             "{runtime}: {anomalies}"
         );
     }
+}
+
+#[test]
+fn the_clock_of_faults_starts_when_every_producer_has_had_an_acknowledgement() {
+    let out = tempfile::tempdir().expect("temp dir");
+    let faults = schedule(out.path(), &[("pause", "leader", 500)]);
+    let flags = format!(
+        "--schedule {} --seed 4 --members 0 {LIGHT}",
+        faults.display()
+    );
+    assert_exit(&run(&flags, out.path()), 0, "Valid");
+    let history = std::fs::read_to_string(out.path().join("latest/history.jsonl")).expect("stored");
+    let events: Vec<Json> = history
+        .lines()
+        .map(|line| serde_json::from_str(line).expect("JSON"))
+        .collect();
+    let nanos = |event: &Json| event["time"].as_u64().expect("a time");
+    let fault = events
+        .iter()
+        .find(|event| event["f"] == "pause")
+        .expect("a fault");
+    // It is scheduled a second after the start.
+    let start = nanos(fault) - 1_000_000_000;
+    let acknowledged: BTreeSet<_> = events
+        .iter()
+        .filter(|event| event["f"] == "send" && event["type"] == "ok" && nanos(event) <= start)
+        .map(|event| event["process"].as_u64())
+        .collect();
+    // Two producers and three trickles.
+    assert!(acknowledged.len() >= 5, "only {acknowledged:?}");
 }
 
 /// The process of a broker that a harness has started.
