@@ -314,9 +314,12 @@ impl<'a> Scan<'a> {
         if !within {
             let left = self.len.saturating_sub(position);
             let size = left.min(want.max(READ_CHUNK) as u64);
-            self.buffer
-                .resize(usize::try_from(size).expect("bounded by a frame"), 0);
-            let read = self.file.read_at(position, &mut self.buffer);
+            let size = usize::try_from(size).expect("bounded by a frame");
+            if self.buffer.len() < size {
+                // Without optimisation `resize` fills byte by byte, slower than the disk reads.
+                self.buffer = vec![0; size];
+            }
+            let read = self.file.read_at(position, &mut self.buffer[..size]);
             let read = read.map_err(|error| OpenError::io(self.path, error))?;
             self.buffer.truncate(read);
             self.buffer_at = position;

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -28,70 +28,61 @@ const STOP_WITHIN: Duration = Duration::from_secs(10);
 /// The topics of a run by their identity on disk.
 pub type Topics = BTreeMap<Uuid, String>;
 
-/// The data of every broker, which need their cluster no more.
-pub struct Copies {
-    /// Where each is, and whether it came there.
-    taken: Vec<(NodeId, PathBuf, anyhow::Result<()>)>,
-    broken: Vec<String>,
-}
-
-impl Copies {
-    /// Stops every broker, and copies its data into `scratch`.
-    pub async fn take(runtime: &dyn Runtime, scratch: &Path) -> Self {
-        let nodes = runtime.nodes();
-        let stops = join_all(nodes.iter().map(|node| runtime.stop(*node, STOP_WITHIN))).await;
-        let broken = stops
-            .into_iter()
-            .filter_map(Result::err)
-            .map(|error| format!("a broker could not be stopped: {error}"));
-        let taking = nodes.into_iter().map(|node| async move {
-            let dir = scratch.join(format!(".data-{}", node.0));
-            let copied = runtime.copy_data(node, &dir).await;
-            (node, dir, copied.context("its data cannot be copied"))
-        });
-        Self {
-            broken: broken.collect(),
-            taken: join_all(taking).await,
+/// Stops every broker, and records an `audit` operation for each. Data that cannot be read in place
+/// are copied into `scratch` meanwhile. Returns what could not be read.
+pub async fn audit(
+    runtime: &dyn Runtime,
+    scratch: &Path,
+    topics: &Topics,
+    run: u64,
+    recorder: &Recorder,
+) -> Vec<String> {
+    let nodes = runtime.nodes();
+    let stops = join_all(nodes.iter().map(|node| runtime.stop(*node, STOP_WITHIN))).await;
+    let mut broken: Vec<String> = stops
+        .into_iter()
+        .filter_map(Result::err)
+        .map(|error| format!("a broker could not be stopped: {error}"))
+        .collect();
+    // They are read at once, and told one by one.
+    let reading = nodes
+        .iter()
+        .map(|node| read(runtime, *node, scratch, topics.clone(), run));
+    for (node, read) in nodes.iter().zip(join_all(reading).await) {
+        if let Err(error) = record(recorder, read) {
+            broken.push(format!(
+                "the log of broker {node} could not be audited: {error:#}"
+            ));
         }
     }
-
-    /// Records an `audit` operation for each, and removes it. Returns what could not be read.
-    pub async fn audit(mut self, topics: &Topics, run: u64, recorder: &Recorder) -> Vec<String> {
-        // They are read at once, and told one by one.
-        let reading = self.taken.into_iter().map(|(node, dir, copied)| {
-            let job = Job {
-                broker: node.0,
-                dir,
-                topics: topics.clone(),
-                run,
-            };
-            on_thread("audit", move || (node, read_one(&job, copied)))
-        });
-        for (node, read) in join_all(reading).await {
-            if let Err(error) = record(recorder, read) {
-                self.broken.push(format!(
-                    "the log of broker {node} could not be audited: {error:#}"
-                ));
-            }
-        }
-        self.broken
-    }
+    broken
 }
 
-struct Job {
-    broker: u32,
-    dir: PathBuf,
+/// The value of one `audit` operation: each key with the records of this replica.
+async fn read(
+    runtime: &dyn Runtime,
+    node: NodeId,
+    scratch: &Path,
     topics: Topics,
     run: u64,
-}
-
-/// The value of the `audit` operation of one broker, from a copy of its data, which is gone then.
-fn read_one(job: &Job, copied: anyhow::Result<()>) -> anyhow::Result<String> {
-    let read = copied.and_then(|()| read(job));
-    if job.dir.exists() {
-        std::fs::remove_dir_all(&job.dir).context("the copy of its data cannot be removed")?;
+) -> anyhow::Result<String> {
+    let scan = move |dir: &Path| encode(node.0, &topics, run, |found| Ok(scan_log(dir, found)?));
+    if let Some(dir) = runtime.data_in_place(node).await {
+        return on_thread("audit", move || scan(&dir)).await;
     }
-    read
+    let copy = scratch.join(format!(".data-{}", node.0));
+    let copied = runtime
+        .copy_data(node, &copy)
+        .await
+        .context("its data cannot be copied");
+    on_thread("audit", move || {
+        let read = copied.and_then(|()| scan(&copy));
+        if copy.exists() {
+            std::fs::remove_dir_all(&copy).context("the copy of its data cannot be removed")?;
+        }
+        read
+    })
+    .await
 }
 
 fn record(recorder: &Recorder, read: anyhow::Result<String>) -> anyhow::Result<()> {
@@ -107,14 +98,6 @@ fn record(recorder: &Recorder, read: anyhow::Result<String>) -> anyhow::Result<(
     };
     recorder.record(done);
     failed
-}
-
-/// The value of one `audit` operation: each key with the records of this replica.
-fn read(job: &Job) -> anyhow::Result<String> {
-    let topics = &job.topics;
-    encode(job.broker, topics, job.run, |found| {
-        Ok(scan_log(&job.dir, found)?)
-    })
 }
 
 /// The value of one `audit` operation, of whatever `scan` tells.

@@ -14,7 +14,6 @@ use nemesis::journal::Owner;
 use nemesis::{Journal, Schedule};
 use serde_json::{Value as Json, json};
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::config::{config, record_config};
@@ -70,8 +69,6 @@ pub(super) struct Run<'a> {
     pub(super) changed: Changed,
     /// What a cluster without faults did not tell in time, in words.
     pub(super) unanswered: Vec<String>,
-    /// Removes the cluster, from the moment that nothing more is wanted of it.
-    clearing: Option<JoinHandle<()>>,
     /// For `run.json`.
     pub(super) notes: serde_json::Map<String, Json>,
 }
@@ -339,7 +336,6 @@ async fn with_site(around: Surroundings<'_>, place: &Place) -> anyhow::Result<Ou
         ended: Vec::new(),
         changed: Changed::new(),
         unanswered: Vec::new(),
-        clearing: None,
         notes: serde_json::Map::new(),
     };
     if let Err(error) = run.phases(began).await {
@@ -352,11 +348,10 @@ async fn with_site(around: Surroundings<'_>, place: &Place) -> anyhow::Result<Ou
         notes,
         journal,
         unanswered,
-        clearing,
         ..
     } = run;
     Ok(Outcome {
-        leaving: Some(Box::pin(leave(site, args.keep, journal, clearing))),
+        leaving: Some(Box::pin(leave(site, args.keep, journal))),
         unanswered,
         beside: verdict::Beside { broken, ended },
         notes,
@@ -365,18 +360,8 @@ async fn with_site(around: Surroundings<'_>, place: &Place) -> anyhow::Result<Ou
 
 /// Leaves the cluster to the user, or takes it down, and the journal with it. Returns what went
 /// wrong.
-async fn leave(
-    site: Site,
-    keep: bool,
-    journal: Option<Arc<Journal>>,
-    clearing: Option<JoinHandle<()>>,
-) -> Vec<String> {
+async fn leave(site: Site, keep: bool, journal: Option<Arc<Journal>>) -> Vec<String> {
     let mut broken = Vec::new();
-    if let Some(clearing) = clearing
-        && let Err(error) = clearing.await
-    {
-        broken.push(format!("taking the cluster down: {error}"));
-    }
     if keep {
         broken.extend(closed(journal));
         match site.keep().await {
@@ -544,12 +529,14 @@ impl Run<'_> {
             topics.extend(id.map(|id| (id, clients.topic.to_string())));
         }
         let scratch = self.folder.path();
-        let copies = audit::Copies::take(runtime.as_ref(), scratch).await;
-        if !self.args.keep {
-            // What is left after this is tried again at the end, and told then.
-            self.clearing = Some(tokio::spawn(async move { drop(runtime.down().await) }));
-        }
-        let failures = copies.audit(&topics, self.identity, &self.recorder).await;
+        let failures = audit::audit(
+            runtime.as_ref(),
+            scratch,
+            &topics,
+            self.identity,
+            &self.recorder,
+        )
+        .await;
         for failure in &failures {
             say!("{failure}");
         }

@@ -220,6 +220,12 @@ pub trait Runtime: Cluster {
     /// before the broker is started again, and not to be written to.
     async fn copy_data(&self, node: NodeId, to: &Path) -> Result<(), ClusterError>;
 
+    /// The data directory of a stopped broker, where it is better read in place than copied. It is
+    /// there until [`Runtime::down`], and is not to be written to.
+    async fn data_in_place(&self, _node: NodeId) -> Option<PathBuf> {
+        None
+    }
+
     /// Whether brokers can be killed and started again.
     fn restarts(&self) -> bool {
         true

@@ -69,6 +69,12 @@ impl Runtime for Containers {
         std::fs::remove_file(&packed_path).map_err(io)
     }
 
+    /// The engine's volumes are on a mount of their own, so a copy could not be made of links.
+    async fn data_in_place(&self, node: NodeId) -> Option<PathBuf> {
+        let stopped = matches!(self.state(node).await, Ok(NodeState::Stopped { .. }));
+        self.volume_here(node).await.filter(|_| stopped)
+    }
+
     fn keep(&self) -> Result<(), RuntimeError> {
         if !self.disks.is_empty() || self.clocks.is_some() {
             return Err(RuntimeError::Failed {
