@@ -225,7 +225,7 @@ pub fn lacks_groups(path: &Path) -> bool {
 /// Whether a broker from the sources of this harness has switches of seeded bugs; `None`: it is
 /// from others.
 fn has_seeded_bugs(broker: &Executable) -> io::Result<Option<bool>> {
-    let content = broker.read()?;
+    let content = broker.mapped()?;
     let says = |text: &str| memmem::find(&content, text.as_bytes()).is_some();
     Ok(if says(broker::build::WITHOUT_SEEDED_BUGS) {
         Some(false)

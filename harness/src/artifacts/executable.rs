@@ -3,12 +3,14 @@
 //! under test.
 
 use std::fs::File;
-use std::io::{self, Read as _, Seek as _};
+use std::io::{self, Read as _};
 use std::os::fd::AsRawFd as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
+
+use bytes::Bytes;
 
 const ELF: [u8; 4] = *b"\x7fELF";
 /// Where the loader looks for libraries first: no setting of a broker.
@@ -107,11 +109,14 @@ impl Executable {
     /// # Errors
     /// The system's.
     pub fn read(&self) -> io::Result<Vec<u8>> {
-        let mut file = self.file.as_ref();
-        let mut content = Vec::new();
-        file.rewind()?;
-        file.read_to_end(&mut content)?;
-        Ok(content)
+        Ok(self.mapped()?.into())
+    }
+
+    /// The same without a copy: a program with debug information has hundreds of megabytes.
+    pub(crate) fn mapped(&self) -> io::Result<Bytes> {
+        // SAFETY: the file must not be written meanwhile. The kernel refuses that for a program
+        // that runs, and linkers and installers put a new file in the place of the old one.
+        unsafe { memmap2::Mmap::map(self.file.as_ref()) }.map(Bytes::from_owner)
     }
 
     /// Its command line, where its file is called `name`.

@@ -9,6 +9,7 @@ use nemesis::Schedule;
 use serde_json::{Map, Value as Json, json};
 
 use crate::args::{RunArgs, schedule_spec};
+use crate::artifacts::Executable;
 use crate::stored::DRAWN;
 
 /// The sort of a run, for `run.json`; `config` is what its history begins with.
@@ -45,7 +46,7 @@ pub fn sort(args: &RunArgs, config: &Json, broker: Option<&Path>) -> Json {
 
 /// Tells one build of a program from another: a checksum of the file, and its length.
 fn build(program: &Path) -> Option<String> {
-    let bytes = std::fs::read(program).ok()?;
+    let bytes = Executable::open(program).ok()?.mapped().ok()?;
     Some(format!("{:08x}-{}", crc32c::crc32c(&bytes), bytes.len()))
 }
 

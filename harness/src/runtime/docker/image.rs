@@ -12,6 +12,7 @@ use bollard::Docker;
 use bollard::query_parameters::{
     BuildImageOptionsBuilder, ListImagesOptionsBuilder, RemoveImageOptions,
 };
+use bytes::Bytes;
 use futures_util::StreamExt;
 
 use super::engine;
@@ -44,7 +45,7 @@ pub struct Images {
 struct Recipe {
     dockerfile: String,
     /// By name.
-    files: Vec<(String, Vec<u8>)>,
+    files: Vec<(String, Bytes)>,
 }
 
 /// An image of somebody else's broker, which must be there already, beside our agent.
@@ -82,11 +83,13 @@ pub async fn prepare(docker: &Docker, artifacts: &Artifacts) -> Result<Images, R
 fn recipe(program: &Executable) -> Result<Recipe, RuntimeError> {
     let read = |path: &Path| {
         let reading = format!("reading {}", path.display());
-        std::fs::read(path).map_err(RuntimeError::at(reading))
+        std::fs::read(path)
+            .map(Bytes::from)
+            .map_err(RuntimeError::at(reading))
     };
     let path = program.path();
     let reading = format!("reading {}", path.display());
-    let content = program.read().map_err(RuntimeError::at(reading))?;
+    let content = program.mapped().map_err(RuntimeError::at(reading))?;
     let packing = format!("packing {} for a container", path.display());
     let needed = libraries::of(path, &content).map_err(RuntimeError::at(packing))?;
     let mut dockerfile = DOCKERFILE.to_owned();
@@ -206,7 +209,7 @@ mod tests {
     fn the_same_program_makes_the_same_image() {
         let recipe = |content: &[u8]| Recipe {
             dockerfile: DOCKERFILE.to_owned(),
-            files: vec![("broker".to_owned(), content.to_vec())],
+            files: vec![("broker".to_owned(), content.to_vec().into())],
         };
         let first = recipe(b"elf");
         assert_eq!(first.name(), recipe(b"elf").name());
