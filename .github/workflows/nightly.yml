@@ -136,21 +136,20 @@ jobs:
           name: screenshots
           path: target/ci-check/screenshots/
           retention-days: 30
-  models:
+  slow:
     # What `cargo test` leaves out because it takes minutes.
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [models, checker, simulation, upgrade, installed]
     steps:
       - uses: actions/checkout@v6
-      - run: |
-          for bound in three-records delayed kip-279 kip-320 kip-903 kip-966-last-replica \
-            kip-966-strict-min-isr; do
-            cargo run --release -p broker --example model -- --bound "$bound"
-          done
-      - run: CHECKER_CLEAN_HISTORIES=50000 cargo test --release -p checker --test controls
-      - run: >
-          CHECKER_EXHAUSTIVE=1 cargo test --release -p checker -p checker-verdict --
-          under_every_combination unpacks_to_a_huge_one show_what_the_whole_shows
+        with:
+          fetch-depth: 0
+      - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+      - run: ci/nightly ${{ matrix.part }}
   faults:
     # Every fault where `cargo test` takes a sample, as an ordinary user, on Docker and Podman.
     runs-on: ubuntu-latest
@@ -165,18 +164,8 @@ jobs:
           sudo apt-get install -q -y podman slirp4netns uidmap fuse3
           sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
           echo user_allow_other | sudo tee -a /etc/fuse.conf
-      - run: REQUIRE_DOCKER=1 cargo test -p harness --test faults
-      - run: cargo test -p harness --lib dies_between_the_steps_of_a_commit
+      - run: ci/nightly faults
       - run: ci/rootless podman docker containers
-  upgrade:
-    # Beside the released broker, which is built from the repository's history.
-    runs-on: ubuntu-latest
-    timeout-minutes: 60
-    steps:
-      - uses: actions/checkout@v6
-        with:
-          fetch-depth: 0
-      - run: cargo test -p broker --test upgrade
   odd:
     # Brokers that are odd and keep every promise: whoever accuses them is wrong.
     runs-on: ubuntu-latest

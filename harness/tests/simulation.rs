@@ -25,7 +25,7 @@ fn run(args: &RunArgs, seed: u64) -> Simulated {
 #[test]
 fn seeds_of_every_fault_are_valid_and_repeat_themselves_byte_by_byte() {
     let args = arguments("--nemesis partition,kill,pause,delay-watermark");
-    let histories = [1, 2, 1].map(|seed| {
+    let history = |seed| {
         let simulated = run(&args, seed);
         assert_eq!(simulated.panics, [""; 0], "seed {seed}");
         assert_eq!(simulated.broken, [""; 0], "seed {seed}");
@@ -38,8 +38,13 @@ fn seeds_of_every_fault_are_valid_and_repeat_themselves_byte_by_byte() {
         );
         assert!(simulated.counts(), "seed {seed} did too little");
         simulated.history
-    });
-    assert!(histories[0] == histories[2], "a seed differs from itself");
+    };
+    let all = std::env::var("ALL_FAULTS").is_ok_and(|value| value == "1");
+    let (seeds, repeated) = if all { (6, 6) } else { (2, 1) };
+    let histories: Vec<_> = (1..=seeds).map(history).collect();
+    for (seed, first) in (1..=repeated).zip(&histories) {
+        assert!(history(seed) == *first, "seed {seed} differs from itself");
+    }
     assert!(histories[0] != histories[1], "two seeds are one");
 }
 
