@@ -95,7 +95,7 @@ fn a_watermark_that_lags_is_caught_without_any_fault_on_every_runtime() {
 #[test]
 fn the_clock_of_faults_starts_when_every_producer_has_had_an_acknowledgement() {
     let out = tempfile::tempdir().expect("temp dir");
-    let faults = schedule(out.path(), &[("pause", "leader", 500)]);
+    let faults = schedule(out.path(), &[("kill", "leader", 6_000)]);
     let flags = format!(
         "--schedule {} --seed 4 --members 0 {LIGHT}",
         faults.display()
@@ -109,7 +109,7 @@ fn the_clock_of_faults_starts_when_every_producer_has_had_an_acknowledgement() {
     let nanos = |event: &Json| event["time"].as_u64().expect("a time");
     let fault = events
         .iter()
-        .find(|event| event["f"] == "pause")
+        .find(|event| event["f"] == "kill")
         .expect("a fault");
     // It is scheduled a second after the start.
     let start = nanos(fault) - 1_000_000_000;
