@@ -234,6 +234,16 @@ impl Stage {
             settings: &[],
         };
         let deadline = Instant::now() + PATIENCE;
+        // A broker that joins later would lead no partition, and faults aimed at it hit nothing.
+        let all = cluster.nodes().len();
+        loop {
+            let views = brokers.views(None, Duration::from_secs(2)).await;
+            if views.len() == all && views.values().all(|view| view.brokers.len() == all) {
+                break;
+            }
+            assert!(Instant::now() < deadline, "brokers are missing: {views:?}");
+            tokio::time::sleep(Duration::from_millis(100)).await; // a poll's pause
+        }
         while let Err(why) = brokers.create_topic(&topic, Duration::from_secs(2)).await {
             assert!(Instant::now() < deadline, "{why}");
             tokio::time::sleep(Duration::from_millis(100)).await; // a poll's pause
