@@ -1,5 +1,7 @@
 //! How to get this run again: settings, versions, and the schedule as it was carried out.
 
+use std::collections::BTreeSet;
+
 use checker_base::text::{in_words, moment, visible};
 use serde_json::Value as Json;
 
@@ -62,6 +64,9 @@ pub fn reproduce(facts: &Facts<'_>) -> Reproduce {
     if let Some(run) = &facts.folder.run {
         flatten("", run, &mut settings);
     }
+    // `run.json` repeats the history's `config`.
+    let mut seen = BTreeSet::new();
+    settings.retain(|row| seen.insert(row.clone()));
     let cut = settings.len().saturating_sub(SETTINGS);
     settings.truncate(SETTINGS);
     let schedule = facts.folder.schedule.as_ref();
