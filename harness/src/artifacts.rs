@@ -100,7 +100,18 @@ impl Artifacts {
         }
     }
 
-    /// For `run.json`.
+    /// The harness in both roles; `passed_over` says why not the broker beside it.
+    #[must_use]
+    pub fn of_itself(harness: &Executable, passed_over: Option<String>) -> Self {
+        Self {
+            broker: harness.playing(Role::Broker),
+            agent: harness.playing(Role::Agent),
+            seeded_bugs: true,
+            choice: Choice::Itself(passed_over),
+        }
+    }
+
+    /// For `run.json` and `bench.json`.
     #[must_use]
     pub fn describe(&self) -> Json {
         json!({
@@ -178,12 +189,8 @@ pub fn find(harness: &Executable, wanted: Wanted<'_>) -> Result<Artifacts, FindE
             Err(error) => Some(error.to_string()),
         },
     };
-    Ok(Artifacts {
-        broker: harness.playing(Role::Broker),
-        agent,
-        seeded_bugs: true,
-        choice: Choice::Itself(passed_over.map(|why| format!("{} {why}", path.display()))),
-    })
+    let passed_over = passed_over.map(|why| format!("{} {why}", path.display()));
+    Ok(Artifacts::of_itself(harness, passed_over))
 }
 
 /// The broker in a file that the user names, of whatever build, and whether it has switches of

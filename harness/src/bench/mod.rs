@@ -148,7 +148,7 @@ async fn on_one_cluster(
     let mut bed = Bed::up(args, own, target, durability).await?;
     say!("{} is up; results in {}", bed.named, bed.folder.shown(""));
     bed.site.entrance.access.tell();
-    let measured = measure(args, &mut bed, own, durability).await;
+    let measured = measure(args, &mut bed, own, target, durability).await;
     // Down in any case: what failed is told after it.
     let down = bed.down().await;
     let results = measured?;
@@ -171,6 +171,7 @@ async fn measure(
     args: &BenchArgs,
     bed: &mut Bed,
     own: Option<&crate::run::Own>,
+    target: Target,
     durability: Option<DurabilityName>,
 ) -> anyhow::Result<Results> {
     let started = jiff::Timestamp::now().to_string();
@@ -220,6 +221,9 @@ async fn measure(
         started,
         durability: durability.map(|d| format!("{d:?}").to_lowercase()),
         cluster: bed.named.clone(),
+        broker: own
+            .filter(|_| target == Target::Broker)
+            .map(|own| own.artifacts.describe()),
         machine: crate::run::machine(),
         cases,
         groups,

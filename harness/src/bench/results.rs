@@ -13,6 +13,8 @@ pub struct Results {
     pub durability: Option<String>,
     /// The runtime, or the address of somebody else's cluster.
     pub cluster: String,
+    /// Which program ran, as in `run.json`, where it is our own broker.
+    pub broker: Option<serde_json::Value>,
     /// The machine.
     pub machine: serde_json::Value,
     /// Each case with what came of it.

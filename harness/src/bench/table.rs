@@ -70,6 +70,13 @@ pub fn markdown(results: &Results) -> String {
         results.cluster, results.started
     ));
     add(&format!("{BASE}\n"));
+    if results
+        .broker
+        .as_ref()
+        .is_some_and(|broker| broker["seeded-bugs"] == true)
+    {
+        add("This is not the broker that is shipped: it has switches of seeded bugs.\n");
+    }
     add(
         "| case | msg/s | MB/s | p50 ms | p99 ms | p99.9 ms | read/s | brokers CPU s/MB | client \
          CPU s/MB | broker memory MB | failed |",

@@ -4,7 +4,8 @@
 //! fail instead.
 
 use std::collections::BTreeSet;
-use std::process::{Child, Command, Stdio};
+use std::path::Path;
+use std::process::{Child, Command, Output, Stdio};
 
 use serde_json::Value as Json;
 
@@ -24,6 +25,50 @@ fn works(runtime: &str) -> bool {
         crate::skipped::tell(&row.to_string());
     }
     row["health"] == "good"
+}
+
+/// That output, `run.json` and report agree on which broker ran. What lies beside the harness
+/// depends on what was built last.
+fn assert_names_its_broker(output: &Output, out: &Path) {
+    let broker = &stored(out, "run.json")["broker"];
+    let choice = broker["choice"].as_str().expect("how it was chosen");
+    let switches = broker["seeded-bugs"].as_bool().expect("yes or no");
+    let with = if switches { "with" } else { "without" };
+    assert_exit(
+        output,
+        0,
+        &format!("{choice}, {with} switches of seeded bugs"),
+    );
+    let report = std::fs::read_to_string(out.join("latest/report.html")).expect("it is stored");
+    assert!(report.contains(choice), "no `{choice}` in the report");
+    for row in [">broker.seeded-bugs<", ">config.brokers<"] {
+        assert_eq!(report.matches(row).count(), 1, "{row}");
+    }
+}
+
+#[test]
+fn a_simulation_names_its_broker_and_says_whether_its_seed_repeats() {
+    let out = tempfile::tempdir().expect("temp dir");
+    let output = run("--runtime sim --nemesis none --seed 1 --time 3", out.path());
+    assert_names_its_broker(&output, out.path());
+    assert_eq!(
+        stored(out.path(), "run.json")["repeats-exactly"],
+        cfg!(tokio_unstable)
+    );
+}
+
+#[test]
+fn a_bench_says_when_it_has_not_measured_the_broker_that_is_shipped() {
+    let out = tempfile::tempdir().expect("temp dir");
+    let output = run(
+        "bench --runtime local --brokers 1 --durability replicated --only rebalance --members 1 \
+         --seconds 1 --deaths 0",
+        out.path(),
+    );
+    assert_exit(&output, 0, "switches of seeded bugs");
+    let warned = String::from_utf8_lossy(&output.stdout).contains("not the broker that is shipped");
+    let results = stored(&out.path().join("bench"), "bench.json");
+    assert_eq!(results["broker"]["seeded-bugs"], warned);
 }
 
 #[test]
@@ -52,6 +97,7 @@ fn a_partition_is_survived_and_everything_is_left_behind_but_the_cluster() {
             "{file} is missing"
         );
     }
+    assert_names_its_broker(&output, out.path());
     let last: Vec<String> = String::from_utf8_lossy(&output.stdout)
         .lines()
         .rev()

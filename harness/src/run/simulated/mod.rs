@@ -23,6 +23,7 @@ use serde_json::{Value as Json, json};
 use super::publish::{self, Series};
 use super::repeat;
 use crate::args::{RunArgs, schedule_of};
+use crate::artifacts::{Artifacts, Executable};
 use crate::ci::Shard;
 use crate::exit::{Exit, exit_of};
 use crate::power::{self, bound};
@@ -62,6 +63,9 @@ pub(super) fn shard(args: &RunArgs, first: u64, shard: Shard) -> anyhow::Result<
         .then(|| Series::begin(args, first, shard))
         .transpose()?;
     let sort = Sort::new(power::sort::sort(args, &config(args, first)?, None));
+    let harness = Executable::this().context("the harness does not find its own program")?;
+    let broker = Artifacts::of_itself(&harness, None);
+    say!("broker: {broker}");
     let mut last = None;
     for seed in shard.seeds(first, args.seeds) {
         let (started, clock) = (jiff::Timestamp::now(), Instant::now());
@@ -74,6 +78,8 @@ pub(super) fn shard(args: &RunArgs, first: u64, shard: Shard) -> anyhow::Result<
             "command": publish::command(args, seed),
             "flags": repeat::flags(args, seed),
             "seed": seed,
+            "repeats-exactly": one::IS_EXACT,
+            "broker": broker.describe(),
             // Of a series only the seeds that fail have a folder: by themselves they are no sample.
             "sort": series.is_none().then_some(&sort.json),
             "config": config(args, seed)?,
@@ -221,6 +227,7 @@ impl Tally {
         let told = self.counted + failed;
         json!({
             "seeds": self.run,
+            "repeats-exactly": one::IS_EXACT,
             "counted": self.counted,
             "failed": self.failed,
             "simulated-seconds": self.simulated.as_secs_f64(),
