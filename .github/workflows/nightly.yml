@@ -178,6 +178,9 @@ jobs:
           - { runtime: docker, seeds: 2 }
     steps:
       - uses: actions/checkout@v6
+      - name: Build the broker that is shipped
+        if: matrix.runtime != 'sim'
+        run: cargo build --release -p broker
       - name: No run may accuse them
         run: |
           digest=$(printf '%s %s odd' "$(date -u +%F)" "$GITHUB_SHA" | sha256sum)
