@@ -5,6 +5,7 @@
 //! caught through them; a harness that was killed in a fault leaves a cluster that the next one
 //! mends; topics are removed; mistakes in the file are told with their place.
 
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -230,6 +231,10 @@ fn start(cluster: &Cluster, node: u32) {
     sh.env("NODE_ID", node.to_string());
     sh.env("NODE_ADDRESS", address).env("NODE_HOST", host);
     assert!(sh.status().expect("sh runs").success());
+    // Else the harness takes it for down, and starts a second one.
+    until("a broker that listens", || {
+        TcpStream::connect(address).is_ok()
+    });
 }
 
 #[test]
