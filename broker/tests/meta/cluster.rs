@@ -155,8 +155,14 @@ impl Cluster {
             let leads = |node: &MetaNode| node.metrics().borrow().is_controller;
             nodes.find(|(_, node)| leads(node)).map(|(id, _)| *id)
         };
-        eventually("a leader", || find().is_some()).await;
-        find().expect("just found")
+        // Who leads now need not lead at a second look.
+        let mut found = None;
+        eventually("a leader", || {
+            found = find();
+            found.is_some()
+        })
+        .await;
+        found.expect("just found")
     }
 
     /// Waits until broker `witness` knows a leader other than `old`.

@@ -261,6 +261,7 @@ async fn a_silent_broker_is_fenced_and_comes_back_with_a_new_epoch() {
     cluster.start_all().await;
     cluster.all_live(3).await;
     create(&cluster.handle(1), "t", 3).await;
+    cluster.converge().await;
     let leader = cluster.leader().await;
     let victim = 1 + leader % 3;
     let witness = 1 + victim % 3;
