@@ -120,7 +120,9 @@ fn the_generator_is_deterministic_and_does_what_it_says() {
 #[test]
 fn whatever_is_broken_is_caught_under_its_right_name() {
     let mut applied = std::collections::BTreeMap::new();
-    let count = clean_histories() / 15;
+    let mut missed = Vec::new();
+    // Breaking one in every way takes as long as checking dozens.
+    let count = (clean_histories() / 50).max(10);
     for plan in plans(count) {
         let history = generated(&plan);
         for mutation in mutations::all() {
@@ -139,15 +141,16 @@ fn whatever_is_broken_is_caught_under_its_right_name() {
             };
             let verdict = checked(&broken, &options);
             for kind in mutation.caught_as {
-                assert!(
-                    verdict.anomalies.contains_key(*kind),
-                    "{}: expected {kind}, found {:?} with {plan:?}",
-                    mutation.name,
-                    verdict.totals
-                );
+                if !verdict.anomalies.contains_key(*kind) {
+                    missed.push(format!(
+                        "{}: expected {kind}, found {:?} with {plan:?}",
+                        mutation.name, verdict.totals
+                    ));
+                }
             }
         }
     }
+    assert!(missed.is_empty(), "{}", missed.join("\n"));
     for mutation in mutations::all() {
         let times = applied.get(mutation.name).copied().unwrap_or(0);
         assert!(

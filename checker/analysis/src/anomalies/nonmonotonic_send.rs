@@ -109,6 +109,19 @@ mod tests {
     }
 
     #[test]
+    fn what_a_process_reads_excuses_no_acknowledged_send() {
+        for reading in ["0 ok assign y", "0 ok subscribe y", "0 ok drain y=0..0"] {
+            for (first, found) in [("ok", true), ("info", false)] {
+                let script = format!(
+                    "0 {first} send x=1@1\n{reading}\n0 ok send x=2@0\n1 ok poll x:2@0,1@1"
+                );
+                let is = own(&script).get(Kind::NonmonotonicSend).is_some();
+                assert_eq!(is, found, "{script}");
+            }
+        }
+    }
+
+    #[test]
     fn other_producers_may_stand_anywhere() {
         let findings = own("
             0 ok send x=1@7

@@ -15,7 +15,8 @@
 //! step is made of them; what was deleted before a poll was not skipped by it; nor was, where
 //! producers did not wait for all replicas, what was lost with its leader and made way for a
 //! control record, nor, where they waited for none, what nobody was ever given, nor what the
-//! protocol itself may have aborted, where a profile excuses that.
+//! protocol itself may have aborted, where a profile excuses that. An acknowledged send is not
+//! forgotten at an assign, a subscribe or a pass.
 
 use checker_base::marks::Marks;
 use checker_history::{
@@ -212,7 +213,10 @@ impl Jumps {
         let mut passes = passes_begun(facts).into_iter().peekable();
         for (id, op) in facts.history.iter() {
             while let Some((_, process)) = passes.next_if(|&(at, _)| own && at < op.completed.seq) {
-                walk.by_process.remove(&process);
+                if let Some(last) = walk.by_process.get_mut(&process) {
+                    last.polled.clear();
+                    last.sent.retain(|(_, sent)| outlasts_reading(facts, sent));
+                }
             }
             match op.function {
                 Function::Crash if own => _ = walk.by_process.remove(&op.process),
@@ -285,6 +289,12 @@ fn passes_begun(facts: &Facts) -> Vec<(u32, ProcessId)> {
     begun
 }
 
+/// Whether later sends must stand behind this one whatever its process goes on to read. One without
+/// an answer may arrive late; jepsen.tests.kafka forgets all.
+fn outlasts_reading(facts: &Facts, sent: &Cursor) -> bool {
+    facts.dialect == Dialect::Own && facts.history.op(sent.op).outcome == Outcome::Ok
+}
+
 impl Walk<'_, '_> {
     fn assigned(&mut self, op: &Op) {
         if !matches!(op.outcome, Outcome::Ok | Outcome::Info) {
@@ -301,7 +311,8 @@ impl Walk<'_, '_> {
                 .is_some_and(|detail| detail.seek_to_beginning);
         let keeps = |key: KeyId| named.iter().any(|run| run.key == key);
         last.polled.retain(|polled| keeps(polled.key) && !seek);
-        last.sent.retain(|&(key, _)| keeps(key));
+        last.sent
+            .retain(|(key, sent)| keeps(*key) || outlasts_reading(self.facts, sent));
     }
 
     fn data(&mut self, id: OpId, op: &Op) {
