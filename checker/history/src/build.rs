@@ -258,7 +258,10 @@ impl Builder {
             return;
         }
         if head.function == Function::Other {
-            return;
+            if detail.as_ref().is_none_or(|of| of.function_name.is_none()) {
+                return;
+            }
+            self.history.has_observations = true;
         }
         let mut pending = self.take_pending((process, head.function), slice);
         let told = pending.as_mut().and_then(|pending| pending.detail.take());

@@ -26,12 +26,17 @@ const BUFFER_BYTES: usize = 1 << 20;
 /// text. An archive that is damaged or was cut off ends in an error of the kind `InvalidData`.
 ///
 /// # Errors
-/// Those of the reader.
+/// Those of the reader, and `InvalidData` for UTF-16.
 pub fn decompressed<'r>(mut reader: impl Read + 'r) -> io::Result<Box<dyn Read + 'r>> {
     // A pipe may hand out its first bytes one by one.
     let mut first = Vec::new();
     reader.by_ref().take(4).read_to_end(&mut first)?;
     let (gzip, zstd) = (first.starts_with(&GZIP), first.starts_with(&ZSTD));
+    if let [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [1..=127, 0, _, 0] | [0, 1..=127, 0, _] = first[..]
+    {
+        let why = "it is saved as UTF-16; convert it with `iconv -f UTF-16 -t UTF-8`";
+        return Err(io::Error::new(io::ErrorKind::InvalidData, why));
+    }
     if !gzip && !zstd {
         if first.starts_with(&BYTE_ORDER_MARK) {
             first.drain(..BYTE_ORDER_MARK.len());

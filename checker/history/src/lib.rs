@@ -13,6 +13,7 @@ pub mod compression;
 pub mod edn;
 pub mod events;
 mod key;
+pub mod observation;
 mod op;
 pub mod read;
 pub mod script;
@@ -100,6 +101,8 @@ pub struct History {
     pub untold: u32,
     /// The times or the indices of its events do not go up from line to line.
     pub(crate) disordered: bool,
+    /// Some operation may be an observation.
+    pub(crate) has_observations: bool,
     /// Every event has an index, and these do.
     pub(crate) indexed: bool,
     /// What its reader has to say of it.
@@ -316,7 +319,26 @@ impl History {
         let entered = |name: &str| self.phases.iter().any(|phase| phase.name.starts_with(name));
         let planned = self.config.get("passes").and_then(Json::as_u64) > Some(0);
         let drained = entered("drain") || !self.drains.is_empty();
-        self.truncated || entered("interrupted") || (planned && !drained)
+        self.truncated || entered("interrupted") || (planned && !drained) || self.is_unfinished()
+    }
+
+    /// Whether the history lacks the phase that its writer enters last: the writer was killed, or
+    /// is still running.
+    #[must_use]
+    pub fn is_unfinished(&self) -> bool {
+        let entered = |name: &str| self.phases.iter().any(|phase| phase.name == name);
+        // Earlier versions of the harness also ended with `end`, but did not announce it.
+        let older = ["runtime", "passes", "seed"];
+        let older = older.iter().all(|name| self.config.contains_key(*name)) && entered("main");
+        let announced = self.config.get("final-phase").and_then(Json::as_str);
+        let last = announced.or(older.then_some("end"));
+        last.is_some_and(|last| !entered(last))
+    }
+
+    /// The number of replicas of each partition, if the run says.
+    #[must_use]
+    pub fn replication_factor(&self) -> Option<u64> {
+        self.config.get("replication-factor")?.as_u64()
     }
 
     /// Whether records may be gone that nobody lost: the run deletes or compacts them, or does not

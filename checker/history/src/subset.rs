@@ -26,6 +26,7 @@ impl History {
             nemesis: self.nemesis.clone(),
             config: self.config.clone(),
             events: self.events,
+            has_observations: self.has_observations,
             ..History::default()
         };
         for &id in ops {

@@ -67,7 +67,7 @@ impl History {
         event.insert("time".to_owned(), Json::from(at.time));
         event.insert("process".to_owned(), self.process(op.process).json());
         event.insert("type".to_owned(), json!(kind));
-        event.insert("f".to_owned(), json!(op.function.name()));
+        event.insert("f".to_owned(), json!(self.function_name(op)));
         event
     }
 
@@ -130,8 +130,11 @@ impl History {
             | Function::Audit
             | Function::ListOffsets
             | Function::Crash
-            | Function::Nemesis
-            | Function::Other => tables.values.get(&id).cloned().unwrap_or(Json::Null),
+            | Function::Nemesis => tables.values.get(&id).cloned().unwrap_or(Json::Null),
+            Function::Other => {
+                let value = self.detail(op).and_then(|of| of.other.get("value"));
+                value.cloned().unwrap_or(Json::Null)
+            }
         }
     }
 
@@ -183,7 +186,7 @@ impl History {
             "producer",
             detail.producer.map(|(id, epoch)| json!([id, epoch])),
         );
-        for (name, value) in &detail.other {
+        for (name, value) in detail.other.iter().filter(|(name, _)| *name != "value") {
             event.insert(name.clone(), value.clone());
         }
     }

@@ -10,6 +10,7 @@ use serde_json::Value as Json;
 use super::scan::{Scan, Scanner, Within};
 use super::{control, micro_op};
 use crate::batch::{Batch, EventType, Head, NO_ERROR, Payload};
+use crate::observation::{OBSERVATION, RECOVERED};
 use crate::{Detail, Function, Process, TopicState};
 
 /// Reads one line into the batch.
@@ -284,7 +285,10 @@ fn function<'a>(scanner: &mut Scanner<'a>) -> Scan<(Function, &'a [u8])> {
 #[inline]
 fn value_field(batch: &mut Batch, scanner: &mut Scanner, fields: &mut Fields) -> Scan<()> {
     match (fields.kind, fields.function, fields.process) {
-        (Some(kind), Some((function, _)), Some(process)) => {
+        // The value of another operation is read at the end, if it is an observation.
+        (Some(kind), Some((function, _)), Some(process))
+            if effective_function(function, process) != Function::Other =>
+        {
             let function = effective_function(function, process);
             fields.has_messages = function.is_data() && scanner.peek() == Some(b'[');
             match fields.has_messages {
@@ -387,7 +391,19 @@ fn finish(batch: &mut Batch, scanner: &Scanner, mut fields: Fields) -> Scan<()> 
         fields.payload = Some(value(batch, &mut again, kind, function).within("value")?);
     }
     if function == Function::Other {
-        batch.count_unknown(&String::from_utf8_lossy(name));
+        let name = String::from_utf8_lossy(name);
+        let is_observation = process == Process::Sampler
+            && kind != EventType::Invoke
+            && [OBSERVATION, RECOVERED].contains(&&*name);
+        match fields.value_at.filter(|_| is_observation) {
+            Some(at) => {
+                let value = scanner.moved_to(at).json().within("value")?;
+                let detail = fields.detail();
+                detail.other.insert("value".to_owned(), value);
+                detail.function_name = Some(name.into_owned());
+            }
+            None => batch.count_unknown(&name),
+        }
     }
     let head = Head {
         index: fields.index,

@@ -295,6 +295,11 @@ impl<'a> Assembly<'a> {
             return false;
         }
         self.builder.absorb(&mut piece.batch);
+        if let Some(line) = piece.too_long {
+            let place = place(self.lines + line);
+            self.error = Some(place.too_large("bytes in one line", LINE_BYTES_MAX as u64));
+            return false;
+        }
         let Some(stop) = piece.stop.take() else {
             self.lines += piece.lines;
             return true;
@@ -302,9 +307,7 @@ impl<'a> Assembly<'a> {
         let place = place(self.lines + stop.line);
         let content = stop.text.trim_ascii();
         let cut_off = stop.fault.at >= content.len() || content.iter().all(|&byte| byte == 0);
-        if stop.text.len() >= LINE_BYTES_MAX && !stop.whole {
-            self.error = Some(place.too_large("bytes in one line", LINE_BYTES_MAX as u64));
-        } else if !stop.whole && cut_off {
+        if !stop.whole && cut_off {
             self.builder.history.truncated = true;
         } else {
             self.error = Some(place.malformed(&stop.text, *stop.fault));

@@ -14,6 +14,15 @@ const PIECE_BYTES: usize = 1 << 20;
 /// A longer line is no event: reading it must not fill the memory.
 pub(super) const LINE_BYTES_MAX: usize = 512 << 20;
 
+fn no_room(bytes: usize) -> io::Error {
+    let (read, limit) = (bytes >> 20, LINE_BYTES_MAX >> 20);
+    let why = format!(
+        "a line of more than {read} MiB does not fit into memory, and the limit is {limit} MiB a \
+         line; write one event a line, and smaller batches"
+    );
+    io::Error::new(io::ErrorKind::InvalidData, why)
+}
+
 /// Why a piece was not read to its end.
 pub(super) struct Stop {
     /// The line's number within the piece, from 1.
@@ -36,6 +45,9 @@ pub(super) struct Piece {
     pub lines: u64,
     /// Where it was given up.
     pub stop: Option<Stop>,
+    /// The number of a line that is longer than [`LINE_BYTES_MAX`]. It is neither parsed nor
+    /// copied: either would take as much memory again.
+    pub too_long: Option<u64>,
 }
 
 impl Piece {
@@ -48,6 +60,7 @@ impl Piece {
     fn parse_lines(&mut self) {
         self.lines = 0;
         self.stop = None;
+        self.too_long = None;
         self.batch.forget_places();
         let mut next = 0;
         while next < self.bytes.len() {
@@ -62,6 +75,10 @@ impl Piece {
             let content = line.trim_ascii();
             if content.is_empty() {
                 continue;
+            }
+            if line.len() >= LINE_BYTES_MAX && !whole {
+                self.too_long = Some(self.lines);
+                return;
             }
             let scanner = Scanner::within(&self.bytes, begins..begins + content.len());
             if let Err(fault) = event::event(&mut self.batch, scanner) {
@@ -105,6 +122,13 @@ impl<R: Read> Pieces<R> {
         let mut searched = 0;
         while !self.ended {
             let wanted = PIECE_BYTES.saturating_sub(bytes.len()).max(PIECE_BYTES / 4);
+            if bytes.capacity() - bytes.len() <= wanted {
+                // Doubling would take twice the limit for a line that is about to be refused.
+                let room = bytes.len().min(LINE_BYTES_MAX.saturating_sub(bytes.len()));
+                bytes
+                    .try_reserve_exact(room + wanted + 1)
+                    .map_err(|_| no_room(bytes.len()))?;
+            }
             let read = self
                 .reader
                 .by_ref()

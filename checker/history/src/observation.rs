@@ -1,0 +1,94 @@
+//! Observations: facts that only the test bed can see, such as a broker process that exited.
+//!
+//! They are recorded by the process `sampler`, as `observation` with a `kind` in the value, or as
+//! `recovered`. In memory they are operations of [`Function::Other`] that keep their name and
+//! value, so that findings can refer to them and excerpts can include them.
+
+use serde_json::Value as Json;
+
+use crate::{Function, History, Op, OpId};
+
+/// The `f` of an event whose value says what kind of observation it is.
+pub const OBSERVATION: &str = "observation";
+/// The `f` and the kind of the result of waiting for the cluster to recover.
+pub const RECOVERED: &str = "recovered";
+
+/// A broker process exited although no fault stopped it.
+pub const BROKER_EXIT: &str = "broker-exit";
+/// A broker did not respond again after a fault was healed, or after a restart.
+pub const BROKER_UNAVAILABLE: &str = "broker-unavailable";
+/// A response had the correlation id of another request.
+pub const ANSWERS_MIXED_UP: &str = "answers-mixed-up";
+/// A broker rejected a valid producer sequence number.
+pub const SEQUENCE_REFUSED: &str = "sequence-refused";
+/// A waiting fetch did not return an acknowledged record in time.
+pub const LATE_DELIVERY: &str = "late-delivery";
+/// A broker kept running after a failed fsync.
+pub const GOES_ON_AFTER_FAILED_SYNC: &str = "goes-on-after-failed-sync";
+/// The test bed failed, so that the run says nothing about the broker.
+pub const TESTBED_FAILURE: &str = "testbed-failure";
+/// A broker throttled a client; `api` is `Produce` or `Fetch`.
+pub const THROTTLED: &str = "throttled";
+/// Something that a reader of the verdict should know. It does not change the verdict.
+pub const NOTE: &str = "note";
+
+/// The error code of a `drain` whose consumer gave up while it was being throttled.
+pub const THROTTLED_CODE: &str = "_THROTTLED";
+
+/// One observation.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Observation<'h> {
+    /// Its number among the operations.
+    pub id: OpId,
+    /// Its time and outcome.
+    pub op: &'h Op,
+    /// One of the constants of this module, or a kind that this version does not know.
+    pub kind: &'h str,
+    /// The event's value.
+    pub value: &'h Json,
+}
+
+impl<'h> Observation<'h> {
+    /// What was observed, in words.
+    #[must_use]
+    pub fn message(&self) -> &'h str {
+        let text = |field: &str| self.value.get(field)?.as_str();
+        text("message").or(text("missing")).unwrap_or(self.kind)
+    }
+}
+
+impl History {
+    /// All observations, in order.
+    pub fn observations(&self) -> impl Iterator<Item = Observation<'_>> {
+        // Most large histories have none, and are not scanned for them.
+        let ops = self.iter().take_while(|_| self.has_observations);
+        ops.filter(|(_, op)| op.function == Function::Other)
+            .filter_map(|(id, op)| {
+                let detail = self.detail(op)?;
+                let (name, value) = (detail.function_name.as_ref()?, detail.other.get("value")?);
+                let kind = match name.as_str() {
+                    OBSERVATION => value.get("kind")?.as_str()?,
+                    name => name,
+                };
+                Some(Observation {
+                    id,
+                    op,
+                    kind,
+                    value,
+                })
+            })
+    }
+
+    /// The observations of one kind.
+    pub fn observed<'h>(&'h self, kind: &'h str) -> impl Iterator<Item = Observation<'h>> {
+        self.observations().filter(move |one| one.kind == kind)
+    }
+
+    /// The `f` of an operation.
+    #[must_use]
+    pub fn function_name(&self, op: &Op) -> &str {
+        let name = self.detail(op).and_then(|of| of.function_name.as_deref());
+        name.unwrap_or(op.function.name())
+    }
+}
