@@ -62,7 +62,7 @@ pub mod history {
         Acks, Audit, AuditRecord, Detail, Drain, FaultStage, FaultStage as Step, Function,
         GroupOffsets, History, KeyId, Keys, Moment, NemesisStep, Op, OpId, Outcome, Phase, Process,
         ProcessId, Record, Run, RunKind, Sample, TopicState, Totals, Value, Values, edn, events,
-        read,
+        observation, read,
     };
 }
 
@@ -71,7 +71,7 @@ pub mod analysis {
     pub use checker_analysis::{
         About, Answer, Claims, Details, Evidence, Finding, Findings, Found, Judge, KeyAnswers,
         Kind, NamedEnds, Pass, Passes, Watermarks, anomalies, consume_counts, cycles, definition,
-        facts, final_end, list_append, promise, read_skew, realtime_lag, recheck, run,
+        facts, final_end, list_append, promise, read_skew, realtime_lag, recheck, retention, run,
     };
 }
 

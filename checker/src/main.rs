@@ -18,6 +18,7 @@ use checker::compression::Output;
 use checker::history::read::{Format, Source, copy, edn_file_to_jsonl, jsonl_to_edn, read_path};
 use checker::memory::LargeTables;
 use checker::report::scene::{Scene, Theme, png, svg};
+use checker::report::text::{visible, without_runner_commands};
 use checker::simulate::generate;
 use checker::verdict::profile::Profile;
 use checker::{CheckError, Options, Verdict, check_path, explain, report};
@@ -46,7 +47,7 @@ fn main() -> ExitCode {
     match catch_unwind(AssertUnwindSafe(|| run(&cli.command))) {
         Ok(Ok(code)) => ExitCode::from(code),
         Ok(Err(error)) => {
-            eprintln!("checker: {error:#}");
+            complain(&format!("{error:#}"));
             ExitCode::from(exit_code(&error))
         }
         Err(_) => {
@@ -103,7 +104,7 @@ fn run(command: &Command) -> anyhow::Result<u8> {
 
 fn run_check(check: &Check) -> anyhow::Result<u8> {
     if let Some(warning) = check.by.of_the_other_model() {
-        eprintln!("checker: {warning}");
+        complain(&warning.to_string());
     }
     let verdict = check_path(&check.path, &check.by.options())?;
     let text = if check.json {
@@ -335,8 +336,14 @@ impl<W: Write> Write for ToReader<W> {
     }
 }
 
+/// Standard error. Messages quote histories, in which nothing may act on a terminal or a runner.
+fn complain(message: &str) {
+    eprintln!("checker: {}", without_runner_commands(&visible(message)));
+}
+
 /// Standard output; a reader that has gone away (`| head`) is no error.
 fn write_out(text: &str) -> anyhow::Result<()> {
+    let text = without_runner_commands(text);
     match std::io::stdout().lock().write_all(text.as_bytes()) {
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
         other => other.context("cannot write to standard output"),

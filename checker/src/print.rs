@@ -71,6 +71,12 @@ pub fn verdict(verdict: &Verdict, explain: impl Fn(&str) -> Option<String>) -> S
             write_line(&mut text, &format!("  {mark}  {}", plain(&criterion.says)));
         }
     }
+    if !verdict.not_checked.is_empty() {
+        text += "\nNot checked:\n";
+        for line in verdict.not_checked_lines() {
+            write_line(&mut text, &format!("  {}", plain(&line)));
+        }
+    }
     write_line(&mut text, &format!("\n{}", counted(verdict)));
     // What the sentence says is not said again.
     let said = |note: &str| {
@@ -287,8 +293,8 @@ pub fn profiles(profiles: &[&Profile]) -> String {
 
 /// Which profile holds where nobody names one (`Profile::fitting`).
 const CHOSEN: &str = "\
-Without --profile the settings in the history's `config` choose: `acks` 0 at-most-once, `acks` 1
-acks1, and else safe. The others must be asked for.
+Without --profile the settings in the history's `config` choose: its `profile`, else `acks` 0
+at-most-once, `acks` 1 acks1, and else safe. The others must be asked for.
 ";
 
 /// Profiles as one JSON object.

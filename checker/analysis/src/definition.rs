@@ -16,6 +16,7 @@ use crate::facts::Facts;
 use crate::findings::{Finding, Findings};
 use crate::list_append::index::Lists;
 use crate::lookup::{Claim, Lookup};
+use crate::need::Need;
 use crate::promise::{Guarantee, ProfileId, Rule};
 
 /// The definition of an anomaly.
@@ -67,6 +68,8 @@ pub struct InLogs {
     pub guarantee: Option<Guarantee>,
     /// How it is treated, where not like any other.
     pub tags: &'static [Tag],
+    /// What a history must contain for the search to be able to find it.
+    pub(crate) needs: &'static [Need],
     /// How the sentence of a verdict counts it.
     pub counted: Counted,
     /// What `checker explain` draws of a finding that is no cycle.

@@ -10,6 +10,7 @@
 
 pub mod anomalies;
 pub mod consume_counts;
+pub mod coverage;
 pub mod cycles;
 pub mod definition;
 mod evidence;
@@ -19,6 +20,7 @@ mod kind;
 mod list;
 pub mod list_append;
 mod lookup;
+mod need;
 pub mod profile;
 pub mod promise;
 pub mod realtime_lag;
@@ -31,6 +33,7 @@ pub use cycles::read_skew;
 pub use evidence::claims::Claims;
 pub use evidence::named_ends::NamedEnds;
 pub use evidence::passes::{Pass, Passes};
+pub use evidence::retention;
 pub use evidence::watermarks::{Answer, KeyAnswers, Watermarks};
 pub use findings::{About, Details, Finding, Findings, Found, Judge};
 pub use kind::Kind;

@@ -12,6 +12,7 @@ macro_rules! every_anomaly {
             lost_write: LostWrite;
             lost_tail: LostTail;
             vanished: Vanished;
+            lost_partition: LostPartition;
             inconsistent_offsets: InconsistentOffsets;
             replica_divergence: ReplicaDivergence;
             duplicate: Duplicate;
@@ -24,6 +25,7 @@ macro_rules! every_anomaly {
             stale_watermark: StaleWatermark;
             watermark_regression: WatermarkRegression;
             visible_above_watermark: VisibleAboveWatermark;
+            read_past_lso: ReadPastLso;
             torn_transaction: TornTransaction;
             zombie_write: ZombieWrite;
             double_ownership: DoubleOwnership;
@@ -33,6 +35,10 @@ macro_rules! every_anomaly {
             committed_offset_overrun: CommittedOffsetOverrun;
             deleted_topic_returned: DeletedTopicReturned;
             setting_forgotten: SettingForgotten;
+            answers_mixed_up: AnswersMixedUp;
+            sequence_refused: SequenceRefused;
+            late_delivery: LateDelivery;
+            goes_on_after_failed_sync: GoesOnAfterFailedSync;
             precommitted_read: PrecommittedRead;
             poll_skip: PollSkip;
             nonmonotonic_poll: NonmonotonicPoll;
@@ -46,8 +52,12 @@ macro_rules! every_anomaly {
             read_skew: ReadSkew;
             empty_transaction_graph: EmptyTransactionGraph;
             non_unique_write: NonUniqueWrite;
+            broker_unavailable: BrokerUnavailable;
+            broker_exit: BrokerExit;
             unseen: Unseen;
+            incomplete_read: IncompleteRead;
             not_recovered: NotRecovered;
+            not_whole: NotWhole;
             g1b: G1b;
             g_single_item: GSingleItem, GSingleItemProcess = PROCESS,
                 GSingleItemRealtime = REALTIME;

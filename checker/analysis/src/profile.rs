@@ -171,11 +171,15 @@ impl Profile {
             })
     }
 
-    /// The profile that fits a history's own settings; `safe` where it has none. Those that excuse
-    /// a broker are never chosen (`one-copy`, `txn`): what they would allow is shown all the same,
-    /// with a word on them.
+    /// The profile that a history names, or that fits its settings; `safe` where it has none. Those
+    /// that excuse a broker (`one-copy`, `txn`) have to be named: what they would allow is shown
+    /// all the same, with a word on them.
     #[must_use]
     pub fn fitting(history: &History) -> &'static Profile {
+        let name = history.config.get("profile").and_then(|name| name.as_str());
+        if let Some(named) = name.and_then(|name| Profile::named(name).ok()) {
+            return named;
+        }
         let id = match history.acks() {
             Some(Acks::Nobody) => ProfileId::AtMostOnce,
             Some(Acks::Leader) => ProfileId::Acks1,

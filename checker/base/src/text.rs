@@ -36,6 +36,19 @@ pub fn visible(text: &str) -> String {
     out
 }
 
+/// Text in which a build server finds no command. GitHub's and Azure's runners obey lines that
+/// begin with `::`, and `##[` or `##vso[` anywhere. JSON keeps its meaning.
+#[must_use]
+pub fn without_runner_commands(text: &str) -> String {
+    let lines = text.split_inclusive(['\n', '\r']).flat_map(|line| {
+        let is_command = line.trim_start().starts_with("::");
+        [if is_command { "> " } else { "" }, line]
+    });
+    let text: String = lines.collect();
+    text.replace("##[", "##\\u005b")
+        .replace("##vso[", "##vso\\u005b")
+}
+
 fn push_visible(out: &mut String, c: char) {
     match c {
         // The pictures of control characters begin at U+2400.

@@ -10,6 +10,7 @@ mod cells;
 mod cycle;
 mod from_file;
 mod lists;
+mod observed;
 mod operations;
 mod order;
 mod passes;
@@ -287,7 +288,8 @@ impl Material<'_, '_> {
         let drawn = match logs.map(|logs| logs.picture) {
             Some(Picture::Answers) => answers::picture(history, kind, detail),
             Some(Picture::Topic) => Some(topics::picture(history, kind, detail)),
-            Some(Picture::Recovery) => recovery::picture(history, detail),
+            Some(Picture::Recovery) => observed::picture(history, kind, detail)
+                .or_else(|| recovery::picture(history, detail)),
             Some(Picture::Offsets | Picture::WrongMessage) => None,
             None => lists::picture(history, kind, detail, named),
         };

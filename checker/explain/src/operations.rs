@@ -110,5 +110,9 @@ pub fn outcome(op: &Op) -> &'static str {
 }
 
 pub fn function(op: &Op) -> &'static str {
-    op.function.name()
+    match op.function {
+        // No other operation of that function is kept.
+        checker_history::Function::Other => checker_history::observation::OBSERVATION,
+        function => function.name(),
+    }
 }

@@ -339,6 +339,7 @@ fn did(operations: &Operations, index: i64, about: &About) -> String {
     parts.extend(held(operations, index, about));
     parts.extend(committed(operations, index, about));
     parts.extend(crate::topics::did(history, op));
+    parts.extend(crate::observed::did(history, op));
     if about.who {
         parts.extend(who(operations, op));
     }

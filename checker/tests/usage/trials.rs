@@ -386,3 +386,142 @@ fn what_was_read_is_there_whatever_end_a_broker_names() {
     assert_eq!(types, ["stale-watermark"], "{found}");
     assert!(!check(&name, &[]).out.contains("lost"));
 }
+
+/// The exit code, and that the sentence has these words.
+#[track_caller]
+fn assert_says(path: &Path, code: i32, words: &str) -> Json {
+    let answer = check(path, &["--json"]);
+    let verdict = answer.json();
+    assert_eq!(answer.code, code, "{verdict}");
+    let sentence = verdict["sentence"].as_str().expect("a sentence");
+    assert!(sentence.contains(words), "{sentence}");
+    verdict
+}
+
+#[test]
+fn the_last_stable_offset_bounds_reads_and_explains_a_stall() {
+    assert_says(
+        &trial("read-past-lso.jsonl"),
+        1,
+        "past the last stable offset",
+    );
+    let words = "the last stable offset of a stayed at 2";
+    assert_says(&trial("hanging-transaction.jsonl"), 4, words);
+}
+
+#[test]
+fn retention_explains_only_records_that_are_old_enough() {
+    let fresh = assert_says(&trial("retention-takes-fresh-records.jsonl"), 1, "");
+    assert_eq!(fresh["totals"], json!({"wrong-log-start": 1}));
+    assert_says(&trial("retention-fine.jsonl"), 0, "Valid");
+    let folder = TempDir::new().expect("a folder");
+    let untold = read("retention-takes-fresh-records.jsonl").replace("3600000", "unknown");
+    let untold = written(&folder, "untold.jsonl", &untold);
+    assert_says(&untold, 2, "does not report its retention");
+}
+
+#[test]
+fn a_watermark_that_goes_back_is_found_without_leader_epochs() {
+    let with = assert_says(&trial("end-goes-back-with-epochs.jsonl"), 1, "");
+    let without = assert_says(&trial("end-goes-back-without-epochs.jsonl"), 1, "");
+    assert_eq!(with["totals"], without["totals"]);
+    assert_eq!(
+        without["not-checked"]["dual-leader"],
+        "the brokers report no leader epochs"
+    );
+    assert!(with["not-checked"]["dual-leader"].is_null());
+}
+
+#[test]
+fn an_aborted_message_counts_once_however_often_it_is_read() {
+    assert_says(
+        &trial("one-aborted-message-counted-twice.jsonl"),
+        1,
+        "1 message was delivered",
+    );
+}
+
+const UNREAD: &str = r#"{"process":0,"type":"invoke","f":"send","value":[["send","KEY",1],["send","KEY",2]]}
+{"process":0,"type":"ok","f":"send","value":[["send","KEY",[0,1]],["send","KEY",[1,2]]]}
+{"process":1,"type":"invoke","f":"poll","value":[["poll"]]}
+{"process":1,"type":"ok","f":"poll","value":[["poll",{"KEY":[[0,1]]}]]}
+"#;
+
+#[test]
+fn a_history_whose_writer_was_killed_accuses_nobody() {
+    let folder = TempDir::new().expect("a folder");
+    let event = |f: &str, value: Json| {
+        format!(
+            "{}\n",
+            json!({"process": "sampler", "type": "ok", "f": f, "value": value})
+        )
+    };
+    let killed =
+        event("config", json!({"final-phase": "end"})) + &event("phase", json!("main")) + UNREAD;
+    assert_says(&written(&folder, "killed.jsonl", &killed), 2, "was killed");
+    let whole = killed + &event("phase", json!("end"));
+    assert_says(&written(&folder, "whole.jsonl", &whole), 4, "not read");
+}
+
+#[test]
+fn a_check_that_could_not_have_failed_says_so() {
+    let said = check(&trial("retention-fine.jsonl"), &[]).out;
+    let (_, listed) = said.split_once("Not checked:").expect("a section");
+    assert!(
+        listed.contains("torn-transaction: there were no transactions"),
+        "{said}"
+    );
+}
+
+#[test]
+fn a_key_is_no_command_to_a_terminal_or_a_runner() {
+    let folder = TempDir::new().expect("a folder");
+    let key = r"a\n::error::x\u001b[2J##[error]";
+    let lost = UNREAD.replace("[[0,1]]}", "[[1,2]]}").replace("KEY", key);
+    let path = written(&folder, "history.jsonl", &lost);
+    for answer in [
+        check(&path, &[]),
+        run("trace", &path, &["--key", "z", "--value", "1"]),
+    ] {
+        let said = answer.out + &answer.errors;
+        assert!(said.contains("::error::x"), "{said}");
+        assert!(
+            !said.contains("\n::") && !said.contains('\u{1b}') && !said.contains("##["),
+            "{said}"
+        );
+    }
+}
+
+#[test]
+fn utf_16_is_named() {
+    let folder = TempDir::new().expect("a folder");
+    let path = folder.path().join("history.jsonl");
+    let bytes: Vec<u8> = format!("\u{feff}{UNREAD}")
+        .encode_utf16()
+        .flat_map(u16::to_le_bytes)
+        .collect();
+    fs::write(&path, bytes).expect("it can be written");
+    let answer = check(&path, &[]);
+    assert!(
+        answer.code == 65 && answer.errors.contains("UTF-16"),
+        "{}",
+        answer.errors
+    );
+}
+
+#[test]
+fn a_line_that_is_too_long_for_the_memory_is_refused_with_the_limit() {
+    let script =
+        "head -c 1000000000 /dev/zero | tr '\\0' a | (ulimit -v 2000000; exec \"$0\" check -)";
+    let mut sh = Command::new("sh");
+    let output = sh
+        .args(["-c", script, env!("CARGO_BIN_EXE_checker")])
+        .output()
+        .expect("it runs");
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(65), "{said}");
+    assert!(
+        said.contains("512 MiB") || said.contains("536870912"),
+        "{said}"
+    );
+}

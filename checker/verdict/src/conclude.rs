@@ -10,18 +10,21 @@ use checker_analysis::definition::Tag;
 use checker_analysis::facts::{Dialect, Facts, KeyFacts, Message, NONE};
 use checker_analysis::profile::{self, Allowed, AppliedProfile, PROTOCOL, Profile};
 use checker_analysis::read_skew::{Looked, OPERATIONS_MAX};
-use checker_analysis::{Evidence, Findings, Found, Kind, NamedEnds, final_end};
+use checker_analysis::{Evidence, Findings, Found, Kind, NamedEnds, coverage, final_end};
 use checker_base::Options;
 use checker_base::text::plural;
+use checker_history::observation::NOTE;
 use checker_history::{History, KeyId, Outcome, Process, RunKind};
 use rustc_hash::FxHashSet;
 use serde_json::{Map, Value as Json};
 
 use crate::cut_short::{broken_off, cut_short};
-use crate::faults::{Fault, faults};
+use crate::faults::faults;
 use crate::sentence::{self, Summary};
 use crate::untold::{mend, untold};
-use crate::{Conclusion, Counts, Criterion, Lag, Verdict, hints, settings, story, vacuity};
+use crate::{
+    Conclusion, Counts, Criterion, Lag, Verdict, hints, reasons, settings, story, testbed, vacuity,
+};
 
 /// Operations that are known without being read: one is there for the reader of a history, of the
 /// other it counts that it happened.
@@ -55,7 +58,7 @@ pub fn conclude(
     };
     let counts = count(facts, evidence);
     let troubles = if own {
-        infrastructure(history, &faults)
+        testbed::failures(history, &faults)
     } else {
         Vec::new()
     };
@@ -64,12 +67,46 @@ pub fn conclude(
     let undecided = || undecided(facts, applied, findings, evidence).filter(|_| own);
     let cut = cut.or_else(|| broken_off(history, findings).filter(|_| own));
     let excused = cut.as_ref().is_some_and(|cut| cut.excuses);
-    let shortage = cut.map(|cut| cut.says).or(shortage).or_else(undecided);
+    let mut forbidden = findings.forbidden().map(|(kind, _)| kind);
+    let throttled = forbidden.any(|kind| reasons::is_throttled(history, kind)) && own;
+    let stalls = |kind: Kind| {
+        // A broker that died did so whether or not the run went on to its end.
+        let excusable = ![Kind::BrokerExit, Kind::BrokerUnavailable].contains(&kind);
+        !(excused && excusable || reasons::is_throttled(history, kind))
+    };
+    let too_slow = throttled.then(|| "the clients gave up waiting for the cluster".to_owned());
+    let shortage = cut.map(|cut| cut.says).or(too_slow).or(shortage);
+    let shortage = shortage.or_else(undecided);
     let verdict = match own {
-        true => rank(findings, &troubles, &criteria, shortage.as_deref(), excused),
+        true => rank(
+            findings,
+            &stalls,
+            &troubles,
+            &criteria,
+            shortage.as_deref(),
+            excused,
+        ),
         false if findings.forbidden().any(|(kind, _)| !vain(kind, &counts)) => Conclusion::Invalid,
         false if shortage.is_some() => Conclusion::Unknown,
         false => Conclusion::Valid,
+    };
+    let because = match verdict {
+        _ if !own => Vec::new(),
+        Conclusion::Invalid => Vec::from_iter(reasons::of_loss(facts, findings, evidence)),
+        Conclusion::Stalled => Vec::from_iter(reasons::of_stall(facts, findings, evidence)),
+        Conclusion::Vacuous | Conclusion::Unknown if !excused => {
+            let unmet = |one: &Criterion| !one.met && vacuity::is_about_acknowledgements(one);
+            let error = match counts.acknowledged == 0 || criteria.iter().any(unmet) {
+                true => reasons::of_failed_sends(history),
+                false if counts.polled == 0 => reasons::of_failed_operations(history),
+                false => None,
+            };
+            error
+                .into_iter()
+                .chain(reasons::throttling(history))
+                .collect()
+        }
+        _ => Vec::new(),
     };
     let said = Summary {
         verdict,
@@ -79,9 +116,14 @@ pub fn conclude(
         faults: &faults,
         troubles: &troubles,
         shortage: shortage.as_deref(),
+        because: &because,
+        unreplicated: history.replication_factor() == Some(1),
     };
     let listed = if own { ALLOWED_LISTED } else { usize::MAX };
     let notes = notes(history).into_iter();
+    let notes = notes.chain(troubles.iter().cloned());
+    let notes = notes.chain(observed_notes(history));
+    let notes = notes.chain(without_epochs(evidence).filter(|_| own));
     let notes = notes.chain(mend(history));
     let notes = notes.chain(unlooked(evidence));
     let notes = notes.chain(of_lists(history, &counts));
@@ -107,6 +149,7 @@ pub fn conclude(
         not: Vec::new(),
         also_not: Vec::new(),
         standing: Vec::new(),
+        not_checked: coverage::not_checked(facts, evidence, findings),
         notes,
     }
 }
@@ -142,6 +185,7 @@ fn clauses(applied: &AppliedProfile, findings: &Findings) -> BTreeMap<String, St
 /// Which of the conclusions that hold stands.
 fn rank(
     findings: &Findings,
+    stalls: &dyn Fn(Kind) -> bool,
     troubles: &[String],
     criteria: &[Criterion],
     shortage: Option<&str>,
@@ -153,7 +197,7 @@ fn rank(
         Conclusion::Invalid
     } else if !troubles.is_empty() {
         Conclusion::Infrastructure
-    } else if found(&|kind| kind.is(Tag::Liveness)) && !excused {
+    } else if found(&|kind| kind.is(Tag::Liveness) && stalls(kind)) {
         Conclusion::Stalled
     } else if !excused && criteria.iter().any(|criterion| !criterion.met) {
         Conclusion::Vacuous
@@ -290,37 +334,6 @@ pub(super) fn causes(history: &History) -> Vec<Json> {
     causes
 }
 
-/// What kept the cluster or the faults from working as they should.
-fn infrastructure(history: &History, faults: &[Fault]) -> Vec<String> {
-    let mut troubles = Vec::new();
-    // Only a run that went on after its faults must have seen them healed.
-    let went_on = history.phases.iter().any(|phase| {
-        ["healed", "drain", "restart"]
-            .iter()
-            .any(|name| phase.name.starts_with(name))
-    });
-    for fault in faults.iter().filter(|fault| !fault.skipped) {
-        if let Some(why) = &fault.unhealed {
-            troubles.push(format!(
-                "the fault {} could not be healed: {why}",
-                fault.name()
-            ));
-        } else if fault.effective.is_some() && fault.verified.is_none() && went_on {
-            troubles.push(format!(
-                "the fault {} was never seen to be healed",
-                fault.name()
-            ));
-        }
-    }
-    let attempted = history.ops().iter().any(|op| op.function.is_data());
-    let began = history.phases.iter().any(|phase| phase.name == "main");
-    let set_up = history.phases.iter().any(|phase| phase.name == "setup");
-    if set_up && !began && !attempted && !history.truncated {
-        troubles.push("the cluster never came up: the main phase did not begin".to_owned());
-    }
-    troubles
-}
-
 /// What the history leaves open although something was read and acknowledged.
 fn undecided(
     facts: &Facts,
@@ -333,6 +346,9 @@ fn undecided(
         let why = "messages are missing from a log that is compacted, and a history does not say \
                    which of them had made way for a later one with the same record key";
         return Some(why.to_owned());
+    }
+    if let Some(why) = reasons::unknown_retention(facts, evidence) {
+        return Some(why);
     }
     let name = |key: KeyId| facts.history.keys().name(key);
     let (key, end, offset) = short_pass(facts, evidence)?;
@@ -420,6 +436,30 @@ fn lag(facts: &Facts, evidence: &Evidence) -> Option<Lag> {
             lag: worst.lag,
         },
     ))
+}
+
+/// What the test bed noted for the reader, and throttling.
+fn observed_notes(history: &History) -> impl Iterator<Item = String> {
+    let throttling = reasons::throttling(history).map(|text| format!("Throttling: {text}."));
+    let noted = history.observed(NOTE).map(|one| one.message().to_owned());
+    noted.chain(throttling)
+}
+
+/// How far watermarks were checked, where the brokers report no leader epochs.
+fn without_epochs(evidence: &Evidence) -> Option<String> {
+    let keys = evidence.watermarks.iter();
+    let responses = keys.flat_map(|(_, key)| &key.answers);
+    let responses = responses.filter(|one| one.sample.epoch.is_none() && !one.is_of_follower());
+    let (all, unattributed) = responses.fold((0, 0), |(all, unattributed), one| {
+        (all + 1, unattributed + u64::from(one.term.is_none()))
+    });
+    (unattributed > 0).then(|| {
+        format!(
+            "{unattributed} of {} without a leader epoch may have come from a deposed leader: \
+             their watermarks were not checked.",
+            plural(all, "ListOffsets response", "ListOffsets responses")
+        )
+    })
 }
 
 /// What was left out because of a bound.

@@ -1,7 +1,8 @@
-//! Runs that did not come to their own end: interrupted ones, cut histories, and complete passes
-//! that could not read everything.
+//! Runs that did not come to their own end: interrupted or killed ones, cut histories, and complete
+//! passes that could not read everything.
 
 use checker_analysis::{Findings, Kind};
+use checker_base::text::clip;
 use checker_history::History;
 use serde_json::Value as Json;
 
@@ -44,7 +45,19 @@ pub(super) fn cut_short(
         let excuses = true;
         return Some(CutShort { says, excuses });
     }
-    let passes = promised("passes").filter(|promised| counts.passes < *promised)?;
+    if history.is_unfinished() && !history.truncated {
+        let during = history.phases.last().map_or("setup", |phase| &phase.name);
+        return Some(CutShort {
+            says: format!(
+                "the history ends in the phase `{}`, so the harness was killed or is still running",
+                clip(during, 60)
+            ),
+            excuses: true,
+        });
+    }
+    // Without an acknowledgement there is nothing to read, and the harness makes no pass.
+    let passes = promised("passes").filter(|_| counts.acknowledged > 0 || history.truncated);
+    let passes = passes.filter(|promised| counts.passes < *promised)?;
     let made = counts.passes;
     let says = match (history.truncated, shortfalls(history)) {
         (true, _) => format!(
@@ -140,11 +153,8 @@ mod tests {
         assert_eq!(whole.counts.passes, 2);
         let error = r#","error":{"code":"_SHORT","message":"partition 0 was read up to offset 1 of 2: a bad message"}"#;
         let short = history(drain(1, 1, error));
-        assert_eq!(short.verdict, Conclusion::Unknown);
-        assert_eq!(
-            short.sentence,
-            "Unknown: 1 of 2 complete passes were made: partition 0 was read up to offset 1 of 2: \
-             a bad message."
-        );
+        assert_eq!(short.verdict, Conclusion::Stalled);
+        let why = "partition 0 was read up to offset 1 of 2: a bad message.";
+        assert!(short.sentence.ends_with(why), "{}", short.sentence);
     }
 }

@@ -252,6 +252,8 @@ fn add(sum: &mut Verdict, part: Verdict, options: &Options) {
         sum.worst_realtime_lag = part.worst_realtime_lag;
     }
     sum.clauses.extend(part.clauses);
+    sum.not_checked
+        .retain(|name, _| part.not_checked.contains_key(name));
     for cause in part.info_txn_causes {
         if !sum.info_txn_causes.contains(&cause) {
             sum.info_txn_causes.push(cause);

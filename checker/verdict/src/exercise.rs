@@ -141,7 +141,7 @@ impl Partitions {
 fn last_change(answers: &KeyAnswers, until: u32) -> Option<u32> {
     let (mut known, mut last) = (None, None);
     for answer in answers.answers.iter().filter(|a| a.completed < until) {
-        let Some(epoch) = answer.sample.epoch else {
+        let Some(epoch) = answer.term else {
             continue;
         };
         if known.is_some_and(|known| epoch > known) {

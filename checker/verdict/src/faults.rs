@@ -229,10 +229,10 @@ fn epochs_passed(watermarks: &Watermarks, key: KeyId, from: u32, until: u32) -> 
         let within = answers
             .iter()
             .filter(|a| (from..until).contains(&a.completed));
-        within.filter_map(|answer| answer.sample.epoch)
+        within.filter_map(|answer| answer.term)
     };
     let before = before
-        .filter_map(|answer| answer.sample.epoch)
+        .filter_map(|answer| answer.term)
         .max()
         .or(within().min());
     match (before, within().max()) {

@@ -14,9 +14,11 @@ pub mod hints;
 pub mod lists;
 pub mod online;
 mod phrase;
+mod reasons;
 mod sentence;
 pub mod settings;
 pub mod story;
+mod testbed;
 mod untold;
 mod vacuity;
 
@@ -272,9 +274,29 @@ pub struct Verdict {
     /// put to the test.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub standing: Vec<String>,
+    /// The checks that could not have failed on this history, each with the reason: types of
+    /// anomaly, and `replication` where each partition has one replica.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub not_checked: BTreeMap<String, String>,
     /// Remarks that change no verdict: a cut-off history, unknown operations, bounds.
     #[serde(default)]
     pub notes: Vec<String>,
+}
+
+impl Verdict {
+    /// [`Verdict::not_checked`] with one line for each reason: `G1c, torn-transaction: there were
+    /// no transactions`.
+    #[must_use]
+    pub fn not_checked_lines(&self) -> Vec<String> {
+        let mut by_reason: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+        for (name, reason) in &self.not_checked {
+            by_reason.entry(reason).or_default().push(name);
+        }
+        let lines = by_reason.into_iter();
+        lines
+            .map(|(reason, names)| format!("{}: {reason}", names.join(", ")))
+            .collect()
+    }
 }
 
 #[cfg(test)]

@@ -72,6 +72,7 @@ pub fn conclude(history: &History, demand: &Demand, findings: &Findings) -> Verd
     }
     let not: Vec<String> = not.into_iter().map(str::to_owned).collect();
     Verdict {
+        not_checked: std::collections::BTreeMap::new(),
         schema: 1,
         verdict,
         sentence: sentence(history, demand, verdict, open, phantom, &not),

@@ -16,16 +16,35 @@ pub(super) struct Summary<'a, 'j> {
     pub faults: &'a [Fault],
     pub troubles: &'a [String],
     pub shortage: Option<&'a str>,
+    /// Clauses that say why ([`crate::reasons`]).
+    pub because: &'a [String],
+    /// Each partition has one replica.
+    pub unreplicated: bool,
 }
 
 /// The sentence.
 pub(super) fn sentence(said: &Summary) -> String {
+    let mut text = result(said);
+    if !said.because.is_empty() && dead_broker(said).is_none() {
+        text = format!(
+            "{}; {}.",
+            text.trim_end_matches('.'),
+            said.because.join("; ")
+        );
+    }
+    if said.unreplicated && said.verdict == Conclusion::Valid {
+        text += " With one replica, replication was not tested.";
+    }
+    text
+}
+
+fn result(said: &Summary) -> String {
     match said.verdict {
         Conclusion::Invalid => invalid(said),
         Conclusion::Infrastructure => {
             format!(
                 "Infrastructure: {}; the run says nothing about the broker.",
-                said.troubles[0]
+                said.troubles[0].trim_end_matches('.')
             )
         }
         Conclusion::Stalled => stalled(said),
@@ -91,8 +110,16 @@ fn invalid(said: &Summary) -> String {
     text + "."
 }
 
+/// The finding of a broker that is gone, if that stalled the run. Its sentence begins with it.
+fn dead_broker(said: &Summary) -> Option<Kind> {
+    let mut kinds = [Kind::BrokerUnavailable, Kind::BrokerExit].into_iter();
+    kinds.find(|kind| said.verdict == Conclusion::Stalled && said.findings.get(*kind).is_some())
+}
+
 fn stalled(said: &Summary) -> String {
+    let dead = dead_broker(said);
     let parts: Vec<_> = Kind::tagged(Tag::Liveness)
+        .filter(|&kind| Some(kind) != dead || said.findings.total(kind) > 1)
         .filter_map(|kind| {
             said.findings
                 .get(kind)
@@ -104,7 +131,18 @@ fn stalled(said: &Summary) -> String {
         true => "nothing is proven lost that may not be",
         false => "nothing is proven lost",
     };
-    format!("Stalled: {proven}, but {}.", joined(&parts))
+    let but = match parts.is_empty() {
+        true => String::new(),
+        false => format!(", but {}", joined(&parts)),
+    };
+    match said.because.first().filter(|_| dead.is_some()) {
+        Some(what) => format!(
+            "Stalled: {}. Of {} acknowledged messages {proven}{but}.",
+            what.trim_end_matches('.'),
+            grouped(said.counts.acknowledged)
+        ),
+        None => format!("Stalled: {proven}{but}."),
+    }
 }
 
 fn valid(said: &Summary) -> String {

@@ -2,6 +2,7 @@
 //! on those that say nothing: passed over in silence, a slip of the pen would have a history judged
 //! by the wrong profile.
 
+use checker_analysis::profile::Profile;
 use checker_base::suggest::distance;
 use checker_history::History;
 use serde_json::Value as Json;
@@ -27,7 +28,7 @@ const fn setting(
     }
 }
 
-/// All of them.
+/// Those of the first release; the length of this array is part of its type.
 pub static SETTINGS: [Setting; 16] = [
     setting("acks", "0, 1 or \"all\"", |run, _| run.acks().is_some()),
     setting("idempotence", "true or false", |_, it| it.is_boolean()),
@@ -62,11 +63,22 @@ pub static SETTINGS: [Setting; 16] = [
     setting("excerpt", "a type of anomaly", |_, it| it.is_string()),
 ];
 
+static LATER_SETTINGS: [Setting; 2] = [
+    setting("profile", "the name of a profile", |_, it| {
+        it.as_str().is_some_and(|name| Profile::named(name).is_ok())
+    }),
+    setting("final-phase", "the name of a phase", |_, it| it.is_string()),
+];
+
+fn all() -> impl Iterator<Item = &'static Setting> {
+    SETTINGS.iter().chain(&LATER_SETTINGS)
+}
+
 /// What the history says of its run that was passed over although it was meant to count.
 pub(super) fn passed_over(history: &History) -> Vec<String> {
     let said = history.config.iter().filter(|(_, value)| !value.is_null());
     let notes = said.filter_map(|(name, value)| {
-        let known = SETTINGS.iter().find(|setting| setting.name == name);
+        let known = all().find(|setting| setting.name == name);
         if let Some(setting) = known {
             let understood = (setting.understood)(history, value);
             return (!understood).then(|| {
@@ -74,7 +86,7 @@ pub(super) fn passed_over(history: &History) -> Vec<String> {
                 format!("The run's setting `{name}` was passed over: {value} is not {says}.")
             });
         }
-        let mut settings = SETTINGS.iter().map(|setting| setting.name);
+        let mut settings = all().map(|setting| setting.name);
         let meant = settings.find(|known| is_meant(name, known))?;
         Some(format!(
             "The run's setting `{name}` was passed over: did it mean `{meant}`?"
@@ -133,7 +145,7 @@ mod tests {
     #[test]
     fn the_page_about_histories_names_them_all() {
         let page = include_str!("../../../docs/history.md");
-        for setting in &SETTINGS {
+        for setting in all() {
             let row = format!("| `{}` |", setting.name);
             assert!(page.contains(&row), "{}", setting.name);
         }

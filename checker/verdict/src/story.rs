@@ -217,9 +217,17 @@ impl Teller<'_, '_> {
         let answers = &self.evidence.watermarks.of(subject.key).answers;
         let mut told: Vec<usize> = Vec::new();
         let begins_behind = |at: usize| answers[at].sample.log_start.filter(|&from| from > offset);
+        let held_back_at = |at: usize| {
+            let sample = &answers[at].sample;
+            let stable = sample.last_stable.filter(|&stable| stable <= offset);
+            let committed = sample.high_watermark.is_some_and(|hw| hw > offset);
+            stable.filter(|_| committed && !self.facts.history.reads_uncommitted())
+        };
         let covers = |at: usize| {
             let watermark = answers[at].sample.high_watermark;
-            watermark.is_some_and(|hw| hw > offset) && begins_behind(at).is_none()
+            watermark.is_some_and(|hw| hw > offset)
+                && begins_behind(at).is_none()
+                && held_back_at(at).is_none()
         };
         let all = || 0..answers.len();
         told.extend(all().rfind(|&at| answers[at].completed < known_from));
@@ -248,15 +256,19 @@ impl Teller<'_, '_> {
                 op: Some(op.index),
                 actor: broker.map_or("a broker".to_owned(), |broker| format!("broker {broker}")),
                 kind: "watermark".to_owned(),
-                present: (covers || settled).then_some(covers),
-                says: match (begins_behind(at), covers) {
-                    (Some(from), _) => {
+                present: (covers || settled && held_back_at(at).is_none()).then_some(covers),
+                says: match (begins_behind(at), held_back_at(at), covers) {
+                    (Some(from), ..) => {
                         format!("says{epoch} that the log begins at {from}, behind it")
                     }
-                    (None, true) => {
+                    (None, Some(stable), _) => format!(
+                        "says{epoch} that the last stable offset is {stable}, which hides it from \
+                         read_committed consumers (high watermark {watermark})"
+                    ),
+                    (None, None, true) => {
                         format!("says{epoch} that the log is readable up to {watermark}")
                     }
-                    (None, false) => format!(
+                    (None, None, false) => format!(
                         "says{epoch} that the log is readable up to {watermark}, which does not \
                          cover it"
                     ),

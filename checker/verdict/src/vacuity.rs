@@ -1,7 +1,8 @@
 //! Whether a run exercised what it was to exercise. Without that, "nothing wrong" means nothing.
 //!
 //! Judged where the history holds nemesis operations. For `partition`, `kill` and `pause`: at least
-//! one change of the leader epoch for each fault that takes a leader away; at least 10 % of the
+//! one change of the leader epoch for each fault that takes a leader away, unless there is only one
+//! replica; at least 10 % of the
 //! acknowledgements of sends invoked inside fault windows; at least 95 % of the messages sent
 //! outside of them acknowledged. For every kind: each fault that was asked for, and not skipped for
 //! want of a target, took effect, and at least one did; clients met each of them; and where leaders
@@ -44,7 +45,9 @@ pub fn criteria(history: &History, faults: &[Fault], watermarks: &Watermarks) ->
     if !faults.iter().any(|fault| drastic(&fault)) {
         return criteria;
     }
-    if let Some(changes) = leader_changes(faults) {
+    // The only replica of a partition has no successor.
+    let replicated = history.replication_factor() != Some(1);
+    if let Some(changes) = leader_changes(faults).filter(|_| replicated) {
         criteria.push(changes);
         criteria.push(partitions.at_risk());
     }
@@ -61,6 +64,11 @@ pub fn criteria(history: &History, faults: &[Fault], watermarks: &Watermarks) ->
     ));
     criteria.extend(available(&tally));
     criteria
+}
+
+/// Whether failed sends would explain that this demand is not met.
+pub(super) fn is_about_acknowledgements(criterion: &Criterion) -> bool {
+    ["available-outside-faults", "partitions-in-use"].contains(&criterion.name.as_str())
 }
 
 /// What the run's own `config` says that it was to do.

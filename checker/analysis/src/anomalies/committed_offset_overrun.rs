@@ -31,6 +31,7 @@ use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::groups::{began_at, offsets_told};
 use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, has};
 
@@ -61,6 +62,7 @@ const IN_LOGS: InLogs = InLogs {
     .under(ProfileId::OneCopy)],
     guarantee: Some(Guarantee::TransactionsAndGroups),
     tags: &[Tag::Compaction],
+    needs: &[Need::Commits],
     counted: Counted::Each(
         "time a group was ahead of what it had been given and had committed",
         "times a group was ahead of what it had been given and had committed",

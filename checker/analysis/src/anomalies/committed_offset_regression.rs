@@ -16,6 +16,7 @@ use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::groups::{began_at, offsets_told};
 use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, has, operations_of};
 
@@ -54,6 +55,7 @@ const IN_LOGS: InLogs = InLogs {
     ],
     guarantee: Some(Guarantee::TransactionsAndGroups),
     tags: &[],
+    needs: &[Need::Commits],
     counted: Counted::Each(
         "time a group's committed offset went back",
         "times a group's committed offset went back",

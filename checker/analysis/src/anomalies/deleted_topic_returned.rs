@@ -35,6 +35,7 @@ const IN_LOGS: InLogs = InLogs {
     exceptions: &[],
     guarantee: None,
     tags: &[Tag::Keyless],
+    needs: &[],
     counted: Counted::Each("deleted topic came back", "deleted topics came back"),
     picture: Picture::Topic,
     search: Search::Alone(find),

@@ -16,6 +16,7 @@ use crate::facts::NONE;
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim, integers};
+use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, message, operations_of};
 
@@ -54,6 +55,7 @@ const IN_LOGS: InLogs = InLogs {
     ],
     guarantee: Some(Guarantee::TransactionsAndGroups),
     tags: &[],
+    needs: &[Need::Transactions, Need::OffsetsInTransactions],
     counted: Counted::Each(
         "message was consumed by two committed transactions",
         "messages were consumed by two committed transactions",

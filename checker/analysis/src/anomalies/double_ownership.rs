@@ -13,6 +13,7 @@ use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::groups::offsets_told;
 use crate::lookup::{Claim, Lookup, claim, integer, text};
+use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
 use crate::wording::{field, operations_of};
 
@@ -38,6 +39,7 @@ const IN_LOGS: InLogs = InLogs {
     exceptions: &[],
     guarantee: Some(Guarantee::TransactionsAndGroups),
     tags: &[],
+    needs: &[Need::Commits, Need::Generations],
     counted: Counted::Each(
         "time two members of a group owned one partition",
         "times two members of a group owned one partition",

@@ -14,6 +14,7 @@ use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;
 use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
 use crate::wording::{field, operations_of};
 
@@ -35,6 +36,7 @@ const IN_LOGS: InLogs = InLogs {
     exceptions: &[],
     guarantee: Some(Guarantee::Watermarks),
     tags: &[],
+    needs: &[Need::SeveralReplicas, Need::ListOffsets, Need::LeaderEpochs],
     counted: Counted::Each(
         "partition had two leaders at once",
         "times a partition had two leaders at once",

@@ -14,6 +14,7 @@ use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::stands_at;
 use crate::lookup::{Claim, Lookup, claim};
+use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, value};
 
@@ -54,6 +55,7 @@ const IN_LOGS: InLogs = InLogs {
     ],
     guarantee: Some(Guarantee::UniqueOffsets),
     tags: &[Tag::Jepsen, Tag::Grave],
+    needs: &[Need::Deliveries],
     counted: Counted::Each(
         "message was seen at two offsets",
         "messages were seen at two offsets",

@@ -42,6 +42,7 @@ const IN_LOGS: InLogs = InLogs {
     .under(ProfileId::Jepsen)],
     guarantee: None,
     tags: &[Tag::Jepsen],
+    needs: &[],
     counted: Counted::Once("no message flowed from a producer to a consumer"),
     picture: Picture::Offsets,
     search: Search::Cycles,

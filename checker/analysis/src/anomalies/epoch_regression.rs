@@ -15,6 +15,7 @@ use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::regression_holds;
 use crate::lookup::{Claim, Lookup};
+use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
 use crate::wording::{field, operations_of};
 
@@ -36,6 +37,7 @@ const IN_LOGS: InLogs = InLogs {
     exceptions: &[],
     guarantee: Some(Guarantee::Watermarks),
     tags: &[],
+    needs: &[Need::ListOffsets, Need::LeaderEpochs],
     counted: Counted::Each(
         "time a broker fell back to an older leadership",
         "times a broker fell back to an older leadership",

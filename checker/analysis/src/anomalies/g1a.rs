@@ -1,7 +1,8 @@
 //! `G1a`, aborted read: an ok poll returned a message whose send certainly failed.
 //!
 //! (Adya, 2000.) A send that failed did not happen. In our own dialect a value that was sent twice
-//! proves nothing: the other send may have happened (`non-unique-write`).
+//! proves nothing: the other send may have happened (`non-unique-write`). One finding for each
+//! message, of its first read.
 //!
 //! Of lists: an ok transaction read an element that a failed one appended.
 
@@ -21,6 +22,7 @@ use crate::list_append::index::Lists;
 use crate::lookup::lists::named_read;
 use crate::lookup::logs::among;
 use crate::lookup::{Claim, Lookup, claim};
+use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, has, message, micro_op};
 
@@ -59,6 +61,7 @@ const IN_LOGS: InLogs = InLogs {
     ],
     guarantee: Some(Guarantee::Integrity),
     tags: &[Tag::Jepsen, Tag::Grave],
+    needs: &[Need::Deliveries, Need::FailedSends],
     counted: Counted::Each(
         "message was delivered although its send had failed",
         "messages were delivered although their sends had failed",
@@ -78,11 +81,15 @@ fn find(context: &Context, findings: &mut Findings) {
     if !messages.any(|message| aborted(message) && message.read_ok()) {
         return;
     }
+    let mut reported = FxHashSet::default();
     for (id, op) in facts.data_ops().filter(|(_, op)| op.outcome == Outcome::Ok) {
         for run in facts.history.runs_of(op, RunKind::Poll) {
             for (_, number) in facts.messages_of(run).filter(|&(_, number)| number != NONE) {
                 let message = &facts.key(run.key).messages[number as usize];
-                if aborted(message) {
+                // jepsen.tests.kafka reports each read of it.
+                if aborted(message)
+                    && (facts.dialect == Dialect::Jepsen || reported.insert((run.key, number)))
+                {
                     let about = About::from(run.key).transactional(by_transaction(facts, message));
                     findings.add(Kind::G1a, about, || {
                         Details::new(facts.history)

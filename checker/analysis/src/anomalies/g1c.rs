@@ -6,6 +6,7 @@
 
 use crate::definition::{Anomaly, Counted, InLists, InLogs, ListSearch, Picture, Search, Tag};
 use crate::lookup::cycles::{of_lists, of_logs};
+use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -39,6 +40,7 @@ const IN_LOGS: InLogs = InLogs {
     .under(ProfileId::Jepsen)],
     guarantee: Some(Guarantee::TransactionsAndGroups),
     tags: &[Tag::Jepsen],
+    needs: &[Need::Transactions, Need::TransactionsThatPoll],
     counted: Counted::Cycles,
     picture: Picture::Offsets,
     search: Search::Cycles,

@@ -34,6 +34,7 @@ const IN_LOGS: InLogs = InLogs {
     exceptions: &[],
     guarantee: None,
     tags: &[Tag::Jepsen],
+    needs: &[],
     counted: Counted::Cycles,
     picture: Picture::Offsets,
     search: Search::Cycles,

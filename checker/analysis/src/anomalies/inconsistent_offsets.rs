@@ -12,6 +12,7 @@ use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::stands_at;
 use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::field;
 
@@ -58,6 +59,7 @@ const IN_LOGS: InLogs = InLogs {
     ],
     guarantee: Some(Guarantee::UniqueOffsets),
     tags: &[Tag::Jepsen, Tag::Grave],
+    needs: &[Need::Acknowledgements],
     counted: Counted::Each(
         "offset held two different messages",
         "offsets held two different messages each",

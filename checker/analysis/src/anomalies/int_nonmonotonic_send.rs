@@ -9,6 +9,7 @@ use crate::evidence::jumps::Jumps;
 use crate::evidence::rebalances::Rebalances;
 use crate::findings::Findings;
 use crate::kind::Kind;
+use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -52,6 +53,7 @@ const IN_LOGS: InLogs = InLogs {
     ],
     guarantee: Some(Guarantee::Order),
     tags: &[Tag::Jepsen, Tag::Grave],
+    needs: &[Need::Acknowledgements],
     counted: Counted::Each(
         "time the messages of one batch were stored out of order",
         "times the messages of one batch were stored out of order",

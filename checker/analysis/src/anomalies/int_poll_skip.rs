@@ -9,6 +9,7 @@ use crate::evidence::jumps::Jumps;
 use crate::evidence::rebalances::Rebalances;
 use crate::findings::Findings;
 use crate::kind::Kind;
+use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -38,6 +39,7 @@ const IN_LOGS: InLogs = InLogs {
     .under(ProfileId::OneCopy)],
     guarantee: Some(Guarantee::Order),
     tags: &[Tag::Jepsen, Tag::Compaction],
+    needs: &[Need::Deliveries],
     counted: Counted::Each(
         "time a poll left out messages between others",
         "times a poll left out messages between others",

@@ -40,6 +40,7 @@ const IN_LOGS: InLogs = InLogs {
     exceptions: &[],
     guarantee: None,
     tags: &[Tag::Jepsen],
+    needs: &[],
     counted: Counted::Each(
         "time other messages came between those of one batch",
         "times other messages came between those of one batch",

@@ -16,6 +16,7 @@ use crate::facts::Offsets;
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
 use crate::wording::{field, value};
 
@@ -41,6 +42,7 @@ const IN_LOGS: InLogs = InLogs {
     exceptions: &[],
     guarantee: Some(Guarantee::Integrity),
     tags: &[],
+    needs: &[Need::Acknowledgements],
     counted: Counted::Each("offset cannot be real", "offsets cannot be real"),
     picture: Picture::WrongMessage,
     search: Search::Alone(find),

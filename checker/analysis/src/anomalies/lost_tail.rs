@@ -29,6 +29,7 @@ use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;
 use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
 use crate::wording::{field, message};
 
@@ -54,6 +55,12 @@ const IN_LOGS: InLogs = InLogs {
     exceptions: lost_write::EXCEPTIONS,
     guarantee: Some(Guarantee::Durability),
     tags: &[Tag::Loss],
+    needs: &[
+        Need::Acknowledgements,
+        Need::CompletePass,
+        Need::ListOffsets,
+        Need::KnownLeader,
+    ],
     counted: Counted::Each(
         "acknowledged message was lost",
         "acknowledged messages were lost",
@@ -119,25 +126,25 @@ pub fn final_end<'w>(
 ) -> Option<(&'w Answer, i64)> {
     let last_pass = last_pass(key, passes)?.completed;
     let answers = watermarks.of(key);
-    let mut highest = answers.highest_epoch?;
+    let mut highest = answers.highest_term?;
     let forgotten = answers.restarted.is_some_and(|restart| {
         let mut since = answers
             .answers
             .iter()
             .filter(|answer| answer.invoked > restart);
-        restart < last_pass && since.all(|answer| answer.sample.epoch != Some(highest))
+        restart < last_pass && since.all(|answer| answer.term != Some(highest))
     });
     if forgotten {
         let after = answers
             .answers
             .iter()
             .filter(|answer| answer.invoked > last_pass);
-        highest = after.filter_map(|answer| answer.sample.epoch).max()?;
+        highest = after.filter_map(|answer| answer.term).max()?;
     }
     answers
         .answers
         .iter()
-        .filter(|answer| answer.invoked > last_pass && answer.sample.epoch == Some(highest))
+        .filter(|answer| answer.invoked > last_pass && answer.term == Some(highest))
         .filter(|answer| !answer.is_of_follower())
         .filter_map(|answer| answer.sample.high_watermark.map(|end| (answer, end)))
         .max_by_key(|&(_, end)| end)

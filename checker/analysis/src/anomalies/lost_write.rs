@@ -24,6 +24,7 @@ use crate::facts::{Dialect, Facts, KeyFacts, Message, NONE, clojure};
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim};
+use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, Rule, rule, source};
 use crate::wording::{field, message};
 
@@ -50,6 +51,7 @@ const IN_LOGS: InLogs = InLogs {
     exceptions: EXCEPTIONS,
     guarantee: Some(Guarantee::Durability),
     tags: &[Tag::Jepsen, Tag::Loss, Tag::Compaction],
+    needs: &[Need::Acknowledgements, Need::Deliveries],
     counted: Counted::Each(
         "acknowledged message was lost",
         "acknowledged messages were lost",

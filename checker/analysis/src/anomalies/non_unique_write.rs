@@ -45,6 +45,7 @@ const IN_LOGS: InLogs = InLogs {
     exceptions: &[],
     guarantee: None,
     tags: &[],
+    needs: &[],
     counted: Counted::Each("value was sent twice", "values were sent twice"),
     picture: Picture::WrongMessage,
     search: Search::Alone(find),

@@ -13,6 +13,7 @@ use crate::findings::{About, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::jump_holds;
 use crate::lookup::{Claim, Lookup};
+use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, operations_of, pair};
 
@@ -51,6 +52,7 @@ const IN_LOGS: InLogs = InLogs {
     ],
     guarantee: Some(Guarantee::Order),
     tags: &[Tag::Jepsen],
+    needs: &[Need::Deliveries],
     counted: Counted::Each(
         "time a consumer was sent backwards",
         "times a consumer was sent backwards",

@@ -13,6 +13,7 @@ use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::jump_holds;
 use crate::lookup::{Claim, Lookup};
+use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, operations_of, pair};
 
@@ -57,6 +58,7 @@ const IN_LOGS: InLogs = InLogs {
     ],
     guarantee: Some(Guarantee::Order),
     tags: &[Tag::Jepsen, Tag::Grave],
+    needs: &[Need::Acknowledgements],
     counted: Counted::Each(
         "time a producer's messages were stored out of order",
         "times a producer's messages were stored out of order",

@@ -18,6 +18,7 @@ use crate::facts::{Facts, acknowledged};
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule};
 use crate::wording::{field, has};
 
@@ -43,6 +44,7 @@ const IN_LOGS: InLogs = InLogs {
     exceptions: &[],
     guarantee: Some(Guarantee::Recovery),
     tags: &[Tag::Liveness],
+    needs: &[Need::HealedFault],
     counted: Counted::Each(
         "partition did not recover after the last fault",
         "partitions did not recover after the last fault",

@@ -17,6 +17,7 @@ use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::jump_holds;
 use crate::lookup::{Claim, Lookup};
+use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, operations_of, some};
 
@@ -55,6 +56,7 @@ const IN_LOGS: InLogs = InLogs {
     ],
     guarantee: Some(Guarantee::Order),
     tags: &[Tag::Jepsen, Tag::Compaction],
+    needs: &[Need::Deliveries],
     counted: Counted::Each(
         "time a consumer skipped messages",
         "times a consumer skipped messages",

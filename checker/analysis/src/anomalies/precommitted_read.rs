@@ -12,6 +12,7 @@ use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::among;
 use crate::lookup::{Claim, Lookup, claim};
+use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, message};
 
@@ -50,6 +51,7 @@ const IN_LOGS: InLogs = InLogs {
     ],
     guarantee: Some(Guarantee::TransactionsAndGroups),
     tags: &[Tag::Jepsen],
+    needs: &[Need::Transactions, Need::TransactionsThatPoll],
     counted: Counted::Each(
         "transaction read its own messages",
         "transactions read their own messages",

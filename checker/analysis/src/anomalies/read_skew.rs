@@ -30,6 +30,7 @@ const IN_LOGS: InLogs = InLogs {
     exceptions: &[],
     guarantee: None,
     tags: &[],
+    needs: &[],
     counted: Counted::Cycles,
     picture: Picture::Offsets,
     search: Search::Cycles,

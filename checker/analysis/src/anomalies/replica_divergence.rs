@@ -16,6 +16,7 @@ use crate::facts::Facts;
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, operations_of};
 
@@ -47,6 +48,7 @@ const IN_LOGS: InLogs = InLogs {
     .under(ProfileId::OneCopy)],
     guarantee: Some(Guarantee::Replication),
     tags: &[],
+    needs: &[Need::SeveralReplicas, Need::ReplicaLogs],
     counted: Counted::Each(
         "committed offset differs between two brokers",
         "committed offsets differ between two brokers",

@@ -39,6 +39,7 @@ const IN_LOGS: InLogs = InLogs {
     exceptions: &[],
     guarantee: None,
     tags: &[Tag::Keyless],
+    needs: &[],
     counted: Counted::Each(
         "setting of a topic was forgotten",
         "settings of topics were forgotten",

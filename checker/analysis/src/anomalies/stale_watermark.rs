@@ -16,6 +16,7 @@ use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::uncovered_holds;
 use crate::lookup::{Claim, Lookup};
+use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, readable_only};
 
@@ -61,6 +62,12 @@ const IN_LOGS: InLogs = InLogs {
     ],
     guarantee: Some(Guarantee::Watermarks),
     tags: &[Tag::Grave],
+    needs: &[
+        Need::Acknowledgements,
+        Need::AcksAll,
+        Need::ListOffsets,
+        Need::KnownLeader,
+    ],
     counted: Counted::Each(
         "time a broker named an end of the log before a message that it had acknowledged",
         "times a broker named an end of the log before a message that it had acknowledged",

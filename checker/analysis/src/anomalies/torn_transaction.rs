@@ -22,6 +22,7 @@ use crate::facts::{Facts, NONE};
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim};
+use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::field;
 
@@ -60,6 +61,7 @@ const IN_LOGS: InLogs = InLogs {
     ],
     guarantee: Some(Guarantee::TransactionsAndGroups),
     tags: &[Tag::Compaction],
+    needs: &[Need::Transactions, Need::CompletePass],
     counted: Counted::Each(
         "transaction became visible in part only",
         "transactions became visible in part only",

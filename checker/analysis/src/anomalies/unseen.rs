@@ -25,6 +25,7 @@ use crate::facts::{Dialect, Facts, Message, NONE};
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim, unseen_messages};
+use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{few, fields};
 
@@ -61,6 +62,7 @@ const IN_LOGS: InLogs = InLogs {
     ],
     guarantee: Some(Guarantee::Durability),
     tags: &[Tag::Jepsen, Tag::Grave, Tag::Liveness, Tag::Compaction],
+    needs: &[Need::Acknowledgements],
     counted: Counted::Each(
         "acknowledged message was not read by the end",
         "acknowledged messages were not read by the end",

@@ -17,6 +17,7 @@ use crate::kind::Kind;
 use crate::list_append::detail::report_elements;
 use crate::lookup::logs::among;
 use crate::lookup::{Claim, Lookup, claim, text};
+use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule};
 use crate::wording::{field, has, message};
 
@@ -46,6 +47,7 @@ const IN_LOGS: InLogs = InLogs {
     exceptions: &[],
     guarantee: Some(Guarantee::Integrity),
     tags: &[Tag::Jepsen],
+    needs: &[Need::Deliveries],
     counted: Counted::Each(
         "message that nobody sent, or a damaged one, was delivered",
         "messages that nobody sent, or damaged ones, were delivered",

@@ -29,6 +29,7 @@ use crate::facts::{Facts, Message, NONE};
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
 use crate::wording::{field, has, message};
 
@@ -55,6 +56,7 @@ const IN_LOGS: InLogs = InLogs {
     exceptions: lost_write::EXCEPTIONS,
     guarantee: Some(Guarantee::Durability),
     tags: &[Tag::Loss, Tag::Compaction],
+    needs: &[Need::Acknowledgements, Need::CompletePass],
     counted: Counted::Each(
         "acknowledged message was lost",
         "acknowledged messages were lost",
@@ -122,7 +124,7 @@ pub(super) fn over_everything(
         .iter()
         .enumerate()
         .any(|(position, answer)| {
-            let newest = answer.sample.epoch == answers.highest_epoch;
+            let newest = answer.term == answers.highest_term;
             let watermark = answer.sample.high_watermark;
             let newest = newest && answer.invoked > proven;
             // Of a run that was cut off, the last to answer may have been deposed.

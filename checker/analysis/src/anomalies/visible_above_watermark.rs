@@ -16,6 +16,7 @@ use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::uncovered_holds;
 use crate::lookup::{Claim, Lookup};
+use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, readable_only};
 
@@ -47,6 +48,7 @@ const IN_LOGS: InLogs = InLogs {
     .under(ProfileId::OneCopy)],
     guarantee: Some(Guarantee::Watermarks),
     tags: &[],
+    needs: &[Need::Deliveries, Need::ListOffsets, Need::KnownLeader],
     counted: Counted::Each(
         "time a consumer had been given more than the log's readable end covers",
         "times a consumer had been given more than the log's readable end covers",

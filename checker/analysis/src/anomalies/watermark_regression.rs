@@ -3,7 +3,8 @@
 //! An answer (high watermark or last stable offset) that is lower than one which arrived before it
 //! was asked for, although its epoch is at least as high. A leader's watermark never goes back
 //! within its epoch, and a new leader answers nothing until its own has passed the start of its
-//! epoch. Answers without an epoch prove nothing, and a follower's watermark lags.
+//! epoch. A follower's watermark lags. For responses without an epoch, see
+//! [`crate::evidence::terms`].
 
 use checker_history::{KeyId, Sample};
 use serde_json::Value as Json;
@@ -15,6 +16,7 @@ use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::regression_holds;
 use crate::lookup::{Claim, Lookup, text};
+use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, operations_of};
 
@@ -45,6 +47,7 @@ const IN_LOGS: InLogs = InLogs {
     .under(ProfileId::OneCopy)],
     guarantee: Some(Guarantee::Watermarks),
     tags: &[],
+    needs: &[Need::ListOffsets, Need::KnownLeader],
     counted: Counted::Each(
         "time the readable end of a log went back",
         "times the readable end of a log went back",
@@ -101,7 +104,7 @@ impl<'a> Highest<'a> {
 
     fn take_in(&mut self, settled: &[&'a Answer], (_, field): Field) {
         for &answer in &settled[self.seen..] {
-            let (Some(epoch), Some(offset)) = (answer.sample.epoch, field(&answer.sample)) else {
+            let (Some(epoch), Some(offset)) = (answer.term, field(&answer.sample)) else {
                 continue;
             };
             let mut at = self.up_to(epoch);
@@ -122,7 +125,7 @@ impl<'a> Highest<'a> {
 
     /// The highest answer of the same or an earlier epoch, if it is above this one.
     fn above(&self, answer: &Answer, (_, field): Field) -> Option<&'a Answer> {
-        let (epoch, offset) = (answer.sample.epoch?, field(&answer.sample)?);
+        let (epoch, offset) = (answer.term?, field(&answer.sample)?);
         let &(_, highest, earlier) = self.by_epoch[..self.up_to(epoch)].last()?;
         (highest > offset).then_some(earlier)
     }

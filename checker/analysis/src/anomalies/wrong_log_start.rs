@@ -4,9 +4,12 @@
 //! The message was acknowledged, or an ok poll returned it, before somebody asked where the log
 //! begins. Readers who begin there pass it over. Whether it is still to be had, no answer tells:
 //! only what readers ask for and do not get is lost, and of that [`super::vanished`] and its like
-//! speak. Without `topic-config` nobody knows what may be deleted, and a log that begins later
-//! proves nothing. One finding for each key, about the first message before that start.
+//! speak. Retention explains a message that was old enough, or a log that may have been full
+//! ([`crate::evidence::retention`]). Without `topic-config` nobody knows what may be deleted, and a
+//! log that begins later proves nothing. One finding for each key, about the first message before
+//! that start.
 
+use checker_base::text::duration;
 use checker_history::{OpId, Outcome, Sample};
 use serde_json::Value as Json;
 
@@ -14,10 +17,14 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
 use crate::evidence::claims::Claims;
 use crate::evidence::passes::Passes;
 use crate::evidence::presence::{known_since, proven_at};
+use crate::evidence::retention::Retention;
+use crate::evidence::watermarks::Answer;
+use crate::facts::Message;
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;
 use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
 use crate::wording::{field, message};
 
@@ -44,9 +51,15 @@ const IN_LOGS: InLogs = InLogs {
     exceptions: &[],
     guarantee: Some(Guarantee::Watermarks),
     tags: &[],
+    needs: &[
+        Need::Acknowledgements,
+        Need::ListOffsets,
+        Need::LogStart,
+        Need::KnownRetention,
+    ],
     counted: Counted::Each(
-        "log is said to begin behind messages that nothing was to delete",
-        "logs are said to begin behind messages that nothing was to delete",
+        "log start offset passed records that retention does not cover",
+        "log start offsets passed records that retention does not cover",
     ),
     picture: Picture::Offsets,
     search: Search::Messages(find),
@@ -56,25 +69,45 @@ const IN_LOGS: InLogs = InLogs {
 /// Finds logs that are said to begin too late, as far as what lies before is not lost for certain.
 fn find(context: &Context, _: &Passes, claims: &mut Claims, findings: &mut Findings) {
     let (facts, watermarks) = (context.facts, context.watermarks);
-    if facts.history.deletes_records() {
-        return;
-    }
+    let history = facts.history;
+    let retention = match history.deletes_records().then(|| Retention::of(history)) {
+        None => None,
+        Some(None) => return,
+        Some(limits) => limits,
+    };
     for key in &facts.keys {
         let answers = watermarks.of(key.key);
         let Some(highest) = answers.log_start.filter(|&start| start > 0) else {
             continue;
         };
+        if retention.is_some_and(|limits| limits.may_be_full(key, answers.highest_watermark)) {
+            continue;
+        }
+        let times = |message: &Message, answer: &Answer| {
+            // Without an invocation nothing says how old the record is.
+            let writer = message.writer().map(|writer| history.op(writer));
+            let writer = writer.filter(|op| op.invoked.seq > 0);
+            let now = history.op(answer.sample.op).completed.time;
+            (writer.map_or(-1, |op| op.invoked.time), now)
+        };
         let passed_over = (0..).zip(&key.messages).filter_map(|(number, message)| {
             let offset = proven_at(facts, key, (number, message));
             let offset = offset.filter(|&offset| offset < highest)?;
             let answer = answers.begins_above(offset, known_since(facts, message))?;
-            (!claims.holds(key.key, number)).then_some((offset, message, answer))
+            let (sent, now) = times(message, answer);
+            let expired = retention.is_some_and(|limits| limits.may_have_expired(sent, now));
+            (!expired && !claims.holds(key.key, number)).then_some((offset, message, answer))
         });
         let Some((offset, message, answer)) = passed_over.min_by_key(|&(offset, ..)| offset) else {
             continue;
         };
         findings.add(Kind::WrongLogStart, key.key, || {
-            Details::new(facts.history)
+            let mut details = Details::new(history);
+            if let Some(limit) = retention.and_then(|limits| limits.time) {
+                let (sent, now) = times(message, answer);
+                details = details.json("age", now - sent).json("retention", limit);
+            }
+            details
                 .key(key.key)
                 .value(message.value)
                 .json("offset", offset)
@@ -112,9 +145,14 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 fn describe(witness: &Json) -> String {
     let is = |name: &str| field(witness, name);
     let key = is("key");
+    let time = |name: &str| witness.get(name)?.as_i64().map(duration);
+    let although = match time("age").zip(time("retention")) {
+        Some((age, limit)) => format!("the record was {age} old and retention.ms is {limit}"),
+        None => "nothing was to be deleted".to_owned(),
+    };
     format!(
         "{} was there, and after that broker {} answered (operation {}) that {key} begins at \
-         {}, although nothing was to be deleted.",
+         {}, although {although}.",
         message(witness),
         is("asked"),
         is("op"),

@@ -16,6 +16,7 @@ use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::groups::offsets_told;
 use crate::lookup::{Claim, Lookup, claim, integer, text};
+use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule};
 use crate::wording::{field, operations_of};
 
@@ -41,6 +42,7 @@ const IN_LOGS: InLogs = InLogs {
     exceptions: &[],
     guarantee: Some(Guarantee::TransactionsAndGroups),
     tags: &[],
+    needs: &[Need::Commits, Need::Generations],
     counted: Counted::Each(
         "offset was committed by a member that had been replaced",
         "offsets were committed by members that had been replaced",

@@ -14,6 +14,7 @@ use crate::facts::NONE;
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim};
+use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
 use crate::wording::{field, message};
 
@@ -39,6 +40,7 @@ const IN_LOGS: InLogs = InLogs {
     exceptions: &[],
     guarantee: Some(Guarantee::TransactionsAndGroups),
     tags: &[],
+    needs: &[Need::ProducerEpochs],
     counted: Counted::Each(
         "message of a fenced producer became visible",
         "messages of fenced producers became visible",

@@ -4,7 +4,11 @@
 //! *completed* before the answer was *asked for*. And an answer may come from a deposed leader that
 //! has not heard of its successor yet: see [`KeyAnswers::speaks_for_leader`].
 
+use std::cell::LazyCell;
+
 use checker_history::{History, KeyId, OpId, Sample};
+
+use super::terms::{self, Resignations};
 
 /// One answer with its place in real time.
 #[derive(Clone, Copy, Debug)]
@@ -15,6 +19,9 @@ pub struct Answer {
     pub invoked: u32,
     /// When it arrived.
     pub completed: u32,
+    /// Its place in the order of leaders: the leader epoch, or, where no response for the key has
+    /// one, what can be inferred from which broker responded when.
+    pub term: Option<i64>,
 }
 
 impl Answer {
@@ -43,6 +50,8 @@ pub struct KeyAnswers {
     cut_off: bool,
     /// The highest epoch in any of them.
     pub highest_epoch: Option<i64>,
+    /// The highest [`Answer::term`] in any of them.
+    pub highest_term: Option<i64>,
     /// The highest high watermark in any of them.
     pub highest_watermark: Option<i64>,
     /// Whether a higher epoch arrived before each answer.
@@ -76,6 +85,7 @@ impl Watermarks {
                 sample,
                 invoked,
                 completed,
+                term: sample.epoch,
             });
             key.log_start = key.log_start.max(sample.log_start);
             key.highest_epoch = key.highest_epoch.max(sample.epoch);
@@ -85,7 +95,12 @@ impl Watermarks {
         let (deletes, cut_off) = (history.deletes_records(), history.cut_off());
         let restarts = history.restarts();
         let restarted = restarts.map(|(from, to)| to.unwrap_or(from)).max();
+        let resignations = LazyCell::new(|| Resignations::of(history));
         for key in &mut keys {
+            if key.highest_epoch.is_none() && !key.answers.is_empty() {
+                key.infer_terms(&resignations, cut_off);
+            }
+            key.highest_term = key.answers.iter().filter_map(|answer| answer.term).max();
             key.deletes = deletes;
             key.expires = expires;
             key.cut_off = cut_off;
@@ -153,7 +168,7 @@ impl KeyAnswers {
         let mut known = None;
         let mut begun = 0;
         let answers = self.answers.iter().filter(|a| a.completed < until);
-        for epoch in answers.filter_map(|answer| answer.sample.epoch) {
+        for epoch in answers.filter_map(|answer| answer.term) {
             begun += u64::from(known.is_some_and(|known| epoch > known));
             known = known.max(Some(epoch));
         }
@@ -161,7 +176,7 @@ impl KeyAnswers {
     }
 
     /// Whether the answer at that position, whose watermark does not cover `offset`, speaks for the
-    /// leader of its time. It does not if it has no epoch or is a follower's; if a higher epoch was
+    /// leader of its time. It does not if it has no term or is a follower's; if a higher epoch was
     /// seen before it; or if one is seen after it before the same epoch's leader shows that it does
     /// cover the offset.
     /// (A deposed leader may go on answering for as long as nobody tells it, and its successor may
@@ -170,8 +185,18 @@ impl KeyAnswers {
     /// run was cut off, the lack of a successor decides nothing.)
     #[must_use]
     pub fn speaks_for_leader(&self, position: usize, offset: i64) -> bool {
+        self.speaks_for_leader_by(position, offset, |sample| sample.high_watermark)
+    }
+
+    /// The same, where it is this `end` of a response that has to cover the offset.
+    pub(crate) fn speaks_for_leader_by(
+        &self,
+        position: usize,
+        offset: i64,
+        end: fn(&Sample) -> Option<i64>,
+    ) -> bool {
         let answer = &self.answers[position];
-        let Some(epoch) = answer.sample.epoch else {
+        let Some(epoch) = answer.term else {
             return false;
         };
         if self.outdated[position] || answer.is_of_follower() {
@@ -182,11 +207,26 @@ impl KeyAnswers {
             return true;
         }
         self.answers[position + 1..successor].iter().any(|later| {
-            let watermark = later.sample.high_watermark;
-            later.sample.epoch == Some(epoch)
-                && watermark.is_some_and(|watermark| watermark > offset)
+            later.term == Some(epoch)
+                && end(&later.sample).is_some_and(|end| end > offset)
                 && later.invoked > answer.completed
         })
+    }
+
+    fn infer_terms(&mut self, resignations: &Resignations, cut_off: bool) {
+        let claim = |answer: &Answer| {
+            let broker = answer.sample.asked.or(answer.sample.leader);
+            Some(terms::Claim {
+                broker: broker.filter(|&broker| broker >= 0 && !answer.is_of_follower())?,
+                completed: answer.completed,
+                watermark: answer.sample.high_watermark,
+            })
+        };
+        let claims: Vec<terms::Claim> = self.answers.iter().filter_map(claim).collect();
+        let claiming = self.answers.iter_mut().filter(|one| claim(one).is_some());
+        for (answer, term) in claiming.zip(terms::infer(&claims, resignations, cut_off)) {
+            answer.term = term;
+        }
     }
 
     /// What [`KeyAnswers::deleted_below`] looks up: once, for there may be as many who ask as
@@ -196,7 +236,7 @@ impl KeyAnswers {
         for (position, answer) in (0..).zip(&self.answers) {
             start = start.max(answer.sample.log_start);
             self.start_until.push(start);
-            if answer.sample.epoch == self.highest_epoch {
+            if answer.term == self.highest_term {
                 asked = asked.max(answer.invoked);
                 self.last_leader.push((asked, position));
             }
@@ -209,11 +249,11 @@ impl KeyAnswers {
         let mut waiting: Vec<u32> = Vec::new(); // Their epochs do not grow.
         self.next_higher = vec![self.answers.len() as u32; self.answers.len()];
         for (at, answer) in self.answers.iter().enumerate() {
-            let epoch = answer.sample.epoch;
+            let epoch = answer.term;
             self.outdated.push(epoch < highest);
             highest = highest.max(epoch);
             while let Some(&before) = waiting.last()
-                && self.answers[before as usize].sample.epoch < epoch
+                && self.answers[before as usize].term < epoch
             {
                 self.next_higher[before as usize] = at as u32;
                 waiting.pop();
@@ -308,8 +348,7 @@ mod tests {
 
     /// What [`KeyAnswers::deleted_below`] says, answer by answer.
     fn by_definition(key: &KeyAnswers, moment: u32) -> Option<i64> {
-        let after =
-            |answer: &Answer| answer.invoked > moment && answer.sample.epoch == key.highest_epoch;
+        let after = |answer: &Answer| answer.invoked > moment && answer.term == key.highest_term;
         if key.expires && !key.answers.iter().any(after) {
             return Some(i64::MAX);
         }

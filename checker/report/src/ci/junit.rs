@@ -88,9 +88,10 @@ pub fn document(suites: &[(&str, Vec<&Digest>)]) -> String {
             }
         }
         body += &format!(
-            "  <testsuite name=\"{}\" {} skipped=\"0\">\n{cases}  </testsuite>\n",
+            "  <testsuite name=\"{}\" {} skipped=\"0\">\n{}{cases}  </testsuite>\n",
             attribute(suite),
-            sums.attributes()
+            sums.attributes(),
+            not_checked(runs)
         );
     }
     format!(
@@ -98,6 +99,22 @@ pub fn document(suites: &[(&str, Vec<&Digest>)]) -> String {
          <testsuites name=\"harness\" {}>\n{body}</testsuites>\n",
         all.attributes()
     )
+}
+
+/// What none of a suite's runs could check, as properties: a skipped case would count as a test.
+fn not_checked(runs: &[&Digest]) -> String {
+    let checked = || runs.iter().filter(|run| !run.not_checked.is_empty());
+    let lines = checked().take(1).flat_map(|run| &run.not_checked);
+    let common = lines.filter(|line| checked().all(|run| run.not_checked.contains(line)));
+    let properties = common.map(|line| {
+        let (names, reason) = line.split_once(": ").unwrap_or((line, ""));
+        let (names, reason) = (attribute(names), attribute(reason));
+        format!("      <property name=\"not checked: {names}\" value=\"{reason}\"/>\n")
+    });
+    match properties.collect::<String>() {
+        none if none.is_empty() => none,
+        some => format!("    <properties>\n{some}    </properties>\n"),
+    }
 }
 
 fn problems(run: &Digest) -> Vec<Problem<'_>> {

@@ -48,6 +48,10 @@ pub fn document(run: &Digest) -> String {
             block("text", &run.notes.join("\n"))
         ));
     }
+    if !run.not_checked.is_empty() {
+        let lines = block("text", &run.not_checked.join("\n"));
+        parts.push(format!("### Not checked\n\n{lines}"));
+    }
     if !run.name.is_empty() {
         parts.push(prose(&format!(
             "The whole report: {}/report.html",

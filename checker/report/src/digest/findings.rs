@@ -2,9 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use checker_analysis::Kind;
+use checker_analysis::definition::Tag;
 use checker_base::text::{clip, count, moment};
 use checker_history::History;
-use checker_verdict::Verdict;
+use checker_verdict::{Conclusion, Verdict};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
@@ -48,7 +50,11 @@ impl Finding {
 pub(super) fn of(verdict: &Verdict, history: Option<&History>) -> Vec<Finding> {
     let nothing = History::default();
     let history = history.unwrap_or(&nothing);
+    // Where the verdict excuses a lack of progress, a build server must not show it as a failure.
+    let accuses = matches!(verdict.verdict, Conclusion::Invalid | Conclusion::Stalled);
+    let is_liveness = |name: &str| Kind::named(name).is_some_and(|kind| kind.is(Tag::Liveness));
     let types = verdict.anomalies.iter();
+    let types = types.filter(|(name, _)| accuses || !is_liveness(name));
     let mut found: Vec<Finding> = types
         .map(|(name, details)| finding(verdict, history, name, details))
         .collect();
@@ -76,15 +82,16 @@ fn finding(verdict: &Verdict, history: &History, name: &str, details: &Json) -> 
     let clause = verdict.clauses.get(name);
     let mut story = Vec::from_iter(clause.map(|clause| format!("Broken: {clause}")));
     story.extend(at_work.iter().take(4).map(|fault| {
-        let (from, until) = (
-            fault.asked.or(fault.effective).unwrap_or(0),
-            fault.until(end),
-        );
+        let (from, until) = (fault.from().unwrap_or(0), fault.until(end));
         let (label, whom) = (fault.label(), &fault.targets);
+        // The report's times; a fault may act while its effect is still being measured.
+        let injected = fault.asked.filter(|&asked| moment(asked) != moment(from));
+        let injected = injected.map(|asked| format!(" (injected at {})", moment(asked)));
         format!(
-            "During fault {label} ({whom}), {} to {}",
+            "During fault {label} ({whom}), {} to {}{}",
             moment(from),
-            moment(until)
+            moment(until),
+            injected.unwrap_or_default()
         )
     }));
     let mut evidence: Vec<String> = match verdict.stories.iter().find(|told| told.anomaly == name) {

@@ -53,6 +53,9 @@ pub struct Digest {
     pub unmet: Vec<String>,
     /// What else explains a verdict that is not valid.
     pub notes: Vec<String>,
+    /// The checks that could not have failed, one line for each reason.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub not_checked: Vec<String>,
     /// What was measured; nothing where there was no history.
     pub figures: Option<Figures>,
 }
@@ -89,10 +92,11 @@ impl Digest {
                 Some(verdict) => clip(&verdict.sentence, 1_000),
                 None => "No verdict: the run was cut off, or is still going.".to_owned(),
             },
-            command: command(name, run),
+            command: command(run),
             findings: verdict.map_or_else(Vec::new, |verdict| findings::of(verdict, history)),
             unmet: unmet.map(|criterion| criterion.name.clone()).collect(),
             notes: notes.take(NOTES).map(|note| clip(note, 600)).collect(),
+            not_checked: verdict.map_or_else(Vec::new, Verdict::not_checked_lines),
             figures: history.map(Figures::of),
         }
     }
@@ -146,7 +150,7 @@ fn started(name: &str, run: &Json) -> Option<String> {
 }
 
 /// The command that repeats the run: one string in `run.json`, or a list of arguments.
-pub(super) fn command(name: &str, run: &Json) -> String {
+pub(super) fn command(run: &Json) -> String {
     let places = ["replay", "command", "replay-command"];
     let written = match places.iter().find_map(|place| run.get(place)) {
         Some(Json::Array(words)) => words.iter().map(in_words).collect::<Vec<_>>().join(" "),
@@ -154,7 +158,7 @@ pub(super) fn command(name: &str, run: &Json) -> String {
         None => String::new(),
     };
     match written.is_empty() {
-        true => format!("cargo run -p checker -- check results/{name}"),
+        true => "checker check .    # in the run's folder".to_owned(),
         false => written,
     }
 }

@@ -3,7 +3,7 @@
 
 use checker_analysis::anomalies;
 use checker_analysis::promise::Guarantee;
-use checker_base::text::{count, plural};
+use checker_base::text::{clip, count, plural};
 use checker_history::{Function, History};
 
 use crate::facts::Facts;
@@ -182,8 +182,14 @@ fn row(facts: &Facts<'_>, name: &str, exercised: bool) -> Row {
         (None, ..) => ("unchecked", "? not checked".to_owned()),
         (_, Some(total), _) => ("broken", format!("✖ found: {total}")),
         (_, _, Some(total)) => ("allowed", format!("○ found, allowed: {total}")),
-        _ if exercised => ("held", "✔ none found".to_owned()),
-        _ => ("unexercised", "– not exercised".to_owned()),
+        (Some(verdict), ..) => match verdict.not_checked.get(name) {
+            Some(why) => ("unexercised", format!("– not checked: {}", clip(why, 200))),
+            // A stored verdict may be older than `not-checked`.
+            None if !exercised && verdict.not_checked.is_empty() => {
+                ("unexercised", "– not checked".to_owned())
+            }
+            None => ("held", "✔ none found".to_owned()),
+        },
     };
     let term = glossary::anomaly(name);
     Row {

@@ -68,7 +68,7 @@ pub fn head(facts: &Facts<'_>) -> Head {
         sentence: sentence(facts, class),
         meaning: glossary::verdict(class),
         tiles: tiles(facts),
-        replay: digest::command(facts.name, facts.folder.run.as_ref().unwrap_or(&Json::Null)),
+        replay: digest::command(facts.folder.run.as_ref().unwrap_or(&Json::Null)),
         settings: settings(facts),
     }
 }

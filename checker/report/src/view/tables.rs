@@ -51,6 +51,9 @@ pub fn availability(facts: &Facts<'_>) -> AvailabilityTable {
     let rows = facts.faults.iter().take(DRAWN).map(|fault| {
         let (from, until) = (fault.from().unwrap_or(0), fault.over(facts.end));
         let cost = facts.availability.cost(from, until);
+        let inside = facts.availability.cost(from, fault.until(facts.end));
+        // An election may begin before the effect is measured, and end after the healing.
+        let injected = fault.asked.unwrap_or(from);
         AvailabilityRow {
             number: fault.number,
             kind: fault.kind.clone(),
@@ -64,8 +67,8 @@ pub fn availability(facts: &Facts<'_>) -> AvailabilityTable {
                 .healed
                 .map_or_else(|| "never healed".to_owned(), moment),
             lasted: duration(fault.until(facts.end) - from),
-            ops: count(cost.ops),
-            acknowledged: count(cost.acknowledged),
+            ops: count(inside.ops),
+            acknowledged: count(inside.acknowledged),
             gap: cost.gap.map_or_else(
                 || format!("< {}", duration(facts.availability.floor)),
                 |(_, gap)| duration(gap.length()),
@@ -78,11 +81,7 @@ pub fn availability(facts: &Facts<'_>) -> AvailabilityTable {
                 Recovery::After(time) => duration(time),
                 Recovery::Never => "never".to_owned(),
             },
-            elections: count(
-                fault
-                    .leader_changes
-                    .unwrap_or_else(|| facts.leaders.changes_within(from, until)),
-            ),
+            elections: count(facts.leaders.changes_within(injected, until)),
             missed: match (fault.bit(), fault.skipped) {
                 (true, _) => "",
                 (false, true) => "skipped",

@@ -115,7 +115,13 @@ pub(super) fn whereabouts(
         return Whereabouts::OnNoReplica;
     }
     let answers = evidence.watermarks.of(subject.key);
-    let beyond = subject.offset.zip(answers.highest_watermark);
+    let stable = answers
+        .answers
+        .iter()
+        .filter_map(|one| one.sample.last_stable)
+        .max();
+    let stable = stable.filter(|_| !facts.history.reads_uncommitted());
+    let beyond = subject.offset.zip(stable.or(answers.highest_watermark));
     if subject.kind == Some(Kind::Unseen) && beyond.is_some_and(|(offset, end)| offset >= end) {
         return Whereabouts::NotYetVisible;
     }
@@ -134,11 +140,7 @@ fn offset_taken(facts: &Facts, subject: &Subject) -> bool {
 
 /// How many replicas a partition has: by the run's settings, or as many brokers as ever answered.
 fn replicas(facts: &Facts, evidence: &Evidence) -> usize {
-    let configured = facts
-        .history
-        .config
-        .get("replication-factor")
-        .and_then(|rf| rf.as_u64());
+    let configured = facts.history.replication_factor();
     let answered = || {
         let answers = evidence.watermarks.iter().flat_map(|(_, key)| &key.answers);
         let brokers: BTreeSet<_> = answers.filter_map(|answer| answer.sample.asked).collect();
@@ -150,7 +152,9 @@ fn replicas(facts: &Facts, evidence: &Evidence) -> usize {
 /// In words.
 pub(super) fn says(whereabouts: Whereabouts) -> &'static str {
     match whereabouts {
-        Whereabouts::NotYetVisible => "it is not yet visible: no broker's watermark covers it",
+        Whereabouts::NotYetVisible => {
+            "it is not yet visible: no broker's watermark or last stable offset covers it"
+        }
         Whereabouts::ServedElsewhere => {
             "it exists: a broker holds it, or another reader was given it"
         }

@@ -81,11 +81,10 @@ struct Run {
 
 impl Run {
     fn of(history: &History) -> Run {
-        let replicas = history.config.get("replication-factor");
         let samples = history.samples.iter();
         Run {
             deletes: history.deletes_records(),
-            replicas: replicas.and_then(serde_json::Value::as_u64),
+            replicas: history.replication_factor(),
             brokers: samples
                 .flat_map(|one| [one.leader, one.asked])
                 .flatten()

@@ -1,0 +1,46 @@
+//! `answers-mixed-up`: a response had the correlation id of another request.
+//!
+//! A broker responds to the requests of a connection in their order. The simulated clients record
+//! a violation as an observation; librdkafka does not report one.
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::observed;
+use crate::findings::Findings;
+use crate::kind::Kind;
+use crate::promise::{Allowed, rule};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "answers-mixed-up",
+    title: "Responses out of order",
+    meaning: "A response had the correlation id of another request on its connection.",
+    cause: "Requests of one connection are completed in parallel.",
+    sketch: "request 7  ·  response 8",
+    rank: 212,
+    describe: Some(observed::describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "responses leave a connection in the order of their requests",
+        "Kafka protocol guide, Network",
+    ),
+    exceptions: &[],
+    guarantee: None,
+    tags: &[Tag::Keyless],
+    needs: &[],
+    counted: Counted::Each(
+        "response belonged to another request",
+        "responses belonged to other requests",
+    ),
+    picture: Picture::Recovery,
+    search: Search::Alone(find),
+    recheck: observed::recheck,
+};
+
+fn find(context: &Context, findings: &mut Findings) {
+    observed::report(context.facts.history, Kind::AnswersMixedUp, findings);
+}

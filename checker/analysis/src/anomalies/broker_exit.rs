@@ -1,0 +1,46 @@
+//! `broker-exit`: a broker process exited although no fault stopped it.
+//!
+//! Only the test bed can see this, and records it as an observation.
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::observed;
+use crate::findings::Findings;
+use crate::kind::Kind;
+use crate::need::Need;
+use crate::promise::{Allowed, Guarantee, rule};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "broker-exit",
+    title: "Broker crashes",
+    meaning: "A broker process exited although no fault stopped it.",
+    cause: "A failed assertion, an uncaught exception, or lack of memory.",
+    sketch: "running  ·  exit code 1",
+    rank: 335,
+    describe: Some(observed::describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "a broker keeps running unless it is stopped",
+        "this checker: stalled, not invalid",
+    ),
+    exceptions: &[],
+    guarantee: Some(Guarantee::Recovery),
+    tags: &[Tag::Liveness, Tag::Keyless],
+    needs: &[Need::BrokerProcesses],
+    counted: Counted::Each(
+        "broker process exited by itself",
+        "broker processes exited by themselves",
+    ),
+    picture: Picture::Recovery,
+    search: Search::Alone(find),
+    recheck: observed::recheck,
+};
+
+fn find(context: &Context, findings: &mut Findings) {
+    observed::report(context.facts.history, Kind::BrokerExit, findings);
+}

@@ -1,0 +1,44 @@
+//! `broker-unavailable`: a broker did not come back after a fault or a restart.
+//!
+//! The test bed healed the fault or started the process, and the broker did not serve clients
+//! within the limit. A command that fails is not this, but a failure of the test bed.
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::observed;
+use crate::findings::Findings;
+use crate::kind::Kind;
+use crate::need::Need;
+use crate::promise::{Allowed, Guarantee, rule};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "broker-unavailable",
+    title: "Brokers that did not come back",
+    meaning: "After a fault was healed or it was restarted, a broker did not serve clients again.",
+    cause: "It cannot recover its log, or cannot register with the controller.",
+    sketch: "started  ·  no response",
+    rank: 325,
+    describe: Some(observed::describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "a broker comes back once its fault is healed",
+        "this checker: stalled, not invalid",
+    ),
+    exceptions: &[],
+    guarantee: Some(Guarantee::Recovery),
+    tags: &[Tag::Liveness, Tag::Keyless],
+    needs: &[Need::BrokerProcesses],
+    counted: Counted::Each("broker did not come back", "brokers did not come back"),
+    picture: Picture::Recovery,
+    search: Search::Alone(find),
+    recheck: observed::recheck,
+};
+
+fn find(context: &Context, findings: &mut Findings) {
+    observed::report(context.facts.history, Kind::BrokerUnavailable, findings);
+}

@@ -1,0 +1,43 @@
+//! `goes-on-after-failed-sync`: a broker kept running after a failed fsync.
+//!
+//! The kernel may have dropped the pages that it could not write, so that a later fsync succeeds
+//! without them. A simulation records this as an observation.
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::observed;
+use crate::findings::Findings;
+use crate::kind::Kind;
+use crate::promise::{Allowed, rule};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "goes-on-after-failed-sync",
+    title: "Failed fsync ignored",
+    meaning: "A broker kept running after an fsync of its log had failed.",
+    cause: "The error is logged or retried instead of being fatal.",
+    sketch: "fsync: EIO  ·  still running",
+    rank: 218,
+    describe: Some(observed::describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "a log whose fsync failed is not used again before it is recovered",
+        "Rebello et al. 2020, Can Applications Recover from fsync Failures?",
+    ),
+    exceptions: &[],
+    guarantee: None,
+    tags: &[Tag::Keyless],
+    needs: &[],
+    counted: Counted::Each("failed fsync was ignored", "failed fsyncs were ignored"),
+    picture: Picture::Recovery,
+    search: Search::Alone(find),
+    recheck: observed::recheck,
+};
+
+fn find(context: &Context, findings: &mut Findings) {
+    observed::report(context.facts.history, Kind::GoesOnAfterFailedSync, findings);
+}

@@ -1,0 +1,121 @@
+//! `incomplete-read`: messages that were read before could not be read again.
+//!
+//! A `drain` gave up with an error before it reached them. That does not prove that they are gone,
+//! but a recovered cluster has to serve them. Messages that nobody ever read are `unseen`. One
+//! finding for each key, about the first such message.
+
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::claims::Claims;
+use crate::evidence::passes::{Pass, Passes};
+use crate::evidence::presence::proven_at;
+use crate::findings::{Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::need::Need;
+use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
+use crate::wording::{field, message};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "incomplete-read",
+    title: "Logs that cannot be read again",
+    meaning: "A consumer gave up before it reached messages that had been read earlier.",
+    cause: "Fetches fail or stay empty, or return batches with a wrong CRC.",
+    sketch: "read 5 6 7  ·  later only 5",
+    rank: 332,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "what was read once can be read again",
+        "this checker: stalled, not invalid",
+    ),
+    exceptions: &[
+        rule(Allowed::LeaderChanged, "it may be lost", source::KIP_966).under(ProfileId::OneCopy),
+    ],
+    guarantee: Some(Guarantee::Durability),
+    tags: &[Tag::Liveness],
+    needs: &[Need::Deliveries, Need::CompletePass],
+    counted: Counted::Each(
+        "partition could not be read again",
+        "partitions could not be read again",
+    ),
+    picture: Picture::Offsets,
+    search: Search::Messages(find),
+    recheck,
+};
+
+fn find(context: &Context, passes: &Passes, claims: &mut Claims, findings: &mut Findings) {
+    let (facts, history) = (context.facts, context.facts.history);
+    let gave_up = |pass: &&Pass| {
+        let detail = history.detail(history.op(pass.drain.op));
+        detail.is_some_and(|detail| detail.error.is_some())
+    };
+    for key in &facts.keys {
+        let answers = context.watermarks.of(key.key);
+        let first_unreached = |pass: &Pass| {
+            // Only a log start that was reported excuses a consumer that got nothing.
+            let deleted = answers.deleted_below(pass.completed).min(answers.log_start);
+            let deleted = deleted.filter(|_| answers.deletes);
+            let from = pass.drain.to.max(deleted.unwrap_or(0));
+            let unreached = (0..).zip(&key.messages).filter_map(|(number, message)| {
+                let offset = proven_at(facts, key, (number, message))?;
+                let open = offset >= from
+                    && message.read_ok()
+                    && passes.proven_at(key.key, number) < pass.invoked
+                    && !pass.returned(number)
+                    && !claims.holds(key.key, number);
+                open.then_some((offset, message))
+            });
+            let (offset, message) = unreached.min_by_key(|&(offset, _)| offset)?;
+            Some((pass.drain, offset, message))
+        };
+        let mut incomplete = passes.of(key.key).iter().filter(gave_up);
+        let Some((drain, offset, message)) = incomplete.find_map(first_unreached) else {
+            continue;
+        };
+        findings.add(Kind::IncompleteRead, key.key, || {
+            Details::new(history)
+                .key(key.key)
+                .value(message.value)
+                .json("offset", offset)
+                .json("reached", drain.to)
+                .op("reader", message.first_reader())
+                .op("op", Some(drain.op))
+                .finish()
+        });
+    }
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let op = raw.op(finding, "op").ok_or("it names a pass")?;
+    let (offset, reached) = (integer(finding, "offset"), integer(finding, "reached"));
+    let mut drains = raw.history.drains.iter();
+    let ended_there = drains.any(|drain| {
+        raw.history.op(drain.op).index == op.index
+            && Some(drain.key) == finding.key
+            && Some(drain.to) == reached
+    });
+    claim(ended_there && reached <= offset, "the pass ended before it")?;
+    let mut polls = raw.message(finding)?.polls.iter();
+    claim(
+        polls.any(|&(_, at)| at == offset),
+        "it was read at that offset",
+    )
+}
+
+fn describe(witness: &Json) -> String {
+    format!(
+        "{} was read (operation {}), but another consumer gave up at offset {} (operation {}).",
+        message(witness),
+        field(witness, "reader"),
+        field(witness, "reached"),
+        field(witness, "op")
+    )
+}

@@ -1,0 +1,128 @@
+//! `lost-partition`: a partition with acknowledged messages no longer exists.
+//!
+//! All brokers were up, and for the whole recovery limit their Metadata responses said that the
+//! topic or the partition does not exist (`unknown-partitions` of a failed `recovered`). Nobody had
+//! asked to delete it. One finding for each message that was acknowledged or read before, unless a
+//! consumer got it afterwards.
+
+use checker_history::{Function, OpId, Outcome};
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::claims::Claims;
+use crate::evidence::observed;
+use crate::evidence::passes::{Passes, read_is_proof};
+use crate::evidence::presence::{about, known_since};
+use crate::facts::NONE;
+use crate::findings::{Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::{Claim, Lookup, claim};
+use crate::need::Need;
+use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
+use crate::wording::{field, message};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "lost-partition",
+    title: "Lost partitions",
+    meaning: "A partition with acknowledged messages no longer exists, and nobody deleted it.",
+    cause: "The data directory or the metadata does not survive a restart: a tmpfs, or a volume \
+            that is not mounted.",
+    sketch: "ack 0 1 2  ·  UNKNOWN_TOPIC_OR_PARTITION",
+    rank: 5,
+    describe: Some(describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "a partition and its messages exist until the topic is deleted",
+        source::DESIGN,
+    ),
+    exceptions: &[rule(
+        Allowed::Unread,
+        "nobody waited for the broker to have it",
+        source::ACKS,
+    )
+    .under(ProfileId::AtMostOnce)],
+    guarantee: Some(Guarantee::Durability),
+    tags: &[Tag::Loss],
+    needs: &[Need::Acknowledgements, Need::RecoveryCheckOrPass],
+    counted: Counted::Each(
+        "acknowledged message was lost",
+        "acknowledged messages were lost",
+    ),
+    picture: Picture::Offsets,
+    search: Search::Messages(find),
+    recheck,
+};
+
+fn find(context: &Context, _: &Passes, claims: &mut Claims, findings: &mut Findings) {
+    let (facts, history) = (context.facts, context.facts.history);
+    for recovery in observed::failed_recoveries(history) {
+        let topic = recovery.value["topic"].as_str();
+        let changes = history.ops().iter();
+        let changes = changes.filter(|op| op.function == Function::ChangeTopic);
+        let mut changes = changes.filter_map(|op| history.topic_state(op));
+        if changes.any(|state| state.exists == Some(false) && Some(&*state.topic) == topic) {
+            continue;
+        }
+        let gone_at = recovery.op.completed.seq;
+        for key in observed::unknown_partitions(history, &recovery) {
+            let log = facts.key(key);
+            for (number, message) in (0..).zip(&log.messages) {
+                let existed = message.acknowledged()
+                    || message.read_ok() && read_is_proof(facts, key, number);
+                if !existed
+                    || known_since(facts, message) > gone_at
+                    || claims.holds(key, number)
+                    || context.ends.given_since(gone_at, key, number)
+                {
+                    continue;
+                }
+                claims.add(key, number);
+                findings.add(Kind::LostPartition, about(facts, key, message), || {
+                    let first = log.first(message);
+                    Details::new(history)
+                        .key(key)
+                        .value(message.value)
+                        .json("offset", (first != NONE).then(|| log.log.offsets.at(first)))
+                        .op("writer", message.writer())
+                        .op("op", Some(recovery.id))
+                        .finish()
+                });
+            }
+        }
+    }
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let (seen, recovery) = (raw.message(finding)?, observed::named(raw, finding)?);
+    let unknown = observed::unknown_partitions(raw.history, &recovery);
+    claim(
+        finding.key.is_some_and(|key| unknown.contains(&key)),
+        "its partition was said not to exist",
+    )?;
+    let op = |&(id, _): &(OpId, _)| raw.history.op(id);
+    let gone_at = recovery.op.completed.seq;
+    let mut all = seen.sends.iter().chain(&seen.polls).map(op);
+    claim(
+        all.any(|op| op.completed.seq < gone_at),
+        "it existed before",
+    )?;
+    let mut polls = seen.polls.iter().map(op);
+    claim(
+        !polls.any(|op| op.outcome == Outcome::Ok && op.invoked.seq > gone_at),
+        "no consumer got it afterwards",
+    )
+}
+
+fn describe(witness: &Json) -> String {
+    format!(
+        "{} was acknowledged or read, and its partition no longer exists (operation {}).",
+        message(witness),
+        field(witness, "op")
+    )
+}

@@ -1,0 +1,46 @@
+//! `sequence-refused`: a broker rejected a valid producer sequence number.
+//!
+//! The batch was the next in order, or a retry of one of the last five. The simulated producers
+//! record this as an observation; librdkafka does not report sequence numbers.
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::observed;
+use crate::findings::Findings;
+use crate::kind::Kind;
+use crate::promise::{Allowed, rule, source};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "sequence-refused",
+    title: "Valid sequence numbers rejected",
+    meaning: "A broker rejected a batch that was next in order, or the retry of a stored one.",
+    cause: "It remembers too few batches of a producer, or forgot them in a failover.",
+    sketch: "stored 4  ·  retry of 4 rejected",
+    rank: 214,
+    describe: Some(observed::describe),
+    hint: None,
+    logs: Some(IN_LOGS),
+    lists: None,
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "a broker recognises the last five batches of each producer",
+        source::KIP_98,
+    ),
+    exceptions: &[],
+    guarantee: None,
+    tags: &[Tag::Keyless],
+    needs: &[],
+    counted: Counted::Each(
+        "valid producer sequence number was rejected",
+        "valid producer sequence numbers were rejected",
+    ),
+    picture: Picture::Recovery,
+    search: Search::Alone(find),
+    recheck: observed::recheck,
+};
+
+fn find(context: &Context, findings: &mut Findings) {
+    observed::report(context.facts.history, Kind::SequenceRefused, findings);
+}

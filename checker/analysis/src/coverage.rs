@@ -1,0 +1,132 @@
+//! Which checks could not have failed, because the history lacks what they look at.
+//!
+//! Each anomaly lists its needs. Without this, "none found" would be said of transactions in a run
+//! that had none.
+
+use std::collections::BTreeMap;
+
+use checker_history::observation::RECOVERED;
+use checker_history::{Acks, Detail, FaultStage, Function, History, Op, Outcome, RunKind};
+
+use crate::anomalies;
+use crate::evidence::retention::Retention;
+use crate::facts::{Dialect, Facts, Message};
+use crate::findings::Findings;
+use crate::kind::Kind;
+use crate::need::Need;
+use crate::run::Evidence;
+
+/// The entry for a run with one replica, beside the names of anomalies.
+pub const REPLICATION: &str = "replication";
+
+impl Need {
+    fn is_met(self, facts: &Facts, evidence: &Evidence) -> bool {
+        let history = facts.history;
+        let any_message = |is: fn(&Message) -> bool| {
+            let mut messages = facts.keys.iter().flat_map(|key| &key.messages);
+            messages.any(is)
+        };
+        let any_detail = |is: fn(&Detail) -> bool| history.details.iter().any(is);
+        let mut samples = history.samples.iter();
+        match self {
+            Need::Acknowledgements => any_message(Message::acknowledged),
+            Need::Deliveries => any_message(Message::read),
+            Need::FailedSends => any_message(Message::failed),
+            Need::CompletePass => !history.drains.is_empty(),
+            Need::SeveralReplicas => history.replication_factor() != Some(1),
+            Need::ReplicaLogs => {
+                let mut audits = history.audits.iter();
+                audits.any(|audit| audit.broker != history.audits[0].broker)
+            }
+            Need::ListOffsets => !history.samples.is_empty(),
+            Need::KnownLeader => {
+                let mut keys = evidence.watermarks.iter();
+                keys.any(|(_, key)| key.highest_term.is_some())
+            }
+            Need::LeaderEpochs => samples.any(|sample| sample.epoch.is_some()),
+            Need::AcksAll => facts.acks == Acks::All,
+            Need::LogStart => samples.any(|sample| sample.log_start.is_some()),
+            Need::KnownRetention => limits_deletion(facts, evidence),
+            Need::LastStableOffset => samples.any(|sample| sample.last_stable.is_some()),
+            Need::ReadCommitted => !history.reads_uncommitted(),
+            Need::Transactions => history.ops().iter().any(|op| op.transactional),
+            Need::TransactionsThatPoll => {
+                let mut transactions = history.ops().iter().filter(|op| op.transactional);
+                transactions.any(|op| sends_and_polls(history, op))
+            }
+            Need::OffsetsInTransactions => any_detail(|detail| !detail.sent_offsets.is_empty()),
+            Need::ProducerEpochs => any_detail(|detail| detail.producer.is_some()),
+            Need::Commits => {
+                let mut ops = history.group_offsets.iter().map(|one| history.op(one.op));
+                ops.any(|op| op.outcome == Outcome::Ok || op.function == Function::FetchOffsets)
+                    || Need::OffsetsInTransactions.is_met(facts, evidence)
+            }
+            Need::Generations => any_detail(|detail| detail.generation.is_some()),
+            Need::HealedFault => {
+                let mut steps = history.nemesis.iter();
+                steps.any(|step| step.step == FaultStage::Verified && !step.failed)
+            }
+            Need::RecoveryCheck => history.observed(RECOVERED).next().is_some(),
+            // A complete pass shows as well that its partitions exist.
+            Need::RecoveryCheckOrPass => {
+                !history.drains.is_empty() || Need::RecoveryCheck.is_met(facts, evidence)
+            }
+            Need::BrokerProcesses => {
+                history.config.contains_key("final-phase") && history.restarts().next().is_some()
+            }
+        }
+    }
+}
+
+fn sends_and_polls(history: &History, op: &Op) -> bool {
+    let has = |kind| history.runs_of(op, kind).next().is_some();
+    has(RunKind::Send) && has(RunKind::Poll)
+}
+
+/// Whether the settings rule out the deletion of some record.
+fn limits_deletion(facts: &Facts, evidence: &Evidence) -> bool {
+    !facts.history.deletes_records()
+        || Retention::of(facts.history).is_some_and(|limits| {
+            facts.keys.iter().any(|key| {
+                let end = evidence.watermarks.of(key.key).highest_watermark;
+                !limits.may_be_full(key, end)
+            })
+        })
+}
+
+/// The checks that could not have failed, each with the reason.
+#[must_use]
+pub fn not_checked(
+    facts: &Facts,
+    evidence: &Evidence,
+    findings: &Findings,
+) -> BTreeMap<String, String> {
+    let mut met: BTreeMap<Need, bool> = BTreeMap::new();
+    let mut reasons = BTreeMap::new();
+    let excerpt = facts.history.excerpt_for().and_then(Kind::named);
+    for anomaly in anomalies::ALL {
+        let logs = anomaly.logs.filter(|logs| logs.guarantee.is_some());
+        let Some((logs, kind)) = logs.zip(Kind::named(anomaly.name)) else {
+            continue;
+        };
+        let reason = if findings.total(kind) > 0 {
+            None
+        } else if excerpt.is_some_and(|shown| shown != kind) {
+            Some("this is an excerpt, made to show another anomaly")
+        } else if facts.dialect == Dialect::Jepsen && kind.is_ours() {
+            Some("the profile `jepsen` does not include it")
+        } else {
+            let unmet = logs.needs.iter().find(|&&need| {
+                let entry = met.entry(need);
+                !*entry.or_insert_with(|| need.is_met(facts, evidence))
+            });
+            unmet.map(|need| need.lacking())
+        };
+        reasons.extend(reason.map(|reason| (anomaly.name.to_owned(), reason.to_owned())));
+    }
+    if facts.history.replication_factor() == Some(1) {
+        let reason = Need::SeveralReplicas.lacking();
+        reasons.insert(REPLICATION.to_owned(), reason.to_owned());
+    }
+    reasons
+}

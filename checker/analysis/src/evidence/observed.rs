@@ -1,0 +1,84 @@
+//! Shared code of the anomalies that each rest on one observation of the test bed
+//! ([`checker_history::observation`]).
+
+use checker_history::observation::{Observation, RECOVERED};
+use checker_history::{History, KeyId, Outcome};
+use serde_json::Value as Json;
+
+use crate::findings::{Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::{Claim, Lookup, claim, text};
+
+/// One finding for each observation that has the anomaly's name as its kind.
+pub fn report(history: &History, kind: Kind, findings: &mut Findings) {
+    for observation in history.observed(kind.name()) {
+        findings.add_whole(kind, 1, || finding(history, &observation));
+    }
+}
+
+/// An observation as a finding.
+pub fn finding(history: &History, observation: &Observation) -> Finding {
+    let mut details = Details::new(history)
+        .op("op", Some(observation.id))
+        .json("message", observation.message());
+    for field in ["broker", "assertion"] {
+        if let Some(value) = observation.value.get(field) {
+            details = details.json(field, value.clone());
+        }
+    }
+    details.finish()
+}
+
+/// The observation that a finding names.
+pub fn named<'h>(raw: &Lookup<'h>, finding: &Finding) -> Result<Observation<'h>, &'static str> {
+    let op = raw.op(finding, "op").ok_or("it names an operation")?;
+    let mut all = raw.history.observations();
+    let found = all.find(|one| one.op.index == op.index);
+    found.ok_or("the operation is an observation")
+}
+
+/// The finding repeats what was observed.
+pub fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let observed = named(raw, finding)?.message();
+    claim(observed == text(finding, "message"), "that was observed")
+}
+
+/// The observation's own words.
+pub fn describe(witness: &Json) -> String {
+    let message = witness.get("message").and_then(Json::as_str);
+    format!("{}.", message.unwrap_or("?").trim_end_matches('.'))
+}
+
+/// The waits for recovery that ran into their limit.
+pub fn failed_recoveries(history: &History) -> impl Iterator<Item = Observation<'_>> {
+    let all = history.observed(RECOVERED);
+    all.filter(|one| one.op.outcome == Outcome::Fail)
+}
+
+/// The partitions that, for the whole of a failed recovery, the cluster said do not exist.
+pub fn unknown_partitions(history: &History, recovery: &Observation) -> Vec<KeyId> {
+    let keys = history.keys();
+    if let Some(names) = recovery.value.get("unknown-partitions") {
+        let names = names.as_array().into_iter().flatten();
+        return names.filter_map(|name| keys.find(name.as_str()?)).collect();
+    }
+    // Earlier versions of the harness said it in words only.
+    let known = recovery.message().strip_prefix("only partitions [");
+    let known = known.and_then(|rest| rest.strip_suffix("] are known"));
+    let limit = history.config.get("recovery-limit-seconds");
+    let waited = recovery.value["seconds"].as_f64() >= limit.and_then(Json::as_f64);
+    let Some((known, topic)) = known
+        .filter(|_| waited)
+        .zip(recovery.value["topic"].as_str())
+    else {
+        return Vec::new();
+    };
+    let is_unknown = |key: &KeyId| {
+        keys.name(*key)
+            .rsplit_once('-')
+            .is_some_and(|(of, number)| {
+                of == topic && known.split(", ").all(|known| known != number)
+            })
+    };
+    keys.iter().filter(is_unknown).collect()
+}

@@ -1,0 +1,63 @@
+//! What a history must contain for an anomaly to show. [`crate::coverage`] looks for it.
+
+/// Something that a history must contain for an anomaly to show.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Need {
+    Acknowledgements,
+    Deliveries,
+    FailedSends,
+    CompletePass,
+    SeveralReplicas,
+    ReplicaLogs,
+    ListOffsets,
+    KnownLeader,
+    LeaderEpochs,
+    AcksAll,
+    LogStart,
+    KnownRetention,
+    LastStableOffset,
+    ReadCommitted,
+    Transactions,
+    TransactionsThatPoll,
+    OffsetsInTransactions,
+    ProducerEpochs,
+    Commits,
+    Generations,
+    HealedFault,
+    RecoveryCheck,
+    RecoveryCheckOrPass,
+    BrokerProcesses,
+}
+
+impl Need {
+    /// Why a check with this need could not have failed without it.
+    pub(crate) fn lacking(self) -> &'static str {
+        match self {
+            Need::Acknowledgements => "no message was acknowledged",
+            Need::Deliveries => "no message was read",
+            Need::FailedSends => "no send failed for certain",
+            Need::CompletePass => "the logs were not read again from start to end",
+            Need::SeveralReplicas => "each partition has one replica",
+            Need::ReplicaLogs => "the replicas' logs were not read from disk",
+            Need::ListOffsets => "no ListOffsets response was recorded",
+            Need::KnownLeader => "no ListOffsets response can be attributed to the current leader",
+            Need::LeaderEpochs => "the brokers report no leader epochs",
+            Need::AcksAll => "producers did not use acks=all",
+            Need::LogStart => "no log start offset was recorded",
+            Need::KnownRetention => "retention is unknown, or could explain any deletion",
+            Need::LastStableOffset => "no last stable offset was recorded",
+            Need::ReadCommitted => "consumers used read_uncommitted",
+            Need::Transactions => "there were no transactions",
+            Need::TransactionsThatPoll => "no operation both sent and polled",
+            Need::OffsetsInTransactions => "no transaction committed offsets",
+            Need::ProducerEpochs => "the clients do not record producer epochs",
+            Need::Commits => "no consumer group committed offsets",
+            Need::Generations => "the clients do not record group generations",
+            Need::HealedFault => "no fault was injected and healed",
+            Need::RecoveryCheck | Need::RecoveryCheckOrPass => {
+                "the run did not wait for the cluster to recover"
+            }
+            Need::BrokerProcesses => "the run did not control the broker processes",
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! Failures of the test bed, after which a run says nothing about the broker.
+
+use checker_history::History;
+use checker_history::observation::{BROKER_EXIT, BROKER_UNAVAILABLE, TESTBED_FAILURE};
+
+use crate::faults::Fault;
+
+/// The error code of an operation whose client could not be created.
+const INVALID_CLIENT: &str = "_INVALID_CLIENT";
+
+/// All of them in words, the most specific first.
+pub(super) fn failures(history: &History, faults: &[Fault]) -> Vec<String> {
+    let observed = history.observed(TESTBED_FAILURE);
+    let mut failures: Vec<String> = observed.map(|one| one.message().to_owned()).collect();
+    // Earlier versions of the harness recorded only failures of the nemesis, as one of its steps.
+    let steps = history.nemesis.iter();
+    let failed = steps.filter(|step| step.fault == "nemesis" && step.failed);
+    let why = failed.filter_map(|step| step.error.as_ref()?.get("message")?.as_str());
+    failures.extend(why.map(str::to_owned));
+    let mut errors = history.details.iter().filter_map(|one| one.error.as_ref());
+    if let Some(error) = errors.find(|error| error["code"] == INVALID_CLIENT) {
+        let why = error["message"].as_str().unwrap_or(INVALID_CLIENT);
+        failures.push(format!("a client could not be created: {why}"));
+    }
+    let mut observations = history.observations();
+    // No fault can be verified as healed while a broker is down, and that is the broker's failure.
+    if !observations.any(|one| [BROKER_UNAVAILABLE, BROKER_EXIT].contains(&one.kind)) {
+        failures.extend(unhealed(history, faults));
+    }
+    let entered = |name: &str| history.phases.iter().any(|phase| phase.name == name);
+    let attempted = || history.ops().iter().any(|op| op.function.is_data());
+    let stopped = history.truncated || history.is_unfinished();
+    if failures.is_empty() && entered("setup") && !entered("main") && !stopped && !attempted() {
+        failures.push("the cluster never came up: the main phase did not begin".to_owned());
+    }
+    failures
+}
+
+fn unhealed(history: &History, faults: &[Fault]) -> Vec<String> {
+    // Only a run that went on after its faults must have seen them healed.
+    let went_on = history.phases.iter().any(|phase| {
+        ["healed", "drain", "restart"]
+            .iter()
+            .any(|name| phase.name.starts_with(name))
+    });
+    let applied = faults.iter().filter(|fault| !fault.skipped);
+    let unhealed = applied.filter_map(|fault| {
+        let name = fault.name();
+        let unverified = fault.effective.is_some() && fault.verified.is_none() && went_on;
+        match &fault.unhealed {
+            Some(why) => Some(format!("the fault {name} could not be healed: {why}")),
+            None => unverified.then(|| format!("the fault {name} was never seen to be healed")),
+        }
+    });
+    unhealed.collect()
+}
