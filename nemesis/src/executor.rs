@@ -111,6 +111,17 @@ pub enum NemesisError {
     },
 }
 
+/// The field of [`ExecutedFault::measured`] that [`ExecutedFault::unavailable`] reads.
+const UNAVAILABLE: &str = "unavailable";
+
+impl ExecutedFault {
+    /// The node whose broker did not respond again although the fault had been taken back.
+    #[must_use]
+    pub fn unavailable(&self) -> Option<NodeId> {
+        NodeId::deserialize(self.measured.get(UNAVAILABLE)?).ok()
+    }
+}
+
 /// A fault as it was carried out. Times are milliseconds since the main phase began.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -419,7 +430,13 @@ impl Course {
         self.mark(Mark::Undone);
         // A broker that is started again but cut off does not answer yet, and need not.
         self.until(&self.around).await;
-        let gone = context.until_gone(effect.as_ref()).await;
+        let gone = match self.around.is_empty() {
+            true => context.until_gone(effect.as_ref()).await,
+            false => context.until_gone_inside(effect.as_ref()).await,
+        };
+        if let Err(Failure::Unavailable(node, _)) = &gone {
+            self.measured.insert(UNAVAILABLE.to_owned(), json!(node));
+        }
         let gone = gone.map_err(|failure| self.not_healed(failure))?;
         self.report(StepKind::Verified, targets, about, Some(&gone));
         journal.release(self.fault.id).map_err(unwritten)?;
@@ -508,22 +525,26 @@ impl Course {
     fn no_effect(&self, failure: Failure) -> NemesisError {
         match failure {
             Failure::Cluster(reason) => self.by_runtime(reason),
-            Failure::Measured(why) | Failure::Moot(why) => NemesisError::NoEffect {
-                id: self.fault.id,
-                fault: self.kind().to_owned(),
-                why,
-            },
+            Failure::Measured(why) | Failure::Moot(why) | Failure::Unavailable(_, why) => {
+                NemesisError::NoEffect {
+                    id: self.fault.id,
+                    fault: self.kind().to_owned(),
+                    why,
+                }
+            }
         }
     }
 
     fn not_healed(&self, failure: Failure) -> NemesisError {
         match failure {
             Failure::Cluster(reason) => self.by_runtime(reason),
-            Failure::Measured(why) | Failure::Moot(why) => NemesisError::NotHealed {
-                id: self.fault.id,
-                fault: self.kind().to_owned(),
-                why,
-            },
+            Failure::Measured(why) | Failure::Moot(why) | Failure::Unavailable(_, why) => {
+                NemesisError::NotHealed {
+                    id: self.fault.id,
+                    fault: self.kind().to_owned(),
+                    why,
+                }
+            }
         }
     }
 

@@ -211,6 +211,14 @@ fn seconds(ms: u64) -> String {
     format!("{}.{:03}", ms / 1_000, ms % 1_000)
 }
 
+impl FaultKind {
+    /// Whether it is about the links between brokers, or about who leads next.
+    #[must_use]
+    pub fn needs_two_brokers(self) -> bool {
+        self.is_of_links() || self == Self::Chase
+    }
+}
+
 fn check(spec: &ScheduleSpec) -> Result<(), SpecError> {
     let overlaps = Sorts::of(&spec.kinds);
     if spec.overlap && (overlaps.around.is_empty() || overlaps.inside.is_empty()) {
@@ -226,8 +234,7 @@ fn check(spec: &ScheduleSpec) -> Result<(), SpecError> {
             partitions: spec.partitions,
         });
     }
-    let networked = |kind: &&FaultKind| kind.is_of_links() || **kind == FaultKind::Chase;
-    if let Some(kind) = spec.kinds.iter().find(networked)
+    if let Some(kind) = spec.kinds.iter().find(|kind| kind.needs_two_brokers())
         && spec.nodes < 2
     {
         return Err(SpecError::TooFewNodes { kind: *kind });

@@ -28,7 +28,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::agent::{AgentCommand, AgentReply, Probe, ProbeResult};
 use crate::clients::Clientele;
-use crate::cluster::{Cluster, ClusterError};
+use crate::cluster::{Cluster, ClusterError, NodeState};
 use crate::node::{Listener, NodeId};
 use crate::roles::Roles;
 
@@ -50,6 +50,8 @@ pub(crate) enum Failure {
     Cluster(ClusterError),
     /// It did, and the measurement disagrees.
     Measured(String),
+    /// It did, and this node's broker is down or does not respond.
+    Unavailable(NodeId, String),
     /// It did, and what the fault waits for never came: there was nothing to be hit.
     Moot(String),
 }
@@ -150,6 +152,35 @@ impl Context {
             reply.probes.len(),
             to.len()
         )))
+    }
+
+    /// As [`Context::until_gone`] for a fault that was taken back inside another. A broker that was
+    /// started there may exit because of that other fault, as Kafka does without ZooKeeper, so it
+    /// is started once more.
+    pub async fn until_gone_inside(&self, effect: &dyn Effect) -> Measured {
+        // Without an exit code, a broker that is down cannot be told from one that is starting.
+        let surely_down = Instant::now() + self.cluster.healing_limit() / 2;
+        loop {
+            let node = match effect.gone(self).await {
+                Ok(measured) => return Ok(measured),
+                Err(Failure::Unavailable(node, _)) => Some(node),
+                Err(_) => None,
+            };
+            let late = Instant::now() >= surely_down;
+            if let Some(node) = node
+                && let NodeState::Stopped { code } = process::state(self, node).await?
+                && (code.is_some() || late)
+            {
+                effect.undo(self).await?;
+                let mut measured = self.until_gone(effect).await?;
+                measured["started-again"] = Value::from(node.0);
+                return Ok(measured);
+            }
+            if late {
+                return self.until_gone(effect).await;
+            }
+            sleep(HEALING_PAUSE).await;
+        }
     }
 
     /// Repeats a measurement until it finds the fault gone.

@@ -160,9 +160,10 @@ pub(super) async fn runs_and_answers(context: &Context, node: NodeId) -> Measure
             NodeState::Stopped { code: Some(code) } => {
                 format!("the broker of {node} ended again, with exit code {code}; see its log")
             }
-            other => format!("{node} is {other:?}"),
+            NodeState::Stopped { code: None } => format!("{node} is still down"),
+            _ => format!("{node} accepts connections and does not respond"),
         };
-        return Err(Failure::Measured(why));
+        return Err(Failure::Unavailable(node, why));
     }
     let (listener, question) = context.cluster.question();
     let to = [(node, listener)];
@@ -171,9 +172,12 @@ pub(super) async fn runs_and_answers(context: &Context, node: NodeId) -> Measure
         .await?[0];
     match probe.answer_us {
         Some(us) => Ok(json!({"process": "running", "answer-us": us})),
-        None => Err(Failure::Measured(format!(
-            "{node} runs, but its {listener} port does not answer: {}",
-            probe.error.as_deref().unwrap_or("no answer")
-        ))),
+        None => Err(Failure::Unavailable(
+            node,
+            format!(
+                "{node} runs, but its {listener} port does not answer: {}",
+                probe.error.as_deref().unwrap_or("no answer")
+            ),
+        )),
     }
 }
