@@ -11,6 +11,9 @@ pub fn read(setting: &str, path: &Path) -> Result<String, String> {
     let bytes = read_small(&Disk, path)
         .map_err(|error| wrong(&format!("{error}; let the broker's user read it")))?
         .ok_or_else(|| wrong("there is no such file"))?;
+    if let [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [_, 0, ..] | [0, _, ..] = bytes[..] {
+        return Err(wrong("it is saved as UTF-16; save it as UTF-8"));
+    }
     let text = String::from_utf8(bytes)
         .map_err(|_| wrong("it is not text; save it as UTF-8, and certificates and keys as PEM"))?;
     Ok(text.trim_start_matches('\u{feff}').to_owned())

@@ -12,18 +12,50 @@ pub const MAX_NAME_BYTES: usize = 255;
 /// # Errors
 /// With file and line, and without what the line holds.
 pub fn read(path: &Path) -> Result<Passwords, String> {
-    parse(&crate::file::read("sasl-users-file", path)?)
-        .map_err(|(line, what)| format!("sasl-users-file: {}, line {line}: {what}", path.display()))
+    let text = crate::file::read("sasl-users-file", path)?;
+    let at = |line: usize| format!("sasl-users-file: {}, line {line}", path.display());
+    for (line, what) in surprises(&text) {
+        tracing::warn!("{}: {what}", at(line));
+    }
+    parse(&text).map_err(|(line, what)| format!("{}: {what}", at(line)))
+}
+
+/// Name and password of each line that is neither empty nor a comment, with its number.
+fn entries(text: &str) -> impl Iterator<Item = (usize, &str, &str)> {
+    let lines = text.lines().flat_map(|line| line.split('\r'));
+    let lines = (1..).zip(lines.map(str::trim));
+    let lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
+    lines.map(|(number, line)| {
+        let (name, password) = line.split_once('=').unwrap_or_default();
+        (number, name.trim(), password.trim())
+    })
+}
+
+/// Passwords that were probably meant otherwise. They are taken as they stand, because any
+/// character may be part of one.
+fn surprises(text: &str) -> impl Iterator<Item = (usize, &'static str)> {
+    entries(text).filter_map(|(number, _, password)| {
+        let is_in =
+            |quote| password.len() > 1 && password.starts_with(quote) && password.ends_with(quote);
+        if is_in('"') || is_in('\'') {
+            Some((
+                number,
+                "the quotes are part of the password; remove them if they are not meant",
+            ))
+        } else if password.contains(" #") || password.contains("\t#") {
+            Some((
+                number,
+                "the text from `#` on is part of the password; a comment needs its own line",
+            ))
+        } else {
+            None
+        }
+    })
 }
 
 fn parse(text: &str) -> Result<Passwords, (usize, &'static str)> {
     let mut users = Passwords::new();
-    for (number, line) in (1..).zip(text.lines().map(str::trim)) {
-        if line.is_empty() || line.starts_with('#') {
-            continue;
-        }
-        let (name, password) = line.split_once('=').unwrap_or_default();
-        let (name, password) = (name.trim(), password.trim());
+    for (number, name, password) in entries(text) {
         if name.is_empty() || name.len() > MAX_NAME_BYTES || password.is_empty() {
             return Err((
                 number,
@@ -48,5 +80,13 @@ mod tests {
         for wrong in ["app:secret", "app=", "=secret", "ops=y"] {
             assert_eq!(parse(&format!("ops=x\n{wrong}")).unwrap_err().0, 2);
         }
+        assert_eq!(parse("app=a\rops=b\r").unwrap()["app"], "a");
+    }
+
+    #[test]
+    fn quotes_and_trailing_comments_draw_a_warning() {
+        let text = "a=\"x\"\nb=x#y\nc=x # the application\nd='x'\ne=x\"";
+        let lines: Vec<usize> = surprises(text).map(|(line, _)| line).collect();
+        assert_eq!(lines, [1, 3, 4]);
     }
 }

@@ -417,6 +417,10 @@ fn read_file(
     };
     let text = storage::read_small(&Disk, path).map_err(unreadable)?;
     let text = text.ok_or_else(|| unreadable(std::io::ErrorKind::NotFound.into()))?;
+    if let [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [_, 0, ..] | [0, _, ..] = text[..] {
+        let why = format!("{shown}: it is saved as UTF-16; save it as UTF-8");
+        return Err(CliError::Config(vec![why]));
+    }
     let text = String::from_utf8_lossy(&text);
     let table: toml::Table = match text.parse() {
         Ok(table) => table,
