@@ -1,13 +1,34 @@
 //! TOML written by people: what is wrong with it is told with file, line, column and the line
 //! itself.
 
-use std::fmt;
 use std::ops::Range;
+use std::path::Path;
+use std::{fmt, io};
 
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use checker::suggest::nearest;
+
+/// Reads a file in UTF-8, or in UTF-16 as Windows saves it.
+pub(crate) fn read(path: &Path) -> io::Result<String> {
+    let bytes = std::fs::read(path)?;
+    let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
+        let units: Vec<u16> = rest.as_chunks().0.iter().copied().map(unit).collect();
+        String::from_utf16(&units).ok()
+    };
+    let text = match &bytes[..] {
+        [0xFF, 0xFE, rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xFE, 0xFF, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        // Without a byte order mark: TOML begins with an ASCII character, and has no NUL.
+        [1..=127, 0, ..] => utf16(&bytes, u16::from_le_bytes),
+        [0, 1..=127, ..] => utf16(&bytes, u16::from_be_bytes),
+        _ => String::from_utf8(bytes).ok(),
+    };
+    let why = "it is neither UTF-8 nor UTF-16; save it as UTF-8";
+    let text = text.filter(|text| !text.starts_with('\0'));
+    text.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, why))
+}
 
 /// A file's text, under the name by which messages call it.
 #[derive(Clone, Copy, Debug)]
@@ -144,6 +165,30 @@ pub fn sort(value: &Spanned<DeValue<'_>>) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn utf_16_is_read_and_another_encoding_is_named() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let saved = |bytes: Vec<u8>| {
+            std::fs::write(file.path(), bytes).unwrap();
+            read(file.path()).map_err(|error| error.to_string())
+        };
+        let text = "seed = 7 # Größe\r\n";
+        for mark in ["", "\u{feff}"] {
+            for unit in [u16::to_le_bytes, u16::to_be_bytes] {
+                let bytes = format!("{mark}{text}")
+                    .encode_utf16()
+                    .flat_map(unit)
+                    .collect();
+                assert_eq!(saved(bytes).as_deref(), Ok(text));
+            }
+        }
+        assert!(
+            saved(b"# Gr\xf6\xdfe".to_vec())
+                .unwrap_err()
+                .contains("save it as UTF-8")
+        );
+    }
 
     #[test]
     fn a_mistake_is_shown_with_its_line_and_column() {

@@ -6,6 +6,8 @@ use std::io::Write;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Mutex, PoisonError};
 
+use checker::report::text::{visible, without_runner_commands};
+
 /// A line to standard error, for people; lost where nobody can be told.
 macro_rules! say {
     ($($text:tt)*) => {
@@ -39,14 +41,17 @@ static DIVERTED: Mutex<Option<Sender<String>>> = Mutex::new(None);
 
 /// Writes a line to standard error, or to whoever has the terminal.
 pub fn write_stderr(line: fmt::Arguments<'_>) {
+    write_printable(&for_the_log(line.to_string()));
+}
+
+fn write_printable(text: &str) {
     let diverted = DIVERTED.lock().unwrap_or_else(PoisonError::into_inner);
-    let taken = diverted.as_ref().is_some_and(|to| {
-        let text = line.to_string();
-        text.lines().all(|line| to.send(line.to_owned()).is_ok())
-    });
+    let taken = diverted
+        .as_ref()
+        .is_some_and(|to| text.lines().all(|line| to.send(line.to_owned()).is_ok()));
     if !taken {
         // Lost where nobody can be told.
-        let _ = writeln!(std::io::stderr(), "{}", for_the_log(line.to_string()));
+        let _ = writeln!(std::io::stderr(), "{text}");
     }
 }
 
@@ -56,30 +61,15 @@ pub fn on_github() -> bool {
     std::env::var_os("GITHUB_ACTIONS").is_some_and(|value| value == "true")
 }
 
-/// Text as it may be printed: GitHub's runner obeys commands in a step's output, and ours
-/// quotes brokers.
+/// Text as it may be printed. Ours quotes brokers and drivers, and terminals obey control
+/// characters, as GitHub's runner obeys commands in a step's output.
 #[must_use]
 pub fn for_the_log(text: String) -> String {
-    if on_github() {
-        without_commands(&text)
-    } else {
-        text
+    // JSON has escaped what matters, and must keep its meaning.
+    if text.starts_with(['{', '[']) && !text.contains('\u{1b}') {
+        return without_runner_commands(&text);
     }
-}
-
-/// A command begins its line with `::`, or has `##[` anywhere. JSON keeps its meaning.
-fn without_commands(text: &str) -> String {
-    let lines = text.split_inclusive(['\n', '\r']).flat_map(|line| {
-        [
-            if line.trim_start().starts_with("::") {
-                "> "
-            } else {
-                ""
-            },
-            line,
-        ]
-    });
-    lines.collect::<String>().replace("##[", "##\\u005b")
+    without_runner_commands(&visible(&text.replace("\r\n", "\n")))
 }
 
 /// From now on lines come out of the receiver.
@@ -102,7 +92,8 @@ pub struct Lines;
 impl Write for Lines {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
         let text = String::from_utf8_lossy(bytes);
-        write_stderr(format_args!("{}", text.trim_end_matches('\n')));
+        // Its escape characters are its own colours: `tracing` escapes those of messages.
+        write_printable(&without_runner_commands(text.trim_end_matches('\n')));
         Ok(bytes.len())
     }
 
@@ -152,12 +143,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_broker_said_is_no_command_to_a_runner() {
+    fn what_a_broker_said_is_no_command_to_a_runner_or_a_terminal() {
         assert_eq!(
-            without_commands("a::b\n ::error::c\r::d"),
-            "a::b\n>  ::error::c\r> ::d"
+            for_the_log("a::b\r\n ::error::c\r::d\u{1b}[2J".to_owned()),
+            "a::b\n>  ::error::c␍::d␛[2J"
         );
-        let json = without_commands("\"a ##[error]\"");
+        let json = for_the_log("\"a ##[error]\"".to_owned());
         assert!(!json.contains("##["));
         assert_eq!(
             serde_json::from_str::<String>(&json).expect("JSON"),

@@ -1,8 +1,12 @@
 //! Whole clusters in simulated time: a few seeds, and the same seed twice, byte by byte. A seed
 //! costs seconds without optimisation; the nightly jobs `simulated` and `odd` run thousands.
 
+#[path = "simulation/agreement.rs"]
+mod agreement;
 #[path = "simulation/ci.rs"]
 mod ci;
+#[path = "simulation/flags.rs"]
+mod flags;
 
 use checker::verdict::Conclusion;
 use clap::Parser as _;

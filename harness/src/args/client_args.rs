@@ -52,6 +52,18 @@ impl ClientArgs {
         if !theirs && self.access.connector.is_some() {
             return Err("security.protocol is for somebody else's cluster: give --bootstrap, --driver or --compose; one that the harness starts gets TLS and SASL by --secure".to_owned());
         }
+        let names_a_cluster = self
+            .access
+            .unused
+            .iter()
+            .any(|it| it == "bootstrap.servers");
+        if let (Some(file), true) = (&self.client_config_file, names_a_cluster && !theirs) {
+            return Err(format!(
+                "{}: bootstrap.servers names a cluster, but this run would test one that the \
+                 harness starts; give the addresses with --bootstrap, or remove that line",
+                file.display()
+            ));
+        }
         Ok(())
     }
 

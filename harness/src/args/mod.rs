@@ -5,6 +5,7 @@
 
 mod ci_args;
 mod client_args;
+mod inapplicable;
 mod limits;
 mod names;
 mod odd_list;
@@ -21,6 +22,7 @@ pub use client_args::ClientArgs;
 pub(crate) use client_args::read_broker_config;
 pub(crate) use odd_list::ODDITIES;
 pub use odd_list::OddList;
+pub(crate) use run_args::MIN_ISR;
 pub(crate) use run_args::{BUGS, parse_seconds};
 pub use run_args::{Choice, DurabilityName, Form, NemesisList, RunArgs, RuntimeName, SubVia};
 pub use schedule::{schedule_of, schedule_spec};

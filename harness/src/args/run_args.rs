@@ -17,10 +17,10 @@ use super::sim_args::SimArgs;
 use super::target_args::{Setting, Target, TargetArgs, parse_setting, setting_flags};
 use super::workloads::Workload;
 use crate::artifacts::lacks_groups;
-use crate::clients::Acks;
+use crate::clients::{Acks, ClientSettings, Library, Manners, Who};
 use crate::runtime::disks;
 use crate::schedule_file::ScheduleFile;
-use crate::secure::concealed;
+use crate::secure::{Access, concealed};
 use crate::value::MIN_BYTES;
 use crate::wire::odd::Oddity;
 use checker::suggest::nearest;
@@ -86,6 +86,9 @@ pub(crate) const BUGS: Names<SeededBug> = Names {
     parse: parse_bug,
     all: || SeededBug::ALL.iter().map(|bug| bug.name()).collect(),
 };
+
+/// Kafka's name for `--min-insync-replicas`.
+pub(crate) const MIN_ISR: &str = "min.insync.replicas";
 
 /// Messages of a batch.
 const BATCH: u32 = 5000;
@@ -364,6 +367,25 @@ impl RunArgs {
         settings::is_switch_of(&Alone::command(), settings::RUN, flag)
     }
 
+    /// Whether that flag was given, even if with its default value.
+    pub(crate) fn is_given(&self, flag: &str) -> bool {
+        self.given.iter().any(|(given, _)| given == flag)
+    }
+
+    /// The settings of librdkafka's clients.
+    pub(crate) fn client_settings(&self, bootstrap: &str, access: &Access) -> ClientSettings {
+        ClientSettings {
+            bootstrap: bootstrap.to_owned(),
+            acks: self.acks,
+            idempotence: self.idempotence(),
+            delivery_timeout: self.delivery_timeout,
+            tuning: access.for_librdkafka(),
+            library: Library::Librdkafka,
+            manners: Manners::default(),
+            who: Who::default(),
+        }
+    }
+
     /// Reads the file of --schedule. From then on it says which kinds of faults there are.
     ///
     /// # Errors
@@ -392,7 +414,16 @@ impl RunArgs {
         let of_reference = self.is_our_broker();
         read_broker_config(&mut self.target.broker_config, of_reference)?;
         concealed::recover(&mut self.topic_config)?;
-        self.clients.read(self.runtime() == RuntimeName::External)
+        self.clients.read(self.runtime() == RuntimeName::External)?;
+        if self.clients.access.tuning.is_empty() {
+            return Ok(());
+        }
+        let settings = self.client_settings("", &self.clients.access);
+        settings.try_out(self.transactions).map_err(|why| {
+            let place = self.clients.client_config_file.as_ref();
+            let place = place.map_or("--client-config".to_owned(), |it| it.display().to_string());
+            format!("{place}: {why}")
+        })
     }
 
     /// Faults from elsewhere than a seed.
@@ -496,14 +527,31 @@ impl RunArgs {
     #[must_use]
     pub fn min_insync_replicas(&self) -> i32 {
         let most = i32::from(self.replication_factor());
-        self.min_insync_replicas.unwrap_or(most.min(2))
+        let set = |settings: &[Setting]| {
+            let mut all = settings.iter().rev();
+            let (_, value) = all.find(|(name, _)| name.replace('-', ".") == MIN_ISR)?;
+            value.parse().ok()
+        };
+        let own = self.runtime() != RuntimeName::External;
+        let of_brokers = set(&self.target.broker_config).filter(|_| own);
+        let given = set(&self.topic_config).or(self.min_insync_replicas);
+        given.or(of_brokers).unwrap_or(most.min(2))
     }
 
     /// When the broker counts a write as held.
     #[must_use]
     pub fn durability(&self) -> DurabilityName {
         let usual = Self::usual_durability(self.target.target);
-        self.durability.unwrap_or(usual)
+        self.configured_durability()
+            .or(self.durability)
+            .unwrap_or(usual)
+    }
+
+    /// The reference broker's durability, where `--broker-config` sets it.
+    pub(super) fn configured_durability(&self) -> Option<DurabilityName> {
+        let mut settings = self.target.broker_config.iter().rev();
+        let (_, value) = settings.find(|(name, _)| name == "durability" && self.is_our_broker())?;
+        DurabilityName::from_str(value, true).ok()
     }
 
     /// What is taken where nothing is asked for: what the broker's authors ship.
@@ -582,14 +630,14 @@ impl RunArgs {
         let mut args = self.clone();
         args.messages = self.messages.or(Some(3000));
         args.partitions = self.partitions.or(Some(3));
-        if self.batch == BATCH {
+        if self.batch == BATCH && !self.is_given("batch") {
             args.batch = 8;
         }
-        if self.trickles == TRICKLES {
+        if self.trickles == TRICKLES && !self.is_given("trickles") {
             // Batches are as small as a trickle's.
             args.trickles = 0;
         }
-        if self.size == (100..=10_240) {
+        if self.size == (100..=10_240) && !self.is_given("size") {
             args.size = 100..=1000;
         }
         args

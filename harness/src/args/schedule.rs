@@ -28,10 +28,16 @@ pub fn schedule_of(args: &RunArgs, seed: u64) -> Result<Schedule, SpecError> {
     let spec = schedule_spec(args);
     match &args.faults {
         None => Schedule::generate(seed, &spec),
-        Some(faults) => Ok(Schedule {
-            seed,
-            spec,
-            faults: faults.clone(),
-        }),
+        Some(faults) => {
+            let mut kinds = faults.iter().map(|fault| fault.action.kind());
+            match kinds.find(|kind| kind.needs_two_brokers() && spec.nodes < 2) {
+                Some(kind) => Err(SpecError::TooFewNodes { kind }),
+                None => Ok(Schedule {
+                    seed,
+                    spec,
+                    faults: faults.clone(),
+                }),
+            }
+        }
     }
 }

@@ -51,7 +51,8 @@ pub struct TargetArgs {
     #[arg(long, value_name = "NAME")]
     pub image: Option<String>,
     /// A setting of every broker, may be repeated: a property of Kafka
-    /// (`unclean.leader.election.enable=true`), or a flag of ours without its dashes.
+    /// (`unclean.leader.election.enable=true`), or a flag of ours without its dashes. On an
+    /// external cluster it only declares retention that the cluster does not report.
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_setting)]
     pub broker_config: Vec<Setting>,
 }

@@ -3,7 +3,7 @@
 
 use nemesis::{FaultKind, Platform};
 
-use super::run_args::{DurabilityName, NemesisList, RunArgs, RuntimeName, SubVia};
+use super::run_args::{DurabilityName, MIN_ISR, NemesisList, RunArgs, RuntimeName, SubVia};
 use super::sim_args::SimArgs;
 use super::target_args::Target;
 use super::workloads::Workload;
@@ -200,6 +200,14 @@ impl RunArgs {
                 "--keep needs Docker: namespaces, and local links, end with the harness".to_owned(),
             );
         }
+        if self
+            .durability
+            .is_some_and(|flag| flag != self.durability())
+        {
+            return Err(
+                "--durability and --broker-config durability contradict each other".to_owned(),
+            );
+        }
         let factor = self.replication_factor();
         let theirs = self.runtime() == RuntimeName::External;
         if !theirs && i64::from(factor) > i64::from(self.brokers) {
@@ -209,6 +217,11 @@ impl RunArgs {
             ));
         }
         let min = self.min_insync_replicas();
+        if self.min_insync_replicas.is_some_and(|flag| flag != min) {
+            return Err(format!(
+                "--min-insync-replicas and --topic-config {MIN_ISR} contradict each other"
+            ));
+        }
         if min > i32::from(factor) {
             return Err(format!(
                 "--min-insync-replicas {min} can never be met with {factor} replicas"

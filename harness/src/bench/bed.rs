@@ -15,7 +15,7 @@ use crate::args::{ClientArgs, DurabilityName, Target};
 use crate::clients::{ClientSettings, Library, Manners, Who};
 use crate::kafka::{CreateTopic, RequestError, newest};
 use crate::run::folder::Folder;
-use crate::run::site::{Site, kafka_durability};
+use crate::run::site::{Site, UP_WITHIN, kafka_durability};
 use crate::run::{Own, journal_dir};
 use crate::runtime::ClusterSpec;
 use crate::secure::claim::{Claim, Names};
@@ -112,9 +112,9 @@ impl Bed {
             min_isr: i32::try_from(brokers.min(2)).unwrap_or(2),
             clients: args.clients.clone(),
         };
-        if let Err(error) = bed.site.ready().await {
+        if let Err(error) = bed.site.ready(UP_WITHIN).await {
             bed.down().await?;
-            return Err(error);
+            return Err(error.into());
         }
         Ok(bed)
     }
@@ -127,7 +127,12 @@ impl Bed {
         };
         self.site.down().await?;
         self.site = Site::start(own.kind, &own.artifacts, spec, &self.clients).await?;
-        self.site.ready().await
+        Ok(self.site.ready(UP_WITHIN).await?)
+    }
+
+    /// The replicas that its topics are created with.
+    pub fn replication_factor(&self) -> i16 {
+        self.replicas
     }
 
     /// Writes down what is about to be made, where the cluster is somebody else's.

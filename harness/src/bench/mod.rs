@@ -221,6 +221,7 @@ async fn measure(
         started,
         durability: durability.map(|d| format!("{d:?}").to_lowercase()),
         cluster: bed.named.clone(),
+        replication_factor: bed.replication_factor(),
         broker: own
             .filter(|_| target == Target::Broker)
             .map(|own| own.artifacts.describe()),

@@ -13,6 +13,8 @@ pub struct Results {
     pub durability: Option<String>,
     /// The runtime, or the address of somebody else's cluster.
     pub cluster: String,
+    /// Replicas of each partition: three, or as many as there are brokers.
+    pub replication_factor: i16,
     /// Which program ran, as in `run.json`, where it is our own broker.
     pub broker: Option<serde_json::Value>,
     /// The machine.

@@ -6,9 +6,12 @@ use super::groups::Timed;
 use super::load::Measured;
 use super::results::Results;
 
-const BASE: &str = "Base case: acks=all, 1,000 bytes, 6 partitions, replication factor 3, 4 \
-                    producers, as fast as the client's queue allows. Every other case changes one \
-                    thing.";
+fn base(replication_factor: i16) -> String {
+    format!(
+        "Base case: acks=all, 1,000 bytes, 6 partitions, replication factor {replication_factor}, \
+         4 producers, as fast as the client's queue allows. Every other case changes one thing."
+    )
+}
 
 /// One case in one line.
 pub fn line(measured: &Measured) -> String {
@@ -69,7 +72,7 @@ pub fn markdown(results: &Results) -> String {
         "# Bench of {}, {}\n",
         results.cluster, results.started
     ));
-    add(&format!("{BASE}\n"));
+    add(&format!("{}\n", base(results.replication_factor)));
     if results
         .broker
         .as_ref()
@@ -110,7 +113,12 @@ fn machine(results: &Results) -> String {
 /// The same cases on several clusters, side by side: a page that needs no other beside it.
 pub fn compared(all: &[Results]) -> String {
     let names: Vec<&str> = all.iter().map(|one| one.cluster.as_str()).collect();
-    let mut page = format!("# Bench: {}\n\n{BASE}\n\n", names.join("; "));
+    let base = all.first().map(|first| base(first.replication_factor));
+    let mut page = format!(
+        "# Bench: {}\n\n{}\n\n",
+        names.join("; "),
+        base.unwrap_or_default()
+    );
     page.push_str(
         "Latencies at full speed are mostly the wait in the client's own queue: those of `half \
          the load` are the ones to compare. Each cluster has half of its own speed there.\n\n",

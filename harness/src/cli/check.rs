@@ -8,7 +8,10 @@ use crate::exit::{Exit, exit_of};
 
 /// Checks a run's folder or a history file.
 pub fn check(path: &Path, profile: Option<&str>, json: bool) -> Exit {
-    let profile = profile.map(str::to_owned).or_else(|| judged_by(path));
+    let chosen = profile.is_some();
+    // Older histories do not name the profile by which their run was judged.
+    let judged_by = || Some(stored(path)?["profile"].as_str()?.to_owned());
+    let profile = profile.map(str::to_owned).or_else(judged_by);
     let options = Options {
         // None: the one that fits the history's settings.
         profile: profile.unwrap_or_default(),
@@ -17,6 +20,9 @@ pub fn check(path: &Path, profile: Option<&str>, json: bool) -> Exit {
     match checker::check_path(path, &options) {
         Ok(verdict) => {
             print(&verdict, json);
+            if let Some(stored) = stored(path).filter(|_| !chosen) {
+                compare(&stored, &verdict);
+            }
             exit_of(verdict.verdict)
         }
         Err(error) => {
@@ -29,11 +35,18 @@ pub fn check(path: &Path, profile: Option<&str>, json: bool) -> Exit {
     }
 }
 
-/// The profile by which the run in that folder was judged.
-fn judged_by(folder: &Path) -> Option<String> {
-    let text = std::fs::read(folder.join("verdict.json")).ok()?;
-    let verdict: serde_json::Value = serde_json::from_slice(&text).ok()?;
-    verdict["profile"].as_str().map(str::to_owned)
+/// The verdict that is stored in a run's folder.
+fn stored(folder: &Path) -> Option<serde_json::Value> {
+    serde_json::from_slice(&std::fs::read(folder.join("verdict.json")).ok()?).ok()
+}
+
+/// An earlier version may have concluded otherwise, or from facts that it did not record.
+fn compare(stored: &serde_json::Value, verdict: &Verdict) {
+    if stored["verdict"] != serde_json::json!(verdict.verdict)
+        && let Some(sentence) = stored["sentence"].as_str()
+    {
+        say!("warning: the stored verdict.json says otherwise: {sentence}");
+    }
 }
 
 fn print(verdict: &Verdict, json: bool) {
@@ -45,6 +58,7 @@ fn print(verdict: &Verdict, json: bool) {
         for (name, total) in &verdict.totals {
             tell!("  {name}: {total}");
         }
+        crate::run::tell_not_checked(verdict);
     }
 }
 

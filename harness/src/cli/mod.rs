@@ -128,6 +128,10 @@ fn understand(arguments: Vec<OsString>, around: &settings::Surroundings) -> Resu
     let mut command = command_of(&matches)?;
     if let (Command::Run(args), Some((_, own))) = (&mut command, matches.subcommand()) {
         args.given = settings::given(&clap, settings::RUN, own);
+        args.drop_inapplicable(&all).map_err(|why| {
+            say!("error: {why}");
+            Exit::Usage
+        })?;
     }
     Ok(command)
 }

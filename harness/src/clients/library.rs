@@ -117,6 +117,14 @@ impl Producer {
             Self::Apart(producer) => producer.send_batch(topic, run, batch, give_up),
         }
     }
+
+    /// The longest time for which a broker throttled it since the last call, where that is known.
+    pub(crate) fn take_throttle_time(&self) -> Option<Duration> {
+        match self {
+            Self::Librdkafka(producer) => producer.take_throttle_time(),
+            Self::Own(_) | Self::Apart(_) => None,
+        }
+    }
 }
 
 /// A reader of either library; see [`LogReader`].
@@ -162,6 +170,14 @@ impl Reader {
             Self::Librdkafka(reader) => reader.poll(within),
             Self::Own(reader) => reader.poll(within).await,
             Self::Apart(reader) => reader.poll(within).0,
+        }
+    }
+
+    /// The longest time for which a broker throttled it since the last call, where that is known.
+    pub(crate) fn take_throttle_time(&self) -> Option<Duration> {
+        match self {
+            Self::Librdkafka(reader) => reader.take_throttle_time(),
+            Self::Own(_) | Self::Apart(_) => None,
         }
     }
 }

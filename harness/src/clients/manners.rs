@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 
+use crate::history::Recorder;
+
 /// What a reader does when its position is out of the log's range (`auto.offset.reset`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum OffsetReset {
@@ -60,12 +62,32 @@ pub struct Breach {
 }
 
 /// All breaches that the clients of a run met. Cheap to clone; all clones are one list.
-#[derive(Clone, Debug, Default)]
-pub struct Breaches(Arc<Mutex<Vec<Breach>>>);
+#[derive(Clone, Default)]
+pub struct Breaches {
+    list: Arc<Mutex<Vec<Breach>>>,
+    recorder: Option<Recorder>,
+}
+
+impl std::fmt::Debug for Breaches {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Breaches").field(&self.list).finish()
+    }
+}
 
 impl Breaches {
+    /// A list whose entries are also recorded as observations.
+    pub(crate) fn recorded_by(recorder: Recorder) -> Self {
+        Self {
+            list: Arc::default(),
+            recorder: Some(recorder),
+        }
+    }
+
     /// Notes one.
     pub fn note(&self, name: &'static str, what: String) {
+        if let Some(recorder) = &self.recorder {
+            recorder.observe(name, &what);
+        }
         self.list().push(Breach { name, what });
     }
 
@@ -76,6 +98,6 @@ impl Breaches {
     }
 
     fn list(&self) -> MutexGuard<'_, Vec<Breach>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.list.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

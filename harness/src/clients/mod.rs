@@ -23,6 +23,7 @@ mod reader;
 mod reports;
 mod sent;
 mod settings;
+mod throttle;
 
 pub use apart::{Place, Places};
 pub use group::{GroupReader, Moved, NotCommitted};

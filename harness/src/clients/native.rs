@@ -179,6 +179,13 @@ impl Event {
         }
     }
 
+    /// Statistics as JSON, if it is a report of them.
+    pub fn statistics(&self) -> Option<Cow<'_, str>> {
+        let is_report = self.kind() == rdkafka::bindings::RD_KAFKA_EVENT_STATS;
+        // SAFETY: the event is of that type, and the text lives as long as it does.
+        is_report.then(|| unsafe { text(rdkafka::bindings::rd_kafka_event_stats(self.native)) })
+    }
+
     /// Records of a group, or messages whose fate is known. They are handed over once.
     pub fn messages(&self) -> Vec<Message<'_>> {
         // SAFETY: the buffer is as long as is said; the messages live as long as the event.

@@ -26,7 +26,6 @@ const REPORT_SLACK: Duration = Duration::from_secs(3);
 
 /// A coordinator may have to be elected first.
 const INIT_WITHIN: Duration = Duration::from_secs(10);
-const TRANSACTION_SLACK: Duration = Duration::from_secs(10);
 
 /// A message to send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,6 +49,8 @@ impl ClientContext for Tickets {
     fn log(&self, _: RDKafkaLogLevel, _: &str, line: &str) {
         tracing::debug!("librdkafka: {line}");
     }
+
+    fn stats_raw(&self, _: &[u8]) {}
 
     fn error(&self, error: KafkaError, reason: &str) {
         tracing::debug!("librdkafka: {error}: {reason}");
@@ -102,15 +103,15 @@ impl BatchProducer {
     /// # Errors
     /// Where librdkafka refuses the configuration, or no coordinator answers in time.
     pub fn transactional(settings: &ClientSettings, id: &str) -> KafkaResult<Self> {
-        // A transaction is not given up by its coordinator before its messages are by the client.
-        let timeout = settings.delivery_timeout + TRANSACTION_SLACK;
-        let mut config = settings.producer();
-        config
-            .set("transactional.id", id)
-            .set("transaction.timeout.ms", timeout.as_millis().to_string());
+        let config = settings.transactional(id);
         let producer = Self::of(config, settings.delivery_timeout)?;
         producer.inner.init_transactions(INIT_WITHIN)?;
         Ok(producer)
+    }
+
+    /// The longest time for which a broker throttled it since the last call.
+    pub(super) fn take_throttle_time(&self) -> Option<Duration> {
+        self.reports.throttle.take()
     }
 
     /// Begins a transaction: what is sent from now on is in it.

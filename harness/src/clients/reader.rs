@@ -26,6 +26,7 @@ use serde_json::{Value as Json, json};
 use super::ClientSettings;
 use super::native::Message;
 use super::outcome::{code_name, code_text};
+use super::throttle::{STATISTICS_INTERVAL_MS, Throttle};
 use crate::history::Polled;
 use crate::value;
 
@@ -131,7 +132,7 @@ impl Received {
 
 /// Reads one topic. It is used by one thread at a time.
 pub struct LogReader {
-    consumer: BaseConsumer,
+    consumer: BaseConsumer<Throttle>,
     topic: *mut rd_kafka_topic_t,
     queue: *mut rd_kafka_queue_t,
     started: BTreeSet<i32>,
@@ -152,7 +153,10 @@ impl LogReader {
         run: u64,
         from: &[(i32, i64)],
     ) -> Result<Self, ReadError> {
-        let consumer: BaseConsumer = settings.reader().create()?;
+        let consumer: BaseConsumer<Throttle> = settings
+            .reader()
+            .set("statistics.interval.ms", STATISTICS_INTERVAL_MS)
+            .create_with_context(Throttle::default())?;
         let native = consumer.client().native_ptr();
         let name = CString::new(topic).expect("our topic names hold no NUL");
         // SAFETY: the client outlives topic and queue (they are released before it in `drop`),
@@ -206,6 +210,11 @@ impl LogReader {
             }
         }
         received
+    }
+
+    /// The longest time for which a broker throttled it since the last call.
+    pub(super) fn take_throttle_time(&self) -> Option<Duration> {
+        self.consumer.context().take()
     }
 
     fn sort_in(&self, message: Message<'_>, received: &mut Received) {

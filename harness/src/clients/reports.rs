@@ -24,6 +24,7 @@ use rdkafka::types::RDKafkaErrorCode as Code;
 use tokio::time::Instant;
 
 use super::native::{Event, Message, Queue};
+use super::throttle::{STATISTICS_INTERVAL_MS, Throttle};
 use super::{Asked, Fate, code_text};
 
 /// How soon a producer's end is noticed.
@@ -38,6 +39,7 @@ pub(super) struct Reports {
     told: Mutex<Told>,
     /// Something was told.
     news: Condvar,
+    pub throttle: Throttle,
 }
 
 #[derive(Default)]
@@ -122,6 +124,7 @@ impl Reports {
     pub fn listen(config: &mut ClientConfig) {
         config
             .set("debug", "msg,eos")
+            .set("statistics.interval.ms", STATISTICS_INTERVAL_MS)
             .set_log_level(RDKafkaLogLevel::Debug);
     }
 
@@ -153,6 +156,9 @@ impl Reports {
     }
 
     fn hear(&self, event: &Event) {
+        if let Some(statistics) = event.statistics() {
+            return self.throttle.read(&statistics);
+        }
         let mut told = self.told();
         if let Some((facility, line)) = event.line() {
             told.doubts.hear(&facility, &line);

@@ -7,6 +7,9 @@ use std::time::Duration;
 
 use nemesis::Client;
 use rdkafka::ClientConfig;
+use rdkafka::consumer::BaseConsumer;
+use rdkafka::error::KafkaError;
+use rdkafka::producer::BaseProducer;
 use serde::{Deserialize, Serialize};
 
 use super::Manners;
@@ -92,6 +95,16 @@ pub struct ClientSettings {
 /// A leader that cannot commit holds a request back for this long, and no longer: then the
 /// client asks again who leads.
 const REQUEST_TIMEOUT_MS: &str = "3000";
+/// A transaction is not given up by its coordinator before its messages are by the client.
+const TRANSACTION_SLACK: Duration = Duration::from_secs(10);
+/// librdkafka's default of `message.max.bytes`.
+const MESSAGE_MAX_BYTES: u64 = 1_000_000;
+/// librdkafka wants `receive.message.max.bytes` to exceed `fetch.max.bytes` by this.
+const FETCH_OVERHEAD_BYTES: u64 = 512;
+
+fn number(config: &ClientConfig, name: &str) -> Option<u64> {
+    config.get(name)?.trim().parse().ok()
+}
 
 impl ClientSettings {
     fn common(&self) -> ClientConfig {
@@ -122,7 +135,62 @@ impl ClientSettings {
 
     fn tuned(&self, mut config: ClientConfig) -> ClientConfig {
         config.extend(self.tuning.iter().cloned());
+        let backoff = number(&config, "reconnect.backoff.ms");
+        self.adapt(&mut config, "reconnect.backoff.max.ms", backoff, u64::max);
         config
+    }
+
+    /// librdkafka refuses some pairs of settings that Java's clients accept. Where the user set
+    /// one half, the harness's own half gives way.
+    fn adapt(
+        &self,
+        config: &mut ClientConfig,
+        name: &str,
+        bound: Option<u64>,
+        choose: fn(u64, u64) -> u64,
+    ) {
+        let is_users = self.tuning.iter().any(|(tuned, _)| tuned == name);
+        if let (false, Some(own), Some(bound)) = (is_users, number(config, name), bound) {
+            config.set(name, choose(own, bound).to_string());
+        }
+    }
+
+    /// The configuration of a transactional producer.
+    pub(super) fn transactional(&self, id: &str) -> ClientConfig {
+        let timeout = (self.delivery_timeout + TRANSACTION_SLACK).as_millis();
+        let mut config = self.producer();
+        config
+            .set("transactional.id", id)
+            .set("transaction.timeout.ms", timeout.to_string());
+        let socket = number(&config, "socket.timeout.ms");
+        self.adapt(&mut config, "transaction.timeout.ms", socket, u64::max);
+        config
+    }
+
+    /// Creates each kind of client once, without brokers: librdkafka checks some settings against
+    /// each other only then.
+    ///
+    /// # Errors
+    /// librdkafka's reason.
+    pub(crate) fn try_out(&self, transactions: bool) -> Result<(), String> {
+        let refused = |client: &str, error: KafkaError| match error {
+            KafkaError::ClientCreation(why) => format!("librdkafka refuses a {client}: {why}"),
+            other => format!("librdkafka refuses a {client}: {other}"),
+        };
+        let mut producer = match transactions {
+            true => self.transactional("trial"),
+            false => self.producer(),
+        };
+        let producer = producer
+            .remove("bootstrap.servers")
+            .create::<BaseProducer>();
+        producer.map_err(|error| refused("producer", error))?;
+        let consumer = self
+            .reader()
+            .remove("bootstrap.servers")
+            .create::<BaseConsumer>();
+        consumer.map_err(|error| refused("consumer", error))?;
+        Ok(())
     }
 
     /// The configuration of a producer.
@@ -183,7 +251,15 @@ impl ClientSettings {
             // By default a reader whose queue was full rests for a second.
             .set("fetch.queue.backoff.ms", "10")
             .set("queued.max.messages.kbytes", "65536");
-        self.tuned(config)
+        let mut config = self.tuned(config);
+        let response = number(&config, "receive.message.max.bytes");
+        let response = response.map(|bytes| bytes.saturating_sub(FETCH_OVERHEAD_BYTES));
+        self.adapt(&mut config, "fetch.max.bytes", response, u64::min);
+        // It limits what a producer sends, but librdkafka also wants a fetch to be as large.
+        let message = number(&config, "message.max.bytes").unwrap_or(MESSAGE_MAX_BYTES);
+        let fetch = number(&config, "fetch.max.bytes").unwrap_or(message);
+        config.set("message.max.bytes", message.min(fetch).to_string());
+        config
     }
 }
 
@@ -191,6 +267,45 @@ impl ClientSettings {
 mod tests {
 
     use super::*;
+
+    fn tuned(tuning: &[(&str, &str)]) -> ClientSettings {
+        let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
+        ClientSettings {
+            bootstrap: String::new(),
+            acks: Acks::All,
+            idempotence: true,
+            delivery_timeout: Duration::from_secs(30),
+            tuning: tuning.iter().map(owned).collect(),
+            library: Library::Librdkafka,
+            manners: Manners::default(),
+            who: Who::default(),
+        }
+    }
+
+    #[test]
+    fn a_setting_that_is_valid_by_itself_does_not_collide_with_the_harness_s_own() {
+        for setting in [
+            ("message.max.bytes", "20971520"),
+            ("reconnect.backoff.ms", "1000"),
+            ("retry.backoff.ms", "1000"),
+            ("socket.timeout.ms", "60000"),
+            ("fetch.max.bytes", "500000"),
+            ("receive.message.max.bytes", "2000000"),
+            ("request.timeout.ms", "60000"),
+        ] {
+            assert_eq!(tuned(&[setting]).try_out(true), Ok(()), "{setting:?}");
+        }
+    }
+
+    #[test]
+    fn settings_of_the_user_that_contradict_each_other_are_refused_by_name() {
+        let both = [
+            ("reconnect.backoff.ms", "1000"),
+            ("reconnect.backoff.max.ms", "10"),
+        ];
+        let why = tuned(&both).try_out(false).unwrap_err();
+        assert!(why.contains("reconnect.backoff.max.ms"), "{why}");
+    }
 
     #[test]
     fn acks_are_read_as_kafka_writes_them() {

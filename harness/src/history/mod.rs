@@ -6,9 +6,11 @@
 mod alarm;
 mod event;
 mod memory;
+mod observation;
 mod recorder;
 
 pub use alarm::{Sentry, Violation};
 pub use event::{Event, Kind, Polled, Process, Sent, Value};
 pub use memory::Memory;
+pub(crate) use observation::{FINAL_PHASE, append_failure};
 pub use recorder::{HistoryError, Recorder, RecorderThread, in_memory, start, start_watched};

@@ -157,9 +157,17 @@ impl Recorder {
     /// After a failure nothing is recorded any more; [`Recorder::failure`] tells it.
     pub fn record(&self, event: Event) -> u64 {
         match &self.sink {
-            Sink::File(shared) => shared.record(event),
+            Sink::File(shared) => shared.record(event, Instant::now),
             Sink::Memory(memory) => memory.record(&event),
         }
+    }
+
+    /// Records an event with the time 0. Only such events may have been recorded before it.
+    pub(super) fn record_at_start(&self, event: Event) {
+        match &self.sink {
+            Sink::File(shared) => shared.record(event, || shared.started),
+            Sink::Memory(memory) => memory.record(&event),
+        };
     }
 
     /// Time since the run began, by the clock of the history.
@@ -222,7 +230,7 @@ impl Drop for RecorderThread {
 }
 
 impl Shared {
-    fn record(&self, event: Event) -> u64 {
+    fn record(&self, event: Event, now: impl FnOnce() -> Instant) -> u64 {
         let weight = event.weight();
         let mut queue = self.lock();
         let deadline = Instant::now() + ROOM_WITHIN;
@@ -244,7 +252,7 @@ impl Shared {
         let index = queue.next;
         queue.next += 1;
         queue.weight += weight;
-        let time = u64::try_from(self.started.elapsed().as_nanos())
+        let time = u64::try_from((now() - self.started).as_nanos())
             .expect("a run is shorter than 584 years");
         queue.events.push_back((time, event));
         self.work.notify_one();

@@ -1,6 +1,6 @@
 //! What a broker says about the cluster, and creation and removal of topics.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -14,6 +14,8 @@ use kafka_protocol::protocol::StrBytes;
 use super::{Conn, RequestError, name_of};
 
 const METADATA_VERSION_MAX: i16 = 12;
+/// Before this version a request cannot forbid a broker to create the topics that it names.
+const METADATA_WITHOUT_CREATION: i16 = 4;
 const CREATE_TOPICS_VERSION_MAX: i16 = 7;
 /// The last version in which topics are told by a list of names.
 const DELETE_TOPICS_VERSION_MAX: i16 = 5;
@@ -63,7 +65,29 @@ pub async fn describe_cluster(
     topic: Option<&str>,
     within: Duration,
 ) -> Result<ClusterView, RequestError> {
-    metadata(conn, topic, false, within).await
+    metadata(conn, topic, false, within).await.map(view_of)
+}
+
+/// As [`describe_cluster`], with those of the topic's first `partitions` that the broker says do
+/// not exist. Any other error, such as a missing leader or authorization, says no such thing.
+pub(super) async fn describe_topic(
+    conn: &mut Conn,
+    topic: &str,
+    partitions: i32,
+    within: Duration,
+) -> Result<(ClusterView, BTreeSet<i32>), RequestError> {
+    let response = metadata(conn, Some(topic), false, within).await?;
+    let code = response
+        .topics
+        .first()
+        .map(|topic| name_of(topic.error_code));
+    let definite = code.is_none_or(|code| ["NONE", "UNKNOWN_TOPIC_OR_PARTITION"].contains(&&*code));
+    let listed = response.topics.iter().flat_map(|topic| &topic.partitions);
+    let listed = listed.filter(|one| name_of(one.error_code) != "UNKNOWN_TOPIC_OR_PARTITION");
+    let listed: BTreeSet<i32> = listed.map(|one| one.partition_index).collect();
+    let unknown = (0..partitions).filter(|partition| definite && !listed.contains(partition));
+    let unknown = unknown.collect();
+    Ok((view_of(response), unknown))
 }
 
 /// As [`describe_cluster`], and has the broker make the topic if it makes topics by itself.
@@ -75,7 +99,7 @@ pub async fn touch_topic(
     topic: &str,
     within: Duration,
 ) -> Result<ClusterView, RequestError> {
-    metadata(conn, Some(topic), true, within).await
+    metadata(conn, Some(topic), true, within).await.map(view_of)
 }
 
 async fn metadata(
@@ -83,17 +107,26 @@ async fn metadata(
     topic: Option<&str>,
     create: bool,
     within: Duration,
-) -> Result<ClusterView, RequestError> {
+) -> Result<MetadataResponse, RequestError> {
     let version = conn.version_of::<MetadataRequest>(METADATA_VERSION_MAX)?;
-    let topics = topic.map(|name| {
+    let named = topic.map(|name| {
         let name = TopicName(StrBytes::from_string(name.to_owned()));
         MetadataRequestTopic::default().with_name(Some(name))
     });
-    let request = MetadataRequest::default()
-        .with_topics(Some(topics.into_iter().collect()))
-        .with_allow_auto_topic_creation(create);
-    let answer = conn.ask("Metadata", &request, version, within).await?;
-    Ok(view_of(answer))
+    let request = MetadataRequest::default().with_topics(Some(named.into_iter().collect()));
+    let request = match version {
+        METADATA_WITHOUT_CREATION.. => request.with_allow_auto_topic_creation(create),
+        _ if create || topic.is_none() => request,
+        // All topics are requested: by an empty list in version 0, and by null later.
+        0 => request.with_topics(Some(Vec::new())),
+        _ => request.with_topics(None),
+    };
+    let mut response = conn.ask("Metadata", &request, version, within).await?;
+    response.topics.retain(|one| {
+        let name = one.name.as_ref();
+        name.is_none_or(|name| Some(name.as_str()) == topic)
+    });
+    Ok(response)
 }
 
 fn view_of(answer: MetadataResponse) -> ClusterView {

@@ -150,6 +150,7 @@ pub struct Conn {
     session: Option<Session>,
     address: String,
     correlation: i32,
+    client_id: StrBytes,
     offered: BTreeMap<i16, VersionRange>,
     /// Set by a failure in the middle of a request: the next answer may be to an old question.
     broken: bool,
@@ -195,6 +196,7 @@ impl Conn {
             session,
             address: address.to_owned(),
             correlation: 0,
+            client_id: StrBytes::from_static_str(CLIENT_ID),
             offered: BTreeMap::new(),
             broken: false,
         };
@@ -265,6 +267,11 @@ impl Conn {
             return Err(self.broke("an earlier request on it failed".to_owned()));
         }
         self.exchange(what, request, version, within).await
+    }
+
+    /// Sets the `client_id` of further requests.
+    pub(crate) fn set_client_id(&mut self, id: String) {
+        self.client_id = StrBytes::from_string(id);
     }
 
     /// Sends a request that has no answer.
@@ -367,7 +374,7 @@ impl Conn {
             .with_request_api_key(R::KEY)
             .with_request_api_version(version)
             .with_correlation_id(self.correlation)
-            .with_client_id(Some(StrBytes::from_static_str(CLIENT_ID)));
+            .with_client_id(Some(self.client_id.clone()));
         header
             .encode(&mut frame, R::header_version(version))
             .and_then(|()| request.encode(&mut frame, version))

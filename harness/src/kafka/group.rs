@@ -187,11 +187,19 @@ impl Coordinator {
         let answer = self
             .ask("OffsetFetch", &request, FETCH_VERSION_MAX, self.within)
             .await?;
+        // Apache Kafka reports no offsets for a group that it does not know; others say so.
+        let unknown = ResponseError::GroupIdNotFound.code();
+        if answer.error_code == unknown {
+            return Ok(partitions.iter().map(|&one| (one, None)).collect());
+        }
         self.accepted(answer.error_code)?;
         let each = partitions.iter().map(|&partition| {
             let mut told = answer.topics.iter().flat_map(|topic| &topic.partitions);
             let told = told.find(|told| told.partition_index == partition);
             let told = told.ok_or(GroupError::Lacks("a partition"))?;
+            if told.error_code == unknown {
+                return Ok((partition, None));
+            }
             self.accepted(told.error_code)?;
             Ok((
                 partition,

@@ -7,9 +7,11 @@ use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use kafka_protocol::messages::{BrokerId, ListOffsetsRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
-use super::{Conn, RequestError, name_of};
+use super::{ClusterView, Conn, RequestError, describe_cluster, name_of};
 
 const VERSION_MAX: i16 = 7;
+/// Earlier versions have no isolation level, and so no last stable offset.
+const WITH_ISOLATION: i16 = 2;
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const READ_UNCOMMITTED: i8 = 0;
@@ -49,6 +51,9 @@ pub async fn list_offsets(
     ];
     for (timestamp, isolation) in questions {
         let version = conn.version_of::<ListOffsetsRequest>(VERSION_MAX)?;
+        if isolation == READ_COMMITTED && version < WITH_ISOLATION {
+            continue;
+        }
         let request = request(topic, 0..partitions, timestamp, isolation);
         let answer = conn.ask("ListOffsets", &request, version, within).await?;
         for partition in answer.topics.into_iter().flat_map(|t| t.partitions) {
@@ -66,6 +71,30 @@ pub async fn list_offsets(
                 }
             }
         }
+    }
+    Ok(all)
+}
+
+/// As [`list_offsets`], for a broker whose ListOffsets responses have no leader epoch. The epoch is
+/// taken from its Metadata, where that names broker `id` as leader in one epoch before and after.
+pub(super) async fn list_offsets_in_epoch(
+    conn: &mut Conn,
+    id: i32,
+    topic: &str,
+    partitions: i32,
+    within: Duration,
+) -> Result<BTreeMap<i32, PartitionOffsets>, RequestError> {
+    let before = describe_cluster(conn, Some(topic), within).await?;
+    let mut all = list_offsets(conn, topic, partitions, within).await?;
+    let after = describe_cluster(conn, Some(topic), within).await?;
+    for (partition, offsets) in &mut all {
+        let epoch = |view: &ClusterView| {
+            let view = view.partitions.get(partition)?;
+            // Brokers that do not count epochs report 0 for every leader.
+            (view.leader == Some(id) && view.epoch > 0).then_some(view.epoch)
+        };
+        let steady = epoch(&before).filter(|before| Some(*before) == epoch(&after));
+        offsets.epoch = offsets.epoch.or(steady);
     }
     Ok(all)
 }
@@ -88,7 +117,11 @@ pub async fn offset_at(
         Sought::Latest => LATEST,
         Sought::Time(millis) => millis,
     };
-    let request = request(topic, partition..partition + 1, timestamp, READ_COMMITTED);
+    let isolation = match version {
+        WITH_ISOLATION.. => READ_COMMITTED,
+        _ => READ_UNCOMMITTED,
+    };
+    let request = request(topic, partition..partition + 1, timestamp, isolation);
     let answer = conn.ask("ListOffsets", &request, version, within).await?;
     let told = answer.topics.into_iter().flat_map(|topic| topic.partitions);
     let told = told.into_iter().next();

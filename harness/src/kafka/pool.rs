@@ -1,7 +1,8 @@
 //! One connection to each broker, opened when needed, and opened anew after a failure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use harness_security::Connector;
@@ -9,7 +10,9 @@ use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::admin::delete_groups;
+use super::admin::{delete_groups, describe_topic};
+use super::offsets::list_offsets_in_epoch;
+use super::settings::settings_of;
 use super::{
     ClusterView, Conn, Coordinated, CreateTopic, PartitionOffsets, PartitionView, QuestionUnknown,
     QuorumLeader, RequestError, create_topic, delete_topics, describe_cluster, find_coordinator,
@@ -32,6 +35,8 @@ struct Slot {
     conn: Mutex<Option<Conn>>,
     /// At most one.
     login: Mutex<JoinSet<Result<Conn, RequestError>>>,
+    /// Its ListOffsets responses have no leader epoch.
+    omits_epochs: AtomicBool,
 }
 
 impl Brokers {
@@ -42,6 +47,7 @@ impl Brokers {
             address,
             conn: Mutex::new(None),
             login: Mutex::default(),
+            omits_epochs: AtomicBool::new(false),
         };
         let slots = addresses
             .into_iter()
@@ -149,6 +155,33 @@ impl Brokers {
         answers.into_iter().flatten().collect()
     }
 
+    /// As [`Brokers::views`] for a topic of so many partitions, with those partitions that every
+    /// broker says do not exist.
+    pub(crate) async fn topic_views(
+        &self,
+        topic: &str,
+        partitions: i32,
+        within: Duration,
+    ) -> (BTreeMap<i32, ClusterView>, BTreeSet<i32>) {
+        let asked = self.slots.iter().map(|(id, slot)| async move {
+            let mut guard = slot.conn.lock().await;
+            let conn = self.opened(slot, &mut guard, within).await.ok()?;
+            let described = describe_topic(conn, topic, partitions, within).await;
+            Some((*id, described.ok()?))
+        });
+        let (mut views, mut unknown) = (BTreeMap::new(), BTreeSet::from_iter(0..partitions));
+        for response in futures_util::future::join_all(asked).await {
+            match response {
+                Some((id, (view, denied))) => {
+                    views.insert(id, view);
+                    unknown = &unknown & &denied;
+                }
+                None => unknown.clear(),
+            }
+        }
+        (views, unknown)
+    }
+
     /// Who leads the metadata quorum, by the newest answer of all brokers; `None` while none of
     /// those that answer knows of a leader.
     ///
@@ -192,7 +225,33 @@ impl Brokers {
         let slot = self.slot(id)?;
         let mut guard = slot.conn.lock().await;
         let conn = self.opened(slot, &mut guard, within).await?;
-        list_offsets(conn, topic, partitions, within).await
+        if slot.omits_epochs.load(Ordering::Relaxed) {
+            return list_offsets_in_epoch(conn, id, topic, partitions, within).await;
+        }
+        let offsets = list_offsets(conn, topic, partitions, within).await?;
+        let mut led = offsets.values().filter(|one| one.high_watermark.is_some());
+        let omits = led.any(|one| one.epoch.is_none());
+        slot.omits_epochs.store(omits, Ordering::Relaxed);
+        Ok(offsets)
+    }
+
+    /// A topic's settings of these names, from the first broker that reports any.
+    pub(crate) async fn topic_settings(
+        &self,
+        topic: &str,
+        names: &[&str],
+        within: Duration,
+    ) -> BTreeMap<String, String> {
+        for slot in self.slots.values() {
+            let mut guard = slot.conn.lock().await;
+            if let Ok(conn) = self.opened(slot, &mut guard, within).await
+                && let Ok(settings) = settings_of(conn, topic, names, within).await
+                && !settings.is_empty()
+            {
+                return settings;
+            }
+        }
+        BTreeMap::new()
     }
 
     /// Creates a topic through the first broker that does it.
@@ -217,6 +276,8 @@ impl Brokers {
                     return Ok(());
                 }
                 Ok(()) => return Ok(()),
+                // It must not hide the reason that the controller gave.
+                Err(error) if error.code() == "NOT_CONTROLLER" => last = last.or(Some(error)),
                 Err(error) => last = Some(error),
             }
         }

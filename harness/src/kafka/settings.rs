@@ -1,5 +1,6 @@
-//! One setting of a topic: changing it, and what a broker says that it is.
+//! Settings of a topic: changing them, and what a broker reports.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -67,11 +68,24 @@ pub async fn setting_of(
     name: &str,
     within: Duration,
 ) -> Result<Option<String>, RequestError> {
+    Ok(settings_of(conn, topic, &[name], within)
+        .await?
+        .remove(name))
+}
+
+/// The values of those settings of a topic that this broker reports.
+pub(super) async fn settings_of(
+    conn: &mut Conn,
+    topic: &str,
+    names: &[&str],
+    within: Duration,
+) -> Result<BTreeMap<String, String>, RequestError> {
+    let keys = names.iter().map(|&name| name.to_owned().into());
     let version = conn.version_of::<DescribeConfigsRequest>(DESCRIBE_VERSION_MAX)?;
     let resource = DescribeConfigsResource::default()
         .with_resource_type(TOPIC)
         .with_resource_name(topic.to_owned().into())
-        .with_configuration_keys(Some(vec![name.to_owned().into()]));
+        .with_configuration_keys(Some(keys.collect()));
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
     let answer = conn
         .ask("DescribeConfigs", &request, version, within)
@@ -80,8 +94,14 @@ pub async fn setting_of(
         .results
         .iter()
         .filter(|result| result.error_code == 0);
-    let setting = results
-        .flat_map(|result| &result.configs)
-        .find(|setting| &*setting.name == name);
-    Ok(setting.and_then(|setting| setting.value.as_deref().map(str::to_owned)))
+    let settings = results.flat_map(|result| &result.configs);
+    let reported = settings
+        .filter(|setting| names.contains(&&*setting.name))
+        .filter_map(|setting| {
+            Some((
+                setting.name.to_string(),
+                setting.value.as_ref()?.to_string(),
+            ))
+        });
+    Ok(reported.collect())
 }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use broker::chaos::seeded_bug::SeededBug;
 use clap::{Args, ValueEnum as _};
 
+use super::gross::{self, CASES, Case};
 use crate::args::{BUGS, ODDITIES, OddList, RuntimeName};
 use crate::wire::odd::Oddity;
 
@@ -22,6 +23,10 @@ pub struct MatrixArgs {
     /// [default: all, beside the bugs].
     #[arg(long, value_name = "LIST", value_parser = ODDITIES, hide_possible_values = true)]
     pub odd: Option<OddList>,
+    /// Only these gross failures (docs/seeded-bugs.md has their names), or all. Each runs once, in
+    /// processes on the loopback [default: all, beside the bugs].
+    #[arg(long, value_delimiter = ',', value_name = "NAME,..", value_parser = gross::parse_name)]
+    pub gross: Vec<String>,
     /// Runs of each bug, of each control, and of each odd broker.
     #[arg(long, default_value_t = 20, value_name = "N",
         value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..=1_000_000))]
@@ -61,7 +66,7 @@ impl MatrixArgs {
     pub fn odd(&self) -> &[Oddity] {
         match &self.odd {
             Some(list) => &list.0,
-            None if self.bugs.is_empty() => &Oddity::ALL,
+            None if self.is_whole() => &Oddity::ALL,
             None => &[],
         }
     }
@@ -70,7 +75,7 @@ impl MatrixArgs {
     #[must_use]
     pub fn wants(&self, bug: SeededBug) -> bool {
         match self.bugs.as_slice() {
-            [] => self.odd.is_none(),
+            [] => self.is_whole(),
             some => some.contains(&bug),
         }
     }
@@ -78,7 +83,14 @@ impl MatrixArgs {
     /// Whether it is about all that there is.
     #[must_use]
     pub fn is_whole(&self) -> bool {
-        self.bugs.is_empty() && self.odd.is_none()
+        self.bugs.is_empty() && self.odd.is_none() && self.gross.is_empty()
+    }
+
+    /// The gross failures that are wanted.
+    pub(super) fn gross(&self) -> Vec<&'static Case> {
+        let named = |name: &str| self.gross.iter().any(|given| given == name);
+        let wanted = |case: &&Case| self.is_whole() || named("all") || named(case.name);
+        CASES.iter().filter(wanted).collect()
     }
 
     /// The command that measures the same.
@@ -98,6 +110,9 @@ impl MatrixArgs {
         if let Some(OddList(odd)) = &self.odd {
             let names: Vec<_> = odd.iter().map(|odd| odd.name()).collect();
             command.push_str(&format!(" --odd {}", names.join(",")));
+        }
+        if !self.gross.is_empty() {
+            command.push_str(&format!(" --gross {}", self.gross.join(",")));
         }
         command
     }

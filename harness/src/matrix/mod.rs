@@ -1,6 +1,6 @@
 //! `harness matrix`: each seeded bug, run until it is known how often its alarm rings; and runs in
 //! which none may: the same without a bug, and those of brokers that are odd and keep their
-//! promises.
+//! promises. Brokers that fail grossly ([`gross`]) run once each.
 //!
 //! * [`plan`]: which runs; [`trial`]: one run, and many together; [`table`]: what is stored and
 //!   printed; [`wilson`]: what a share out of few runs supports
@@ -9,6 +9,7 @@
 //! (`results/matrix/matrix.md`) is drawn from all that are there.
 
 mod args;
+mod gross;
 mod plan;
 mod table;
 mod trial;
@@ -59,6 +60,7 @@ fn made(args: &MatrixArgs) -> anyhow::Result<Exit> {
     let controls = rows.split_off(experiments.len());
     rows.extend(skipped);
     rows.sort_by(|a, b| a.id.cmp(&b.id));
+    let gross = gross::run_all(&args.gross(), args.seed, &dir.join("gross"))?;
     let matrix = Matrix {
         runtime: runtime.get_name().to_owned(),
         command: args.command(),
@@ -67,6 +69,7 @@ fn made(args: &MatrixArgs) -> anyhow::Result<Exit> {
         bugs: rows,
         controls,
         odd,
+        gross,
     };
     let stored = store(&dir, matrix, args)?;
     let accusations: u64 = stored.odd.iter().map(|row| row.tally.alarms).sum();
@@ -77,7 +80,11 @@ fn made(args: &MatrixArgs) -> anyhow::Result<Exit> {
     if false_alarms > 0 {
         say!("{false_alarms} runs without a bug raised an alarm");
     }
-    if false_alarms + accusations > 0 {
+    let missed = stored.gross.iter().filter(|row| !row.as_expected).count();
+    if missed > 0 {
+        say!("{missed} gross failures did not get the expected verdict and first sentence");
+    }
+    if false_alarms + accusations > 0 || missed > 0 {
         return Ok(Exit::Invalid);
     }
     Ok(Exit::Valid)
@@ -195,7 +202,11 @@ fn merged(before: Matrix, now: Matrix) -> Matrix {
         all.sort_by_key(key);
         all
     };
+    let mut gross = before.gross;
+    gross.retain(|old| now.gross.iter().all(|new| new.name != old.name));
+    gross.extend(now.gross.iter().cloned());
     Matrix {
+        gross,
         bugs: keep(before.bugs, &now.bugs, |row| {
             (row.id.clone(), String::new())
         }),

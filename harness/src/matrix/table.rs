@@ -8,7 +8,7 @@ use broker::chaos::seeded_bug::SeededBug;
 use serde::{Deserialize, Serialize};
 
 use super::trial::Tally;
-use super::{plan, wilson};
+use super::{gross, plan, wilson};
 
 /// One bug on one runtime.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -43,6 +43,9 @@ pub struct Matrix {
     /// Brokers that are odd and keep every promise.
     #[serde(default)]
     pub odd: Vec<Row>,
+    /// Brokers that fail grossly.
+    #[serde(default)]
+    pub gross: Vec<gross::Row>,
 }
 
 /// A share with its interval: `3 of 20 (5-36 %)`.
@@ -102,6 +105,11 @@ pub fn markdown(all: &[Matrix]) -> String {
     for matrix in all.iter().filter(|matrix| !matrix.odd.is_empty()) {
         page.push_str(&odd(matrix));
     }
+    // They do not depend on the runtime, so the newest are shown.
+    let measured = all.iter().filter(|matrix| !matrix.gross.is_empty());
+    if let Some(newest) = measured.max_by_key(|matrix| &matrix.started) {
+        page.push_str(&gross::markdown(&newest.gross));
+    }
     page
 }
 
@@ -137,16 +145,8 @@ const LEGEND: &str = "
 * *By* counts the runs in which each alarm rang.
 * *First after* is the number of runs, and the seconds on their own clock, until the first alarm.
 
-Most alarms are the checker's anomalies. These come from the simulated clients and the test bed:
-
-| alarm | meaning |
-|---|---|
-| `answers-mixed-up` | an answer belongs to another request |
-| `sequence-refused` | a correct retry was refused |
-| `late-delivery` | a message stayed unread for long, with no fault in effect |
-| `not-whole` | a replica, group or topic has not recovered long after the last fault |
-| `goes-on-after-failed-sync` | a broker kept running after a failed fsync |
-| `assertion` | one of the broker's own assertions failed |
+Alarms are the checker's [anomalies](anomalies.md), the verdict `stalled`, and `assertion`: a
+`broker-exit` because one of the broker's own assertions failed.
 ";
 
 /// The known reasons, for bugs that escaped on some runtime.
@@ -309,6 +309,7 @@ mod tests {
             ..Tally::default()
         };
         Matrix {
+            gross: Vec::new(),
             runtime: "sim".to_owned(),
             command: "harness matrix".to_owned(),
             started: String::new(),

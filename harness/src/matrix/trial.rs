@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, anyhow};
 use checker::Verdict;
 use checker::verdict::Conclusion;
 
@@ -47,19 +47,8 @@ fn in_simulation(one: &Experiment, seed: u64) -> anyhow::Result<Trial> {
     let args = args.map_err(anyhow::Error::msg)?.for_simulation();
     let (simulated, verdict) = simulated::of_seed(&args, seed)?;
     let mut trial = Trial::of(&verdict, simulated.simulated.as_secs_f64());
-    for breach in &simulated.breaches {
-        if !trial.by.iter().any(|name| name == breach.name) {
-            trial.by.push(breach.name.to_owned());
-        }
-    }
     if !simulated.panics.is_empty() {
-        trial.alarm = true;
         trial.by.push("assertion".to_owned());
-        trial.broken = None;
-    } else if trial.alarm {
-        trial.broken = None;
-    } else if let Some(first) = simulated.broken.first() {
-        trial.broken = Some(first.clone());
     }
     Ok(trial)
 }
@@ -71,26 +60,27 @@ fn as_command(
     dir: &Path,
 ) -> anyhow::Result<Trial> {
     let began = Instant::now();
+    let verdict = verdict_of(&one.arguments(runtime, seed), dir);
+    let verdict = verdict.with_context(|| format!("seed {seed}"))?;
+    Ok(Trial::of(&verdict, began.elapsed().as_secs_f64()))
+}
+
+/// Runs this program with those arguments, and no settings from files or the environment.
+pub(super) fn verdict_of(arguments: &[String], out: &Path) -> anyhow::Result<Verdict> {
     let program = std::env::current_exe().context("this program has no path")?;
     let output = Command::new(program)
-        .args(one.arguments(runtime, seed))
+        .args(arguments)
         .args(["--json", "--out"])
-        .arg(dir)
+        .arg(out)
         .env(crate::args::settings::NONE, "1")
         .stdin(Stdio::null())
-        .stderr(Stdio::null())
         .output()
         .context("a run cannot be started")?;
-    let took = began.elapsed().as_secs_f64();
-    let text = String::from_utf8_lossy(&output.stdout);
-    match serde_json::from_str::<Verdict>(&text) {
-        Ok(verdict) => Ok(Trial::of(&verdict, took)),
-        Err(_) => bail!(
-            "seed {seed} gave no verdict ({}): {}",
-            output.status,
-            text.trim()
-        ),
-    }
+    serde_json::from_slice(&output.stdout).map_err(|_| {
+        let said = String::from_utf8_lossy(&output.stderr);
+        let last = said.lines().last().unwrap_or_default();
+        anyhow!("the run gave no verdict ({}): {last}", output.status)
+    })
 }
 
 impl Trial {

@@ -6,6 +6,7 @@ use anyhow::Context as _;
 use nemesis::Schedule;
 use serde_json::json;
 
+use super::exclusive::Locks;
 use super::housekeeping::heal_others;
 use super::place::{Place, own_runtime};
 use super::power_loss_args::PowerLossArgs;
@@ -33,6 +34,10 @@ pub(super) fn carry_out(args: &RunArgs) -> Exit {
     let mut args = args.clone();
     let read = args.validate().and_then(|()| args.read_secrets());
     let args = &args;
+    let read = read.and_then(|()| match args.runtime() {
+        RuntimeName::Sim => simulated::settings::of_brokers(args).map(drop),
+        _ => Ok(()),
+    });
     let shard = match read.and_then(|()| shard_of(args)) {
         Ok(shard) => shard,
         Err(why) => {
@@ -46,7 +51,8 @@ pub(super) fn carry_out(args: &RunArgs) -> Exit {
         say!("shard {shard} has no share of one seed");
         return Exit::Valid;
     }
-    let (args, driver) = match driven::read(args) {
+    let mut locks = Locks::default();
+    let (args, driver) = match driven::read(args, &mut locks) {
         Ok(read) => read,
         Err((Exit::Infrastructure, why)) if args.dry_run.is_none() => {
             return broke(args, first.unwrap_or(seed), &why);
@@ -99,13 +105,6 @@ fn shard_of(args: &RunArgs) -> Result<Shard, String> {
 /// The test bed failed before there was anything to check.
 fn broke(args: &RunArgs, seed: u64, why: &str) -> Exit {
     say!("error: {why}");
-    if args.json {
-        let sentence = format!("Infrastructure: {why}");
-        tell!(
-            "{}",
-            json!({"verdict": "infrastructure", "sentence": sentence})
-        );
-    }
     let store = || {
         let folder = folder::Folder::create(&args.out, seed)?;
         folder.make_latest()?;
@@ -113,9 +112,20 @@ fn broke(args: &RunArgs, seed: u64, why: &str) -> Exit {
             repeat::store(&folder, args, &schedule)?;
             folder.write_json("schedule.json", &json!({"generated": schedule}))?;
         }
-        unstarted::store(folder.path(), args, seed, why).map(|()| folder)
+        unstarted::store(folder.path(), args, seed, why).map(|verdict| (folder, verdict))
     };
-    match store() {
+    let stored = store();
+    if args.json {
+        let sentence = match &stored {
+            Ok((_, verdict)) => verdict.sentence.clone(),
+            Err(_) => format!("Infrastructure: {why}"),
+        };
+        tell!(
+            "{}",
+            json!({"verdict": "infrastructure", "sentence": sentence})
+        );
+    }
+    match stored.map(|(folder, _)| folder) {
         // Not let off for a series: the runs that it had before are not looked at here.
         Ok(folder) if args.seeds > 1 => {
             let strict = RunArgs {

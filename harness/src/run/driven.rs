@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use nemesis::{Action, FaultKind, Listener};
 
+use super::exclusive::Locks;
 use super::threads::block_on;
 use crate::args::RunArgs;
 use crate::exit::Exit;
@@ -15,12 +16,20 @@ use crate::runtime::driver::{Driver, FileDriver};
 /// How the harness ends, and why.
 type Refusal = (Exit, String);
 
-/// The driver that is asked for, and the flags as they are with it.
+/// The driver that is asked for, and the flags as they are with it. Its cluster is locked.
 ///
 /// # Errors
 /// The exit of a file that cannot be used, of faults that it does not offer, or of brokers that
 /// cannot be found, and why.
-pub fn read(args: &RunArgs) -> Result<(RunArgs, Option<Arc<dyn Driver>>), Refusal> {
+pub fn read(
+    args: &RunArgs,
+    locks: &mut Locks,
+) -> Result<(RunArgs, Option<Arc<dyn Driver>>), Refusal> {
+    // Each run of a series is a process of its own, and takes the locks itself.
+    let runs = args.dry_run.is_none() && args.seeds == 1;
+    if let Some(file) = args.compose.as_ref().filter(|_| runs) {
+        locks.project(file).map_err(|why| (Exit::Usage, why))?;
+    }
     let connector = args.clients.access.connector.as_deref();
     let driver: Arc<dyn Driver> = match (&args.driver, &args.compose) {
         (None, None) => return Ok((args.clone(), None)),
@@ -42,8 +51,20 @@ pub fn read(args: &RunArgs) -> Result<(RunArgs, Option<Arc<dyn Driver>>), Refusa
             return failed(Exit::Infrastructure, &format!("{error:#}"));
         }
     };
+    for node in nodes.iter().filter(|_| runs) {
+        locks
+            .broker(&node.address)
+            .map_err(|why| (Exit::Usage, why))?;
+    }
+    let brokers = u32::try_from(nodes.len()).unwrap_or(u32::MAX);
+    if args.is_given("brokers") && args.brokers != brokers {
+        let (asked, name) = (args.brokers, driver.name());
+        let why =
+            format!("--brokers {asked} cannot be applied: {name} has {brokers}; leave it out");
+        return failed(Exit::Usage, &why);
+    }
     let mut args = args.clone();
-    args.brokers = u32::try_from(nodes.len()).unwrap_or(u32::MAX);
+    args.brokers = brokers;
     // Clients are ours, whoever works the brokers.
     let offers = |kind: FaultKind| kind.is_of_clients() || driver.offers(kind);
     args.driven = Some(FaultKind::every().filter(|kind| offers(*kind)).collect());

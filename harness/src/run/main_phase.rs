@@ -5,17 +5,18 @@ use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use checker::history::observation::NOTE;
 use serde_json::json;
 use tokio::time::Instant;
 
 use super::faults::AtWork;
-use super::footprint;
 use super::interrupt::Patience;
 use super::phases::{DRAIN_PATIENCE, Run};
-use super::site::Site;
+use super::site::{Site, Topic};
 use super::threads::on_thread;
+use super::{config, footprint};
 use crate::args::RunArgs;
-use crate::clients::{ClientSettings, Library, Manners, Places, Who, finished};
+use crate::clients::{Places, finished};
 use crate::workload::large_batch;
 use crate::workload::pace::Pace;
 use crate::workload::plan::{Plan, PlanSpec};
@@ -25,6 +26,10 @@ use crate::workload::{Clients, committed, consumers, members, producers, topics,
 const MAIN_OVERTIME: Duration = Duration::from_secs(60);
 /// A cluster that is well acknowledges something of every producer within this.
 const BEGUN_WITHIN: Duration = Duration::from_secs(60);
+/// A run ends early when nothing was acknowledged for this long, and each producer has failed
+/// [`FAILED_ROUNDS`] times on average.
+const REFUSED_FOR: Duration = Duration::from_secs(5);
+const FAILED_ROUNDS: u32 = 3;
 const TICK: Duration = Duration::from_millis(50);
 /// Messages of a trickle's batch, and the time between two of them.
 const TRICKLE_BATCH: usize = 20;
@@ -92,22 +97,21 @@ impl Run<'_> {
             claim.add(&footprint::names(self.args, &names))?;
         }
         for (number, name) in (0..).zip(names) {
-            let name: Arc<str> = Arc::from(name);
-            let partitions = self.site.create_topic(&name, self.args).await?;
+            let topic = self.site.create_topic(&name, self.args).await?;
+            let partitions = topic.partitions;
             let clients = match self.topics.first() {
-                Some(first) => first.on_topic(name),
+                Some(first) => first.on_topic(topic.name),
                 None => {
-                    let settings = ClientSettings {
-                        bootstrap: self.site.bootstrap.clone(),
-                        acks: self.args.acks,
-                        idempotence: self.args.idempotence(),
-                        delivery_timeout: self.args.delivery_timeout,
-                        tuning: self.site.entrance.access.for_librdkafka(),
-                        library: Library::Librdkafka,
-                        manners: Manners::default(),
-                        who: Who::default(),
-                    };
-                    Clients::new(self.recorder.clone(), settings, name, partitions, identity)
+                    self.record_settings(&topic).await;
+                    let access = &self.site.entrance.access;
+                    let settings = self.args.client_settings(&self.site.bootstrap, access);
+                    Clients::new(
+                        self.recorder.clone(),
+                        settings,
+                        topic.name,
+                        partitions,
+                        identity,
+                    )
                 }
             };
             self.topics.push(clients);
@@ -115,6 +119,18 @@ impl Run<'_> {
             self.probes.push(Plan::new(&spec, spec.writers - 1));
         }
         Ok(())
+    }
+
+    /// Begins the history with the settings in force, and with what a reader has to know of them.
+    async fn record_settings(&self, topic: &Topic) {
+        let mut config = self.opening.planned.clone();
+        let mut notes = config::ask_cluster(&mut config, self.args, self.site, topic).await;
+        self.opening.record(config);
+        notes.extend(self.site.driven.iter().flat_map(|driven| driven.notes()));
+        for note in notes {
+            say!("note: {note}");
+            self.recorder.observe(NOTE, note);
+        }
     }
 
     pub(super) fn plan_spec(&self, partitions: i32, topic: u32) -> PlanSpec {
@@ -172,6 +188,14 @@ impl Run<'_> {
         let producing = self.start_producers(&sending, Instant::now())?;
         let consuming = self.start_consumers(&reading)?;
         self.until_all_produce(&clients).await;
+        if self.is_fruitless() {
+            self.nothing_to_read = true;
+            sending.abandon();
+            reading.stop();
+            self.join(producing, &sending).await;
+            self.join(consuming, &reading).await;
+            return Ok(());
+        }
         // Only now the clock starts: a fault proves nothing where nothing was acknowledged.
         let start = Instant::now();
         let changing = change_topics(self.args, self.site, &sending);
@@ -201,12 +225,25 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Until every producer has had an acknowledgement, at most for a while.
+    /// Whether no message was acknowledged, so that faults and passes could prove nothing.
+    fn is_fruitless(&self) -> bool {
+        let none = |clients: &Clients| clients.stats.acknowledged.load(Ordering::Relaxed) == 0;
+        self.topics.iter().all(none) && !self.hurried()
+    }
+
+    /// Until every producer has had an acknowledgement, or there is no hope of one.
     async fn until_all_produce(&self, clients: &Clients) {
         let began = Instant::now();
         let all = self.args.producers + self.args.trickles;
         let begun = || clients.stats.begun.load(Ordering::Relaxed);
         while begun() < all && began.elapsed() < BEGUN_WITHIN && !self.hurried() {
+            let failed = clients.failed_sends.load(Ordering::Relaxed);
+            if failed >= FAILED_ROUNDS * all
+                && began.elapsed() >= REFUSED_FOR
+                && self.is_fruitless()
+            {
+                break;
+            }
             tokio::time::sleep(TICK).await;
         }
         if begun() < all && !self.hurried() {
@@ -233,18 +270,6 @@ impl Run<'_> {
             clients,
             start,
         )
-    }
-
-    pub(super) async fn end_faults(&mut self, nemesis: AtWork) {
-        nemesis.stop();
-        let (executed, failure) = nemesis.end().await;
-        self.broken.extend(failure);
-        let stored = json!({"generated": self.schedule, "executed": executed});
-        if let Err(error) = self.folder.write_json("schedule.json", &stored) {
-            self.broken
-                .push(format!("schedule.json cannot be written: {error}"));
-        }
-        self.look_for_ended().await;
     }
 
     /// How long the scheduled faults may take to heal, all in all. A broker that needs half a
@@ -296,7 +321,7 @@ impl Run<'_> {
         tokio::select! {
             biased;
             panics = joining => if panics > 0 {
-                self.broken.push(format!("{panics} client threads panicked"));
+                self.testbed_failed(format!("{panics} client threads panicked"));
             },
             () = hurry => {}
         }
@@ -325,6 +350,9 @@ impl Run<'_> {
             .await;
             say!("{pass}");
             passes.push(pass);
+            if self.is_fruitless() && self.schedule.faults.is_empty() {
+                break;
+            }
         }
         if !self.args.json {
             for pass in &passes {
@@ -333,6 +361,10 @@ impl Run<'_> {
         }
         self.note("large-batch", json!(passes));
         self.end_faults(nemesis).await;
+        if self.is_fruitless() && self.schedule.faults.is_empty() {
+            self.nothing_to_read = true;
+            return Ok(());
+        }
         self.enter("healed")?;
         self.recover(0).await;
         Ok(())

@@ -1,8 +1,9 @@
 //! One run from the command line to its exit code.
 //!
 //! * [`command`]: where it begins; [`place`]: which runtime; [`housekeeping`]: `heal`, `doctor`
+//! * [`driven`], [`exclusive`]: a cluster that a driver works, and one run at a time on it
 //! * [`site`]: the cluster under test; [`phases`]: what is done to it, in order
-//! * [`recovery`]: whether it has recovered; [`ended`]: brokers that ended by themselves;
+//! * [`recovery`]: whether it has recovered; [`failures`]: of the test bed and of brokers;
 //!   [`audit`]: what its disks hold
 //! * [`verdict`]: check, report, last lines; [`publish`]: index, GitHub, `--fail-on`
 //! * [`simulated`]: runs in simulated time, many seeds after each other; [`series`]: real ones
@@ -13,9 +14,10 @@ mod audit;
 mod command;
 mod config;
 mod driven;
-mod ended;
 mod entrance;
 mod environment;
+mod exclusive;
+mod failures;
 mod faults;
 pub(crate) mod folder;
 mod footprint;
@@ -49,6 +51,8 @@ pub use housekeeping::{doctor, heal};
 pub(crate) use place::own_runtime;
 pub use place::{Own, Place};
 pub use power_loss_args::PowerLossArgs;
+pub(crate) use repeat::quoted;
 pub use repeat::replay_command;
 pub use replay::replay;
 pub use replay_args::{ReplayArgs, ReplayTargets, ReplayTimes};
+pub(crate) use verdict::tell_not_checked;

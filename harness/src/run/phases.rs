@@ -3,12 +3,13 @@
 //! Invariant: whatever happens after the cluster came up, it is taken down again (unless the user
 //! asked to keep it), the history is finished, and what it holds is checked.
 
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use checker::Verdict;
-use checker::verdict::Conclusion;
+use checker::history::observation::TESTBED_FAILURE;
 use futures_util::future::LocalBoxFuture;
 use nemesis::journal::Owner;
 use nemesis::{Journal, Schedule};
@@ -16,19 +17,19 @@ use serde_json::{Value as Json, json};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::config::{config, record_config};
+use super::config::{Opening, config};
 use super::folder::Folder;
 use super::housekeeping::journal_dir;
 use super::interrupt::{Interrupts, Patience};
 use super::place::Place;
 use super::progress::Board;
-use super::site::Site;
+use super::site::{Site, UP_WITHIN};
 use super::threads::on_thread;
 use super::{audit, environment, repeat, verdict};
 use crate::args::{RunArgs, Target, Workload};
 use crate::artifacts::Artifacts;
 use crate::exit::Exit;
-use crate::history::{self, Event, Kind, Process, Recorder, Value, Violation};
+use crate::history::{self, FINAL_PHASE, Recorder, Violation};
 use crate::power;
 use crate::runtime::{self, ClusterSpec, RuntimeError};
 use crate::sampler;
@@ -43,6 +44,17 @@ use crate::workload::topics::Changed;
 /// A reader that gets nothing new for this long gives up.
 pub(super) const DRAIN_PATIENCE: Duration = Duration::from_secs(15);
 const ASK_WITHIN: Duration = Duration::from_secs(2);
+
+/// The failures that were recorded so far ([`super::failures`]), in words.
+#[derive(Debug, Default)]
+pub(super) struct Failures {
+    /// Failures of the test bed.
+    pub testbed: Vec<String>,
+    /// Brokers that exited although no fault stopped them.
+    pub exits: Vec<String>,
+    /// A broker did not respond again after a fault or the restart.
+    pub unavailable: bool,
+}
 
 /// Everything that the phases share.
 pub(super) struct Run<'a> {
@@ -61,14 +73,12 @@ pub(super) struct Run<'a> {
     pub(super) topics: Vec<Clients>,
     /// Writes of the probes.
     pub(super) probes: Vec<Plan>,
-    /// What failed of the test bed.
-    pub(super) broken: Vec<String>,
-    /// Brokers that ended and nobody had asked them to, in words.
-    pub(super) ended: Vec<String>,
+    pub(super) opening: Opening,
+    pub(super) failures: Failures,
     /// What became of the topics of `--change-topics`.
     pub(super) changed: Changed,
-    /// What a cluster without faults did not tell in time, in words.
-    pub(super) unanswered: Vec<String>,
+    /// Further passes could show nothing: no message was acknowledged, or no broker has the topic.
+    pub(super) nothing_to_read: bool,
     /// For `run.json`.
     pub(super) notes: serde_json::Map<String, Json>,
 }
@@ -96,14 +106,15 @@ pub async fn run(
     let (recorder, recorder_thread, violation) =
         history::start_watched(&folder.file("history.jsonl"), sentry)?;
     let config = config(args, seed, Some(&place), schedule.faults.len());
-    record_config(&recorder, config.clone());
+    let opening = Opening::new(recorder.clone(), config.clone());
     // It reads whole programs: not when everybody waits for the verdict.
     let sort = tokio::task::spawn_blocking({
-        let (args, config) = (args.clone(), config.clone());
+        let args = args.clone();
         let broker = place.broker().map(|own| own.broker.path().to_owned());
         move || power::sort::sort(&args, &config, broker.as_deref())
     });
-    let interruption = tokio::spawn(tell_interruption(interrupts.clone(), recorder.clone()));
+    let interruption = tell_interruption(interrupts.clone(), opening.clone(), recorder.clone());
+    let interruption = tokio::spawn(interruption);
     let alarm = tokio::spawn(end_at(violation, interrupts.clone(), args.fail_fast));
     let began = Instant::now();
     let before = environment::pressure();
@@ -116,6 +127,7 @@ pub async fn run(
         schedule,
         folder: &folder,
         recorder: recorder.clone(),
+        opening: opening.clone(),
         board: board.clone(),
         interrupts: interrupts.clone(),
     };
@@ -124,15 +136,28 @@ pub async fn run(
     stop_board.send_replace(true);
     // The board's task only prints; its end is waited for so that the last lines come last.
     let _ = shown.await;
-    let mut outcome = outcome.unwrap_or_else(Outcome::failed);
     alarm.abort();
     interruption.abort();
     // Aborted or done: either way it lets go of the recorder.
     let _ = interruption.await;
+    let config = opening.recorded();
+    let mut outcome = outcome.unwrap_or_else(|error| {
+        let mut outcome = Outcome::default();
+        recorder.observe(TESTBED_FAILURE, format_args!("{error:#}"));
+        outcome.failures.testbed.push(format!("{error:#}"));
+        outcome
+    });
+    recorder.enter(FINAL_PHASE);
+    let history = folder.file("history.jsonl");
+    let mut written = Ok(());
     if let Err(error) = recorder_thread.finish() {
-        outcome.beside.broken.push(error.to_string());
+        written = history::append_failure(&history, config, &error.to_string());
+        outcome.failures.testbed.push(error.to_string());
     }
-    let verdict = outcome.judge(args, &folder).await;
+    let verdict = outcome.check_and_leave(history).await;
+    written.context("the history is incomplete")?;
+    let mut sort = sort.await?;
+    sort["settings"] = power::sort::settings(args, config);
     concealed::wipe_logs(folder.path());
     let summary = json!({
         "started": started,
@@ -141,14 +166,15 @@ pub async fn run(
         "arguments": std::env::args().map(|word| concealed::word(&word)).collect::<Vec<_>>(),
         "seed": seed,
         "config": config,
-        "sort": sort.await?,
+        "sort": sort,
+        "directory": std::env::current_dir().ok().as_deref().and_then(Path::to_str),
         "broker": place.broker().map(Artifacts::describe),
         "interrupted": interrupts.patience() > Patience::Whole,
         "environment": environment::describe(),
         "pressure": {"before": before, "after": environment::pressure()},
         "seconds": began.elapsed().as_secs_f64(),
-        "broken": outcome.beside.broken,
-        "ended": outcome.beside.ended,
+        "broken": outcome.failures.testbed,
+        "ended": outcome.failures.exits,
         "notes": outcome.notes,
     });
     folder.write_json("run.json", &summary)?;
@@ -192,23 +218,10 @@ async fn end_at(mut violation: Violation, interrupts: Interrupts, fail_fast: boo
 }
 
 /// An interrupted run says so in its history: what it left undone is nobody's fault.
-async fn tell_interruption(interrupts: Interrupts, recorder: Recorder) {
+async fn tell_interruption(interrupts: Interrupts, opening: Opening, recorder: Recorder) {
     interrupts.down_to(Patience::Little).await;
-    let value = Value::Json(json!("interrupted"));
-    recorder.record(Event::new(Process::Sampler, Kind::Ok, "phase", value));
-}
-
-async fn check(
-    args: &RunArgs,
-    folder: &Folder,
-    beside: &verdict::Beside,
-) -> anyhow::Result<Verdict> {
-    let (args, history) = (args.clone(), folder.file("history.jsonl"));
-    let beside = verdict::Beside {
-        broken: beside.broken.clone(),
-        ended: beside.ended.clone(),
-    };
-    on_thread("check", move || verdict::check(&history, &args, &beside)).await
+    opening.recorded();
+    recorder.enter("interrupted");
 }
 
 /// What came of a run beside its history.
@@ -216,46 +229,25 @@ async fn check(
 struct Outcome {
     /// Takes the cluster down, or leaves it to the user; gives what went wrong.
     leaving: Option<LocalBoxFuture<'static, Vec<String>>>,
-    unanswered: Vec<String>,
-    beside: verdict::Beside,
+    failures: Failures,
     notes: serde_json::Map<String, Json>,
 }
 
 impl Outcome {
-    /// Checks the history while the cluster is left.
-    async fn judge(&mut self, args: &RunArgs, folder: &Folder) -> anyhow::Result<Verdict> {
-        let leaving = futures_util::future::OptionFuture::from(self.leaving.take());
-        let (mut verdict, left) = tokio::join!(check(args, folder, &self.beside), leaving);
-        if let Some(left) = left.filter(|left| !left.is_empty()) {
-            self.beside.broken.extend(left);
-            verdict = check(args, folder, &self.beside).await;
-        }
-        for what in &self.beside.broken {
+    /// Checks the history while the cluster is left. What goes wrong with that comes after the
+    /// history's end, and is a warning.
+    async fn check_and_leave(&mut self, history: PathBuf) -> anyhow::Result<Verdict> {
+        for what in &self.failures.testbed {
             say!("test bed: {what}");
         }
-        let mut verdict = verdict?;
-        if let Some(first) = self.unanswered.first()
-            && Conclusion::Stalled < verdict.verdict
-        {
-            verdict.verdict = Conclusion::Stalled;
-            verdict.sentence = format!("Stalled: {first}. Else: {}", verdict.sentence);
+        let leaving = futures_util::future::OptionFuture::from(self.leaving.take());
+        let checking = on_thread("check", move || verdict::check(&history));
+        let (verdict, warnings) = tokio::join!(checking, leaving);
+        if let Some(warnings) = warnings.filter(|all| !all.is_empty()) {
+            warnings.iter().for_each(|what| say!("warning: {what}"));
+            self.notes.insert("warnings".to_owned(), json!(warnings));
         }
-        verdict.notes.append(&mut self.unanswered);
-        Ok(verdict)
-    }
-
-    /// It never came up.
-    fn without_cluster(error: anyhow::Error, journal: Option<String>) -> Self {
-        let mut outcome = Self::failed(error);
-        outcome.beside.broken.extend(journal);
-        outcome
-    }
-
-    /// There was no cluster, or it went before there was anything to tell.
-    fn failed(error: anyhow::Error) -> Self {
-        let mut outcome = Self::default();
-        outcome.beside.broken.push(format!("{error:#}"));
-        outcome
+        verdict
     }
 }
 
@@ -266,6 +258,7 @@ struct Surroundings<'a> {
     schedule: Schedule,
     folder: &'a Folder,
     recorder: Recorder,
+    opening: Opening,
     board: Board,
     interrupts: Interrupts,
 }
@@ -294,7 +287,7 @@ fn cluster_spec(around: &Surroundings<'_>, journal: &Journal) -> ClusterSpec {
 async fn with_site(around: Surroundings<'_>, place: &Place) -> anyhow::Result<Outcome> {
     let Surroundings { args, folder, .. } = around;
     let began = Instant::now();
-    enter_phase(&around.recorder, &around.board, "setup")?;
+    around.board.phase("setup");
     // First the journal: whoever finds something of this run tells by it whether the run lives.
     let journal = open_journal(place, args, folder)?;
     let site = match (place, &journal) {
@@ -315,7 +308,8 @@ async fn with_site(around: Surroundings<'_>, place: &Place) -> anyhow::Result<Ou
             let left = left.is_some_and(|error| matches!(error, RuntimeError::Left { .. }));
             // Where nothing is left, the next run has nothing to take back.
             let journal = journal.filter(|_| !left);
-            return Ok(Outcome::without_cluster(error, closed(journal)));
+            closed(journal).inspect(|why| say!("warning: {why}"));
+            return Err(error);
         }
     };
     site.entrance.access.tell();
@@ -332,28 +326,25 @@ async fn with_site(around: Surroundings<'_>, place: &Place) -> anyhow::Result<Ou
         identity: identity(around.seed),
         topics: Vec::new(),
         probes: Vec::new(),
-        broken: Vec::new(),
-        ended: Vec::new(),
+        opening: around.opening,
+        failures: Failures::default(),
         changed: Changed::new(),
-        unanswered: Vec::new(),
+        nothing_to_read: false,
         notes: serde_json::Map::new(),
     };
     if let Err(error) = run.phases(began).await {
-        run.broken.push(format!("{error:#}"));
+        run.testbed_failed(format!("{error:#}"));
     }
     run.tidy_up().await;
     let Run {
-        broken,
-        ended,
+        failures,
         notes,
         journal,
-        unanswered,
         ..
     } = run;
     Ok(Outcome {
         leaving: Some(Box::pin(leave(site, args.keep, journal))),
-        unanswered,
-        beside: verdict::Beside { broken, ended },
+        failures,
         notes,
     })
 }
@@ -380,7 +371,9 @@ async fn leave(site: Site, keep: bool, journal: Option<Arc<Journal>>) -> Vec<Str
         return broken;
     }
     match site.down().await {
-        Err(error) => broken.push(format!("the cluster could not be taken down: {error:#}")),
+        Err(error) => broken.push(format!(
+            "the cluster could not be taken down: {error:#}; `harness heal` tries again"
+        )),
         // Nothing is left: the journal has nothing more to tell.
         Ok(()) => broken.extend(closed(journal)),
     }
@@ -427,17 +420,11 @@ fn run_id(folder: &Folder) -> String {
     format!("{}-{place:04x}", folder.name().to_lowercase())
 }
 
-fn enter_phase(recorder: &Recorder, board: &Board, name: &str) -> anyhow::Result<()> {
-    let value = Value::Json(json!(name));
-    recorder.record(Event::new(Process::Sampler, Kind::Ok, "phase", value));
-    board.phase(name);
-    recorder.flush()?;
-    Ok(())
-}
-
 impl Run<'_> {
     pub(super) fn enter(&self, phase: &str) -> anyhow::Result<()> {
-        enter_phase(&self.recorder, &self.board, phase)
+        self.recorder.enter(phase);
+        self.board.phase(phase);
+        Ok(self.recorder.flush()?)
     }
 
     pub(super) fn note(&mut self, name: &str, value: Json) {
@@ -454,7 +441,7 @@ impl Run<'_> {
     }
 
     pub(super) async fn phases(&mut self, began: Instant) -> anyhow::Result<()> {
-        self.site.ready().await?;
+        self.site.ready(UP_WITHIN).await?;
         // Those of ports that were only tried, and of brokers that were coming up.
         self.site.entrance.access.take_refusals();
         self.note("ready-seconds", json!(began.elapsed().as_secs_f64()));
@@ -472,9 +459,9 @@ impl Run<'_> {
         // Both tasks end by themselves once told; they return nothing.
         let _ = tokio::join!(metrics, sampling);
         // What clients that were locked out did not see says nothing about the cluster.
-        let refusals = self.site.entrance.access.take_refusals().into_iter();
-        self.broken
-            .extend(refusals.map(|why| format!("clients were locked out during the run: {why}")));
+        for why in self.site.entrance.access.take_refusals() {
+            self.testbed_failed(format!("clients were locked out during the run: {why}"));
+        }
         result?;
         if let Some(runtime) = self.site.runtime.clone()
             && self.patience() == Patience::Whole
@@ -486,11 +473,11 @@ impl Run<'_> {
                     "audit",
                     json!({"skipped": "the logs are not the reference broker's, or out of reach"}),
                 );
-                return self.enter("end");
+                return Ok(());
             }
             self.audit(runtime).await?;
         }
-        self.enter("end")
+        Ok(())
     }
 
     /// Removes what is left on somebody else's cluster, and stores what its brokers logged.
@@ -502,8 +489,9 @@ impl Run<'_> {
             say!("{failure}");
         }
         if self.args.keep {
-            self.broken
-                .extend(claim.give_up().err().map(|error| format!("{error:#}")));
+            if let Err(error) = claim.give_up() {
+                say!("warning: {error:#}");
+            }
             return;
         }
         let topics = self.topics.iter().map(|c| c.topic.to_string());
@@ -550,26 +538,20 @@ impl Run<'_> {
             Workload::LargeBatch => self.large_batch_main().await?,
             _ => self.batch_main().await?,
         }
-        if self.patience() == Patience::None {
+        if self.patience() == Patience::None || self.nothing_to_read {
             return Ok(());
         }
         self.drain_all("drain").await?;
-        self.look_for_ended().await;
+        self.look_for_exits().await;
         let restarts = self.site.runtime.as_ref().is_some_and(|r| r.restarts());
-        if self.hurried() || !restarts {
+        if self.hurried() || !restarts || self.nothing_to_read || self.failures.unavailable {
             return Ok(());
         }
-        if let Err(error) = self.restart().await {
-            // A broker that dies of what it finds on its disk is no fault of the test bed.
-            let known = self.ended.len();
-            self.look_for_ended().await;
-            return match self.ended.len() > known {
-                true => Ok(()),
-                false => Err(error),
-            };
+        self.restart().await?;
+        if !self.nothing_to_read {
+            self.drain_all("drain-again").await?;
+            self.look_for_exits().await;
         }
-        self.drain_all("drain-again").await?;
-        self.look_for_ended().await;
         Ok(())
     }
 }

@@ -45,7 +45,7 @@ impl Place {
     pub(super) fn restarts(&self) -> bool {
         match self {
             Self::Own(_) => true,
-            Self::Driven(driver) => driver.offers(FaultKind::Kill),
+            Self::Driven(driver) => driver.offers(FaultKind::Kill) && driver.reaches_brokers(),
             Self::Theirs(_) => false,
         }
     }

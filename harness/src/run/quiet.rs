@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use super::interrupt::Patience;
 use super::phases::{DRAIN_PATIENCE, Run};
 use super::recovery;
+use super::site::NotReady;
 use crate::clients::Library;
 use crate::sampler::Sampler;
 use crate::workload::drain::{Drained, Waits, drain};
@@ -46,6 +47,10 @@ impl Run<'_> {
 
     /// Waits until the cluster is whole again, as long as the user does.
     pub(super) async fn recover(&mut self, topic: usize) {
+        // The recovery limit has already passed.
+        if self.failures.unavailable {
+            return;
+        }
         let interrupts = self.interrupts.clone();
         let limit = match self.patience() {
             Patience::Whole => self.args.recovery_limit,
@@ -56,11 +61,17 @@ impl Run<'_> {
             // A new producer of librdkafka waits half a second before it asks for its id.
             clients.settings.library = Library::Own;
         }
+        let limit = recovery::Limit {
+            time: limit,
+            is_full: limit == self.args.recovery_limit,
+        };
         let recovered =
             recovery::wait(&clients, self.site, &mut self.probes[topic], limit, &|| {
                 interrupts.patience() == Patience::None
             })
             .await;
+        let gone = i32::try_from(recovered.unknown.len()) == Ok(clients.partitions);
+        self.nothing_to_read |= gone && self.topics.len() == 1;
         if !recovered.whole {
             say!("not recovered: {}", recovered.missing);
         }
@@ -96,6 +107,9 @@ impl Run<'_> {
             total.bytes += drained.bytes;
             if !drained.short.is_empty() {
                 say!("{phase}: ends not reached: {:?}", drained.short);
+                if !self.hurried() && recovery::lacks_partitions(&clients, self.site).await {
+                    self.recover(topic).await;
+                }
             }
             if self.patience() == Patience::None {
                 break;
@@ -111,7 +125,7 @@ impl Run<'_> {
 
     /// Asks for what the cluster keeps beside messages: the group's offsets, and changes of topics.
     async fn read_back(&mut self) {
-        if self.hurried() {
+        if self.hurried() || self.failures.unavailable || self.nothing_to_read {
             return;
         }
         let (clients, began) = (&self.topics[0], Instant::now());
@@ -125,8 +139,8 @@ impl Run<'_> {
                 .await
                 .err(),
         );
-        if !self.hurried() {
-            self.unanswered.extend(unanswered);
+        for missing in unanswered.iter().filter(|_| !self.hurried()) {
+            self.recorder.not_recovered(missing);
         }
     }
 
@@ -138,7 +152,18 @@ impl Run<'_> {
         self.enter("restart")?;
         let began = Instant::now();
         runtime.restart_all().await?;
-        recovery::started(self.site, &self.topics[0], self.args.has_group()).await?;
+        let limit = recovery::start_limit(self.args, runtime.as_ref());
+        let group = self.args.has_group();
+        match recovery::started(self.site, &self.topics[0], group, limit).await {
+            Ok(()) => {}
+            Err(NotReady::Denied(error)) => return Err(error.into()),
+            Err(NotReady::Late { silent, what }) => {
+                let what = format!("after the restart, {what}");
+                self.broker_unavailable(silent, what).await;
+                self.nothing_to_read = true;
+                return Ok(());
+            }
+        }
         for topic in 0..self.topics.len() {
             self.recover(topic).await;
         }

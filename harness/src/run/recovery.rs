@@ -1,16 +1,21 @@
 //! Whether the cluster has recovered: every partition has a leader and all replicas in sync in
 //! the eyes of every broker, and a write to each partition is acknowledged.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use checker::history::observation::RECOVERED;
+use nemesis::Cluster;
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::site::Site;
+use super::site::{NotReady, Site};
+use crate::args::RunArgs;
 use crate::clients::beside;
 use crate::history::{Event, Kind, Process, Value};
-use crate::kafka::{Brokers, newest};
+use crate::kafka::{ClusterView, newest};
 use crate::workload::plan::Plan;
+use crate::workload::throttling::Api;
 use crate::workload::{Clients, committed, probe};
 
 const WITHIN: Duration = Duration::from_secs(1);
@@ -18,6 +23,7 @@ const WITHIN: Duration = Duration::from_secs(1);
 const EAGER: Duration = Duration::from_secs(5);
 /// Waiting for a probe, in steps between which an interruption is noticed.
 const PROBES: u32 = 3;
+const NOT_ACKNOWLEDGED: &str = "a write to each partition was not acknowledged";
 
 /// What was found.
 #[derive(Clone, Debug, PartialEq)]
@@ -28,17 +34,37 @@ pub struct Recovered {
     pub after: Duration,
     /// What is missing, where something is.
     pub missing: String,
+    /// Partitions that every broker said for the whole limit do not exist.
+    pub unknown: BTreeSet<i32>,
+}
+
+/// How long recovery is waited for.
+#[derive(Clone, Copy, Debug)]
+pub struct Limit {
+    pub time: Duration,
+    /// It is the run's recovery limit, and was not shortened by an interrupt.
+    pub is_full: bool,
+}
+
+/// How long all brokers may take to start at once and find each other.
+pub fn start_limit(args: &RunArgs, cluster: &dyn Cluster) -> Duration {
+    (args.recovery_limit * 4).max(cluster.healing_limit())
 }
 
 /// Waits for brokers that were just started. A group, if there is one, is asked for its offsets
 /// meanwhile: a coordinator must not answer before it has read them.
-pub async fn started(site: &Site, clients: &Clients, group: bool) -> anyhow::Result<()> {
+pub async fn started(
+    site: &Site,
+    clients: &Clients,
+    group: bool,
+    limit: Duration,
+) -> Result<(), NotReady> {
     let began = Instant::now();
     if group && let Err(why) = committed::read_back(clients, &|| began.elapsed() >= EAGER).await {
         // Only an answer can be wrong so early; it is asked again after the next pass.
         tracing::debug!("{why}");
     }
-    site.ready().await
+    site.ready(limit).await
 }
 
 /// Waits until the topic of `clients` is whole again, at most `limit`; `enough` ends the waiting
@@ -47,47 +73,99 @@ pub async fn wait(
     clients: &Clients,
     site: &Site,
     plan: &mut Plan,
-    limit: Duration,
+    limit: Limit,
     enough: &(dyn Fn() -> bool + Send + Sync),
 ) -> Recovered {
     let began = Instant::now();
     let mut missing = String::new();
     let mut whole = false;
-    while !whole && began.elapsed() < limit && !enough() {
-        missing = match what_is_missing(clients, &site.brokers).await {
+    // Since when each partition has been unknown to every broker.
+    let mut unknown_since: BTreeMap<i32, Instant> = BTreeMap::new();
+    loop {
+        // Brokers that took a while to respond still get the whole limit to find a partition.
+        let first = unknown_since.values().min().filter(|_| limit.is_full);
+        let over = first.unwrap_or(&began).elapsed() >= limit.time;
+        if over || began.elapsed() >= limit.time * 2 || enough() {
+            break;
+        }
+        let brokers = &site.brokers;
+        let (views, unknown) = brokers
+            .topic_views(&clients.topic, clients.partitions, WITHIN)
+            .await;
+        let since = |one| {
+            (
+                one,
+                unknown_since
+                    .get(&one)
+                    .copied()
+                    .unwrap_or_else(Instant::now),
+            )
+        };
+        unknown_since = unknown.into_iter().map(since).collect();
+        missing = match what_is_missing(clients, site, &views) {
             Some(missing) => missing,
-            None => match probe(clients, plan).await {
-                true => {
-                    whole = true;
-                    break;
-                }
-                false => "a write to each partition was not acknowledged".to_owned(),
-            },
+            None if probe(clients, plan).await => {
+                whole = true;
+                break;
+            }
+            None => NOT_ACKNOWLEDGED.to_owned(),
         };
         tokio::time::sleep(site.pause() * 2).await;
     }
+    unknown_since.retain(|_, since| limit.is_full && since.elapsed() >= limit.time);
+    let unknown: BTreeSet<i32> = unknown_since.into_keys().collect();
     let recovered = Recovered {
         whole,
         after: began.elapsed(),
-        missing: if whole { String::new() } else { missing },
+        missing: match (whole, unknown.is_empty()) {
+            (true, _) => String::new(),
+            (false, true) => missing,
+            (false, false) => no_longer_exist(clients, &unknown),
+        },
+        unknown,
     };
-    record(clients, &recovered);
+    record(clients, &recovered, began);
     recovered
 }
 
-async fn what_is_missing(clients: &Clients, brokers: &Brokers) -> Option<String> {
-    let views = brokers.views(Some(&clients.topic), WITHIN).await;
-    let silent: Vec<i32> = brokers
+/// Whether every broker says just now that a partition of the topic does not exist.
+pub async fn lacks_partitions(clients: &Clients, site: &Site) -> bool {
+    let brokers = &site.brokers;
+    let (_, unknown) = brokers
+        .topic_views(&clients.topic, clients.partitions, WITHIN)
+        .await;
+    !unknown.is_empty()
+}
+
+fn no_longer_exist(clients: &Clients, unknown: &BTreeSet<i32>) -> String {
+    let topic = &clients.topic;
+    match Vec::from_iter(unknown).as_slice() {
+        all if i32::try_from(all.len()) == Ok(clients.partitions) => {
+            format!("topic {topic} no longer exists")
+        }
+        [one] => format!("partition {one} of topic {topic} no longer exists"),
+        some => format!("partitions {some:?} of topic {topic} no longer exist"),
+    }
+}
+
+fn what_is_missing(
+    clients: &Clients,
+    site: &Site,
+    views: &BTreeMap<i32, ClusterView>,
+) -> Option<String> {
+    let silent: Vec<i32> = site
+        .brokers
         .ids()
         .into_iter()
         .filter(|id| !views.contains_key(id))
         .collect();
     if !silent.is_empty() {
-        return Some(format!("brokers {silent:?} do not answer"));
+        return Some(format!("brokers {silent:?} do not respond"));
     }
-    let newest = newest(&views);
+    let newest = newest(views);
     if newest.len() != usize::try_from(clients.partitions).unwrap_or(0) {
-        return Some(format!("only partitions {:?} are known", newest.keys()));
+        let (listed, all) = (newest.len(), clients.partitions);
+        return Some(format!("Metadata lists {listed} of {all} partitions"));
     }
     for (partition, view) in &newest {
         if view.leader.is_none() {
@@ -123,17 +201,26 @@ async fn probe(clients: &Clients, plan: &mut Plan) -> bool {
     false
 }
 
-fn record(clients: &Clients, recovered: &Recovered) {
+fn record(clients: &Clients, recovered: &Recovered, began: Instant) {
     let kind = if recovered.whole {
         Kind::Ok
     } else {
         Kind::Fail
     };
-    let value = json!({
+    let mut value = json!({
         "topic": &*clients.topic,
         "seconds": recovered.after.as_secs_f64(),
         "missing": recovered.missing,
     });
-    let event = Event::new(Process::Sampler, kind, "recovered", Value::Json(value));
+    if !recovered.unknown.is_empty() {
+        let keys = recovered.unknown.iter().map(|one| clients.key(*one));
+        value["unknown-partitions"] = keys.collect();
+    }
+    if recovered.missing == NOT_ACKNOWLEDGED
+        && clients.throttling.until(Api::Produce, began).is_some()
+    {
+        value["throttled"] = json!(true);
+    }
+    let event = Event::new(Process::Sampler, kind, RECOVERED, Value::Json(value));
     clients.recorder.record(event);
 }

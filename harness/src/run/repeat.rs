@@ -55,7 +55,7 @@ pub fn replay_command(args: &RunArgs, seed: u64, folder: &str) -> String {
 }
 
 /// A word of a command line as a shell takes it.
-pub(super) fn quoted(word: &str) -> String {
+pub(crate) fn quoted(word: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-_=.,:/@+%".contains(c);
     if !word.is_empty() && word.chars().all(plain) {
         return word.to_owned();

@@ -1,5 +1,6 @@
 //! `harness replay`: carries a stored run out again.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Context as _, bail};
@@ -32,14 +33,19 @@ fn again(args: &ReplayArgs) -> anyhow::Result<RunArgs> {
     let mut run = settings(args, &stored)?;
     let path = args.dir.join("schedule.toml");
     let file = ScheduleFile::read(&path)?;
-    let schedule = read_json(&args.dir, "schedule.json")?;
+    // A run that ended before its faults has none.
+    let schedule = match args.dir.join("schedule.json").exists() {
+        true => read_json(&args.dir, "schedule.json")?,
+        false => Json::Null,
+    };
     let executed = schedule.get("executed").cloned().unwrap_or_default();
     let executed: Vec<ExecutedFault> = serde_json::from_value(executed).unwrap_or_default();
     let mut faults = file.faults();
-    if args.targets == ReplayTargets::Recorded {
+    let began = !schedule["executed"].is_null();
+    if args.targets == ReplayTargets::Recorded && began {
         aim_as_recorded(&mut faults, &executed)?;
     }
-    if args.times == ReplayTimes::Executed {
+    if args.times == ReplayTimes::Executed && began {
         come_as_executed(&mut faults, &executed)?;
         let end_ms = faults.iter().map(|fault| fault.at_ms + fault.for_ms).max();
         let end = std::time::Duration::from_millis(end_ms.unwrap_or(0));
@@ -84,6 +90,7 @@ fn settings(args: &ReplayArgs, stored: &Json) -> anyhow::Result<RunArgs> {
     let there = RuntimeName::from_str(there, true);
     let there = there.map_err(|_| anyhow::anyhow!("{dir}: an unknown runtime is recorded"))?;
     let runtime = args.runtime.unwrap_or(there);
+    let ignored = there == RuntimeName::Sim && config["profile"].is_null();
     let otherwise = |word: &&str| {
         let flag = word.trim_start_matches("--").split('=').next();
         let flag = flag.unwrap_or_default();
@@ -93,12 +100,15 @@ fn settings(args: &ReplayArgs, stored: &Json) -> anyhow::Result<RunArgs> {
             "bootstrap" => runtime != there,
             "client-config-file" => other_clients || args.client_config_file.is_some(),
             "client-config" | "secure" => other_clients,
-            _ => false,
+            // Before histories named their profile, simulations ignored these.
+            "broker-config" => ignored,
+            _ => ignored && ["--batch=5000", "--trickles=6", "--size=100..10240"].contains(word),
         };
         !["runtime", "partitions", "members", "schedule"].contains(&flag) && !elsewhere
     };
     let words = words.iter().filter_map(Json::as_str).filter(otherwise);
-    let mut words: Vec<String> = words.map(str::to_owned).collect();
+    let directory = Path::new(stored["directory"].as_str().unwrap_or_default());
+    let mut words: Vec<String> = words.map(|word| located(word, directory)).collect();
     if let Some(file) = &args.client_config_file {
         words.push(format!("--client-config-file={}", file.display()));
     }
@@ -118,11 +128,32 @@ fn settings(args: &ReplayArgs, stored: &Json) -> anyhow::Result<RunArgs> {
     let run = RunArgs::parsed(words);
     let run = run.map_err(|said| anyhow::anyhow!("{dir}: its flags are not understood: {said}"))?;
     let mut run = run.sized();
+    run.drop_inapplicable(&BTreeMap::new())
+        .map_err(anyhow::Error::msg)?;
     run.seed = args.seed.or(run.seed);
     run.ci.fail_on.clone_from(&args.fail_on);
     run.out.clone_from(&args.out);
     (run.json, run.dry_run) = (args.json, args.dry_run);
     Ok(run)
+}
+
+/// A flag whose file is looked for in the `directory` where the run was started, if it is there.
+fn located(word: &str, directory: &Path) -> String {
+    let of_files = [
+        "--client-config-file",
+        "--driver",
+        "--compose",
+        "--broker-binary",
+    ];
+    let elsewhere = std::env::current_dir().is_ok_and(|here| here != directory);
+    match word.split_once('=') {
+        Some((flag, file))
+            if of_files.contains(&flag) && elsewhere && directory.join(file).exists() =>
+        {
+            format!("{flag}={}", directory.join(file).display())
+        }
+        _ => word.to_owned(),
+    }
 }
 
 /// The execution of each fault, which must be those of this schedule.

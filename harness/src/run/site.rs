@@ -9,7 +9,7 @@ use anyhow::{Context as _, bail};
 use nemesis::{Journal, NodeId, NodeState};
 use tokio::time::Instant;
 
-use crate::args::{ClientArgs, DurabilityName, RunArgs, Target};
+use crate::args::{ClientArgs, DurabilityName, MIN_ISR, RunArgs, Target};
 use crate::artifacts::Artifacts;
 use crate::kafka::{Brokers, ClusterView, CreateTopic, RequestError, newest};
 use crate::run::entrance::Entrance;
@@ -21,9 +21,13 @@ use crate::secure::admission;
 use crate::secure::claim::Claim;
 
 /// The cluster comes up within this time, or never.
-const UP_WITHIN: Duration = Duration::from_secs(120);
+pub const UP_WITHIN: Duration = Duration::from_secs(120);
 /// A broker that is coming up knows its users by then.
 const ADMITS_WITHIN: Duration = Duration::from_secs(10);
+/// A broker that is listed in Metadata can be reached at its advertised address within this time.
+const ADVERTISED_WITHIN: Duration = Duration::from_secs(5);
+/// An external cluster that names no controller for so long has none that it would name.
+const CONTROLLER_WITHIN: Duration = Duration::from_secs(10);
 const WITHIN: Duration = Duration::from_secs(2);
 const AGAIN: Duration = Duration::from_millis(100);
 /// WAL files are this small, so that rolls and reads from disk happen in every run.
@@ -31,6 +35,29 @@ const WAL_ROLL_BYTES: u64 = 8 << 20;
 /// A follower that is cut off leaves the in-sync replicas within a fault, not after it: what is
 /// acknowledged then rests on the fewest copies that the promise allows.
 pub const LAG_MAX_MS: u64 = 2_000;
+
+/// A topic as the cluster reports it after its creation.
+pub struct Topic {
+    pub name: Arc<str>,
+    pub partitions: i32,
+    /// The fewest replicas of any partition, if Metadata lists any.
+    pub replicas: Option<i64>,
+    /// The cluster has no CreateTopics, and created it with its own defaults.
+    pub auto_created: bool,
+}
+
+/// Why a cluster is not ready.
+#[derive(Debug, thiserror::Error)]
+pub enum NotReady {
+    #[error(transparent)]
+    Denied(#[from] RequestError),
+    #[error("the cluster did not come up: {what}; the brokers' logs are in the run's folder")]
+    Late {
+        /// The first broker that did not respond.
+        silent: Option<u32>,
+        what: String,
+    },
+}
 
 /// A cluster that is up.
 pub struct Site {
@@ -156,6 +183,7 @@ impl Site {
         let addresses: Vec<&str> = nodes.iter().map(|node| node.address.as_str()).collect();
         admission::check(&addresses, access.connector.as_deref()).await?;
         let driven = driver::up_secured(driver, run_id, folder.path(), journal, access).await?;
+        driven.allow_for_a_start(args.recovery_limit);
         let entering = async {
             let named = driven.bootstrap();
             let (entrance, bootstrap) = Entrance::to_theirs(&named, access).await?;
@@ -185,7 +213,7 @@ impl Site {
     }
 
     /// From that time on, a broker that turns our clients away is not waited for.
-    async fn admitted_by(&self, time: Instant) -> anyhow::Result<()> {
+    async fn admitted_by(&self, time: Instant) -> Result<(), RequestError> {
         if Instant::now() >= time {
             let addresses: Vec<&str> = self.direct.addresses().map(|(_, at)| at).collect();
             admission::check(&addresses, self.entrance.access.connector.as_deref()).await?;
@@ -251,8 +279,30 @@ impl Site {
         }
         // Clients go where brokers say that they are, which a certificate has to fit as well.
         let told = views.values().take(1).flat_map(|view| &view.brokers);
-        let told: Vec<&str> = told.map(|broker| broker.address.as_str()).collect();
-        Ok(admission::check(&told, self.entrance.access.connector.as_deref()).await?)
+        let told = Vec::from_iter(told.map(|broker| (broker.id, broker.address.as_str())));
+        self.check_advertised(&told).await
+    }
+
+    /// Checks that clients can reach and enter each broker at the address that it advertises.
+    async fn check_advertised(&self, advertised: &[(i32, &str)]) -> anyhow::Result<()> {
+        let addresses: Vec<&str> = advertised.iter().map(|(_, at)| *at).collect();
+        admission::check(&addresses, self.entrance.access.connector.as_deref()).await?;
+        let deadline = Instant::now() + ADVERTISED_WITHIN;
+        let reached = advertised.iter().map(|(id, address)| async move {
+            loop {
+                match self.brokers.open(address, WITHIN).await {
+                    Err(RequestError::Unreachable { why, .. }) if Instant::now() >= deadline => {
+                        bail!(
+                            "broker {id} advertises {address}, which cannot be reached from here: \
+                         {why}; set its advertised.listeners to an address that clients can reach"
+                        )
+                    }
+                    Err(RequestError::Unreachable { .. }) => tokio::time::sleep(AGAIN).await,
+                    Ok(_) | Err(_) => return Ok(()),
+                }
+            }
+        });
+        futures_util::future::try_join_all(reached).await.map(drop)
     }
 
     /// Between two looks at a cluster that is not ready. Only processes of the reference broker,
@@ -303,7 +353,8 @@ impl Site {
             entrance,
             claim: None,
         };
-        site.admitted_by(Instant::now()).await?;
+        site.check_advertised(&Vec::from_iter(site.brokers.addresses()))
+            .await?;
         site.claimed(named, clients, out).await
     }
 
@@ -311,52 +362,49 @@ impl Site {
     ///
     /// # Errors
     /// Where that takes too long; the message says what was seen last.
-    pub async fn ready(&self) -> anyhow::Result<()> {
+    pub async fn ready(&self, limit: Duration) -> Result<(), NotReady> {
         let all: BTreeSet<i32> = self.brokers.ids().into_iter().collect();
-        let deadline = Instant::now() + UP_WITHIN;
+        let began = Instant::now();
         loop {
             let views = self.brokers.views(None, WITHIN).await;
-            let complete = |view: &ClusterView| {
-                let known: BTreeSet<i32> = view.brokers.iter().map(|b| b.id).collect();
-                view.controller.is_some() && known == all
+            let known = |view: &ClusterView| BTreeSet::from_iter(view.brokers.iter().map(|b| b.id));
+            let optional = self.claim.is_some() && began.elapsed() >= CONTROLLER_WITHIN;
+            let lacking = views
+                .iter()
+                .find(|(_, view)| known(view) != all || (view.controller.is_none() && !optional));
+            let silent = self
+                .brokers
+                .addresses()
+                .find(|(id, _)| !views.contains_key(id));
+            let seconds = limit.as_secs();
+            let what = match (silent, lacking) {
+                (None, None) => return Ok(()),
+                (Some((id, at)), _) => {
+                    format!("broker {id} did not respond at {at} within {seconds} s")
+                }
+                (None, Some((id, view))) if known(view) == all => {
+                    format!("broker {id} knew no controller within {seconds} s")
+                }
+                (None, Some((id, view))) => format!(
+                    "broker {id} listed only brokers {:?} of {all:?} for {seconds} s",
+                    known(view)
+                ),
             };
-            if views.len() == all.len() && views.values().all(complete) {
-                return Ok(());
-            }
-            self.admitted_by(deadline - UP_WITHIN + ADMITS_WITHIN)
-                .await?;
-            if Instant::now() > deadline {
-                let seen: Vec<String> = views
-                    .iter()
-                    .map(|(id, view)| {
-                        let known: Vec<i32> = view.brokers.iter().map(|b| b.id).collect();
-                        format!(
-                            "broker {id} knows {known:?}, controller {:?}",
-                            view.controller
-                        )
-                    })
-                    .collect();
-                bail!(
-                    "the cluster did not come up within {} s: {}; the brokers' logs are in the \
-                     run's folder",
-                    UP_WITHIN.as_secs(),
-                    if seen.is_empty() {
-                        "no broker answers".to_owned()
-                    } else {
-                        seen.join("; ")
-                    }
-                );
+            self.admitted_by(began + ADMITS_WITHIN).await?;
+            if began.elapsed() > limit {
+                let silent = silent.and_then(|(id, _)| u32::try_from(id).ok());
+                return Err(NotReady::Late { silent, what });
             }
             tokio::time::sleep(self.pause()).await;
         }
     }
 
     /// Creates a topic and waits until every broker knows a leader, and all replicas in sync, for
-    /// each of its partitions. Returns how many partitions it has.
+    /// each of its partitions.
     ///
     /// # Errors
     /// Where the topic cannot be created, or has no leaders in time.
-    pub async fn create_topic(&self, name: &str, args: &RunArgs) -> anyhow::Result<i32> {
+    pub async fn create_topic(&self, name: &str, args: &RunArgs) -> anyhow::Result<Topic> {
         // Of somebody else's cluster we know only now how many brokers there are.
         let brokers = i16::try_from(self.brokers.ids().len()).unwrap_or(i16::MAX);
         let factor = match args.replication_factor {
@@ -364,11 +412,24 @@ impl Site {
             None => args.replication_factor().min(brokers),
         };
         let min = args.min_insync_replicas().min(i32::from(factor));
+        if let Some(asked) = args.min_insync_replicas.filter(|asked| *asked > min) {
+            bail!(
+                "--min-insync-replicas {asked} can never be met: the cluster has {brokers} brokers"
+            );
+        }
+        if args.is_given("brokers") && i64::from(args.brokers) != i64::from(brokers) {
+            bail!(
+                "--brokers {} cannot be applied: the cluster has {brokers}",
+                args.brokers
+            );
+        }
         let topic = CreateTopic {
             name,
             partitions: args.partitions(),
             replication_factor: factor,
-            min_insync_replicas: Some(min),
+            // A topic must not be given one setting twice.
+            min_insync_replicas: Some(min)
+                .filter(|_| args.topic_config.iter().all(|(name, _)| name != MIN_ISR)),
             settings: &args.topic_config,
         };
         let auto_create = match self.brokers.create_topic(&topic, WITHIN * 5).await {
@@ -385,7 +446,14 @@ impl Site {
             }
             let views = self.brokers.views(Some(name), WITHIN).await;
             if let Some(partitions) = served(&views, self.brokers.ids().len(), wanted) {
-                return Ok(partitions);
+                let all = views.values().flat_map(|view| view.partitions.values());
+                let replicas = all.map(|partition| partition.replicas.len() as i64).min();
+                return Ok(Topic {
+                    name: Arc::from(name),
+                    partitions,
+                    replicas: replicas.filter(|replicas| *replicas > 0),
+                    auto_created: auto_create,
+                });
             }
             if Instant::now() > deadline {
                 let newest = newest(&views);
@@ -409,7 +477,7 @@ impl Site {
                 runtime.start(node).await?;
             }
         }
-        self.ready().await
+        Ok(self.ready(UP_WITHIN).await?)
     }
 
     /// Takes the cluster down, if it is ours.

@@ -3,29 +3,28 @@
 
 use std::path::Path;
 
-use checker::verdict::Conclusion;
-use checker::{History, Options};
+use checker::Verdict;
 use clap::ValueEnum as _;
 use serde_json::json;
 
 use super::config::config;
-use super::repeat;
+use super::{repeat, verdict};
 use crate::args::RunArgs;
+use crate::history;
 
-/// Gives the folder the verdict `infrastructure`, with the reason.
-pub fn store(dir: &Path, args: &RunArgs, seed: u64, why: &str) -> anyhow::Result<()> {
-    let mut verdict = checker::check(&History::default(), &Options::default())?;
-    verdict.verdict = Conclusion::Infrastructure;
-    verdict.sentence = format!("Infrastructure: {why}");
-    (verdict.notes, verdict.criteria) = (Vec::new(), Vec::new());
+/// Adds the failure to the folder's history, and stores the checker's verdict on that.
+pub fn store(dir: &Path, args: &RunArgs, seed: u64, why: &str) -> anyhow::Result<Verdict> {
+    let mut config = config(args, seed, None, 0);
+    let runtime = args.runtime().to_possible_value().expect("none is hidden");
+    config["runtime"] = json!(runtime.get_name());
+    let history = dir.join("history.jsonl");
+    history::append_failure(&history, &config, why)?;
+    let verdict = verdict::check(&history)?;
     std::fs::write(
         dir.join("verdict.json"),
         serde_json::to_string_pretty(&verdict)?,
     )?;
     if !dir.join("run.json").exists() {
-        let mut config = config(args, seed, None, 0);
-        let runtime = args.runtime().to_possible_value().expect("none is hidden");
-        config["runtime"] = json!(runtime.get_name());
         let run = json!({
             "command": repeat::replay_command(args, seed, &dir.to_string_lossy()),
             "flags": repeat::flags(args, seed),
@@ -36,5 +35,5 @@ pub fn store(dir: &Path, args: &RunArgs, seed: u64, why: &str) -> anyhow::Result
         std::fs::write(dir.join("run.json"), format!("{run:#}\n"))?;
     }
     checker::report::render(dir)?;
-    Ok(())
+    Ok(verdict)
 }

@@ -3,64 +3,22 @@
 use std::path::Path;
 
 use anyhow::Context as _;
-use checker::verdict::Conclusion;
 use checker::{Options, Verdict};
 use serde_json::json;
 
 use super::folder::Folder;
 use super::publish;
-use crate::args::{DurabilityName, RunArgs};
+use crate::args::{DurabilityName, RunArgs, RuntimeName};
 use crate::exit::{Exit, exit_of};
 use crate::history::Sentry;
 use crate::power;
 
-/// What is known beside the history, in words.
-#[derive(Debug, Default)]
-pub struct Beside {
-    /// What failed of the test bed.
-    pub broken: Vec<String>,
-    /// Brokers that ended and nobody had asked them to.
-    pub ended: Vec<String>,
-}
-
-/// Checks the history. What broke outside of it makes the run infrastructure, and a broker that
-/// ended by itself makes it stalled, unless the history proves worse.
+/// Checks a run's history, as `harness check` and `checker check` do.
 ///
 /// # Errors
 /// Where our own history cannot be read: a defect of ours.
-pub fn check(history: &Path, args: &RunArgs, beside: &Beside) -> anyhow::Result<Verdict> {
-    let options = Options {
-        profile: profile(args).to_owned(),
-        recovery_limit: Some(args.recovery_limit),
-        ..Options::default()
-    };
-    let mut verdict = checker::check_path(history, &options).context("our own history is bad")?;
-    let Beside { broken, ended } = beside;
-    if let Some(first) = ended.first() {
-        verdict.notes.extend(ended.iter().cloned());
-        let more = match ended.len() - 1 {
-            0 => String::new(),
-            1 => ", and another one later".to_owned(),
-            more => format!(", and {more} more times a broker did"),
-        };
-        if Conclusion::Stalled < verdict.verdict {
-            verdict.verdict = Conclusion::Stalled;
-            verdict.sentence = format!("Stalled: {first}{more}. Else: {}", verdict.sentence);
-        } else {
-            verdict.sentence += &format!(" Besides, {first}{more}.");
-        }
-    }
-    if !broken.is_empty() {
-        verdict.notes.extend(broken.iter().cloned());
-        if Conclusion::Infrastructure < verdict.verdict {
-            verdict.verdict = Conclusion::Infrastructure;
-            verdict.sentence = format!(
-                "Infrastructure: this says nothing about the broker, the test bed failed: {}",
-                broken[0]
-            );
-        }
-    }
-    Ok(verdict)
+pub fn check(history: &Path) -> anyhow::Result<Verdict> {
+    checker::check_path(history, &Options::default()).context("our own history is bad")
 }
 
 /// What looks at events as they are recorded, by the clauses of the verdict.
@@ -83,12 +41,23 @@ pub fn profile(args: &RunArgs) -> &'static str {
         crate::clients::Acks::Zero => "at-most-once",
         // The only replica cannot lose what it held to another leader.
         crate::clients::Acks::One
-            if args.replication_factor() == 1 && args.durability() == DurabilityName::Fsync =>
+            if args.replication_factor() == 1
+                && args.durability() == DurabilityName::Fsync
+                && args.runtime() != RuntimeName::External =>
         {
             "safe"
         }
         crate::clients::Acks::One => "acks1",
         crate::clients::Acks::All => "safe",
+    }
+}
+
+/// Names the checks that could not have failed, with the reasons.
+pub(crate) fn tell_not_checked(verdict: &Verdict) {
+    if verdict.counts.acknowledged > 0 {
+        for line in verdict.not_checked_lines() {
+            tell!("not checked: {line}");
+        }
     }
 }
 
@@ -121,6 +90,7 @@ pub fn conclude(
         object["power"] = json!(power.map(|power| power.to_json()));
         tell!("{object}");
     } else {
+        tell_not_checked(verdict);
         tell!("{}", verdict.sentence);
         if let Some(power) = power {
             tell!("power: {}", power.sentence());

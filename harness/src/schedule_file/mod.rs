@@ -74,7 +74,7 @@ impl ScheduleFile {
     /// Where it cannot be read or understood; the latter with its line.
     pub fn read(path: &Path) -> anyhow::Result<Self> {
         let name = path.display().to_string();
-        let text = std::fs::read_to_string(path)
+        let text = crate::located::read(path)
             .with_context(|| format!("the schedule {name} cannot be read"))?;
         Ok(Self::parse(&name, text)?)
     }

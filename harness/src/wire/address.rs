@@ -65,6 +65,7 @@ impl Front {
             connector: addresses.upgrade().and_then(|all| all.connector.clone()),
             addresses: Some(addresses),
             odd,
+            gross: None,
         };
         Self::with(behind, between)
     }

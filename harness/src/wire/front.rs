@@ -17,6 +17,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
 
 use super::frame::Frames;
+use super::gross::Gross;
 use super::odd::Odd;
 use super::pump::{Pump, Renaming, reset};
 use super::upstream::Upstream;
@@ -54,6 +55,15 @@ impl Front {
         })
     }
 
+    /// Opens one that gives the broker behind it a gross defect. The broker has to advertise it.
+    pub(crate) fn failing(behind: SocketAddr, gross: Gross) -> io::Result<Self> {
+        let between = Between {
+            gross: Some(Arc::new(gross)),
+            ..Between::default()
+        };
+        Self::with((behind.ip().to_string(), behind.port()), between)
+    }
+
     /// The broker has another address now.
     pub fn moves_to(&self, behind: (String, u16)) {
         *self.behind.lock().unwrap_or_else(PoisonError::into_inner) = behind;
@@ -82,6 +92,7 @@ pub(super) struct Between {
     pub wire: Arc<Wire>,
     pub addresses: Option<Weak<dyn Renaming>>,
     pub odd: Option<Arc<Odd>>,
+    pub gross: Option<Arc<Gross>>,
     pub connector: Option<Arc<Connector>>,
 }
 
@@ -142,6 +153,7 @@ impl Between {
         };
         let addresses = self.addresses.as_ref().and_then(Weak::upgrade);
         let pump = Pump::new(&self.wire, addresses.as_deref(), self.odd.as_deref());
+        let pump = pump.failing(self.gross.as_deref());
         pump.run(requests, to_client, broker).await;
     }
 }

@@ -7,7 +7,7 @@
 //! * [`memory`]: metadata as it was before
 //! * [`front`], [`pump`]: where clients come to, and what goes through
 //! * [`upstream`]: TLS and SASL, spoken for the clients; [`owner`]: for whose clients
-//! * [`odd`]: brokers that answer as others may
+//! * [`odd`]: brokers that answer as others may; `gross`: brokers that fail grossly
 //! * [`address`]: somebody else's brokers name themselves; clients have to come here
 //!
 //! What nobody has asked to be hurt passes as it came, byte by byte, but for addresses.
@@ -16,6 +16,7 @@ mod address;
 mod answer;
 mod frame;
 mod front;
+pub(crate) mod gross;
 mod memory;
 pub mod odd;
 mod owner;

@@ -17,6 +17,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::frame::{FRAME_BYTES_MAX, Frames, Head, push};
+use super::gross::Gross;
 use super::memory::{Memory, Question};
 use super::odd::{Asked, Odd, Telling};
 use super::upstream::{Answers, ToBroker, Upstream};
@@ -61,6 +62,8 @@ enum Then {
     Hold(String, Duration),
     Lie(String, Option<u32>, Lie),
     Join(String, ProduceResponse),
+    /// A gross defect may change the response to this request.
+    Rewrite(Bytes),
 }
 
 /// How a connection ends.
@@ -100,6 +103,7 @@ pub struct Pump<'a> {
     wire: &'a Wire,
     addresses: Option<&'a dyn Renaming>,
     odd: Option<&'a Odd>,
+    gross: Option<&'a Gross>,
     /// Whose it is, if it is a client's of the workload.
     caller: OnceLock<Client>,
 }
@@ -111,8 +115,14 @@ impl<'a> Pump<'a> {
             wire,
             addresses,
             odd,
+            gross: None,
             caller: OnceLock::new(),
         }
+    }
+
+    /// The same for a broker with a gross defect.
+    pub(super) fn failing(self, gross: Option<&'a Gross>) -> Self {
+        Self { gross, ..self }
     }
 
     /// Until it ends.
@@ -256,6 +266,12 @@ impl<'a> Pump<'a> {
     /// What is expected of a request, and what of it goes to the broker.
     fn plan(&self, head: Head, frame: Bytes, fate: Fate) -> (Option<Expected>, Option<Bytes>) {
         let answer = |then| Some(Expected::Answer(head, then));
+        if let Some(gross) = self.gross {
+            return match gross.instead(head, &frame) {
+                Some(response) => (Some(Expected::Instead(response)), None),
+                None => (answer(Then::Rewrite(frame.clone())), Some(frame)),
+            };
+        }
         match fate {
             Fate::Lost { tag, linger } => (answer(Then::Lose(tag, linger)), Some(frame)),
             Fate::Held { tag, delay } => (answer(Then::Hold(tag, delay)), Some(frame)),
@@ -376,6 +392,12 @@ impl<'a> Pump<'a> {
     async fn treated(&self, head: Head, answer: Bytes, then: Then) -> Bytes {
         match then {
             Then::Pass | Then::Lose(..) => answer,
+            Then::Rewrite(request) => {
+                let rewritten = self
+                    .gross
+                    .and_then(|it| it.rewritten(head, &request, &answer));
+                rewritten.unwrap_or(answer)
+            }
             Then::Learn(question) => {
                 if let Some(at) = head.answer_head().filter(|at| *at <= answer.len()) {
                     self.wire.memory().learn(question, answer.slice(at..));

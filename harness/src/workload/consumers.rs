@@ -12,6 +12,7 @@ use std::time::Duration;
 use nemesis::Client;
 use serde_json::{Value as Json, json};
 
+use super::throttling::Api;
 use super::{Clients, threads};
 use crate::clients::{ReadProblem, Reader, Received, finished};
 use crate::history::{Event, Kind, Process, Value};
@@ -143,6 +144,7 @@ pub async fn poll(
         event.beside.insert("eof".to_owned(), Json::Object(ends));
     }
     clients.recorder.record(event);
+    clients.note_throttled(Api::Fetch, reader.take_throttle_time());
     received
 }
 

@@ -8,6 +8,7 @@ use nemesis::Client;
 use serde_json::Value as Json;
 use tokio::sync::Notify;
 
+use super::throttling::{Api, Throttling};
 use crate::clients::apart::Tenant;
 use crate::clients::{ClientSettings, Library, Places};
 use crate::history::{Event, Kind, Process, Recorder, Value};
@@ -63,6 +64,10 @@ pub struct Clients {
     pub stats: Arc<Stats>,
     /// Where each client has a process of its own, to be killed and frozen.
     pub places: Option<Arc<Places>>,
+    /// Until when brokers throttle them.
+    pub(crate) throttling: Arc<Throttling>,
+    /// Operations of the main phase's producers that failed or are indeterminate.
+    pub(crate) failed_sends: Arc<AtomicU32>,
     /// Another client has the place of this one.
     retired: Arc<AtomicBool>,
     /// Process numbers are unique in a run, over all its topics.
@@ -109,6 +114,8 @@ impl Clients {
             run,
             stats: Arc::new(Stats::default()),
             places: None,
+            throttling: Arc::default(),
+            failed_sends: Arc::default(),
             retired: Arc::default(),
             next_process: Arc::new(AtomicU64::new(0)),
             seen_to: from_zero(partitions),
@@ -183,6 +190,11 @@ impl Clients {
     /// Records one event.
     pub fn record(&self, process: Process, kind: Kind, f: &'static str, value: Value) {
         self.recorder.record(Event::new(process, kind, f, value));
+    }
+
+    /// Records that a broker throttled a client for so long, if it did.
+    pub(super) fn note_throttled(&self, api: Api, time: Option<Duration>) {
+        self.throttling.note(&self.recorder, api, time);
     }
 
     /// Records that a client came to a sudden end between two operations; its process number is

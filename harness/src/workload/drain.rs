@@ -13,17 +13,21 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use checker::history::observation::THROTTLED_CODE;
 use futures_util::future::join_all;
 use serde_json::{Map, Value as Json, json};
 use tokio::time::Instant;
 
 use super::Clients;
 use super::consumers::{POLL, assign, poll};
+use super::throttling::Api;
 use crate::clients::{OffsetReset, ReadProblem, Received, beside};
 use crate::history::{Event, Kind, Process, Value};
 
 /// Partitions that were not read to their ends of which an operation tells.
 const TOLD: usize = 3;
+/// A consumer that is throttled and gets nothing new gives up after this time.
+const THROTTLED_AT_MOST: Duration = Duration::from_secs(120);
 
 /// Where each partition begins and ends, as its leader says.
 pub type Ranges = BTreeMap<i32, (i64, i64)>;
@@ -110,6 +114,12 @@ impl Position {
         self.at < self.named.1
     }
 
+    /// Neither the end that its leader names nor an acknowledged record was reached, and no broker
+    /// said that there is nothing more.
+    fn is_incomplete(&self) -> bool {
+        self.is_short() || (self.at < self.acknowledged && !self.at_end && !self.is_refused())
+    }
+
     fn is_refused(&self) -> bool {
         self.problem.as_ref().is_some_and(|problem| problem.ends)
     }
@@ -148,16 +158,16 @@ async fn drain_share(clients: &Clients, ranges: &Ranges, waits: Waits) -> Draine
         })
         .collect();
     let mut drained = Drained::default();
-    read(clients, process, &mut positions, waits, &mut drained).await;
+    let mut throttled = read(clients, process, &mut positions, waits, &mut drained).await;
     while begin_where_named(&mut positions) {
-        read(clients, process, &mut positions, waits, &mut drained).await;
+        throttled = read(clients, process, &mut positions, waits, &mut drained).await;
     }
     for (partition, position) in &positions {
-        if position.is_short() {
+        if position.is_incomplete() {
             drained.short.insert(*partition, position.at);
         }
     }
-    record_end(clients, process, &positions, &drained);
+    record_end(clients, process, &positions, throttled);
     drained
 }
 
@@ -175,13 +185,14 @@ fn begin_where_named(positions: &mut BTreeMap<i32, Position>) -> bool {
     any
 }
 
+/// Reads until nothing more is wanted or comes. Returns whether it gave up because of throttling.
 async fn read(
     clients: &Clients,
     process: Process,
     positions: &mut BTreeMap<i32, Position>,
     waits: Waits,
     drained: &mut Drained,
-) {
+) -> bool {
     let left = positions
         .iter_mut()
         .filter(|(_, position)| position.wanted() != Wanted::Nothing);
@@ -192,18 +203,22 @@ async fn read(
         })
         .collect();
     let Some(mut reader) = assign(clients, process, &from) else {
-        return;
+        return false;
     };
     let mut last_progress = Instant::now();
     loop {
         let wanted = positions.values().map(Position::wanted).max();
         let patience = match wanted.unwrap_or(Wanted::Nothing) {
-            Wanted::Nothing => return,
+            Wanted::Nothing => return false,
             Wanted::Acknowledged => waits.acknowledged,
             Wanted::Named => waits.named,
         };
-        if last_progress.elapsed() > patience || clients.abandoned() {
-            return;
+        let throttled_until = clients.throttling.until(Api::Fetch, last_progress);
+        if throttled_until.unwrap_or(last_progress).elapsed() > patience || clients.abandoned() {
+            return false;
+        }
+        if throttled_until.is_some() && last_progress.elapsed() > THROTTLED_AT_MOST {
+            return true;
         }
         let received = poll(clients, process, &mut reader, POLL).await;
         drained.records += received.records.len() as u64;
@@ -256,7 +271,10 @@ fn advance(positions: &mut BTreeMap<i32, Position>, received: &Received) -> bool
 
 /// How far a partition was read, and why no further.
 fn shortfall(partition: i32, position: &Position) -> String {
-    let (at, to) = (position.at, position.named.1);
+    let (at, to) = match position.is_short() {
+        true => (position.at, position.named.1),
+        false => (position.at, position.acknowledged),
+    };
     let why = match &position.problem {
         Some(problem) => format!("{} ({})", problem.message, problem.code),
         None => "nothing more came".to_owned(),
@@ -268,20 +286,21 @@ fn record_end(
     clients: &Clients,
     process: Process,
     positions: &BTreeMap<i32, Position>,
-    drained: &Drained,
+    throttled: bool,
 ) {
     let ranges: Map<String, Json> = positions
         .iter()
         .map(|(partition, position)| (clients.key(*partition), json!([0, position.at])))
         .collect();
-    let error = (!drained.short.is_empty()).then(|| {
-        let short = positions.iter().filter(|(_, position)| position.is_short());
-        let told = short.map(|(partition, at)| shortfall(*partition, at));
-        let mut message = told.take(TOLD).collect::<Vec<_>>().join("; ");
-        if drained.short.len() > TOLD {
-            message += &format!("; and {} more partitions", drained.short.len() - TOLD);
+    let short = positions.iter().filter(|(_, at)| at.is_incomplete());
+    let short: Vec<String> = short.map(|(one, at)| shortfall(*one, at)).collect();
+    let error = (!short.is_empty()).then(|| {
+        let mut message = short[..short.len().min(TOLD)].join("; ");
+        if short.len() > TOLD {
+            message += &format!("; and {} more partitions", short.len() - TOLD);
         }
-        json!({"code": "_SHORT", "message": message})
+        let code = if throttled { THROTTLED_CODE } else { "_SHORT" };
+        json!({"code": code, "message": message})
     });
     let event = Event::new(
         process,

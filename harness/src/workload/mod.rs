@@ -21,6 +21,7 @@ pub mod plan;
 pub mod probe;
 pub mod producers;
 pub mod threads;
+pub(crate) mod throttling;
 pub mod topics;
 pub mod transactions;
 

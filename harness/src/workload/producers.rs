@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use super::pace::Pace;
 use super::plan::Plan;
+use super::throttling::Api;
 use super::{Clients, threads};
 use crate::clients::{BatchOutcome, Fate, Outgoing, Producer, finished};
 use crate::history::{Event, Kind, Process, Recorder, Sent, Value};
@@ -96,6 +97,7 @@ async fn carry_on(clients: &Clients, task: &Task) {
             clients.stats.begun.fetch_add(1, Ordering::Relaxed);
         }
         if kind != Kind::Ok {
+            clients.failed_sends.fetch_add(1, Ordering::Relaxed);
             // An idempotent producer that gave a message up has lost its place: a new one has none.
             producer = None;
             if kind == Kind::Info {
@@ -130,6 +132,7 @@ pub async fn send(
     let sending = producer.send_batch(topic, clients.run, batch, &give_up);
     let outcome = sending.await;
     conclude(clients, process, batch, &outcome);
+    clients.note_throttled(Api::Produce, producer.take_throttle_time());
     outcome.kind
 }
 

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use super::pace::Pace;
 use super::plan::Plan;
+use super::throttling::Api;
 use super::{Clients, threads};
 use crate::clients::{Fate, Outgoing, Producer, finished};
 use crate::history::{Event, Kind, Process, Sent, Value};
@@ -108,6 +109,9 @@ async fn run(clients: &Clients, writer: &Mutex<Writer>, start: Instant) {
         if kind == Kind::Ok && !std::mem::replace(&mut lock().begun, true) {
             clients.stats.begun.fetch_add(1, Ordering::Relaxed);
         }
+        if kind != Kind::Ok && !(abort && clean) {
+            clients.failed_sends.fetch_add(1, Ordering::Relaxed);
+        }
         at_once = producer.as_ref().is_some_and(Producer::is_gone);
         if at_once && kind != Kind::Info {
             clients.record_crash(process);
@@ -186,6 +190,7 @@ fn transact(
     let event = event(process, kind, id, value).with_error(error);
     clients.recorder.record(event);
     count(clients, kind, batch, &outcome.fates);
+    clients.note_throttled(Api::Produce, producer.take_throttle_time());
     (kind, clean)
 }
 

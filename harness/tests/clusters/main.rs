@@ -12,3 +12,5 @@ mod librdkafka;
 #[path = "../skipped/mod.rs"]
 mod skipped;
 mod support;
+mod throttling;
+mod verdicts;

@@ -3,10 +3,13 @@
 
 use std::ffi::OsString;
 use std::path::Path;
+use std::time::Duration;
 
 use harness::cli;
 use harness::exit::Exit;
+use harness::kafka::Coordinator;
 use rdkafka::mocking::MockCluster;
+use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
 use serde_json::Value as Json;
 
 fn run(arguments: &[&str]) -> Exit {
@@ -124,4 +127,51 @@ fn the_storys_own_test_runs_on_fresh_topics() {
         assert_eq!(pass["acknowledged"], 5000, "{pass}");
         assert_eq!(pass["missing"], 0, "{pass}");
     }
+}
+
+/// A small run against the mock.
+fn small_run(
+    cluster: &MockCluster<'_, impl rdkafka::ClientContext>,
+    out: &Path,
+    more: &str,
+) -> Exit {
+    let flags = format!(
+        "--bootstrap {} --out {} --seed 1 --time 1 --messages 200 --batch 100 --size 100 \
+         --producers 1 --trickles 0 {more}",
+        cluster.bootstrap_servers(),
+        out.display()
+    );
+    run(&Vec::from_iter(flags.split_whitespace()))
+}
+
+#[test]
+fn old_versions_of_metadata_and_list_offsets_are_spoken() {
+    for newest in [0, 1, 3] {
+        let cluster = MockCluster::new(1).expect("mock cluster");
+        let limit = |key, newest| cluster.apiversion(key, Some(0), Some(newest)).expect("set");
+        limit(RDKafkaApiKey::Metadata, newest);
+        limit(RDKafkaApiKey::ListOffsets, 1);
+        let out = tempfile::tempdir().expect("temp dir");
+        assert_eq!(
+            small_run(&cluster, out.path(), ""),
+            Exit::Valid,
+            "Metadata v{newest}"
+        );
+        let sampled = |event: &Json| event["f"] == "list-offsets" && event["type"] == "ok";
+        assert!(history(out.path()).iter().any(sampled));
+    }
+}
+
+#[test]
+fn a_group_that_the_broker_does_not_know_has_no_offsets() {
+    let cluster = MockCluster::new(1).expect("mock cluster");
+    let unknown = RDKafkaRespErr::RD_KAFKA_RESP_ERR_GROUP_ID_NOT_FOUND;
+    cluster.request_errors(RDKafkaApiKey::OffsetFetch, &[unknown; 1000]);
+    let bootstrap = cluster.bootstrap_servers();
+    let mut group = Coordinator::new(&bootstrap, "group", "topic", Duration::from_secs(30));
+    let tokio = tokio::runtime::Runtime::new().expect("a runtime");
+    assert_eq!(
+        tokio.block_on(group.committed(&[0])).expect("offsets"),
+        [(0, None)]
+    );
 }

@@ -159,7 +159,7 @@ pub enum SettingError {
 pub fn layers(clap: &Command, around: &Surroundings) -> Result<Vec<Layer>, SettingError> {
     let mut layers = vec![environment::layer(clap, &around.variables)?];
     for path in [&around.project, &around.user].into_iter().flatten() {
-        let text = match std::fs::read_to_string(path) {
+        let text = match crate::located::read(path) {
             Ok(text) => text,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
             Err(error) => {

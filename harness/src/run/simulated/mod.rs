@@ -1,8 +1,8 @@
 //! `--runtime sim`: seeds, one after the other, each a whole run in simulated time, each checked.
 //!
 //! A seed counts when it acknowledged 1,000 messages, saw an election and 30 simulated seconds.
-//! A seed fails when its verdict is bad or an assertion of a broker failed; its history is kept,
-//! and the command that repeats it is printed. A seed that is well is a line in the series' record.
+//! A seed fails when its verdict is bad; its history is kept, and the command that repeats it is
+//! printed. A seed that is well is a line in the series' record.
 
 mod ambush;
 mod churn;
@@ -10,6 +10,7 @@ mod judgement;
 mod lateness;
 mod one;
 pub mod power_loss;
+pub(super) mod settings;
 mod zombies;
 
 use std::time::{Duration, Instant};
@@ -70,7 +71,7 @@ pub(super) fn shard(args: &RunArgs, first: u64, shard: Shard) -> anyhow::Result<
     for seed in shard.seeds(first, args.seeds) {
         let (started, clock) = (jiff::Timestamp::now(), Instant::now());
         let simulated = simulate(args, seed, schedule_of(args, seed)?)?;
-        let (history, verdict) = judged(args, &simulated)?;
+        let (history, verdict) = judged(&simulated)?;
         tally.add(seed, &simulated, &verdict);
         let mut run = json!({
             "started": digest::stamp(started),
@@ -84,7 +85,7 @@ pub(super) fn shard(args: &RunArgs, first: u64, shard: Shard) -> anyhow::Result<
             "sort": series.is_none().then_some(&sort.json),
             "config": config(args, seed)?,
         });
-        let kept = is_bad(&simulated, &verdict) || series.is_none();
+        let kept = is_bad(&verdict) || series.is_none();
         last = kept
             .then(|| store(args, seed, &simulated, &verdict, &mut run))
             .transpose()?;
@@ -123,9 +124,9 @@ pub(super) fn shard(args: &RunArgs, first: u64, shard: Shard) -> anyhow::Result<
 }
 
 fn config(args: &RunArgs, seed: u64) -> anyhow::Result<Json> {
-    let mut config = super::config::config(args, seed, None, schedule_of(args, seed)?.faults.len());
-    config["runtime"] = json!("sim");
-    Ok(config)
+    let brokers = settings::of_brokers(args).map_err(anyhow::Error::msg)?;
+    let faults = schedule_of(args, seed)?.faults.len();
+    Ok(settings::config(args, seed, &brokers, faults))
 }
 
 /// One seed, simulated and judged; `args` are those of a simulation already.
@@ -174,6 +175,7 @@ fn store(
 const EXACT: &str = "RUSTFLAGS=\"--cfg tokio_unstable\" makes one that does";
 
 fn tell(args: &RunArgs, seed: u64, simulated: &Simulated, verdict: &Verdict, folder: &Folder) {
+    super::verdict::tell_not_checked(verdict);
     tell!("seed {seed}: {}", verdict.sentence);
     for line in simulated.panics.iter().chain(&simulated.broken) {
         tell!("  {line}");
@@ -201,7 +203,7 @@ impl Tally {
     fn add(&mut self, seed: u64, simulated: &Simulated, verdict: &Verdict) {
         self.run += 1;
         self.simulated += simulated.simulated;
-        if is_bad(simulated, verdict) {
+        if is_bad(verdict) {
             self.failed.push(seed);
             let worse = self.worst.is_none_or(|worst| verdict.verdict < worst);
             if worse {

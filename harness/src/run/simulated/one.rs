@@ -4,17 +4,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use broker::chaos::seeded_bug::BugSet;
-use broker::config::BrokerConfig;
 use broker::log::dump::scan_log_on;
 use broker::sim::{Links, World};
 use broker::storage::Storage;
-use broker::types::Durability;
+use checker::history::observation::{
+    BROKER_EXIT, BROKER_UNAVAILABLE, GOES_ON_AFTER_FAILED_SYNC, NOTE, TESTBED_FAILURE,
+};
 use futures_util::future::join_all;
 use nemesis::executor::ExecutedFault;
 use nemesis::{
-    Cluster as _, Execution, Executor, FaultKind, Journal, NemesisError, NodeId, Observer, Ports,
-    Schedule, Step,
+    Cluster as _, Execution, Executor, Journal, NodeId, Observer, Ports, Schedule, Step,
 };
 use rand::Rng as _;
 use serde_json::json;
@@ -23,17 +22,17 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use crate::args::{Ambush, DurabilityName, RunArgs};
-use crate::clients::{Acks, Breach, ClientSettings, Library, Who};
-use crate::history::{self, Event, Kind, Memory, Process, Recorder, Value};
+use crate::clients::{Acks, Breach, Breaches, ClientSettings, Library};
+use crate::history::{self, Event, FINAL_PHASE, Kind, Memory, Process, Recorder, Value};
 use crate::kafka::{Brokers, newest};
 use crate::roles::MetadataRoles;
 use crate::run::audit;
-use crate::run::config::config;
+use crate::run::faults::Cause;
 use crate::run::main_phase::{change_topics, plan_spec, writers};
 use crate::run::phases::DRAIN_PATIENCE;
 use crate::run::quiet::{RANGES_WITHIN, waits};
 use crate::run::recovery;
-use crate::run::site::{LAG_MAX_MS, Site};
+use crate::run::site::{NotReady, Site, UP_WITHIN};
 use crate::run::verdict;
 use crate::runtime::sim::{Crash, Ended, SimCluster, address_of};
 use crate::sampler::{Ends, Sampler};
@@ -45,30 +44,26 @@ use crate::workload::plan::{Plan, PlanSpec};
 use crate::workload::{Clients, committed, consumers, members, producers, topics};
 
 use super::ambush::Field;
-use super::{churn, lateness, zombies};
+use super::{churn, lateness, settings, zombies};
 
 /// The main phase ends this long after its time, however few messages were acknowledged.
 const MAIN_OVERTIME: Duration = Duration::from_secs(30);
+const NOT_WHOLE: &str = "not-whole";
 const TICK: Duration = Duration::from_millis(100);
 const STOP_WITHIN: Duration = Duration::from_secs(10);
 /// Where a simulated broker keeps its log.
 const LOG_DIR: &str = "/data/log";
-/// Small WAL files, so that they roll in every run.
-const WAL_ROLL_BYTES: u64 = 256 << 10;
-/// Checkpoints are often, too, and old records are looked for often.
-const CHECKPOINT_BYTES: u64 = 512 << 10;
-const RETENTION_CHECK: Duration = Duration::from_millis(500);
 
-/// What one seed came to.
+/// What one seed came to. Everything that a verdict rests on is in the history.
 #[derive(Clone, Debug, Default)]
 pub struct Simulated {
     /// The history, as a file would hold it.
     pub history: Vec<u8>,
-    /// What failed of the test bed, or of a broker in a way that no history shows.
+    /// Failures of the test bed, and exits of brokers other than by an assertion.
     pub broken: Vec<String>,
     /// Assertions that failed in a broker.
     pub panics: Vec<String>,
-    /// What a correct broker never does, and a history does not tell.
+    /// What a correct broker never does, and no client's operation shows.
     pub breaches: Vec<Breach>,
     /// Messages acknowledged.
     pub acknowledged: u64,
@@ -108,8 +103,9 @@ pub fn runtime(seed: u64) -> std::io::Result<tokio::runtime::Runtime> {
 /// Simulates one seed on this thread.
 ///
 /// # Errors
-/// Where the operating system gives no runtime.
+/// Where the operating system gives no runtime, or `--broker-config` cannot be applied.
 pub fn simulate(args: &RunArgs, seed: u64, schedule: Schedule) -> std::io::Result<Simulated> {
+    let brokers = settings::of_brokers(args).map_err(std::io::Error::other)?;
     let runtime = runtime(seed)?;
     let mut rng = seed::stream(seed, Use::World, 0);
     let links = links(&mut rng);
@@ -118,16 +114,21 @@ pub fn simulate(args: &RunArgs, seed: u64, schedule: Schedule) -> std::io::Resul
     let _entered = world.enter();
     let mut outcome = Simulated::default();
     runtime.block_on(async {
-        let cluster = SimCluster::new(&world, rng.random(), &clocks, &common(args));
+        let cluster = SimCluster::new(&world, rng.random(), &clocks, &brokers);
         let sentry = args.fail_fast.then(|| verdict::sentry(args));
         let (recorder, memory) = history::in_memory(sentry);
-        let mut config = config(args, seed, None, schedule.faults.len());
-        config["runtime"] = json!("sim");
+        let mut config = settings::config(args, seed, &brokers, schedule.faults.len());
         config["clock-rates"] = json!(clocks);
         config["links"] = json!({"latency-us": links.latency.1.as_micros() as u64,
             "loss": links.loss});
-        recorder.record(sampled("config", config));
-        let mut stage = Stage::new(args, seed, cluster.clone(), recorder, memory.clone());
+        recorder.begin(config);
+        let mut stage = Stage::new(
+            args,
+            seed,
+            cluster.clone(),
+            recorder.clone(),
+            memory.clone(),
+        );
         if let Err(error) = stage.make_odd() {
             stage.outcome.broken.push(format!("odd brokers: {error}"));
         }
@@ -138,19 +139,39 @@ pub fn simulate(args: &RunArgs, seed: u64, schedule: Schedule) -> std::io::Resul
         }
         outcome = std::mem::take(&mut stage.outcome);
         outcome.simulated = began.elapsed();
+        let exits = cluster.ended();
+        // Whatever could not be done with a broker gone is no failure of the test bed.
+        let kind = if exits.is_empty() {
+            TESTBED_FAILURE
+        } else {
+            NOTE
+        };
+        outcome
+            .broken
+            .iter()
+            .for_each(|why| recorder.observe(kind, why));
         for Ended {
             node,
             why,
             panicked,
-        } in cluster.ended()
+        } in exits
         {
             let line = format!("broker {}: {why}", node.0);
+            let how = if panicked {
+                "failed an assertion"
+            } else {
+                "ended by itself"
+            };
+            let message = format!("broker {} {how}: {why}", node.0);
+            let details = json!({"broker": node.0, "assertion": panicked});
+            recorder.observe_with(BROKER_EXIT, message, details);
             if panicked {
                 outcome.panics.push(line);
             } else {
                 outcome.broken.push(line);
             }
         }
+        recorder.enter(FINAL_PHASE);
         cluster.end_all(Crash::PowerLoss);
         outcome.history = memory.take();
     });
@@ -174,33 +195,6 @@ fn clock_rates(rng: &mut impl rand::Rng, brokers: u32) -> Vec<f64> {
     let apart = [0.0, 0.0, 0.02, 0.2][rng.random_range(0..4)];
     let rate = |_| 1.0 + apart * rng.random_range(-1.0..=1.0);
     (0..brokers).map(rate).collect()
-}
-
-/// What all brokers have in common: the defaults, as in the containers.
-pub(super) fn common(args: &RunArgs) -> BrokerConfig {
-    let mut usual = BrokerConfig::default();
-    usual.groups.initial_rebalance_delay = Duration::ZERO;
-    BrokerConfig {
-        wal_roll_bytes: WAL_ROLL_BYTES,
-        log_checkpoint_bytes: CHECKPOINT_BYTES,
-        log_verify_bytes: 0,
-        log_scrub_bytes_per_second: 0,
-        log_retention_check_interval: RETENTION_CHECK,
-        replica_lag_time_max: Duration::from_millis(LAG_MAX_MS),
-        durability: match args.durability() {
-            DurabilityName::Fsync => Durability::Fsync,
-            DurabilityName::Replicated => Durability::Replicated,
-        },
-        min_insync_replicas: args.min_insync_replicas(),
-        bugs: args
-            .seeded_bug
-            .map_or(BugSet::NONE, |bug| BugSet::NONE.with(bug)),
-        ..usual
-    }
-}
-
-fn sampled(f: &'static str, value: serde_json::Value) -> Event {
-    Event::new(Process::Sampler, Kind::Ok, f, Value::Json(value))
 }
 
 /// Addresses of brokers, as `bootstrap.servers` has them.
@@ -296,28 +290,21 @@ impl<'a> Stage<'a> {
         Ok(())
     }
 
-    fn enter(&self, phase: &str) {
-        self.recorder.record(sampled("phase", json!(phase)));
-    }
-
     async fn phases(&mut self, schedule: Schedule) -> anyhow::Result<()> {
-        self.enter("setup");
         self.cluster.start_all();
-        self.site.ready().await?;
+        self.site.ready(UP_WITHIN).await?;
         let identity: u64 = seed::stream(self.seed, Use::Identity, 0).random();
         let topic: Arc<str> = Arc::from(format!("sim-{:06x}", identity & 0xFF_FFFF));
-        let partitions = self.site.create_topic(&topic, self.args).await?;
-        let settings = ClientSettings {
-            bootstrap: self.site.bootstrap.clone(),
-            acks: self.args.acks,
-            idempotence: self.args.idempotence(),
-            delivery_timeout: self.args.delivery_timeout,
-            tuning: Vec::new(),
+        let partitions = self.site.create_topic(&topic, self.args).await?.partitions;
+        let breaches = Breaches::recorded_by(self.recorder.clone());
+        let mut settings = ClientSettings {
             library: Library::Own,
             manners: self.args.sim.manners(),
-            who: Who::default(),
+            ..self
+                .args
+                .client_settings(&self.site.bootstrap, &self.site.entrance.access)
         };
-        let breaches = settings.manners.breaches.clone();
+        settings.manners.breaches = breaches.clone();
         let clients = Clients::new(
             self.recorder.clone(),
             settings,
@@ -354,9 +341,8 @@ impl<'a> Stage<'a> {
         }
         self.drain(&clients, &sampler, "drain").await;
         if self.stops() {
-            self.enter("interrupted");
-        } else {
-            self.restart(&clients, &mut probes).await?;
+            self.recorder.enter("interrupted");
+        } else if self.restart(&clients, &mut probes).await? {
             self.drain(&clients, &sampler, "drain-again").await;
         }
         let id = self.topic_id(&clients).await;
@@ -368,7 +354,6 @@ impl<'a> Stage<'a> {
         churning.await?;
         let topics = id.map(|id| (id, clients.topic.to_string()));
         self.audit(topics.into_iter().collect(), identity).await?;
-        self.enter("end");
         Ok(())
     }
 
@@ -401,7 +386,7 @@ impl<'a> Stage<'a> {
 
     /// Stops every broker and tells what its disk holds.
     async fn audit(&self, topics: audit::Topics, identity: u64) -> anyhow::Result<()> {
-        self.enter("audit");
+        self.recorder.enter("audit");
         let stops = self.cluster.nodes();
         let stops = stops
             .iter()
@@ -443,7 +428,7 @@ impl<'a> Stage<'a> {
                 .await
                 .map_err(anyhow::Error::msg)?;
         }
-        self.enter("main");
+        self.recorder.enter("main");
         let start = Instant::now();
         let (sending, reading) = (clients.group(), clients.group());
         let producing: Vec<JoinHandle<()>> = writers(self.args, spec)
@@ -481,11 +466,11 @@ impl<'a> Stage<'a> {
             stop.send_replace(true);
         }
         sending.stop();
-        self.judge(nemesis.await?);
+        self.take_in(nemesis.await?);
         if let Some(ambush) = lying_in_wait {
             ambush.await?;
         }
-        self.enter("healed");
+        self.recorder.enter("healed");
         for producer in producing {
             producer.await?;
         }
@@ -540,19 +525,21 @@ impl<'a> Stage<'a> {
         Some(tokio::spawn(field.lie_in_wait(ambush, stopped)))
     }
 
-    fn judge(&mut self, execution: Execution) {
-        match execution.error {
-            // That a broker goes on with a log that may not be on disk is the broker's fault.
-            Some(NemesisError::NoEffect { fault, why, .. })
-                if fault == FaultKind::SyncError.name() =>
-            {
-                self.outcome.breaches.push(Breach {
-                    name: "goes-on-after-failed-sync",
-                    what: why,
-                });
-            }
-            Some(error) => self.outcome.broken.push(error.to_string()),
+    /// Keeps what the nemesis did, and records why it gave up, if it did.
+    fn take_in(&mut self, execution: Execution) {
+        match Cause::of(&execution, true) {
             None => {}
+            Some(Cause::Unavailable(node, what)) => {
+                let details = json!({"broker": node.0});
+                self.recorder
+                    .observe_with(BROKER_UNAVAILABLE, what, details);
+            }
+            Some(Cause::IgnoredSyncError(what)) => {
+                let name = GOES_ON_AFTER_FAILED_SYNC;
+                self.recorder.observe(name, &what);
+                self.outcome.breaches.push(Breach { name, what });
+            }
+            Some(Cause::Measurement(why) | Cause::Command(why)) => self.outcome.broken.push(why),
         }
         self.outcome.executed = execution.faults;
     }
@@ -579,19 +566,25 @@ impl<'a> Stage<'a> {
     /// Whether it did.
     async fn recover(&mut self, clients: &Clients, probes: &mut Plan) -> bool {
         let limit = self.args.recovery_limit;
-        let recovered = recovery::wait(clients, &self.site, probes, limit, &|| false).await;
+        let full = recovery::Limit {
+            time: limit,
+            is_full: true,
+        };
+        let recovered = recovery::wait(clients, &self.site, probes, full, &|| false).await;
         if !recovered.whole {
-            self.not_whole(format!(
-                "{limit:?} after the last fault {}",
-                recovered.missing
-            ));
+            let what = format!("{limit:?} after the last fault {}", recovered.missing);
+            self.outcome.breaches.push(Breach {
+                name: NOT_WHOLE,
+                what,
+            });
         }
         recovered.whole
     }
 
     fn not_whole(&mut self, what: String) {
+        self.recorder.not_recovered(&what);
         self.outcome.breaches.push(Breach {
-            name: "not-whole",
+            name: NOT_WHOLE,
             what,
         });
     }
@@ -614,7 +607,7 @@ impl<'a> Stage<'a> {
     }
 
     async fn drain(&mut self, clients: &Clients, sampler: &Sampler, phase: &str) {
-        self.enter(phase);
+        self.recorder.enter(phase);
         let clients = clients.group();
         let began = Instant::now();
         let ranges = sampler.ranges(RANGES_WITHIN).await;
@@ -632,16 +625,30 @@ impl<'a> Stage<'a> {
         }
     }
 
-    /// Every broker dies at once. In fsync mode the power goes, which must not matter.
-    async fn restart(&mut self, clients: &Clients, probes: &mut Plan) -> anyhow::Result<()> {
-        self.enter("restart");
+    /// Every broker dies at once. In fsync mode the power goes, which must not matter. Returns
+    /// whether they came back.
+    async fn restart(&mut self, clients: &Clients, probes: &mut Plan) -> anyhow::Result<bool> {
+        self.recorder.enter("restart");
         self.cluster.end_all(match self.args.durability() {
             DurabilityName::Fsync => Crash::TornWrites,
             DurabilityName::Replicated => Crash::Kill,
         });
         self.cluster.start_all();
-        recovery::started(&self.site, clients, self.args.has_group()).await?;
+        let limit = recovery::start_limit(self.args, self.cluster.as_ref());
+        match recovery::started(&self.site, clients, self.args.has_group(), limit).await {
+            Ok(()) => {}
+            Err(NotReady::Denied(error)) => return Err(error.into()),
+            Err(NotReady::Late { silent, what }) => {
+                let (what, details) = (
+                    format!("after the restart, {what}"),
+                    json!({"broker": silent}),
+                );
+                self.recorder
+                    .observe_with(BROKER_UNAVAILABLE, what, details);
+                return Ok(false);
+            }
+        }
         self.recover(clients, probes).await;
-        Ok(())
+        Ok(true)
     }
 }

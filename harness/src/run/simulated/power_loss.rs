@@ -177,7 +177,7 @@ fn simulate_case(args: &PowerLossArgs, case: Case) -> anyhow::Result<Row> {
             row.seeds_with_loss.push(seed);
         }
         let idle = verdict.verdict == Conclusion::Vacuous;
-        if is_bad(&simulated, &verdict) || idle || !did_enough(&simulated) {
+        if is_bad(&verdict) || idle || !did_enough(&simulated) {
             row.bad_seeds.push(seed);
         }
     }

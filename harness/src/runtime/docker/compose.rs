@@ -4,8 +4,8 @@
 //! The project is not read but found: compose leaves the path of its file on every container. And
 //! nobody is told which container is which broker: whoever answers Kafka's protocol at a published
 //! port is asked who is where, and a broker is the container that publishes the port (or has the
-//! address) at which it is advertised. A cluster that is still forming is waited for: whoever is
-//! asked meanwhile names only those that have come.
+//! address) at which it is advertised, unless that one is a proxy ([`traffic`]). A cluster that is
+//! still forming is waited for: whoever is asked meanwhile names only those that have come.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -25,6 +25,7 @@ use serde_json::{Value as Json, json};
 
 use super::engine::{self, Engine, settled};
 use super::signals;
+use super::traffic::{self, Destination};
 use crate::kafka::{BrokerView, Conn, describe_cluster};
 use crate::runtime::driver::Driver;
 use crate::runtime::driver::file::{NodeEntry, Verb};
@@ -57,6 +58,9 @@ struct Member {
 pub struct ComposeDriver {
     file: PathBuf,
     members: Vec<Member>,
+    notes: Vec<String>,
+    /// Each broker was shown to run in its container, or there is no other that it could run in.
+    reaches_brokers: bool,
 }
 
 /// A container as it matters here.
@@ -109,8 +113,17 @@ impl ComposeDriver {
             ));
         }
         let brokers = brokers(&containers, connector).await?;
-        let members = members(&brokers, &containers)?;
-        Ok(Self { file, members })
+        let mut members = members(&brokers, &containers)?;
+        let names: Vec<&str> = containers.iter().map(|one| one.name.as_str()).collect();
+        let mut notes = look_behind_proxies(&docker, &names, &mut members, connector).await?;
+        let reaches_brokers = notes.is_empty();
+        notes.extend(out_of_reach(&names, &members));
+        Ok(Self {
+            file,
+            members,
+            notes,
+            reaches_brokers,
+        })
     }
 
     /// As it was stored by [`Driver::stored`].
@@ -123,6 +136,8 @@ impl ComposeDriver {
         Ok(Self {
             file: PathBuf::from(file),
             members: members.map_err(|error| error.to_string())?,
+            notes: Vec::new(),
+            reaches_brokers: true,
         })
     }
 
@@ -287,6 +302,72 @@ fn members(brokers: &[BrokerView], containers: &[Container]) -> Result<Vec<Membe
     Ok(members.into_values().collect())
 }
 
+/// Replaces each container that publishes a broker's port by the one in which the broker runs.
+/// Returns notes on the brokers for which that could not be shown.
+async fn look_behind_proxies(
+    docker: &Docker,
+    containers: &[&str],
+    members: &mut [Member],
+    connector: Option<&Connector>,
+) -> Result<Vec<String>, String> {
+    let publishers: Vec<String> = members.iter().map(|one| one.container.clone()).collect();
+    let has_others = containers
+        .iter()
+        .any(|name| publishers.iter().all(|it| it != name));
+    let mut notes = Vec::new();
+    for Member {
+        id,
+        address,
+        container,
+    } in members
+    {
+        let is_shared = publishers.iter().filter(|it| *it == container).count() > 1;
+        let why = match traffic::follow(docker, containers, container, address, connector).await {
+            Destination::Container(found) => {
+                *container = found;
+                continue;
+            }
+            Destination::Elsewhere => "forwards its requests to no container of this project",
+            Destination::Unknown if is_shared && has_others => {
+                "also publishes those of other brokers, so it may be a proxy"
+            }
+            Destination::Unknown if !has_others => continue,
+            Destination::Unknown => {
+                notes.push(format!(
+                    "The brokers are not restarted for a second pass: container {container} \
+                     publishes the port of broker {id}, but may be a proxy."
+                ));
+                continue;
+            }
+        };
+        return Err(format!(
+            "broker {id} cannot be restarted: container {container} publishes its port, but {why}; \
+             use --driver with commands that reach the broker, or --bootstrap"
+        ));
+    }
+    Ok(notes)
+}
+
+/// Notes on what faults do not hit, or hit together.
+fn out_of_reach(containers: &[&str], members: &[Member]) -> Vec<String> {
+    let brokers_in = |name: &str| members.iter().filter(|one| one.container == name).count();
+    let named = |wanted: fn(usize) -> bool| {
+        let mut names: Vec<&str> = containers.to_vec();
+        names.retain(|name| wanted(brokers_in(name)));
+        names.sort_unstable();
+        (!names.is_empty()).then(|| names.join(", "))
+    };
+    let spared = named(|brokers| brokers == 0).map(|names| {
+        format!(
+            "No fault or restart hits containers without a broker, such as controllers, ZooKeeper \
+             or a proxy: {names}."
+        )
+    });
+    let shared = named(|brokers| brokers > 1)
+        .map(|names| format!("A fault hits all the brokers that share a container: {names}."));
+    spared.into_iter().chain(shared).collect()
+}
+
 async fn act(docker: &Docker, name: &str, verb: Verb) -> Result<(), bollard::errors::Error> {
     let done = match verb {
         Verb::Start => docker.start_container(name, None).await,
@@ -349,6 +430,22 @@ impl Driver for ComposeDriver {
 
     async fn role_of(&self, _role: &str, _partition: Option<(&str, u32)>) -> Option<NodeId> {
         None
+    }
+
+    async fn is_stopped(&self, node: &NodeEntry) -> bool {
+        let (Ok(name), Ok(docker)) = (self.container_of(node), engine::connect().await) else {
+            return false;
+        };
+        let inspected = docker.inspect_container(name, None).await;
+        inspected.is_ok_and(|found| found.state.and_then(|state| state.running) == Some(false))
+    }
+
+    fn reaches_brokers(&self) -> bool {
+        self.reaches_brokers
+    }
+
+    fn notes(&self) -> Vec<String> {
+        self.notes.clone()
     }
 
     fn stored(&self) -> Json {

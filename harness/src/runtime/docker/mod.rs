@@ -24,6 +24,7 @@ mod network;
 mod private;
 mod runtime;
 mod signals;
+mod traffic;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::{Ipv4Addr, SocketAddr};

@@ -148,7 +148,7 @@ impl DriverFile {
     /// # Errors
     /// With the place in the file; line 1 where there is no file.
     pub fn read(path: &Path) -> Result<Self, FileError> {
-        let text = std::fs::read_to_string(path).map_err(|error| FileError {
+        let text = crate::located::read(path).map_err(|error| FileError {
             path: path.to_owned(),
             line: 1,
             column: 1,

@@ -16,7 +16,8 @@ mod shell;
 
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -43,6 +44,8 @@ const ANSWER_LIMIT: Duration = Duration::from_millis(1000);
 const SEEN_LIMIT: Duration = Duration::from_secs(10);
 /// A broker that was started answers within this.
 const UP_LIMIT: Duration = Duration::from_secs(60);
+/// The graceful shutdown at the end of a run is waited for this long.
+const SHUTDOWN_LIMIT: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(50);
 /// A broker that does not answer by then may be dead, and its log may say why.
 const WARN_AFTER: Duration = Duration::from_secs(5);
@@ -81,6 +84,22 @@ pub trait Driver: Send + Sync {
         None
     }
 
+    /// Whether the driver knows that a broker's process is not running. Behind a proxy, such a
+    /// broker can look as if it were paused.
+    async fn is_stopped(&self, _node: &NodeEntry) -> bool {
+        false
+    }
+
+    /// Whether `kill` is known to end the brokers themselves. If not, a restart proves nothing.
+    fn reaches_brokers(&self) -> bool {
+        true
+    }
+
+    /// What the reader of a verdict has to know about what this driver reaches.
+    fn notes(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// What [`heal`] needs to work these processes when this harness is dead.
     fn stored(&self) -> serde_json::Value;
 }
@@ -104,6 +123,10 @@ pub struct Driven {
     tls: Option<Arc<Connector>>,
     /// Brokers that were down and have been started for this run.
     started: Mutex<Vec<NodeId>>,
+    /// How long a broker may take to respond again after a fault, if not [`UP_LIMIT`].
+    start_limit: OnceLock<Duration>,
+    /// A broker that was to be paused had already exited.
+    found_down: AtomicBool,
 }
 
 /// Takes hold of a cluster: brokers that are down are started, and the journal knows of them.
@@ -154,6 +177,8 @@ impl Driven {
             firewall,
             tls: access.connector.clone().filter(|it| it.has_tls()),
             started: Mutex::default(),
+            start_limit: OnceLock::new(),
+            found_down: AtomicBool::new(false),
         })
     }
 
@@ -213,7 +238,7 @@ impl Driven {
             done?;
         }
         let gone = |state| matches!(state, NodeState::Stopped { .. });
-        self.until(node, verb, gone).await
+        self.until(node, verb, SEEN_LIMIT, gone).await
     }
 
     /// Waits until what a command was to do is seen.
@@ -221,9 +246,10 @@ impl Driven {
         &self,
         node: NodeId,
         verb: Verb,
+        limit: Duration,
         wanted: impl Fn(NodeState) -> bool,
     ) -> Result<(), ClusterError> {
-        let deadline = Instant::now() + SEEN_LIMIT;
+        let deadline = Instant::now() + limit;
         loop {
             let state = self.state(node).await?;
             if wanted(state) {
@@ -271,7 +297,7 @@ impl Driven {
     }
 
     /// The end of what a broker has logged, to be told to the user.
-    async fn last_words(&self, node: NodeId) -> String {
+    pub(crate) async fn last_words(&self, node: NodeId) -> String {
         let commands = self
             .dir
             .join("brokers")
@@ -321,9 +347,43 @@ impl Driven {
             NodeState::Paused if self.driver.has(Verb::Resume) => self.resume(node).await?,
             NodeState::Paused | NodeState::Running => {}
         }
-        match self.driver.has(Verb::Stop) {
-            true => self.stop(node, SEEN_LIMIT).await,
-            false => self.kill(node).await,
+        if !self.driver.has(Verb::Stop) {
+            return self.kill(node).await;
+        }
+        self.act(node, Verb::Stop).await?;
+        let gone = |state| matches!(state, NodeState::Stopped { .. });
+        match self.until(node, Verb::Stop, SHUTDOWN_LIMIT, gone).await {
+            Err(_) if self.driver.has(Verb::Kill) => {
+                let (id, seconds) = (node.0, SHUTDOWN_LIMIT.as_secs());
+                say!("warning: broker {id} did not shut down within {seconds} s, and is killed");
+                self.kill(node).await
+            }
+            stopped => stopped,
+        }
+    }
+
+    /// Lets a broker take so long to respond again after a fault, if that is more than usual.
+    pub(crate) fn allow_for_a_start(&self, limit: Duration) {
+        self.start_limit.get_or_init(|| limit.max(UP_LIMIT));
+    }
+
+    /// Whether a fault found that its broker had already exited.
+    pub(crate) fn found_down(&self) -> bool {
+        self.found_down.load(Ordering::Relaxed)
+    }
+
+    /// See [`Driver::notes`].
+    pub(crate) fn notes(&self) -> Vec<String> {
+        self.driver.notes()
+    }
+
+    /// What a probe of a broker says of its process.
+    async fn state_by(&self, place: &Place, probe: &ProbeResult) -> NodeState {
+        match state_of(probe) {
+            NodeState::Paused if self.driver.is_stopped(&place.entry).await => {
+                NodeState::Stopped { code: None }
+            }
+            state => state,
         }
     }
 
@@ -443,7 +503,7 @@ impl Cluster for Driven {
     }
 
     fn healing_limit(&self) -> Duration {
-        UP_LIMIT
+        self.start_limit.get().copied().unwrap_or(UP_LIMIT)
     }
 
     fn question(&self) -> (Listener, String) {
@@ -475,7 +535,9 @@ impl Cluster for Driven {
         let mut probes = self.probe(order.to.clone(), limit).await;
         if order.say.is_none() {
             for probe in &mut probes {
-                if matches!(state_of(probe), NodeState::Stopped { .. }) {
+                let place = self.places.iter().find(|place| place.at == probe.to);
+                let Some(place) = place else { continue };
+                if matches!(self.state_by(place, probe).await, NodeState::Stopped { .. }) {
                     probe.connect_us = None;
                 }
             }
@@ -527,9 +589,15 @@ impl Cluster for Driven {
     }
 
     async fn pause(&self, node: NodeId) -> Result<(), ClusterError> {
+        if matches!(self.state(node).await?, NodeState::Stopped { .. }) {
+            self.found_down.store(true, Ordering::Relaxed);
+            return Err(refused(Verb::Pause, node, "it is down".to_owned()));
+        }
         self.act(node, Verb::Pause).await?;
-        self.until(node, Verb::Pause, |state| state == NodeState::Paused)
-            .await
+        self.until(node, Verb::Pause, SEEN_LIMIT, |state| {
+            state == NodeState::Paused
+        })
+        .await
     }
 
     async fn resume(&self, node: NodeId) -> Result<(), ClusterError> {
@@ -537,11 +605,13 @@ impl Cluster for Driven {
     }
 
     async fn state(&self, node: NodeId) -> Result<NodeState, ClusterError> {
-        let at = self.place(node)?.at;
-        let probes = self.probe(vec![at], ANSWER_LIMIT).await;
-        Ok(probes
-            .first()
-            .map_or(NodeState::Stopped { code: None }, state_of))
+        let place = self.place(node)?;
+        Ok(
+            match self.probe(vec![place.at], ANSWER_LIMIT).await.first() {
+                Some(probe) => self.state_by(place, probe).await,
+                None => NodeState::Stopped { code: None },
+            },
+        )
     }
 }
 
@@ -574,7 +644,7 @@ impl Runtime for Driven {
     }
 
     fn restarts(&self) -> bool {
-        self.driver.has(Verb::Kill) && self.driver.has(Verb::Start)
+        self.driver.has(Verb::Kill) && self.driver.has(Verb::Start) && self.driver.reaches_brokers()
     }
 
     fn copies_data(&self) -> bool {

@@ -15,7 +15,7 @@ use super::Field;
 use crate::args::RunArgs;
 use crate::history;
 use crate::kafka::{Brokers, CreateTopic};
-use crate::run::simulated::one::{self, common};
+use crate::run::simulated::{one, settings};
 use crate::runtime::sim::{Crash, SimCluster, address_of};
 use crate::seed::{self, Use};
 use nemesis::{NodeId, Ports};
@@ -35,7 +35,7 @@ fn field(seed: u64, world: &World) -> Field {
         world,
         rng.random(),
         &[1.0; BROKERS as usize],
-        &common(&args),
+        &settings::of_brokers(&args).unwrap(),
     );
     let addresses = (1..=BROKERS).map(|id| {
         let address = address_of(NodeId(id));

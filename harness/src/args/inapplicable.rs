@@ -1,0 +1,66 @@
+//! Flags that a run could not apply. They are refused on the command line. Files and variables
+//! serve many kinds of runs, so there they are set aside with a warning.
+
+use std::collections::BTreeMap;
+
+use super::run_args::{RunArgs, RuntimeName};
+use super::settings::{Origin, Setting};
+use super::workloads::Workload;
+
+impl RunArgs {
+    /// Why that flag would have no effect on this run, if so.
+    fn why_inapplicable(&self, flag: &str) -> Option<&'static str> {
+        let external = self.runtime() == RuntimeName::External;
+        let large_batch = self.workload == Workload::LargeBatch;
+        let chosen = ![RuntimeName::Auto, RuntimeName::External].contains(&self.runtime);
+        Some(match flag {
+            "durability" if external => {
+                "the brokers of an external cluster are configured by whoever runs them"
+            }
+            "runtime" if external && chosen => {
+                "--bootstrap, --driver and --compose name an external cluster"
+            }
+            "prefix" if !external => "it names topics on an external cluster only",
+            "keep" if self.runtime() == RuntimeName::Sim => "a simulated cluster ends with its run",
+            "repeat" if !large_batch && self.repeat != 1 => {
+                "it needs --workload large-batch; --seeds repeats other runs"
+            }
+            "batch" | "producers" | "trickles" | "rate" | "slow-consumers" if large_batch => {
+                "--workload large-batch sends one batch of --messages, and reads it at once"
+            }
+            _ => return None,
+        })
+    }
+
+    /// Drops the flags that this run cannot apply from those that repeat it. `origins` says who set
+    /// each flag; a stored run has none.
+    ///
+    /// # Errors
+    /// Names such a flag of the command line.
+    pub(crate) fn drop_inapplicable(
+        &mut self,
+        origins: &BTreeMap<String, Setting>,
+    ) -> Result<(), String> {
+        let mut applicable = Vec::new();
+        for (flag, values) in std::mem::take(&mut self.given) {
+            let origin = origins.get(&flag).map(|setting| &setting.origin);
+            match (self.why_inapplicable(&flag), origin) {
+                (Some(why), Some(Origin::Flag)) => {
+                    return Err(format!("--{flag} cannot be applied: {why}; leave it out"));
+                }
+                (Some(why), Some(origin @ (Origin::File { .. } | Origin::Environment(_)))) => {
+                    say!("warning: {origin}: `{flag}` is not applied: {why}");
+                }
+                (Some(_), _) => {}
+                // An external cluster has the brokers that it has; a flag is held against that.
+                (None, origin)
+                    if flag == "brokers"
+                        && self.runtime() == RuntimeName::External
+                        && origin != Some(&Origin::Flag) => {}
+                (None, _) => applicable.push((flag, values)),
+            }
+        }
+        self.given = applicable;
+        Ok(())
+    }
+}

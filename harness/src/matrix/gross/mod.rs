@@ -1,0 +1,238 @@
+//! Gross failures: the reference broker behind a driver or a proxy that makes it fail in a way that
+//! nobody could overlook. The harness tests it as it would an external cluster, without a hint, and
+//! has to give the expected verdict and first sentence.
+
+mod cases;
+
+use std::fmt::Write as _;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::path::Path;
+use std::time::Instant;
+
+use anyhow::Context as _;
+use checker::suggest::nearest;
+use checker::verdict::Conclusion;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use serde::{Deserialize, Serialize};
+
+use super::trial;
+use crate::run::quoted;
+use crate::wire::Front;
+use crate::wire::gross::Gross;
+pub(super) use cases::{CASES, Case};
+
+/// A small run: these failures need no load to show.
+const FLAGS: [&str; 9] = [
+    "--messages=1000",
+    "--batch=50",
+    "--size=100..200",
+    "--partitions=3",
+    "--producers=2",
+    "--trickles=1",
+    "--consumers=1",
+    "--delivery-timeout=10",
+    "--recovery-limit=10",
+];
+/// Cases at a time. They mostly wait.
+const AT_ONCE: usize = 3;
+
+/// What came of one case.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct Row {
+    pub name: String,
+    pub verdict: Conclusion,
+    pub sentence: String,
+    /// Verdict and first sentence are the expected ones.
+    pub as_expected: bool,
+    pub seconds: f64,
+}
+
+/// Checks one name of `--gross`.
+pub(super) fn parse_name(text: &str) -> Result<String, String> {
+    let names = || CASES.iter().map(|case| case.name).chain(["all"]);
+    match nearest(text, names()) {
+        _ if names().any(|name| name == text) => Ok(text.to_owned()),
+        Some(near) => Err(format!("unknown gross failure; did you mean `{near}`?")),
+        None => Err(format!(
+            "unknown gross failure; there are {}",
+            Vec::from_iter(names()).join(", ")
+        )),
+    }
+}
+
+/// Runs each case once; the runs' folders go into `out`.
+pub(super) fn run_all(cases: &[&'static Case], seed: u64, out: &Path) -> anyhow::Result<Vec<Row>> {
+    let tokio = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
+    let rows = stream::iter(cases).map(|case| async move {
+        let row = run(case, seed, &out.join(case.name)).await;
+        let row = row.with_context(|| format!("gross failure {}", case.name))?;
+        let mark = if row.as_expected {
+            ""
+        } else {
+            "NOT AS EXPECTED: "
+        };
+        say!("{:18} {mark}{}", row.name, row.sentence);
+        anyhow::Ok(row)
+    });
+    let tokio = tokio.context("no asynchronous runtime")?;
+    tokio.block_on(rows.buffered(AT_ONCE).try_collect())
+}
+
+async fn run(case: &Case, seed: u64, out: &Path) -> anyhow::Result<Row> {
+    let began = Instant::now();
+    // The driver's directory is kept with the run: the brokers' logs are in it.
+    let dir = out.join("cluster");
+    if dir.exists() {
+        std::fs::remove_dir_all(&dir)
+            .with_context(|| format!("{} is in the way", dir.display()))?;
+    }
+    std::fs::create_dir_all(&dir).with_context(|| format!("{} cannot be made", dir.display()))?;
+    let listeners = free_addresses(case.brokers)?;
+    let proxy = |defect| Front::failing(listeners[0][0], Gross::new(defect, dir.join("trigger")));
+    let proxy = case.defect.map(proxy).transpose()?;
+    let driver = dir.join("driver.toml");
+    std::fs::write(
+        &driver,
+        driver_file(case, &listeners, proxy.as_ref().map(|it| it.address))?,
+    )?;
+    let mut arguments = vec![
+        format!("--driver={}", driver.display()),
+        format!("--seed={seed}"),
+    ];
+    arguments.extend(FLAGS.iter().chain(case.flags).map(|&flag| flag.to_owned()));
+    let out = out.to_owned();
+    let verdict =
+        tokio::task::spawn_blocking(move || trial::verdict_of(&arguments, &out)).await??;
+    for id in 1..=case.brokers {
+        // A broker that never started has none.
+        let _ = std::fs::remove_dir_all(dir.join(format!("data-{id}")));
+    }
+    let sentence = verdict
+        .sentence
+        .split_inclusive(". ")
+        .next()
+        .unwrap_or_default()
+        .trim_end();
+    Ok(Row {
+        name: case.name.to_owned(),
+        as_expected: verdict.verdict == case.verdict && matches(case.sentence, sentence),
+        verdict: verdict.verdict,
+        sentence: sentence.to_owned(),
+        seconds: began.elapsed().as_secs_f64(),
+    })
+}
+
+/// For each broker: its client, replication, controller and admin listener.
+fn free_addresses(brokers: u32) -> std::io::Result<Vec<[SocketAddr; 4]>> {
+    // Linux gives a port to an outgoing connection only at the address that it comes from, which is
+    // 127.0.0.1. So at another address the port stays free while its broker is down.
+    let host = Ipv4Addr::new(127, 0, 0, 2);
+    let held = (0..brokers * 4).map(|_| TcpListener::bind((host, 0)));
+    let held: Vec<TcpListener> = held.collect::<Result<_, _>>()?;
+    let addresses: Vec<SocketAddr> = held
+        .iter()
+        .map(TcpListener::local_addr)
+        .collect::<Result<_, _>>()?;
+    Ok(addresses.as_chunks().0.to_vec())
+}
+
+fn driver_file(
+    case: &Case,
+    listeners: &[[SocketAddr; 4]],
+    proxy: Option<SocketAddr>,
+) -> anyhow::Result<String> {
+    let program = std::env::current_exe().context("this program has no path")?;
+    let program = quoted(
+        program
+            .to_str()
+            .context("this program's path is not UTF-8")?,
+    );
+    let voters = (1..)
+        .zip(listeners)
+        .map(|(id, at)| format!("{id}@{}", at[2]));
+    let voters = Vec::from_iter(voters).join(",");
+    let (mut flags, mut nodes) = (String::new(), String::new());
+    for (id, [client, replication, controller, admin]) in (1..).zip(listeners) {
+        let advertised = proxy.unwrap_or(*client);
+        writeln!(
+            flags,
+            "{id}) FLAGS='--client-listen={client} --client-advertised={advertised} \
+             --replication-listen={replication} --replication-advertised={replication} \
+             --controller-listen={controller} --admin-listen={admin}';;"
+        )?;
+        write!(nodes, "\n[[node]]\nid = {id}\naddress = \"{advertised}\"\n")?;
+    }
+    let start = format!(
+        "echo >>starts-$NODE_ID; STARTS=$(wc -l <starts-$NODE_ID); DATA=data-$NODE_ID\n{}\n\
+         case $NODE_ID in\n{flags}esac\n\
+         {program} broker --id=$NODE_ID --voters={voters} --data-dir=$DATA $FLAGS \
+         --group-initial-rebalance-delay-ms=0 >>log-$NODE_ID 2>&1 &\n\
+         echo $! >pid-$NODE_ID",
+        case.before_start
+    );
+    Ok(format!(
+        "[commands]\nstart = {}\nkill = 'kill -KILL $(cat pid-$NODE_ID)'\n\
+         logs = 'cat log-$NODE_ID'\n{nodes}",
+        toml::Value::String(start)
+    ))
+}
+
+/// Whether the text is the pattern, in which `*` stands for any text.
+fn matches(pattern: &str, text: &str) -> bool {
+    let Some((head, rest)) = pattern.split_once('*') else {
+        return pattern == text;
+    };
+    let mut tails = text
+        .strip_prefix(head)
+        .into_iter()
+        .flat_map(|text| (0..=text.len()).filter_map(|skipped| text.get(skipped..)));
+    tails.any(|tail| matches(rest, tail))
+}
+
+/// Their section of the page.
+pub(super) fn markdown(rows: &[Row]) -> String {
+    let mut page = String::from(
+        "\n## Gross failures\n\nA driver or a proxy makes the reference broker fail, and the \
+         harness tests it once as an external cluster. Each case has an expected verdict and \
+         first sentence. `harness matrix --gross NAME` runs one.\n\n\
+         | name | what happens | as expected | seconds | first sentence |\n\
+         |---|---|---|---:|---|\n",
+    );
+    for case in &CASES {
+        if let Some(row) = rows.iter().find(|row| row.name == case.name) {
+            let expected = match row.as_expected {
+                true => "yes".to_owned(),
+                false => format!("**no**: `{}`", case.sentence),
+            };
+            let (name, about, seconds) = (case.name, case.about, row.seconds);
+            // Writing into a string cannot fail.
+            let _ = writeln!(
+                page,
+                "| {name} | {about} | {expected} | {seconds:.0} | {} |",
+                row.sentence
+            );
+        }
+    }
+    page
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_star_stands_for_any_text_and_the_rest_for_itself() {
+        assert!(matches(
+            "* lost: topic * is gone.",
+            "7 lost: topic t is gone."
+        ));
+        assert!(!matches(
+            "* lost: topic * is gone.",
+            "7 lost: topic t is gone. Or not."
+        ));
+        assert!(!matches("Invalid: *", "Valid: all"));
+    }
+}

@@ -1,0 +1,116 @@
+//! A flag is applied or refused, and runs share a confidence bound only if they are set up alike.
+
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::{Value as Json, json};
+
+const SHORT: &str = "--runtime sim --nemesis none --members 0 --time 1 --messages 50 --seed 1";
+
+/// The exit code, and everything that was printed.
+fn harness(dir: &Path, words: &str) -> (Option<i32>, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_harness"));
+    let output = command
+        .current_dir(dir)
+        .args(words.split_whitespace())
+        .output();
+    let output = output.expect("the binary runs");
+    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    (output.status.code(), said)
+}
+
+/// The `run.json` of a short valid simulation.
+fn simulated(more: &str) -> Json {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let (code, said) = harness(dir.path(), &format!("{SHORT} {more}"));
+    assert_eq!(code, Some(0), "{said}");
+    let stored = std::fs::read(dir.path().join("results/latest/run.json")).expect("it is stored");
+    serde_json::from_slice(&stored).expect("JSON")
+}
+
+#[test]
+fn a_simulation_applies_flags_that_have_their_default_values() {
+    let run = simulated("--batch 5000 --trickles 6 --size 100..10240 --producers 1 --rate 1");
+    let config = &run["config"];
+    let applied = [
+        &config["batch"],
+        &config["trickles"],
+        &config["size"],
+        &config["passes"],
+    ];
+    assert_eq!(
+        applied,
+        [&json!(5000), &json!(6), &json!([100, 10240]), &json!(2)]
+    );
+}
+
+#[test]
+fn a_simulation_applies_the_settings_of_brokers() {
+    let run = simulated("--broker-config log-retention-ms=7200000");
+    assert_eq!(run["config"]["topic-config"]["retention.ms"], "7200000");
+    let dir = tempfile::tempdir().expect("temp dir");
+    let (code, said) = harness(
+        dir.path(),
+        &format!("{SHORT} --size 2000 --broker-config max-message-bytes=1024"),
+    );
+    assert!(code != Some(0) && said.contains("0 %"), "{said}");
+}
+
+#[test]
+fn runs_with_different_timeouts_are_different_setups() {
+    let [short, long] = ["--delivery-timeout 5", "--delivery-timeout 300"].map(simulated);
+    assert!(short["sort"].is_object() && short["sort"] != long["sort"]);
+}
+
+#[test]
+fn what_cannot_be_applied_is_refused_before_anything_runs() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let half_open = "[run]\nbrokers = 1\n[[fault]]\nat-ms = 1000\nfor-ms = 1000\n\
+                     kind = 'half-open'\nlisteners = ['replication']\n\
+                     target = { role = 'leader', partition = 0 }\n";
+    for (name, text) in [
+        ("elsewhere.properties", "bootstrap.servers=127.0.0.1:1\n"),
+        ("lingering.properties", "linger.ms=60000\n"),
+        ("half-open.toml", half_open),
+    ] {
+        std::fs::write(dir.path().join(name), text).expect("written");
+    }
+    for (flags, reason) in [
+        (
+            "--runtime sim --broker-config log-retenton-ms=1",
+            "did you mean `log-retention-ms`",
+        ),
+        ("--runtime sim --broker-config data-dir=x", "sets it itself"),
+        ("--runtime sim --keep", "--keep cannot be applied"),
+        (
+            "--bootstrap 127.0.0.1:1 --durability fsync",
+            "--durability cannot be applied",
+        ),
+        (
+            "--min-insync-replicas 2 --topic-config min.insync.replicas=1",
+            "contradict",
+        ),
+        (
+            "--workload large-batch --batch 10",
+            "--batch cannot be applied",
+        ),
+        ("--repeat 3", "--repeat cannot be applied"),
+        ("--client-config-file elsewhere.properties", "--bootstrap"),
+        ("--client-config-file lingering.properties", "linger.ms"),
+        ("--schedule half-open.toml", "two brokers"),
+    ] {
+        let (code, said) = harness(dir.path(), &format!("{flags} --dry-run"));
+        assert!(code == Some(64) && said.contains(reason), "{flags}: {said}");
+    }
+}
+
+#[test]
+fn a_setting_of_a_file_that_cannot_be_applied_draws_a_warning() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    std::fs::write(dir.path().join("harness.toml"), "durability = 'fsync'\n").expect("written");
+    let (code, said) = harness(dir.path(), "--bootstrap 127.0.0.1:1 --dry-run");
+    assert!(
+        code == Some(0) && said.contains("`durability` is not applied"),
+        "{said}"
+    );
+}
