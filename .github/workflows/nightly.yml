@@ -143,12 +143,14 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [models, checker, simulation, upgrade, installed]
+        part: [models, checker, simulation, gross, upgrade, installed]
     steps:
       - uses: actions/checkout@v6
         with:
           fetch-depth: 0
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+      - if: matrix.part == 'gross'
+        run: sudo apt-get install -q -y socat
       - run: ci/nightly ${{ matrix.part }}
   faults:
     # Every fault where `cargo test` takes a sample, as an ordinary user, on Docker and Podman.
