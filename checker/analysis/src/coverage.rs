@@ -72,7 +72,10 @@ impl Need {
                 !history.drains.is_empty() || Need::RecoveryCheck.is_met(facts, evidence)
             }
             Need::BrokerProcesses => {
-                history.config.contains_key("final-phase") && history.restarts().next().is_some()
+                let passes = history.config.get("passes").and_then(|it| it.as_u64());
+                let restarts = passes > Some(1) || history.restarts().next().is_some();
+                let pauses = history.nemesis.iter().any(|step| step.fault == "pause");
+                history.config.contains_key("final-phase") && (restarts || pauses)
             }
         }
     }

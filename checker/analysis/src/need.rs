@@ -55,7 +55,7 @@ impl Need {
             Need::Generations => "the clients do not record group generations",
             Need::HealedFault => "no fault was injected and healed",
             Need::RecoveryCheck | Need::RecoveryCheckOrPass => {
-                "the run did not wait for the cluster to recover"
+                "no check of the cluster's recovery was recorded"
             }
             Need::BrokerProcesses => "the run did not control the broker processes",
         }

@@ -94,6 +94,7 @@ pub fn conclude(
         _ if !own => Vec::new(),
         Conclusion::Invalid => Vec::from_iter(reasons::of_loss(facts, findings, evidence)),
         Conclusion::Stalled => Vec::from_iter(reasons::of_stall(facts, findings, evidence)),
+        Conclusion::Valid => Vec::from_iter(reasons::deleted(facts, evidence)),
         Conclusion::Vacuous | Conclusion::Unknown if !excused => {
             let unmet = |one: &Criterion| !one.met && vacuity::is_about_acknowledgements(one);
             let error = match counts.acknowledged == 0 || criteria.iter().any(unmet) {

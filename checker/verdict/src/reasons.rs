@@ -58,6 +58,15 @@ fn below_log_start(
     facts.keys.iter().map(of_key).sum()
 }
 
+/// That the passes of a valid run could not read everything again.
+pub(super) fn deleted(facts: &Facts, evidence: &Evidence) -> Option<String> {
+    let passed = below_log_start(facts, evidence, |_, _, message| message.acknowledged());
+    (passed > 0 && !facts.history.drains.is_empty()).then(|| {
+        let deleted = plural(passed, "message", "messages");
+        format!("retention deleted {deleted} during the run, which later passes did not read")
+    })
+}
+
 /// That messages were deleted, and the cluster does not say whether they may be.
 pub(super) fn unknown_retention(facts: &Facts, evidence: &Evidence) -> Option<String> {
     if !retention::is_unknown(facts.history) {

@@ -148,6 +148,8 @@ fn stalled(said: &Summary) -> String {
 fn valid(said: &Summary) -> String {
     let counts = said.counts;
     let read_back = match counts.passes {
+        // Retention took some away from the passes.
+        _ if !said.because.is_empty() => "read",
         0 => "read",
         1 => "read back",
         2 => "read back, twice",

@@ -2,11 +2,11 @@
 //!
 //! Judged where the history holds nemesis operations. For `partition`, `kill` and `pause`: at least
 //! one change of the leader epoch for each fault that takes a leader away, unless there is only one
-//! replica; at least 10 % of the
-//! acknowledgements of sends invoked inside fault windows; at least 95 % of the messages sent
-//! outside of them acknowledged. For every kind: each fault that was asked for, and not skipped for
-//! want of a target, took effect, and at least one did; clients met each of them; and where leaders
-//! had to change, something that was acknowledged hung on it ([`crate::exercise`]).
+//! replica; at least 10 % of the acknowledgements of sends invoked inside fault windows, unless
+//! there is only one broker; at least 95 % of the messages sent outside of them acknowledged. For
+//! every kind: each fault that was asked for, and not skipped for want of a target, took effect,
+//! and at least one did; clients met each of them; and where leaders had to change, something that
+//! was acknowledged hung on it ([`crate::exercise`]).
 //!
 //! A history whose `config` says what was to be (`nemesis`, `faults`: how many were scheduled) is
 //! held to that: faults that were never asked for are missing, not "none", a run without faults
@@ -52,7 +52,7 @@ pub fn criteria(history: &History, faults: &[Fault], watermarks: &Watermarks) ->
         criteria.push(partitions.at_risk());
     }
     let tally = Tally::of(history, faults);
-    criteria.push(criterion(
+    let inside = criterion(
         "acks-in-faults",
         ratio(tally.acknowledged_inside, tally.acknowledged),
         ACKNOWLEDGED_INSIDE,
@@ -61,7 +61,13 @@ pub fn criteria(history: &History, faults: &[Fault], watermarks: &Watermarks) ->
                 "{achieved} of the acknowledgements fell inside of faults (at least {required})"
             )
         },
-    ));
+    );
+    // While the only broker is down, a producer waits with one batch and sends no further one.
+    let alone = history
+        .config
+        .get("brokers")
+        .is_some_and(|brokers| brokers == 1);
+    criteria.extend((!alone).then_some(inside));
     criteria.extend(available(&tally));
     criteria
 }

@@ -20,6 +20,7 @@ impl RunArgs {
             "runtime" if external && chosen => {
                 "--bootstrap, --driver and --compose name an external cluster"
             }
+            "cut-clients" if self.bootstrap.is_some() => "with --bootstrap no link can be cut",
             "prefix" if !external => "it names topics on an external cluster only",
             "keep" if self.runtime() == RuntimeName::Sim => "a simulated cluster ends with its run",
             "repeat" if !large_batch && self.repeat != 1 => {

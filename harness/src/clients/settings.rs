@@ -101,6 +101,8 @@ const TRANSACTION_SLACK: Duration = Duration::from_secs(10);
 const MESSAGE_MAX_BYTES: u64 = 1_000_000;
 /// librdkafka wants `receive.message.max.bytes` to exceed `fetch.max.bytes` by this.
 const FETCH_OVERHEAD_BYTES: u64 = 512;
+/// A fetch that waited as long as it may has this much longer to return.
+const FETCH_SLACK_MS: u64 = 3_000;
 
 fn number(config: &ClientConfig, name: &str) -> Option<u64> {
     config.get(name)?.trim().parse().ok()
@@ -137,6 +139,8 @@ impl ClientSettings {
         config.extend(self.tuning.iter().cloned());
         let backoff = number(&config, "reconnect.backoff.ms");
         self.adapt(&mut config, "reconnect.backoff.max.ms", backoff, u64::max);
+        let backoff = number(&config, "retry.backoff.ms");
+        self.adapt(&mut config, "retry.backoff.max.ms", backoff, u64::max);
         config
     }
 
@@ -252,6 +256,9 @@ impl ClientSettings {
             .set("fetch.queue.backoff.ms", "10")
             .set("queued.max.messages.kbytes", "65536");
         let mut config = self.tuned(config);
+        let wait = number(&config, "fetch.wait.max.ms");
+        let wait = wait.map(|millis| millis.saturating_add(FETCH_SLACK_MS));
+        self.adapt(&mut config, "socket.timeout.ms", wait, u64::max);
         let response = number(&config, "receive.message.max.bytes");
         let response = response.map(|bytes| bytes.saturating_sub(FETCH_OVERHEAD_BYTES));
         self.adapt(&mut config, "fetch.max.bytes", response, u64::min);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use rdkafka::ClientContext;
 use rdkafka::consumer::ConsumerContext;
+use rdkafka::error::KafkaError;
 
 /// How often librdkafka emits statistics.
 pub(super) const STATISTICS_INTERVAL_MS: &str = "1000";
@@ -36,6 +37,11 @@ impl Throttle {
 }
 
 impl ClientContext for Throttle {
+    /// Faults cause these; the history has those that reach a poll.
+    fn error(&self, error: KafkaError, reason: &str) {
+        tracing::debug!("librdkafka: {error}: {reason}");
+    }
+
     fn stats_raw(&self, statistics: &[u8]) {
         self.read(&String::from_utf8_lossy(statistics));
     }

@@ -9,7 +9,8 @@ use checker::analysis::retention::UNKNOWN;
 use serde_json::{Value as Json, json};
 
 use super::place::Place;
-use super::site::{Site, Topic};
+use super::site::Site;
+use super::topic::Topic;
 use super::verdict;
 use crate::args::{MIN_ISR, RunArgs, RuntimeName, Setting, Workload};
 use crate::history::{FINAL_PHASE, Recorder};

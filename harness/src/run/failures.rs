@@ -4,11 +4,15 @@
 //! Deliberately absent: the exit of a broker that a fault or its healing started again before
 //! anybody looked.
 
+use std::time::Duration;
+
 use checker::history::observation::{BROKER_EXIT, BROKER_UNAVAILABLE, TESTBED_FAILURE};
 use nemesis::NodeState;
 use serde_json::json;
 
 use super::phases::Run;
+
+const RESPONSE_WITHIN: Duration = Duration::from_secs(5);
 
 impl Run<'_> {
     pub(super) fn testbed_failed(&mut self, why: String) {
@@ -30,6 +34,12 @@ impl Run<'_> {
         self.recorder
             .observe_with(BROKER_UNAVAILABLE, what, details);
         self.failures.unavailable = true;
+        self.nothing_to_read |= self
+            .site
+            .brokers
+            .views(None, RESPONSE_WITHIN)
+            .await
+            .is_empty();
     }
 
     /// Looks for brokers that have exited, at a time when all must run. They are recorded and

@@ -12,8 +12,9 @@ use tokio::time::Instant;
 use super::faults::AtWork;
 use super::interrupt::Patience;
 use super::phases::{DRAIN_PATIENCE, Run};
-use super::site::{Site, Topic};
+use super::site::Site;
 use super::threads::on_thread;
+use super::topic::Topic;
 use super::{config, footprint};
 use crate::args::RunArgs;
 use crate::clients::{Places, finished};
@@ -285,9 +286,20 @@ impl Run<'_> {
     /// Until the faults are over, the time is, and enough was acknowledged; or it is enough.
     pub(super) async fn wait_for_main(&self, clients: &Clients, nemesis: &AtWork, start: Instant) {
         let (latest, healing) = (self.args.time + MAIN_OVERTIME, self.time_to_heal());
+        let (mut known, mut silent_since) = (0, Instant::now());
         loop {
             let acknowledged = clients.stats.acknowledged.load(Ordering::Relaxed);
             let healed = nemesis.is_over();
+            if acknowledged > known || !healed {
+                (known, silent_since) = (acknowledged, Instant::now());
+            }
+            // Silence means nothing while every message so far was acknowledged: the rate is low.
+            let waiting = clients.stats.invoked.load(Ordering::Relaxed) > acknowledged;
+            let limit = self.args.recovery_limit;
+            if waiting && start.elapsed() >= self.args.time && silent_since.elapsed() >= limit {
+                let seconds = limit.as_secs();
+                return say!("nothing was acknowledged for {seconds} s; the main phase ends");
+            }
             let done =
                 start.elapsed() >= self.args.time && healed && acknowledged >= self.args.messages();
             let late = match healed {

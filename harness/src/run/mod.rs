@@ -2,7 +2,7 @@
 //!
 //! * [`command`]: where it begins; [`place`]: which runtime; [`housekeeping`]: `heal`, `doctor`
 //! * [`driven`], [`exclusive`]: a cluster that a driver works, and one run at a time on it
-//! * [`site`]: the cluster under test; [`phases`]: what is done to it, in order
+//! * [`site`], [`topic`]: the cluster under test; [`phases`]: what is done to it, in order
 //! * [`recovery`]: whether it has recovered; [`failures`]: of the test bed and of brokers;
 //!   [`audit`]: what its disks hold
 //! * [`verdict`]: check, report, last lines; [`publish`]: index, GitHub, `--fail-on`
@@ -38,6 +38,7 @@ mod series;
 pub mod simulated;
 pub(crate) mod site;
 pub(crate) mod threads;
+mod topic;
 mod tui;
 mod unstarted;
 mod verdict;

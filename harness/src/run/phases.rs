@@ -77,7 +77,7 @@ pub(super) struct Run<'a> {
     pub(super) failures: Failures,
     /// What became of the topics of `--change-topics`.
     pub(super) changed: Changed,
-    /// Further passes could show nothing: no message was acknowledged, or no broker has the topic.
+    /// Further passes could show nothing: no message was acknowledged, or no broker serves them.
     pub(super) nothing_to_read: bool,
     /// For `run.json`.
     pub(super) notes: serde_json::Map<String, Json>,

@@ -106,7 +106,8 @@ impl Run<'_> {
             total.records += drained.records;
             total.bytes += drained.bytes;
             if !drained.short.is_empty() {
-                say!("{phase}: ends not reached: {:?}", drained.short);
+                let short = Vec::from_iter(drained.short.keys());
+                say!("{phase}: partitions {short:?} could not be read to their ends");
                 if !self.hurried() && recovery::lacks_partitions(&clients, self.site).await {
                     self.recover(topic).await;
                 }

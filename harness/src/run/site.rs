@@ -9,9 +9,9 @@ use anyhow::{Context as _, bail};
 use nemesis::{Journal, NodeId, NodeState};
 use tokio::time::Instant;
 
-use crate::args::{ClientArgs, DurabilityName, MIN_ISR, RunArgs, Target};
+use crate::args::{ClientArgs, DurabilityName, RunArgs, Target};
 use crate::artifacts::Artifacts;
-use crate::kafka::{Brokers, ClusterView, CreateTopic, RequestError, newest};
+use crate::kafka::{Brokers, ClusterView, RequestError};
 use crate::run::entrance::Entrance;
 use crate::run::folder::Folder;
 use crate::run::housekeeping::journal_dir;
@@ -28,23 +28,13 @@ const ADMITS_WITHIN: Duration = Duration::from_secs(10);
 const ADVERTISED_WITHIN: Duration = Duration::from_secs(5);
 /// An external cluster that names no controller for so long has none that it would name.
 const CONTROLLER_WITHIN: Duration = Duration::from_secs(10);
-const WITHIN: Duration = Duration::from_secs(2);
+pub(super) const WITHIN: Duration = Duration::from_secs(2);
 const AGAIN: Duration = Duration::from_millis(100);
 /// WAL files are this small, so that rolls and reads from disk happen in every run.
 const WAL_ROLL_BYTES: u64 = 8 << 20;
 /// A follower that is cut off leaves the in-sync replicas within a fault, not after it: what is
 /// acknowledged then rests on the fewest copies that the promise allows.
 pub const LAG_MAX_MS: u64 = 2_000;
-
-/// A topic as the cluster reports it after its creation.
-pub struct Topic {
-    pub name: Arc<str>,
-    pub partitions: i32,
-    /// The fewest replicas of any partition, if Metadata lists any.
-    pub replicas: Option<i64>,
-    /// The cluster has no CreateTopics, and created it with its own defaults.
-    pub auto_created: bool,
-}
 
 /// Why a cluster is not ready.
 #[derive(Debug, thiserror::Error)]
@@ -399,70 +389,6 @@ impl Site {
         }
     }
 
-    /// Creates a topic and waits until every broker knows a leader, and all replicas in sync, for
-    /// each of its partitions.
-    ///
-    /// # Errors
-    /// Where the topic cannot be created, or has no leaders in time.
-    pub async fn create_topic(&self, name: &str, args: &RunArgs) -> anyhow::Result<Topic> {
-        // Of somebody else's cluster we know only now how many brokers there are.
-        let brokers = i16::try_from(self.brokers.ids().len()).unwrap_or(i16::MAX);
-        let factor = match args.replication_factor {
-            Some(asked) => asked,
-            None => args.replication_factor().min(brokers),
-        };
-        let min = args.min_insync_replicas().min(i32::from(factor));
-        if let Some(asked) = args.min_insync_replicas.filter(|asked| *asked > min) {
-            bail!(
-                "--min-insync-replicas {asked} can never be met: the cluster has {brokers} brokers"
-            );
-        }
-        if args.is_given("brokers") && i64::from(args.brokers) != i64::from(brokers) {
-            bail!(
-                "--brokers {} cannot be applied: the cluster has {brokers}",
-                args.brokers
-            );
-        }
-        let topic = CreateTopic {
-            name,
-            partitions: args.partitions(),
-            replication_factor: factor,
-            // A topic must not be given one setting twice.
-            min_insync_replicas: Some(min)
-                .filter(|_| args.topic_config.iter().all(|(name, _)| name != MIN_ISR)),
-            settings: &args.topic_config,
-        };
-        let auto_create = match self.brokers.create_topic(&topic, WITHIN * 5).await {
-            Ok(()) => false,
-            // A broker without CreateTopics may make topics that are asked for.
-            Err(RequestError::Unsupported { .. }) => true,
-            Err(error) => return Err(error).context(format!("topic {name} cannot be created")),
-        };
-        let wanted = (!auto_create).then(|| args.partitions());
-        let deadline = Instant::now() + UP_WITHIN;
-        loop {
-            if auto_create {
-                self.brokers.touch_topic(name, WITHIN).await;
-            }
-            let views = self.brokers.views(Some(name), WITHIN).await;
-            if let Some(partitions) = served(&views, self.brokers.ids().len(), wanted) {
-                let all = views.values().flat_map(|view| view.partitions.values());
-                let replicas = all.map(|partition| partition.replicas.len() as i64).min();
-                return Ok(Topic {
-                    name: Arc::from(name),
-                    partitions,
-                    replicas: replicas.filter(|replicas| *replicas > 0),
-                    auto_created: auto_create,
-                });
-            }
-            if Instant::now() > deadline {
-                let newest = newest(&views);
-                bail!("topic {name} has no leader for each partition: {newest:?}");
-            }
-            tokio::time::sleep(self.pause()).await;
-        }
-    }
-
     /// Starts whichever brokers are stopped, and leaves the cluster to the user.
     ///
     /// # Errors
@@ -490,23 +416,6 @@ impl Site {
         }
         Ok(())
     }
-}
-
-/// The number of partitions, once each broker sees a leader and a full ISR for each of them.
-fn served(
-    views: &std::collections::BTreeMap<i32, ClusterView>,
-    brokers: usize,
-    wanted: Option<i32>,
-) -> Option<i32> {
-    let count = i32::try_from(views.values().next()?.partitions.len()).ok()?;
-    let full = |view: &ClusterView| {
-        i32::try_from(view.partitions.len()) == Ok(count)
-            && view.partitions.values().all(|partition| {
-                partition.leader.is_some() && partition.isr.len() == partition.replicas.len()
-            })
-    };
-    let enough = count > 0 && wanted.is_none_or(|wanted| wanted == count);
-    (enough && views.len() == brokers && views.values().all(full)).then_some(count)
 }
 
 /// Settings of every broker of our own cluster.

@@ -21,11 +21,17 @@ use tokio::time::Instant;
 use super::Clients;
 use super::consumers::{POLL, assign, poll};
 use super::throttling::Api;
-use crate::clients::{OffsetReset, ReadProblem, Received, beside};
+use crate::clients::{Library, OffsetReset, ReadProblem, Received, beside};
 use crate::history::{Event, Kind, Process, Value};
 
 /// Partitions that were not read to their ends of which an operation tells.
 const TOLD: usize = 3;
+/// librdkafka's offset for wherever a log starts now.
+const LOG_START: i64 = rdkafka::bindings::RD_KAFKA_OFFSET_BEGINNING as i64;
+/// How often a consumer goes on there, in one partition, when retention has overtaken it.
+const CATCH_UPS: u32 = 5;
+/// Settings by which a broker would hold back the end of a log.
+const LINGERING: [&str; 2] = ["fetch.min.bytes", "fetch.wait.max.ms"];
 /// A consumer that is throttled and gets nothing new gives up after this time.
 const THROTTLED_AT_MOST: Duration = Duration::from_secs(120);
 
@@ -65,6 +71,8 @@ pub async fn drain(clients: &Clients, ranges: &Ranges, consumers: u32, waits: Wa
     let mut clients = clients.clone();
     // It is told where its position is refused, whatever other readers do then.
     clients.settings.manners.reset = OffsetReset::Error;
+    let tuning = &mut clients.settings.tuning;
+    tuning.retain(|(name, _)| !LINGERING.contains(&name.as_str()));
     let clients = &clients;
     clients.stats.drained.store(0, Ordering::Relaxed);
     let shares = (0..consumers).map(|number| {
@@ -99,6 +107,10 @@ struct Position {
     at_end: bool,
     /// What was met there and not passed since.
     problem: Option<ReadProblem>,
+    /// How often it was overtaken by the log start.
+    overtaken: u32,
+    /// The next reader begins at the log start, which may be above `at`.
+    from_log_start: bool,
 }
 
 /// What a reader waits for in a partition, the least first.
@@ -153,13 +165,16 @@ async fn drain_share(clients: &Clients, ranges: &Ranges, waits: Waits) -> Draine
                 at: 0,
                 at_end: false,
                 problem: None,
+                overtaken: 0,
+                from_log_start: false,
             };
             (partition, position)
         })
         .collect();
     let mut drained = Drained::default();
     let mut throttled = read(clients, process, &mut positions, waits, &mut drained).await;
-    while begin_where_named(&mut positions) {
+    let follows = clients.settings.library == Library::Librdkafka;
+    while begin_where_named(&mut positions) || follows && follow_log_start(&mut positions) {
         throttled = read(clients, process, &mut positions, waits, &mut drained).await;
     }
     for (partition, position) in &positions {
@@ -185,6 +200,23 @@ fn begin_where_named(positions: &mut BTreeMap<i32, Position>) -> bool {
     any
 }
 
+/// Moves readers whose offset went out of range before the named end to wherever the log starts
+/// now; whether any was. Retention may overtake a reader. The checker judges whether it was due.
+fn follow_log_start(positions: &mut BTreeMap<i32, Position>) -> bool {
+    let mut any = false;
+    for position in positions.values_mut() {
+        let problem = position.problem.as_ref();
+        let out_of_range = problem.is_some_and(|it| it.code == "_AUTO_OFFSET_RESET");
+        if out_of_range && position.is_short() && position.overtaken < CATCH_UPS {
+            position.overtaken += 1;
+            position.from_log_start = true;
+            position.problem = None;
+            any = true;
+        }
+    }
+    any
+}
+
 /// Reads until nothing more is wanted or comes. Returns whether it gave up because of throttling.
 async fn read(
     clients: &Clients,
@@ -199,7 +231,10 @@ async fn read(
     let from: Vec<(i32, i64)> = left
         .map(|(partition, position)| {
             position.at_end = false;
-            (*partition, position.at)
+            match std::mem::take(&mut position.from_log_start) {
+                true => (*partition, LOG_START),
+                false => (*partition, position.at),
+            }
         })
         .collect();
     let Some(mut reader) = assign(clients, process, &from) else {

@@ -9,7 +9,7 @@ use std::process::{Child, Output, Stdio};
 use serde_json::{Value as Json, json};
 
 use crate::image::containers::free_port;
-use crate::support::{HARNESS, assert_exit, harness, run, stored, until};
+use crate::support::{HARNESS, LIGHT, assert_exit, harness, run, stored, until};
 
 pub const SMALL: &str = "--seed 1 --time 1 --messages 200 --batch 100 --size 100..200 --trickles 0 \
                          --producers 1 --consumers 1 --partitions 1";
@@ -121,6 +121,7 @@ fn the_history_states_the_settings_in_force_and_inherited_retention_is_no_loss()
     let output =
         broker.run("--seed 1 --time 3 --messages 3000 --batch 100 --size 200 --partitions 1");
     assert_exit(&output, 0, "replication was not tested");
+    assert_exit(&output, 0, "retention deleted");
     assert_exit(&output, 0, "not checked: ");
     let config = &stored(&broker.out(), "run.json")["config"];
     let stated = ["brokers", "replication-factor", "min-isr", "durability"].map(|it| &config[it]);
@@ -134,6 +135,27 @@ fn the_history_states_the_settings_in_force_and_inherited_retention_is_no_loss()
             "{file}"
         );
     }
+}
+
+#[test]
+fn consumers_that_wait_for_large_fetches_do_not_stall_a_run() {
+    let lingering = "--client-config fetch.min.bytes=65536 --client-config fetch.max.wait.ms=5000";
+    assert_exit(
+        &Broker::start("").run(&format!("{SMALL} {lingering}")),
+        0,
+        "Valid",
+    );
+}
+
+#[test]
+fn a_single_broker_can_be_paused() {
+    let out = tempfile::tempdir().expect("temp dir");
+    let flags = "--runtime local --brokers 1 --nemesis pause --time 12 --seed 1";
+    assert_exit(
+        &run(&format!("{flags} {LIGHT}"), out.path()),
+        0,
+        "replication was not tested",
+    );
 }
 
 #[test]

@@ -1,0 +1,100 @@
+//! Creates a run's topic, and finds out what the cluster made of it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use anyhow::{Context as _, bail};
+use tokio::time::Instant;
+
+use super::site::{Site, UP_WITHIN, WITHIN};
+use crate::args::{MIN_ISR, RunArgs};
+use crate::kafka::{ClusterView, CreateTopic, RequestError, newest};
+
+/// A topic as the cluster reports it after its creation.
+pub struct Topic {
+    pub name: Arc<str>,
+    pub partitions: i32,
+    /// The fewest replicas of any partition, if Metadata lists any.
+    pub replicas: Option<i64>,
+    /// The cluster has no CreateTopics, and created it with its own defaults.
+    pub auto_created: bool,
+}
+
+impl Site {
+    /// Creates a topic and waits until every broker knows a leader, and all replicas in sync, for
+    /// each of its partitions.
+    ///
+    /// # Errors
+    /// Where the topic cannot be created, or has no leaders in time.
+    pub async fn create_topic(&self, name: &str, args: &RunArgs) -> anyhow::Result<Topic> {
+        // Of somebody else's cluster we know only now how many brokers there are.
+        let brokers = i16::try_from(self.brokers.ids().len()).unwrap_or(i16::MAX);
+        let factor = match args.replication_factor {
+            Some(asked) => asked,
+            None => args.replication_factor().min(brokers),
+        };
+        let min = args.min_insync_replicas().min(i32::from(factor));
+        if let Some(asked) = args.min_insync_replicas.filter(|asked| *asked > min) {
+            bail!(
+                "--min-insync-replicas {asked} can never be met: the cluster has {brokers} brokers"
+            );
+        }
+        if args.is_given("brokers") && i64::from(args.brokers) != i64::from(brokers) {
+            bail!(
+                "--brokers {} cannot be applied: the cluster has {brokers}",
+                args.brokers
+            );
+        }
+        let topic = CreateTopic {
+            name,
+            partitions: args.partitions(),
+            replication_factor: factor,
+            // A topic must not be given one setting twice.
+            min_insync_replicas: Some(min)
+                .filter(|_| args.topic_config.iter().all(|(name, _)| name != MIN_ISR)),
+            settings: &args.topic_config,
+        };
+        let auto_create = match self.brokers.create_topic(&topic, WITHIN * 5).await {
+            Ok(()) => false,
+            // A broker without CreateTopics may make topics that are asked for.
+            Err(RequestError::Unsupported { .. }) => true,
+            Err(error) => return Err(error).context(format!("topic {name} cannot be created")),
+        };
+        let wanted = (!auto_create).then(|| args.partitions());
+        let deadline = Instant::now() + UP_WITHIN;
+        loop {
+            if auto_create {
+                self.brokers.touch_topic(name, WITHIN).await;
+            }
+            let views = self.brokers.views(Some(name), WITHIN).await;
+            if let Some(partitions) = served(&views, self.brokers.ids().len(), wanted) {
+                let all = views.values().flat_map(|view| view.partitions.values());
+                let replicas = all.map(|partition| partition.replicas.len() as i64).min();
+                return Ok(Topic {
+                    name: Arc::from(name),
+                    partitions,
+                    replicas: replicas.filter(|replicas| *replicas > 0),
+                    auto_created: auto_create,
+                });
+            }
+            if Instant::now() > deadline {
+                let newest = newest(&views);
+                bail!("topic {name} has no leader for each partition: {newest:?}");
+            }
+            tokio::time::sleep(self.pause()).await;
+        }
+    }
+}
+
+/// The number of partitions, once each broker sees a leader and a full ISR for each of them.
+fn served(views: &BTreeMap<i32, ClusterView>, brokers: usize, wanted: Option<i32>) -> Option<i32> {
+    let count = i32::try_from(views.values().next()?.partitions.len()).ok()?;
+    let full = |view: &ClusterView| {
+        i32::try_from(view.partitions.len()) == Ok(count)
+            && view.partitions.values().all(|partition| {
+                partition.leader.is_some() && partition.isr.len() == partition.replicas.len()
+            })
+    };
+    let enough = count > 0 && wanted.is_none_or(|wanted| wanted == count);
+    (enough && views.len() == brokers && views.values().all(full)).then_some(count)
+}
