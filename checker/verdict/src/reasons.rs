@@ -6,15 +6,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use checker_analysis::definition::Tag;
 use checker_analysis::facts::{Facts, KeyFacts, Message, NONE};
 use checker_analysis::{Evidence, Findings, Kind, retention};
-use checker_base::text::{clip, duration, in_words, plural};
+use checker_base::text::{clip, duration, in_words};
 use checker_history::observation::{RECOVERED, THROTTLED, THROTTLED_CODE};
 use checker_history::{Function, History, Op, Outcome};
 use serde_json::Value as Json;
+
+use crate::phrase::grouped;
 
 /// Characters of a client's or the test bed's message that a sentence quotes.
 const QUOTED: usize = 300;
 /// Throttle times that add up to less explain no stall.
 const THROTTLING_THAT_EXPLAINS_MS: i64 = 5_000;
+
+/// A count as the rest of the sentence writes it.
+fn plural(count: u64, one: &str, many: &str) -> String {
+    format!("{} {}", grouped(count), if count == 1 { one } else { many })
+}
 
 /// Why messages are lost, where the cause is plain.
 pub(super) fn of_loss(facts: &Facts, findings: &Findings, evidence: &Evidence) -> Option<String> {
@@ -32,7 +39,7 @@ pub(super) fn of_loss(facts: &Facts, findings: &Findings, evidence: &Evidence) -
     (passed > 0).then(|| {
         let them = match passed == evidence.claims.len() as u64 {
             true => "them".to_owned(),
-            false => format!("{} of them", crate::phrase::grouped(passed)),
+            false => format!("{} of them", grouped(passed)),
         };
         format!("the log start offset moved past {them}, which retention does not explain")
     })

@@ -272,9 +272,12 @@ fn note_problems(positions: &mut BTreeMap<i32, Position>, received: &Received) {
     for problem in &received.problems {
         let concerns = |partition: &i32| problem.partition.is_none_or(|one| one == *partition);
         for (_, position) in positions.iter_mut().filter(|(one, _)| concerns(one)) {
-            // One that ended the reading is the reason for ever.
-            if position.problem.as_ref().is_none_or(|known| !known.ends) {
-                position.problem = Some(problem.clone());
+            match &mut position.problem {
+                // One that ended the reading is the reason for ever.
+                Some(known) if known.ends => {}
+                // librdkafka skips corrupt batches, until its offset is out of range.
+                Some(known) if known.code == "_BAD_MSG" => known.ends = problem.ends,
+                other => *other = Some(problem.clone()),
             }
         }
     }
