@@ -29,6 +29,8 @@ enum Lie {
     SurvivesKill,
     /// A killed process does not come up again.
     StaysDown,
+    /// A process that is started while its node is cut off exits again.
+    ExitsWhenCutOff,
     /// The sync that is to fail never comes.
     SyncsNothing,
 }
@@ -210,7 +212,10 @@ impl Cluster for Fake {
     }
 
     async fn start(&self, node: NodeId) -> Result<(), ClusterError> {
-        self.change(node, |n| n.stopped = self.lie == Lie::StaysDown);
+        self.change(node, |n| {
+            let exits = self.lie == Lie::ExitsWhenCutOff && !n.cuts.is_empty();
+            n.stopped = exits || self.lie == Lie::StaysDown;
+        });
         Ok(())
     }
 
@@ -533,8 +538,21 @@ async fn a_fault_that_cannot_be_healed_is_told_and_its_lease_stays() {
         if lie == Lie::StaysDown {
             assert!(error.to_string().contains("exit code 134"), "{error}");
         }
+        let unavailable = (lie == Lie::StaysDown).then_some(NodeId(1));
+        assert_eq!(execution.faults[0].unavailable(), unavailable);
         assert_eq!(stage.open_leases(), vec![1]);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_that_exits_inside_a_partition_is_started_again_after_it() {
+    let stage = Stage::new(Lie::ExitsWhenCutOff, Some(1));
+    let mut nested = schedule(&[isolate(&[], false), Action::Kill { target: LEADER }]);
+    nested.faults[0].for_ms = 10_000;
+    let execution = stage.carry_out(&nested).await;
+    assert!(execution.error.is_none(), "{:?}", execution.error);
+    assert_eq!(execution.faults[1].measured["verified"]["started-again"], 1);
+    assert!(stage.cluster.is_well());
 }
 
 #[tokio::test(start_paused = true)]
