@@ -27,7 +27,7 @@ impl Site {
     /// # Errors
     /// Where the topic cannot be created, or has no leaders in time.
     pub async fn create_topic(&self, name: &str, args: &RunArgs) -> anyhow::Result<Topic> {
-        // Of somebody else's cluster we know only now how many brokers there are.
+        // The size of an external cluster is known only once it has been asked.
         let brokers = i16::try_from(self.brokers.ids().len()).unwrap_or(i16::MAX);
         let factor = match args.replication_factor {
             Some(asked) => asked,

@@ -5,7 +5,7 @@
 //! begins. Readers who begin there pass it over. Whether it is still to be had, no answer tells:
 //! only what readers ask for and do not get is lost, and of that [`super::vanished`] and its like
 //! speak. Retention explains a message that was old enough, or a log that may have been full
-//! ([`crate::evidence::retention`]). Without `topic-config` nobody knows what may be deleted, and a
+//! ([`crate::evidence::retention`]). Without `topic-config` retention is unknown, and a
 //! log that begins later proves nothing. One finding for each key, about the first message before
 //! that start.
 
