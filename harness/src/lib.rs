@@ -20,34 +20,25 @@
 //! * [`stored`]: what a folder of runs holds; [`index`]: all of it on one page; [`ci`]: shards,
 //!   `--fail-on`, GitHub
 
-// First: its macros are used by all the others.
 #[macro_use]
-pub mod output;
+extern crate harness_base;
 
 pub mod args;
-pub mod artifacts;
 pub mod bench;
-pub mod called;
-pub mod ci;
 pub mod cli;
-pub mod clients;
-pub mod exit;
-pub mod history;
-pub mod index;
-pub mod kafka;
-pub mod located;
 pub mod matrix;
-pub mod metrics;
-pub mod power;
-pub mod roles;
 pub mod run;
-pub mod runtime;
-pub mod sampler;
 pub mod schedule_file;
-pub mod secure;
-pub mod seed;
-mod sockets;
-pub mod stored;
-pub mod value;
-pub mod wire;
-pub mod workload;
+
+#[doc(hidden)]
+#[deprecated = "moved to the crate that the path names"]
+pub use {
+    harness_base::{
+        exit, history, invocation as called, output, payload as value, seed, source as located,
+    },
+    harness_cluster::{artifacts, runtime},
+    harness_kafka::{kafka, metrics, secure, wire},
+    harness_results::{ci, index, power, stored},
+    harness_workload::{clients, sampler, workload},
+};
+pub mod roles;

@@ -6,9 +6,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use nemesis::{Leadership, NodeId, Roles};
 
-use crate::kafka::{Brokers, Coordinated, PartitionView, most, newest};
-use crate::runtime::driver::Driven;
-use crate::workload::{members, transactions};
+use harness_cluster::runtime::driver::Driven;
+use harness_kafka::kafka::{Brokers, Coordinated, PartitionView, most, newest};
+use harness_workload::workload::{members, transactions};
 
 const WITHIN: Duration = Duration::from_millis(1000);
 

@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use crate::ci::{FailOn, ShardFlag};
+use harness_results::ci::{FailOn, ShardFlag};
 
 /// Flags of `run` that are about the job and not about the run.
 #[derive(Clone, Debug, Default, Args)]

@@ -5,8 +5,9 @@ use std::path::PathBuf;
 use clap::Args;
 use harness_security::secrets;
 
-use super::target_args::{Setting, parse_setting};
-use crate::secure::{Access, Source, concealed};
+use super::Setting;
+use super::target_args::parse_setting;
+use harness_kafka::secure::{Access, Source, concealed};
 
 /// Leaves room for the rest of a topic's name.
 const PREFIX_BYTES_MAX: usize = 150;

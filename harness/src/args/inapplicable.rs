@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use super::run_args::{RunArgs, RuntimeName};
+use super::RuntimeName;
+use super::Workload;
+use super::run_args::RunArgs;
 use super::settings::{Origin, Setting};
-use super::workloads::Workload;
 
 impl RunArgs {
     /// Why that flag would have no effect on this run, if so.
@@ -50,7 +51,7 @@ impl RunArgs {
                     return Err(format!("--{flag} cannot be applied: {why}; leave it out"));
                 }
                 (Some(why), Some(origin @ (Origin::File { .. } | Origin::Environment(_)))) => {
-                    say!("warning: {origin}: `{flag}` is not applied: {why}");
+                    to_stderr!("warning: {origin}: `{flag}` is not applied: {why}");
                 }
                 (Some(_), _) => {}
                 // An external cluster has the brokers that it has; a flag is held against that.

@@ -2,8 +2,9 @@
 
 use nemesis::Target;
 
-use super::run_args::{RunArgs, SubVia};
-use super::workloads::Workload;
+use super::SubVia;
+use super::Workload;
+use super::run_args::RunArgs;
 use crate::schedule_file::Limits;
 
 impl RunArgs {

@@ -15,18 +15,22 @@ pub mod settings;
 mod sim_args;
 mod target_args;
 mod validate;
-mod workloads;
+#[cfg(test)]
+mod workloads_test;
 
 pub use ci_args::CiArgs;
 pub use client_args::ClientArgs;
 pub(crate) use client_args::read_broker_config;
+pub use harness_cluster::runtime::RuntimeName;
+pub use harness_cluster::runtime::sim::Ambush;
+pub use harness_cluster::target::{DurabilityName, Setting, Target};
+pub use harness_workload::workloads::{SubVia, Workload};
 pub(crate) use odd_list::ODDITIES;
 pub use odd_list::OddList;
 pub(crate) use run_args::MIN_ISR;
 pub(crate) use run_args::{BUGS, parse_seconds};
-pub use run_args::{Choice, DurabilityName, Form, NemesisList, RunArgs, RuntimeName, SubVia};
+pub use run_args::{Choice, Form, NemesisList, RunArgs};
 pub use schedule::{schedule_of, schedule_spec};
-pub use sim_args::{Ambush, SimArgs};
+pub use sim_args::SimArgs;
+pub use target_args::TargetArgs;
 pub(crate) use target_args::parse_setting;
-pub use target_args::{Setting, Target, TargetArgs};
-pub use workloads::Workload;

@@ -3,7 +3,7 @@
 use checker::suggest::nearest;
 
 use super::names::Names;
-use crate::wire::odd::Oddity;
+use harness_kafka::wire::odd::Oddity;
 
 /// Ways in which brokers are odd.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -8,70 +8,24 @@ use broker::chaos::seeded_bug::SeededBug;
 use clap::{Args, ValueEnum};
 use nemesis::{Fault, FaultKind, Platform};
 
+use super::Setting;
+use super::Target;
+use super::Workload;
 use super::ci_args::CiArgs;
 use super::client_args::{ClientArgs, read_broker_config};
 use super::names::Names;
 use super::odd_list::{ODDITIES, OddList};
-use super::settings;
 use super::sim_args::SimArgs;
-use super::target_args::{Setting, Target, TargetArgs, parse_setting, setting_flags};
-use super::workloads::Workload;
-use crate::artifacts::lacks_groups;
-use crate::clients::{Acks, ClientSettings, Library, Manners, Who};
-use crate::runtime::disks;
+use super::target_args::{TargetArgs, parse_setting, setting_flags};
+use super::{DurabilityName, RuntimeName, SubVia, settings};
 use crate::schedule_file::ScheduleFile;
-use crate::secure::{Access, concealed};
-use crate::value::MIN_BYTES;
-use crate::wire::odd::Oddity;
 use checker::suggest::nearest;
-
-/// Where the cluster runs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum RuntimeName {
-    /// Docker where its engine answers, else namespaces where the kernel allows them, else local.
-    Auto,
-    /// Containers of a Docker engine.
-    Docker,
-    /// Processes in network namespaces: no Docker, no root.
-    Namespaces,
-    /// Plain processes on the loopback behind links of this process: no privilege at all, and less
-    /// like a network (`harness list nemeses` says how much).
-    Local,
-    /// Whole brokers in this process, in simulated time, exactly repeatable; see --seeds.
-    Sim,
-    /// Somebody else's cluster, at --bootstrap (faults of clients alone), or worked by --driver (of
-    /// processes).
-    External,
-}
-
-/// How consumers come to their partitions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum SubVia {
-    /// Each consumer has its share.
-    Assign,
-    /// The group decides.
-    Subscribe,
-}
-
-impl SubVia {
-    /// The name on the command line and in histories.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Assign => "assign",
-            Self::Subscribe => "subscribe",
-        }
-    }
-}
-
-/// When the broker counts a write as held.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum DurabilityName {
-    /// After fdatasync.
-    Fsync,
-    /// After the write, as Kafka does: durable by replication.
-    Replicated,
-}
+use harness_base::payload::MIN_BYTES;
+use harness_cluster::artifacts::lacks_groups;
+use harness_cluster::runtime::disks;
+use harness_kafka::secure::{Access, concealed};
+use harness_kafka::wire::odd::Oddity;
+use harness_workload::clients::{Acks, ClientSettings, Library, Manners, Who};
 
 const NEMESES: Names<NemesisList> = Names {
     parse: parse_nemesis,

@@ -1,43 +1,10 @@
 //! Which broker is under test, and how it and its topics are set up.
 
-use clap::{Args, ValueEnum};
+use clap::Args;
 use nemesis::{FaultKind, Platform};
 
-use crate::runtime::Program;
-use crate::secure::concealed;
-
-/// Whose broker is under test in a cluster that the harness starts.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-pub enum Target {
-    /// The reference broker of this repository.
-    #[default]
-    Broker,
-    /// Apache Kafka (KRaft, every node broker and controller), in containers.
-    Kafka,
-}
-
-impl Target {
-    /// The name on the command line.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Broker => "broker",
-            Self::Kafka => "kafka",
-        }
-    }
-
-    /// What plays the broker.
-    #[must_use]
-    pub fn program(self) -> Program {
-        match self {
-            Self::Broker => Program::Broker,
-            Self::Kafka => Program::Kafka,
-        }
-    }
-}
-
-/// One setting, `KEY=VALUE`.
-pub type Setting = (String, String);
+use super::{Setting, Target};
+use harness_kafka::secure::concealed;
 
 /// Flags about the broker under test.
 #[derive(Clone, Debug, Default, Args)]

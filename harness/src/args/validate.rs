@@ -3,11 +3,14 @@
 
 use nemesis::{FaultKind, Platform};
 
-use super::run_args::{DurabilityName, MIN_ISR, NemesisList, RunArgs, RuntimeName, SubVia};
+use super::DurabilityName;
+use super::RuntimeName;
+use super::SubVia;
+use super::Target;
+use super::Workload;
+use super::run_args::{MIN_ISR, NemesisList, RunArgs};
 use super::sim_args::SimArgs;
-use super::target_args::Target;
-use super::workloads::Workload;
-use crate::runtime::disks;
+use harness_cluster::runtime::disks;
 
 impl RunArgs {
     /// What cannot be asked of Apache Kafka.

@@ -12,14 +12,14 @@ use tokio::time::Instant;
 use super::args::BenchArgs;
 use super::plan::Case;
 use crate::args::{ClientArgs, DurabilityName, Target};
-use crate::clients::{ClientSettings, Library, Manners, Who};
-use crate::kafka::{CreateTopic, RequestError, newest};
-use crate::run::folder::Folder;
 use crate::run::site::{Site, UP_WITHIN, kafka_durability};
 use crate::run::{Own, journal_dir};
-use crate::runtime::ClusterSpec;
-use crate::secure::claim::{Claim, Names};
-use crate::secure::concealed;
+use harness_base::folder::Folder;
+use harness_cluster::runtime::ClusterSpec;
+use harness_kafka::kafka::{CreateTopic, RequestError, newest};
+use harness_kafka::secure::claim::{Claim, Names};
+use harness_kafka::secure::concealed;
+use harness_workload::clients::{ClientSettings, Library, Manners, Who};
 
 const WITHIN: Duration = Duration::from_secs(10);
 const WHOLE_WITHIN: Duration = Duration::from_secs(60);
@@ -189,7 +189,7 @@ impl Bed {
         ClientSettings {
             bootstrap: self.site.bootstrap.clone(),
             acks,
-            idempotence: acks == crate::clients::Acks::All,
+            idempotence: acks == harness_workload::clients::Acks::All,
             delivery_timeout: DELIVERY_TIMEOUT,
             tuning: self.site.entrance.access.for_librdkafka(),
             library: Library::Librdkafka,
@@ -203,7 +203,7 @@ impl Bed {
         if let Some(claim) = &self.site.claim
             && let Err(left) = claim.remove(&self.site.brokers).await
         {
-            say!("{left:#}");
+            to_stderr!("{left:#}");
         }
         concealed::wipe_logs(self.folder.path());
         self.site.down().await?;

@@ -15,9 +15,9 @@ use tokio::time::Instant;
 
 use super::bed::Bed;
 use super::plan::{Case, Load};
-use crate::clients::{Acks, BatchProducer, Outgoing};
 use crate::roles::MetadataRoles;
-use crate::run::threads::on_thread;
+use harness_base::threads::on_thread;
+use harness_workload::clients::{Acks, BatchProducer, Outgoing};
 
 /// Partitions to choose from: with as many, some are led by the controller and some are not.
 const PARTITIONS: i32 = 12;
@@ -47,7 +47,7 @@ pub async fn all(bed: &Bed, deaths: u32) -> anyhow::Result<Vec<Failover>> {
     for controller_too in [false, true] {
         for _ in 0..deaths {
             let failover = one(bed, controller_too).await?;
-            say!(
+            to_stderr!(
                 "death of a leader{}: {:.0} ms",
                 if controller_too {
                     " and controller"
@@ -130,7 +130,7 @@ async fn chosen(roles: &MetadataRoles, controller_too: bool) -> anyhow::Result<(
 
 /// Sends one message after another, and returns when each was acknowledged.
 fn acknowledgements(
-    settings: &crate::clients::ClientSettings,
+    settings: &harness_workload::clients::ClientSettings,
     topic: &str,
     partition: i32,
     stop: &AtomicBool,

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::bed::Bed;
 use super::plan::{GroupCase, WARM_UP};
-use crate::kafka::{Coordinator, GroupError, Membership};
+use harness_kafka::kafka::{Coordinator, GroupError, Membership};
 
 const PARTITIONS: i32 = 6;
 const SESSION: Duration = Duration::from_secs(20);

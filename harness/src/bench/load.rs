@@ -28,8 +28,8 @@ use serde::Serialize;
 use super::bed::Bed;
 use super::plan::{Case, Load, WARM_UP};
 use super::usage;
-use crate::clients::ClientSettings;
-use crate::run::threads::on_thread;
+use harness_base::threads::on_thread;
+use harness_workload::clients::ClientSettings;
 
 /// Messages and kilobytes that one producer holds at most: enough to fill the pipe, and no more,
 /// since everything beyond only waits.

@@ -20,9 +20,9 @@ mod usage;
 use anyhow::Context as _;
 
 use crate::args::{DurabilityName, Target};
-use crate::exit::Exit;
-use crate::secure::{claim, concealed};
 use bed::Bed;
+use harness_base::exit::Exit;
+use harness_kafka::secure::{claim, concealed};
 use plan::{Case, Load};
 
 pub use args::BenchArgs;
@@ -33,13 +33,13 @@ pub use results::Results;
 pub fn main(args: &BenchArgs) -> Exit {
     let mut args = args.clone();
     if let Err(why) = args.read_secrets() {
-        say!("error: {why}");
+        to_stderr!("error: {why}");
         return Exit::Usage;
     }
     match prepared(&args) {
         Ok(()) => Exit::Valid,
         Err(error) => {
-            say!("error: {error:#}");
+            to_stderr!("error: {error:#}");
             Exit::Infrastructure
         }
     }
@@ -61,9 +61,9 @@ fn prepared(args: &BenchArgs) -> anyhow::Result<()> {
         .as_ref()
         .filter(|_| targets(args).contains(&Target::Broker))
     {
-        say!("broker: {}", own.artifacts);
+        to_stderr!("broker: {}", own.artifacts);
         if own.artifacts.seeded_bugs {
-            say!(
+            to_stderr!(
                 "`cargo build --release -p broker` makes the one that is shipped, which is taken then"
             );
         }
@@ -102,12 +102,12 @@ fn describe(args: &BenchArgs, cases: &[Case]) {
     let groups = plan::of_groups(args).into_iter().map(|case| case.name());
     let all: Vec<String> = loads.chain(groups).collect();
     match args.json {
-        true => tell!("{}", serde_json::json!({"cases": all})),
-        false => tell!("{}", all.join("\n")),
+        true => to_stdout!("{}", serde_json::json!({"cases": all})),
+        false => to_stdout!("{}", all.join("\n")),
     }
     args.clients.access.tell();
     if let Some(bootstrap) = &args.bootstrap {
-        say!(
+        to_stderr!(
             "On the cluster at {bootstrap} each case is measured for {:?}, most at full speed, on topics and groups {}*. \
              They are removed at the end, as are those that killed runs in {} left there; no others are touched.",
             args.seconds,
@@ -125,8 +125,8 @@ fn store_comparison(args: &BenchArgs, all: &[Results]) -> anyhow::Result<()> {
     std::fs::write(&path, &page)
         .with_context(|| format!("{} cannot be written", path.display()))?;
     if !args.json {
-        tell_raw!("\n{page}");
-        tell!("stored: {}", path.display());
+        to_stdout_raw!("\n{page}");
+        to_stdout!("stored: {}", path.display());
     }
     Ok(())
 }
@@ -146,7 +146,7 @@ async fn on_one_cluster(
     durability: Option<DurabilityName>,
 ) -> anyhow::Result<Results> {
     let mut bed = Bed::up(args, own, target, durability).await?;
-    say!("{} is up; results in {}", bed.named, bed.folder.shown(""));
+    to_stderr!("{} is up; results in {}", bed.named, bed.folder.shown(""));
     bed.site.entrance.access.tell();
     let measured = measure(args, &mut bed, own, target, durability).await;
     // Down in any case: what failed is told after it.
@@ -159,10 +159,10 @@ async fn on_one_cluster(
     std::fs::write(bed.folder.file("bench.md"), &text)?;
     bed.folder.make_latest()?;
     if args.json {
-        tell!("{}", serde_json::to_string(&results)?);
+        to_stdout!("{}", serde_json::to_string(&results)?);
     } else {
-        tell_raw!("{text}");
-        tell!("stored: {}", bed.folder.shown("bench.json"));
+        to_stdout_raw!("{text}");
+        to_stdout!("stored: {}", bed.folder.shown("bench.json"));
     }
     Ok(results)
 }
@@ -185,7 +185,7 @@ async fn measure(
             bed.renew(own).await?;
         }
         let measured = load::run(bed, &case, args.seconds).await?;
-        say!("{}", table::line(&measured));
+        to_stderr!("{}", table::line(&measured));
         if case.is_base() {
             base_rate = Some(measured.messages_per_second);
         }
@@ -200,11 +200,11 @@ async fn measure(
         // Somebody else's cluster need not have groups, or let us use them.
         match groups::run(bed, case, args.seconds).await {
             Ok(timed) => {
-                say!("{}", table::group_line(&timed));
+                to_stderr!("{}", table::group_line(&timed));
                 groups.push(timed);
             }
             Err(error) if own.is_none() => {
-                say!("groups are not measured: {}: {error:#}", case.name());
+                to_stderr!("groups are not measured: {}: {error:#}", case.name());
                 break;
             }
             Err(error) => return Err(error.context(case.name())),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::args::BenchArgs;
-use crate::clients::Acks;
+use harness_workload::clients::Acks;
 
 /// How long a warm-up lasts: connections, first segments, the client's own ramp.
 pub const WARM_UP: Duration = Duration::from_secs(2);

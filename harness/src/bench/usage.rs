@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::metrics;
 use crate::run::site::Site;
+use harness_kafka::metrics;
 
 const WITHIN: Duration = Duration::from_secs(5);
 

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use checker::{CheckError, Options, Verdict};
 
-use crate::exit::{Exit, exit_of};
+use harness_base::exit::{Exit, exit_of};
 
 /// Checks a run's folder or a history file.
 pub fn check(path: &Path, profile: Option<&str>, json: bool) -> Exit {
@@ -26,7 +26,7 @@ pub fn check(path: &Path, profile: Option<&str>, json: bool) -> Exit {
             exit_of(verdict.verdict)
         }
         Err(error) => {
-            say!("{error}");
+            to_stderr!("{error}");
             match error {
                 CheckError::Usage(_) => Exit::Usage,
                 _ => Exit::BadInput,
@@ -45,18 +45,18 @@ fn compare(stored: &serde_json::Value, verdict: &Verdict) {
     if stored["verdict"] != serde_json::json!(verdict.verdict)
         && let Some(sentence) = stored["sentence"].as_str()
     {
-        say!("warning: the stored verdict.json says otherwise: {sentence}");
+        to_stderr!("warning: the stored verdict.json says otherwise: {sentence}");
     }
 }
 
 fn print(verdict: &Verdict, json: bool) {
     if json {
         let text = serde_json::to_string(verdict).expect("a verdict is JSON");
-        tell!("{text}");
+        to_stdout!("{text}");
     } else {
-        tell!("{}", verdict.sentence);
+        to_stdout!("{}", verdict.sentence);
         for (name, total) in &verdict.totals {
-            tell!("  {name}: {total}");
+            to_stdout!("  {name}: {total}");
         }
         crate::run::tell_not_checked(verdict);
     }
@@ -67,7 +67,7 @@ pub fn report(dir: &Path, json: bool) -> Exit {
     let of_a_run = ["history.jsonl", "verdict.json", "run.json"];
     if dir.is_dir() && !of_a_run.iter().any(|file| dir.join(file).exists()) {
         let dir = dir.display();
-        say!(
+        to_stderr!(
             "{dir} is no run's folder: it has none of {}",
             of_a_run.join(", ")
         );
@@ -76,13 +76,13 @@ pub fn report(dir: &Path, json: bool) -> Exit {
     match checker::report::render(dir) {
         Ok(files) => {
             match json {
-                true => tell!("{}", serde_json::json!({ "report": files.html })),
-                false => tell!("{}", files.html.display()),
+                true => to_stdout!("{}", serde_json::json!({ "report": files.html })),
+                false => to_stdout!("{}", files.html.display()),
             }
             Exit::Valid
         }
         Err(error) => {
-            say!("{error}");
+            to_stderr!("{error}");
             Exit::BadInput
         }
     }

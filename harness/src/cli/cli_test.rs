@@ -6,7 +6,7 @@ use nemesis::FaultKind;
 
 use super::*;
 use crate::args::NemesisList;
-use crate::clients::Acks;
+use harness_workload::clients::Acks;
 
 fn parse(arguments: &[&str]) -> Result<RunArgs, clap::Error> {
     let cli = Cli::try_parse_from(std::iter::once(&"harness").chain(arguments))?;

@@ -8,11 +8,11 @@ use super::diff::DiffArgs;
 use super::list::Listing;
 use crate::args::RunArgs;
 use crate::bench::BenchArgs;
-use crate::exit;
-use crate::index::IndexArgs;
 use crate::matrix::MatrixArgs;
-use crate::power::PowerArgs;
 use crate::run::{PowerLossArgs, ReplayArgs};
+use harness_base::exit;
+use harness_results::index::IndexArgs;
+use harness_results::power::PowerArgs;
 
 /// Drives a Kafka-compatible cluster while the nemesis is at work, checks everything that clients
 /// saw, and reports. Without a command it does `run`.

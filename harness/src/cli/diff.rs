@@ -7,7 +7,7 @@ use checker::report::text::visible;
 use clap::Args;
 use serde_json::json;
 
-use crate::exit::Exit;
+use harness_base::exit::Exit;
 
 /// Flags of `harness diff`.
 #[derive(Clone, Debug, Args)]
@@ -33,24 +33,24 @@ pub fn diff(args: &DiffArgs) -> Exit {
     let found = match diff::render(&args.a, &args.b, &page) {
         Ok(found) => found,
         Err(error) => {
-            say!("error: {error}");
+            to_stderr!("error: {error}");
             return Exit::BadInput;
         }
     };
     if args.json {
         let mut object = json!(found);
         object["page"] = json!(page.to_string_lossy());
-        tell!("{object}");
+        to_stdout!("{object}");
         return Exit::Valid;
     }
-    tell!("A: {}", visible(&found.a.sentence));
-    tell!("B: {}", visible(&found.b.sentence));
-    tell!("{}", found.histories);
+    to_stdout!("A: {}", visible(&found.a.sentence));
+    to_stdout!("B: {}", visible(&found.b.sentence));
+    to_stdout!("{}", found.histories);
     let rows = [&found.settings, &found.anomalies, &found.figures];
     for row in rows.into_iter().flatten().filter(|row| row.a != row.b) {
         let line = format!("  {}: {} → {}  {}", row.name, row.a, row.b, row.change);
-        tell!("{}", visible(line.trim_end()));
+        to_stdout!("{}", visible(line.trim_end()));
     }
-    tell!("page: {}", page.display());
+    to_stdout!("page: {}", page.display());
     Exit::Valid
 }

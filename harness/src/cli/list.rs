@@ -8,8 +8,8 @@ use nemesis::FaultKind;
 use serde_json::json;
 
 use crate::args::Workload;
-use crate::exit::Exit;
-use crate::wire::odd::Oddity;
+use harness_base::exit::Exit;
+use harness_kafka::wire::odd::Oddity;
 
 /// What can be listed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -34,7 +34,7 @@ pub fn list(what: Listing, json: bool) -> Exit {
             .iter()
             .map(|(name, about)| json!({"name": name, "about": about}))
             .collect();
-        tell!("{}", json!(entries));
+        to_stdout!("{}", json!(entries));
         return Exit::Valid;
     }
     let width = entries
@@ -43,7 +43,7 @@ pub fn list(what: Listing, json: bool) -> Exit {
         .max()
         .unwrap_or(0);
     for (name, about) in entries {
-        tell!("{name:width$}  {about}");
+        to_stdout!("{name:width$}  {about}");
     }
     Exit::Valid
 }

@@ -19,15 +19,15 @@ pub use crate::args::{
     Target, TargetArgs, Workload, settings,
 };
 pub use crate::bench::BenchArgs;
-pub use crate::index::IndexArgs;
 pub use crate::matrix::MatrixArgs;
-pub use crate::power::PowerArgs;
 pub use crate::run::{PowerLossArgs, ReplayArgs, ReplayTargets, ReplayTimes};
 pub use command::{Cli, Command};
 pub use diff::DiffArgs;
+pub use harness_results::index::IndexArgs;
+pub use harness_results::power::PowerArgs;
 pub use list::Listing;
 
-use crate::exit::Exit;
+use harness_base::exit::Exit;
 
 /// Does what the command line says.
 #[must_use]
@@ -76,7 +76,7 @@ fn understand(arguments: Vec<OsString>, around: &settings::Surroundings) -> Resu
         return command_of(&matches);
     }
     let wrong = |error: settings::SettingError| {
-        say!(
+        to_stderr!(
             "error: {}",
             harness_security::secrets::masked(&error.to_string())
         );
@@ -129,7 +129,7 @@ fn understand(arguments: Vec<OsString>, around: &settings::Surroundings) -> Resu
     if let (Command::Run(args), Some((_, own))) = (&mut command, matches.subcommand()) {
         args.given = settings::given(&clap, settings::RUN, own);
         args.drop_inapplicable(&all).map_err(|why| {
-            say!("error: {why}");
+            to_stderr!("error: {why}");
             Exit::Usage
         })?;
     }
@@ -139,7 +139,7 @@ fn understand(arguments: Vec<OsString>, around: &settings::Surroundings) -> Resu
 /// Tells what clap has to say; help is no error.
 fn print_usage(error: &clap::Error) -> Exit {
     if let Some(refusal) = settings::refusal_of_secret(error) {
-        say!("{refusal}");
+        to_stderr!("{refusal}");
         return Exit::Usage;
     }
     // Nothing can be done where even standard error is closed.
@@ -168,8 +168,8 @@ fn carry_out(command: Command) -> Exit {
         Command::Bench(args) => crate::bench::main(&args),
         Command::Matrix(args) => crate::matrix::main(&args),
         Command::PowerLoss(args) => crate::run::power_loss(&args),
-        Command::Power(args) => crate::power::main(&args),
-        Command::Index(args) => crate::index::main(&args),
+        Command::Power(args) => harness_results::power::main(&args),
+        Command::Index(args) => harness_results::index::main(&args),
         Command::Diff(args) => diff::diff(&args),
         Command::Completions { shell } => pages::completions(shell),
         Command::Man { command } => pages::manual(command.as_deref()),
@@ -182,7 +182,7 @@ fn carry_out(command: Command) -> Exit {
             profile,
         } => check::check(&path, profile.as_deref(), json),
         Command::Report { dir, json } => check::report(&dir, json),
-        Command::Client => crate::clients::apart::serve(),
+        Command::Client => harness_workload::clients::apart::serve(),
         Command::List { what, json } => list::list(what, json),
         // It was shown when the settings were read.
         Command::Config(_) => Exit::Valid,
@@ -195,8 +195,8 @@ fn log_to_stderr(least: &str) {
         .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new(least));
     let subscriber = tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_ansi(crate::output::colours())
-        .with_writer(|| crate::output::Lines);
+        .with_ansi(harness_base::output::colours())
+        .with_writer(|| harness_base::output::Lines);
     // A second subscriber in one process (in tests) is refused, and the first one stays.
     let _ = subscriber.try_init();
 }

@@ -8,13 +8,13 @@ use clap::{Command, CommandFactory as _};
 use clap_complete::Shell;
 
 use super::command::Cli;
-use crate::exit::Exit;
+use harness_base::exit::Exit;
 
 /// `harness completions`.
 pub fn completions(shell: Shell) -> Exit {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Cli::command(), "harness", &mut script);
-    tell_raw!("{}", String::from_utf8_lossy(&script));
+    to_stdout_raw!("{}", String::from_utf8_lossy(&script));
     Exit::Valid
 }
 
@@ -28,7 +28,7 @@ pub fn manual(command: Option<&str>) -> Exit {
             Some(command) => command.clone(),
             None => {
                 let names: Vec<&str> = whole.get_subcommands().map(Command::get_name).collect();
-                say!(
+                to_stderr!(
                     "error: {}",
                     checker::suggest::unknown("command", name, &names)
                 );
@@ -38,10 +38,10 @@ pub fn manual(command: Option<&str>) -> Exit {
     };
     let mut text = Vec::new();
     if let Err(error) = clap_mangen::Man::new(page).render(&mut text) {
-        say!("error: the page cannot be made: {error}");
+        to_stderr!("error: the page cannot be made: {error}");
         return Exit::Internal;
     }
-    tell_raw!("{}", String::from_utf8_lossy(&text));
+    to_stdout_raw!("{}", String::from_utf8_lossy(&text));
     Exit::Valid
 }
 
@@ -50,7 +50,7 @@ pub fn pages(dir: &Path) -> Exit {
     match write(dir) {
         Ok(()) => Exit::Valid,
         Err(error) => {
-            say!("error: {}: {error}", dir.display());
+            to_stderr!("error: {}: {error}", dir.display());
             Exit::Infrastructure
         }
     }

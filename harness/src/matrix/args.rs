@@ -7,7 +7,7 @@ use clap::{Args, ValueEnum as _};
 
 use super::gross::{self, CASES, Case};
 use crate::args::{BUGS, ODDITIES, OddList, RuntimeName};
-use crate::wire::odd::Oddity;
+use harness_kafka::wire::odd::Oddity;
 
 /// Which bugs, where, how often.
 #[derive(Clone, Debug, Args)]

@@ -24,7 +24,7 @@ use broker::chaos::catalogue::{self, Entry};
 use clap::ValueEnum as _;
 
 use crate::args::RuntimeName;
-use crate::exit::Exit;
+use harness_base::exit::Exit;
 use plan::Experiment;
 use table::{Matrix, Row};
 use trial::{Tally, Trial};
@@ -37,7 +37,7 @@ pub fn main(args: &MatrixArgs) -> Exit {
     match made(args) {
         Ok(exit) => exit,
         Err(error) => {
-            say!("error: {error:#}");
+            to_stderr!("error: {error:#}");
             Exit::Infrastructure
         }
     }
@@ -74,15 +74,15 @@ fn made(args: &MatrixArgs) -> anyhow::Result<Exit> {
     let stored = store(&dir, matrix, args)?;
     let accusations: u64 = stored.odd.iter().map(|row| row.tally.alarms).sum();
     if accusations > 0 {
-        say!("{accusations} runs accused brokers that are odd, and kept every promise");
+        to_stderr!("{accusations} runs accused brokers that are odd, and kept every promise");
     }
     let false_alarms: u64 = stored.controls.iter().map(|row| row.tally.alarms).sum();
     if false_alarms > 0 {
-        say!("{false_alarms} runs without a bug raised an alarm");
+        to_stderr!("{false_alarms} runs without a bug raised an alarm");
     }
     let missed = stored.gross.iter().filter(|row| !row.as_expected).count();
     if missed > 0 {
-        say!("{missed} gross failures did not get the expected verdict and first sentence");
+        to_stderr!("{missed} gross failures did not get the expected verdict and first sentence");
     }
     if false_alarms + accusations > 0 || missed > 0 {
         return Ok(Exit::Invalid);
@@ -131,7 +131,7 @@ fn run_all(args: &MatrixArgs, all: &[Experiment]) -> anyhow::Result<Vec<Row>> {
             let trials = &mut done[task / seeds.len()];
             trials.push((seed, trial));
             if trials.len() == seeds.len() {
-                say!("{}", table::line(&row(one, trials)));
+                to_stderr!("{}", table::line(&row(one, trials)));
             }
         }
     };
@@ -183,10 +183,10 @@ fn store(dir: &Path, mut matrix: Matrix, args: &MatrixArgs) -> anyhow::Result<Ma
     std::fs::write(&shown, &page)
         .with_context(|| format!("{} cannot be written", shown.display()))?;
     if args.json {
-        tell!("{}", serde_json::to_string(&matrix)?);
+        to_stdout!("{}", serde_json::to_string(&matrix)?);
     } else {
-        tell_raw!("{page}");
-        tell!("stored: {}", shown.display());
+        to_stdout_raw!("{page}");
+        to_stdout!("stored: {}", shown.display());
     }
     Ok(matrix)
 }

@@ -7,7 +7,7 @@ use broker::chaos::seeded_bug::SeededBug;
 use nemesis::{FaultKind, Platform, Schedule, ScheduleSpec};
 
 use crate::args::{RunArgs, RuntimeName};
-use crate::wire::odd::Oddity;
+use harness_kafka::wire::odd::Oddity;
 
 /// Runs that differ in their seed alone.
 #[derive(Clone, Debug)]

@@ -17,11 +17,11 @@ use nemesis::NodeId;
 use serde_json::{Value as Json, json};
 use uuid::Uuid;
 
-use super::threads::on_thread;
-use crate::history::{Event, Kind, Process, Recorder, Value};
-use crate::runtime::Runtime;
-use crate::value;
-use crate::wire::odd;
+use harness_base::history::{Event, Kind, Process, Recorder, Value};
+use harness_base::payload;
+use harness_base::threads::on_thread;
+use harness_cluster::runtime::Runtime;
+use harness_kafka::wire::odd;
 
 const STOP_WITHIN: Duration = Duration::from_secs(10);
 
@@ -147,7 +147,7 @@ pub fn encode(
             }
             let comma = if first_record { "" } else { "," };
             first_record = false;
-            let _ = match value::decode(payload, run, partition) {
+            let _ = match payload::decode(payload, run, partition) {
                 Ok(value) => write!(text, "{comma}[{offset},{epoch},{value}]"),
                 Err(why) => {
                     let why = Json::from(why.to_string());

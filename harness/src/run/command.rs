@@ -10,20 +10,21 @@ use super::exclusive::Locks;
 use super::housekeeping::heal_others;
 use super::place::{Place, own_runtime};
 use super::power_loss_args::PowerLossArgs;
-use super::{driven, folder, footprint, phases, publish, repeat, series, simulated, unstarted};
+use super::{driven, footprint, phases, publish, repeat, series, simulated, unstarted};
 use crate::args::{CiArgs, Form, RunArgs, RuntimeName, schedule_of};
-use crate::ci::Shard;
-use crate::exit::Exit;
-use crate::runtime::driver::Driver;
-use crate::secure::concealed;
-use crate::seed;
+use harness_base::exit::Exit;
+use harness_base::folder;
+use harness_base::seed;
+use harness_cluster::runtime::driver::Driver;
+use harness_kafka::secure::concealed;
+use harness_results::ci::Shard;
 
 /// `harness run`.
 #[must_use]
 pub fn main(args: &RunArgs) -> Exit {
     let mut args = args.sized();
     if let Err(error) = args.read_schedule() {
-        say!("error: {error:#}");
+        to_stderr!("error: {error:#}");
         return Exit::Usage;
     }
     carry_out(&args)
@@ -41,14 +42,14 @@ pub(super) fn carry_out(args: &RunArgs) -> Exit {
     let shard = match read.and_then(|()| shard_of(args)) {
         Ok(shard) => shard,
         Err(why) => {
-            say!("error: {why}");
+            to_stderr!("error: {why}");
             return Exit::Usage;
         }
     };
     let seed = args.seed.unwrap_or_else(seed::fresh);
     let first = shard.seeds(seed, args.seeds).next();
     if first.is_none() && args.seeds == 1 {
-        say!("shard {shard} has no share of one seed");
+        to_stderr!("shard {shard} has no share of one seed");
         return Exit::Valid;
     }
     let mut locks = Locks::default();
@@ -58,7 +59,7 @@ pub(super) fn carry_out(args: &RunArgs) -> Exit {
             return broke(args, first.unwrap_or(seed), &why);
         }
         Err((exit, why)) => {
-            say!("error: {why}");
+            to_stderr!("error: {why}");
             return exit;
         }
     };
@@ -66,17 +67,17 @@ pub(super) fn carry_out(args: &RunArgs) -> Exit {
     let schedule = match schedule_of(args, first.unwrap_or(seed)) {
         Ok(schedule) => schedule,
         Err(error) => {
-            say!("error: {error}");
+            to_stderr!("error: {error}");
             return Exit::Usage;
         }
     };
     if let Some(form) = args.dry_run {
         let form = if args.json { Form::Json } else { form };
-        tell_raw!("{}", shown(args, &schedule, form));
+        to_stdout_raw!("{}", shown(args, &schedule, form));
         args.clients.access.tell();
         if args.runtime() == RuntimeName::External {
             // Standard output is the schedule alone.
-            say!("{}", footprint::described(args, driver.as_deref()));
+            to_stderr!("{}", footprint::described(args, driver.as_deref()));
         }
         return Exit::Valid;
     }
@@ -104,7 +105,7 @@ fn shard_of(args: &RunArgs) -> Result<Shard, String> {
 
 /// The test bed failed before there was anything to check.
 fn broke(args: &RunArgs, seed: u64, why: &str) -> Exit {
-    say!("error: {why}");
+    to_stderr!("error: {why}");
     let store = || {
         let folder = folder::Folder::create(&args.out, seed)?;
         folder.make_latest()?;
@@ -120,7 +121,7 @@ fn broke(args: &RunArgs, seed: u64, why: &str) -> Exit {
             Ok((_, verdict)) => verdict.sentence.clone(),
             Err(_) => format!("Infrastructure: {why}"),
         };
-        tell!(
+        to_stdout!(
             "{}",
             json!({"verdict": "infrastructure", "sentence": sentence})
         );
@@ -136,7 +137,7 @@ fn broke(args: &RunArgs, seed: u64, why: &str) -> Exit {
         }
         Ok(folder) => publish::one(args, folder.path(), Exit::Infrastructure),
         Err(error) => {
-            say!("nothing can be stored in {}: {error:#}", args.out.display());
+            to_stderr!("nothing can be stored in {}: {error:#}", args.out.display());
             Exit::Infrastructure
         }
     }
@@ -146,7 +147,7 @@ fn broke(args: &RunArgs, seed: u64, why: &str) -> Exit {
 #[must_use]
 pub fn power_loss(args: &PowerLossArgs) -> Exit {
     simulated::power_loss::main(args).unwrap_or_else(|error| {
-        say!("error: {error:#}");
+        to_stderr!("error: {error:#}");
         Exit::Infrastructure
     })
 }

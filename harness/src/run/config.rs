@@ -13,8 +13,8 @@ use super::site::Site;
 use super::topic::Topic;
 use super::verdict;
 use crate::args::{MIN_ISR, RunArgs, RuntimeName, Setting, Workload};
-use crate::history::{FINAL_PHASE, Recorder};
-use crate::secure::concealed;
+use harness_base::history::{FINAL_PHASE, Recorder};
+use harness_kafka::secure::concealed;
 
 /// The settings of a topic that let a broker delete records.
 pub(super) const RETENTION: [&str; 3] = ["retention.ms", "retention.bytes", "cleanup.policy"];

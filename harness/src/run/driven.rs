@@ -6,12 +6,12 @@ use std::sync::Arc;
 use nemesis::{Action, FaultKind, Listener};
 
 use super::exclusive::Locks;
-use super::threads::block_on;
 use crate::args::RunArgs;
-use crate::exit::Exit;
-use crate::runtime::docker::ComposeDriver;
-use crate::runtime::driver::file::Verb;
-use crate::runtime::driver::{Driver, FileDriver};
+use harness_base::exit::Exit;
+use harness_base::threads::block_on;
+use harness_cluster::runtime::docker::ComposeDriver;
+use harness_cluster::runtime::driver::file::Verb;
+use harness_cluster::runtime::driver::{Driver, FileDriver};
 
 /// How the harness ends, and why.
 type Refusal = (Exit, String);

@@ -6,10 +6,10 @@ use anyhow::Context as _;
 use harness_security::secrets;
 
 use crate::args::ClientArgs;
-use crate::runtime::{ClusterSpec, Program};
-use crate::secure::private::PrivateDir;
-use crate::secure::{Access, Keys};
-use crate::wire::Addresses;
+use harness_cluster::runtime::{ClusterSpec, Program};
+use harness_kafka::secure::private::PrivateDir;
+use harness_kafka::secure::{Access, Keys};
+use harness_kafka::wire::Addresses;
 
 /// Nothing, by default.
 #[derive(Default)]

@@ -23,9 +23,9 @@ impl Run<'_> {
 
     /// Records that a broker did not come back, and shows the end of its log where a driver has it.
     pub(super) async fn broker_unavailable(&mut self, broker: Option<u32>, what: String) {
-        say!("{what}");
+        to_stderr!("{what}");
         if let (Some(driven), Some(id)) = (&self.site.driven, broker) {
-            say!(
+            to_stderr!(
                 "broker {id}: {}",
                 driven.last_words(nemesis::NodeId(id)).await
             );
@@ -61,12 +61,12 @@ impl Run<'_> {
             };
             let how = code.map_or(String::new(), |code| format!(" (exit code {code})"));
             let what = format!("broker {node} ended by itself{how}, while no fault was at work");
-            say!("{what}; it is started again");
+            to_stderr!("{what}; it is started again");
             let details = json!({"broker": node.0});
             self.recorder.observe_with(BROKER_EXIT, &what, details);
             self.failures.exits.push(what);
             if let Err(error) = runtime.start(node).await {
-                say!("broker {node} cannot be started again: {error}");
+                to_stderr!("broker {node} cannot be started again: {error}");
             }
         }
         self.failures.exits.len() > known

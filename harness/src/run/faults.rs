@@ -16,10 +16,10 @@ use tokio::time::Instant;
 use super::phases::Run;
 use super::progress::Board;
 use super::site::Site;
-use crate::history::{Event, Kind, Process, Recorder, Value};
 use crate::roles::MetadataRoles;
-use crate::runtime::Untouched;
-use crate::workload::Clients;
+use harness_base::history::{Event, Kind, Process, Recorder, Value};
+use harness_cluster::runtime::Untouched;
+use harness_workload::workload::Clients;
 
 /// Writes each step of a fault into the history as it happens.
 struct Scribe {

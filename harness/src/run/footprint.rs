@@ -3,9 +3,9 @@
 use nemesis::FaultKind;
 
 use crate::args::{RunArgs, Workload};
-use crate::runtime::driver::Driver;
-use crate::secure::claim::{self, Names};
-use crate::workload::{committed, topics};
+use harness_cluster::runtime::driver::Driver;
+use harness_kafka::secure::claim::{self, Names};
+use harness_workload::workload::{committed, topics};
 
 /// The topics of the workload; `name` makes the first part of one from its sort.
 pub fn main_topics(args: &RunArgs, name: impl Fn(&str) -> String) -> Vec<String> {

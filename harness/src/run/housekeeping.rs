@@ -2,11 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use super::threads::block_on;
-use crate::exit::Exit;
-use crate::runtime;
-use crate::runtime::doctor::Health;
-use crate::secure::claim;
+use harness_base::exit::Exit;
+use harness_base::threads::block_on;
+use harness_cluster::runtime;
+use harness_cluster::runtime::doctor::Health;
+use harness_kafka::secure::claim;
 
 /// Where the journals of faults are.
 pub(crate) fn journal_dir(out: &Path) -> PathBuf {
@@ -17,7 +17,7 @@ pub(crate) fn journal_dir(out: &Path) -> PathBuf {
 pub(super) fn heal_others(out: &Path) -> anyhow::Result<()> {
     let healed = block_on(runtime::heal(&journal_dir(out), false))??;
     for line in &healed.removed {
-        say!("left by a killed run, removed: {line}");
+        to_stderr!("left by a killed run, removed: {line}");
     }
     Ok(())
 }
@@ -28,28 +28,30 @@ pub fn heal(out: &Path, json: bool) -> Exit {
     let (healed, left) = match block_on(heal_all(&journal_dir(out))) {
         Ok(Ok(done)) => done,
         Ok(Err(error)) => {
-            say!("error: {error}");
+            to_stderr!("error: {error}");
             return Exit::Infrastructure;
         }
         Err(error) => {
-            say!("error: {error:#}");
+            to_stderr!("error: {error:#}");
             return Exit::Internal;
         }
     };
     let (removed, alive) = (&healed.removed, &healed.alive);
     if json {
-        tell!(
+        to_stdout!(
             "{}",
             serde_json::json!({"removed": removed, "left-alone": alive})
         );
     } else {
-        removed.iter().for_each(|line| tell!("removed {line}"));
-        alive.iter().for_each(|line| tell!("left alone: {line}"));
+        removed.iter().for_each(|line| to_stdout!("removed {line}"));
+        alive
+            .iter()
+            .for_each(|line| to_stdout!("left alone: {line}"));
         if removed.is_empty() && left.is_empty() {
-            tell!("nothing was left behind");
+            to_stdout!("nothing was left behind");
         }
     }
-    left.iter().for_each(|line| say!("error: {line}"));
+    left.iter().for_each(|line| to_stderr!("error: {line}"));
     if left.is_empty() {
         Exit::Valid
     } else {
@@ -73,7 +75,7 @@ pub fn doctor(json: bool) -> Exit {
     let findings = match block_on(runtime::doctor::examine()) {
         Ok(findings) => findings,
         Err(error) => {
-            say!("error: {error:#}");
+            to_stderr!("error: {error:#}");
             return Exit::Internal;
         }
     };
@@ -94,11 +96,11 @@ pub fn doctor(json: bool) -> Exit {
                 })
             })
             .collect();
-        tell!("{}", serde_json::json!(list));
+        to_stdout!("{}", serde_json::json!(list));
     } else {
         for finding in &findings {
             let (what, for_what) = (finding.what, finding.for_what);
-            tell!(
+            to_stdout!(
                 "{:8} {what:12} {} (for {for_what})",
                 word(finding.health),
                 finding.detail

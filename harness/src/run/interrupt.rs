@@ -63,11 +63,11 @@ impl Interrupts {
                     _ => Patience::None,
                 };
                 match next {
-                    Patience::Little => say!(
+                    Patience::Little => to_stderr!(
                         "interrupted: healing, draining what can be drained, checking, cleaning \
                          up (once more: clean up at once)"
                     ),
-                    _ => say!("interrupted again: cleaning up at once"),
+                    _ => to_stderr!("interrupted again: cleaning up at once"),
                 }
                 if tell.send(next).is_err() {
                     return;

@@ -13,15 +13,17 @@ use super::faults::AtWork;
 use super::interrupt::Patience;
 use super::phases::{DRAIN_PATIENCE, Run};
 use super::site::Site;
-use super::threads::on_thread;
 use super::topic::Topic;
 use super::{config, footprint};
 use crate::args::RunArgs;
-use crate::clients::{Places, finished};
-use crate::workload::large_batch;
-use crate::workload::pace::Pace;
-use crate::workload::plan::{Plan, PlanSpec};
-use crate::workload::{Clients, committed, consumers, members, producers, topics, transactions};
+use harness_base::threads::on_thread;
+use harness_workload::clients::{Places, finished};
+use harness_workload::workload::large_batch;
+use harness_workload::workload::pace::Pace;
+use harness_workload::workload::plan::{Plan, PlanSpec};
+use harness_workload::workload::{
+    Clients, committed, consumers, members, producers, topics, transactions,
+};
 
 /// The main phase ends this long after its time, however few messages were acknowledged.
 const MAIN_OVERTIME: Duration = Duration::from_secs(60);
@@ -129,7 +131,7 @@ impl Run<'_> {
         self.opening.record(config);
         notes.extend(self.site.driven.iter().flat_map(|driven| driven.notes()));
         for note in notes {
-            say!("note: {note}");
+            to_stderr!("note: {note}");
             self.recorder.observe(NOTE, note);
         }
     }
@@ -248,7 +250,7 @@ impl Run<'_> {
             tokio::time::sleep(TICK).await;
         }
         if begun() < all && !self.hurried() {
-            say!(
+            to_stderr!(
                 "only {} of {all} producers had an acknowledgement so far",
                 begun()
             );
@@ -298,7 +300,7 @@ impl Run<'_> {
             let limit = self.args.recovery_limit;
             if waiting && start.elapsed() >= self.args.time && silent_since.elapsed() >= limit {
                 let seconds = limit.as_secs();
-                return say!("nothing was acknowledged for {seconds} s; the main phase ends");
+                return to_stderr!("nothing was acknowledged for {seconds} s; the main phase ends");
             }
             let done =
                 start.elapsed() >= self.args.time && healed && acknowledged >= self.args.messages();
@@ -360,7 +362,7 @@ impl Run<'_> {
                 finished(large_batch::run_once(&clients, plan, DRAIN_PATIENCE))
             })
             .await;
-            say!("{pass}");
+            to_stderr!("{pass}");
             passes.push(pass);
             if self.is_fruitless() && self.schedule.faults.is_empty() {
                 break;
@@ -368,7 +370,7 @@ impl Run<'_> {
         }
         if !self.args.json {
             for pass in &passes {
-                tell!("{pass}");
+                to_stdout!("{pass}");
             }
         }
         self.note("large-batch", json!(passes));

@@ -18,28 +18,27 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::config::{Opening, config};
-use super::folder::Folder;
 use super::housekeeping::journal_dir;
 use super::interrupt::{Interrupts, Patience};
 use super::place::Place;
 use super::progress::Board;
 use super::site::{Site, UP_WITHIN};
-use super::threads::on_thread;
 use super::{audit, environment, repeat, verdict};
 use crate::args::{RunArgs, Target, Workload};
-use crate::artifacts::Artifacts;
-use crate::exit::Exit;
-use crate::history::{self, FINAL_PHASE, Recorder, Violation};
-use crate::power;
-use crate::runtime::{self, ClusterSpec, RuntimeError};
-use crate::sampler;
-use crate::secure::claim::Claim;
-use crate::secure::concealed;
-use crate::seed::{self, Use};
-use crate::wire::odd::Odd;
-use crate::workload::Clients;
-use crate::workload::plan::Plan;
-use crate::workload::topics::Changed;
+use harness_base::exit::Exit;
+use harness_base::folder::Folder;
+use harness_base::history::{self, FINAL_PHASE, Recorder, Violation};
+use harness_base::seed::{self, Use};
+use harness_base::threads::on_thread;
+use harness_cluster::artifacts::Artifacts;
+use harness_cluster::runtime::{self, ClusterSpec, RuntimeError};
+use harness_kafka::secure::claim::Claim;
+use harness_kafka::secure::concealed;
+use harness_kafka::wire::odd::Odd;
+use harness_workload::sampler;
+use harness_workload::workload::Clients;
+use harness_workload::workload::plan::Plan;
+use harness_workload::workload::topics::Changed;
 
 /// A reader that gets nothing new for this long gives up.
 pub(super) const DRAIN_PATIENCE: Duration = Duration::from_secs(15);
@@ -99,7 +98,7 @@ pub async fn run(
     folder.make_latest()?;
     let replay = repeat::replay_command(args, seed, &folder.shown(""));
     repeat::store(&folder, args, &schedule).context("schedule.toml cannot be written")?;
-    say!("seed {seed}; results in {}", folder.shown(""));
+    to_stderr!("seed {seed}; results in {}", folder.shown(""));
     tell_place(&place);
     let started = jiff::Timestamp::now().to_string();
     let sentry = verdict::sentry(args);
@@ -111,7 +110,7 @@ pub async fn run(
     let sort = tokio::task::spawn_blocking({
         let args = args.clone();
         let broker = place.broker().map(|own| own.broker.path().to_owned());
-        move || power::sort::sort(&args, &config, broker.as_deref())
+        move || super::setup::sort(&args, &config, broker.as_deref())
     });
     let interruption = tell_interruption(interrupts.clone(), opening.clone(), recorder.clone());
     let interruption = tokio::spawn(interruption);
@@ -157,7 +156,7 @@ pub async fn run(
     let verdict = outcome.check_and_leave(history).await;
     written.context("the history is incomplete")?;
     let mut sort = sort.await?;
-    sort["settings"] = power::sort::settings(args, config);
+    sort["settings"] = super::setup::settings(args, config);
     concealed::wipe_logs(folder.path());
     let summary = json!({
         "started": started,
@@ -189,12 +188,12 @@ pub async fn run(
 fn tell_place(place: &Place) {
     match place {
         Place::Own(own) => {
-            say!("runtime {}: {}", own.kind.name(), own.why);
+            to_stderr!("runtime {}: {}", own.kind.name(), own.why);
             if let Some(broker) = place.broker() {
-                say!("broker: {broker}");
+                to_stderr!("broker: {broker}");
             }
         }
-        Place::Driven(driver) => say!("runtime external: by {}", driver.name()),
+        Place::Driven(driver) => to_stderr!("runtime external: by {}", driver.name()),
         Place::Theirs(_) => {}
     }
 }
@@ -213,7 +212,7 @@ async fn end_at(mut violation: Violation, interrupts: Interrupts, fail_fast: boo
         Ok(seen) => seen.clone().unwrap_or_default(),
         Err(_) => return,
     };
-    say!("--fail-fast: stopped by {seen}; healing, draining, checking, cleaning up");
+    to_stderr!("--fail-fast: stopped by {seen}; healing, draining, checking, cleaning up");
     interrupts.end_in_good_order();
 }
 
@@ -238,13 +237,15 @@ impl Outcome {
     /// history's end, and is a warning.
     async fn check_and_leave(&mut self, history: PathBuf) -> anyhow::Result<Verdict> {
         for what in &self.failures.testbed {
-            say!("test bed: {what}");
+            to_stderr!("test bed: {what}");
         }
         let leaving = futures_util::future::OptionFuture::from(self.leaving.take());
         let checking = on_thread("check", move || verdict::check(&history));
         let (verdict, warnings) = tokio::join!(checking, leaving);
         if let Some(warnings) = warnings.filter(|all| !all.is_empty()) {
-            warnings.iter().for_each(|what| say!("warning: {what}"));
+            warnings
+                .iter()
+                .for_each(|what| to_stderr!("warning: {what}"));
             self.notes.insert("warnings".to_owned(), json!(warnings));
         }
         verdict
@@ -308,7 +309,7 @@ async fn with_site(around: Surroundings<'_>, place: &Place) -> anyhow::Result<Ou
             let left = left.is_some_and(|error| matches!(error, RuntimeError::Left { .. }));
             // Where nothing is left, the next run has nothing to take back.
             let journal = journal.filter(|_| !left);
-            closed(journal).inspect(|why| say!("warning: {why}"));
+            closed(journal).inspect(|why| to_stderr!("warning: {why}"));
             return Err(error);
         }
     };
@@ -362,8 +363,10 @@ async fn leave(site: Site, keep: bool, journal: Option<Arc<Journal>>) -> Vec<Str
                     .as_ref()
                     .map_or(site.bootstrap.as_str(), Claim::bootstrap);
                 match site.is_ours() {
-                    true => say!("the cluster is left running at {at}; `harness heal` removes it"),
-                    false => say!("the run's topics are left on the cluster at {at}"),
+                    true => {
+                        to_stderr!("the cluster is left running at {at}; `harness heal` removes it")
+                    }
+                    false => to_stderr!("the run's topics are left on the cluster at {at}"),
                 }
             }
             Err(error) => broken.push(format!("the cluster could not be kept: {error:#}")),
@@ -486,11 +489,11 @@ impl Run<'_> {
             return;
         };
         for failure in self.site.gather_logs().await {
-            say!("{failure}");
+            to_stderr!("{failure}");
         }
         if self.args.keep {
             if let Err(error) = claim.give_up() {
-                say!("warning: {error:#}");
+                to_stderr!("warning: {error:#}");
             }
             return;
         }
@@ -499,7 +502,7 @@ impl Run<'_> {
         match claim.remove(&self.site.brokers).await {
             Ok(_) => self.note("topics", json!({"removed": topics})),
             Err(error) => {
-                say!("{error:#}");
+                to_stderr!("{error:#}");
                 self.note("topics", json!({"left": topics, "why": error.to_string()}));
             }
         }
@@ -526,7 +529,7 @@ impl Run<'_> {
         )
         .await;
         for failure in &failures {
-            say!("{failure}");
+            to_stderr!("{failure}");
         }
         let seconds = began.elapsed().as_secs_f64();
         self.note("audit", json!({"failures": failures, "seconds": seconds}));

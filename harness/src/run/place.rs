@@ -6,11 +6,11 @@ use anyhow::{Context as _, bail};
 use nemesis::FaultKind;
 
 use super::housekeeping::heal_others;
-use super::threads::block_on;
 use crate::args::{Choice, RunArgs, RuntimeName, Target};
-use crate::artifacts::{self, Artifacts, Executable, Wanted};
-use crate::runtime::driver::Driver;
-use crate::runtime::{self, RuntimeChoice, RuntimeKind};
+use harness_base::threads::block_on;
+use harness_cluster::artifacts::{self, Artifacts, Executable, Wanted};
+use harness_cluster::runtime::driver::Driver;
+use harness_cluster::runtime::{self, RuntimeChoice, RuntimeKind};
 
 /// Which cluster is under test.
 pub enum Place {
@@ -79,7 +79,7 @@ pub(crate) fn own_runtime(args: &RunArgs) -> anyhow::Result<Own> {
         && !runtime::namespaces::inside()
         && let Err(why) = runtime::disks::possible_on(args.platform())
     {
-        say!("faults of disks are left out: {why}");
+        to_stderr!("faults of disks are left out: {why}");
     }
     if args.keep && selected.kind != RuntimeKind::Docker {
         let (name, why) = (selected.kind.name(), selected.why);

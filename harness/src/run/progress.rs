@@ -12,10 +12,10 @@ use nemesis::{Fault, Schedule, Step, StepKind};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use super::threads::on_thread;
 use super::tui::{self, FaultLine, PartitionLine, View};
-use crate::sampler::Ends;
-use crate::workload::{Clients, Stats};
+use harness_base::threads::on_thread;
+use harness_workload::sampler::Ends;
+use harness_workload::workload::{Clients, Stats};
 
 const LINE_EVERY: Duration = Duration::from_secs(5);
 const BAR_EVERY: Duration = Duration::from_millis(200);
@@ -200,7 +200,7 @@ impl Board {
         let board = self.clone();
         let terminal = std::io::stderr().is_terminal();
         if whole && !terminal {
-            say!("--tui needs a terminal on standard error; progress is told in lines");
+            to_stderr!("--tui needs a terminal on standard error; progress is told in lines");
         }
         if whole && terminal {
             tokio::spawn(async move {
@@ -209,7 +209,7 @@ impl Board {
                     move || tui::show(|| board.view(), &stop)
                 });
                 if let Err(error) = shown.await {
-                    say!("--tui is not possible here ({error}); progress is told in lines");
+                    to_stderr!("--tui is not possible here ({error}); progress is told in lines");
                     board.show_lines(stop).await;
                 }
             })
@@ -240,7 +240,7 @@ impl Board {
     async fn show_lines(self, mut stop: watch::Receiver<bool>) {
         let mut changed = self.changed.subscribe();
         while !*stop.borrow() {
-            say!("{}", self.line().2);
+            to_stderr!("{}", self.line().2);
             tokio::select! {
                 biased;
                 _ = stop.wait_for(|stop| *stop) => return,

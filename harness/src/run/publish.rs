@@ -10,13 +10,13 @@ use checker::verdict::Conclusion;
 
 use super::repeat;
 use crate::args::{RunArgs, RuntimeName, settings};
-use crate::called::called;
-use crate::ci::Shard;
-use crate::ci::github::{self, Annotation};
-use crate::exit::Exit;
-use crate::index;
-use crate::stored::series::{self, Plan, Writer};
-use crate::stored::{Run, Sorts};
+use harness_base::exit::Exit;
+use harness_base::invocation::called;
+use harness_results::ci::Shard;
+use harness_results::ci::github::{self, Annotation};
+use harness_results::index;
+use harness_results::stored::series::{self, Plan, Writer};
+use harness_results::stored::{Run, Sorts};
 
 /// Whether a run turns the job red.
 fn is_red(args: &RunArgs, run: &Digest) -> bool {
@@ -66,7 +66,7 @@ fn chosen<'a>(args: &RunArgs, runs: impl IntoIterator<Item = &'a Digest>, usual:
         .filter(|_| usual.code() < Exit::Usage.code());
     let exit = list.map_or(usual, |list| list.exit(runs));
     if exit != usual {
-        say!(
+        to_stderr!(
             "--fail-on: exit code {} instead of {}",
             exit.code(),
             usual.code()
@@ -150,7 +150,7 @@ impl<'a> Series<'a> {
     /// Publishes all; `usual` is the exit without `--fail-on`.
     pub fn end(self, usual: Exit) -> Exit {
         index::refresh(&self.args.out);
-        say!("index: {}", self.args.out.join("index.html").display());
+        to_stderr!("index: {}", self.args.out.join("index.html").display());
         index::tell_github(&self.runs, &|run| is_red(self.args, run));
         chosen(self.args, self.runs.iter().map(|run| &run.digest), usual)
     }

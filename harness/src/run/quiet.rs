@@ -10,10 +10,10 @@ use super::interrupt::Patience;
 use super::phases::{DRAIN_PATIENCE, Run};
 use super::recovery;
 use super::site::NotReady;
-use crate::clients::Library;
-use crate::sampler::Sampler;
-use crate::workload::drain::{Drained, Waits, drain};
-use crate::workload::{committed, topics};
+use harness_workload::clients::Library;
+use harness_workload::sampler::Sampler;
+use harness_workload::workload::drain::{Drained, Waits, drain};
+use harness_workload::workload::{committed, topics};
 
 const DRAIN_PATIENCE_INTERRUPTED: Duration = Duration::from_secs(4);
 /// Brokers say within this time how long their logs are, or readers find out.
@@ -73,7 +73,7 @@ impl Run<'_> {
         let gone = i32::try_from(recovered.unknown.len()) == Ok(clients.partitions);
         self.nothing_to_read |= gone && self.topics.len() == 1;
         if !recovered.whole {
-            say!("not recovered: {}", recovered.missing);
+            to_stderr!("not recovered: {}", recovered.missing);
         }
         let note = json!({"whole": recovered.whole, "seconds": recovered.after.as_secs_f64(),
             "missing": recovered.missing});
@@ -107,7 +107,7 @@ impl Run<'_> {
             total.bytes += drained.bytes;
             if !drained.short.is_empty() {
                 let short = Vec::from_iter(drained.short.keys());
-                say!("{phase}: partitions {short:?} could not be read to their ends");
+                to_stderr!("{phase}: partitions {short:?} could not be read to their ends");
                 if !self.hurried() && recovery::lacks_partitions(&clients, self.site).await {
                     self.recover(topic).await;
                 }

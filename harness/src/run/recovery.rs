@@ -11,12 +11,12 @@ use tokio::time::Instant;
 
 use super::site::{NotReady, Site};
 use crate::args::RunArgs;
-use crate::clients::beside;
-use crate::history::{Event, Kind, Process, Value};
-use crate::kafka::{ClusterView, newest};
-use crate::workload::plan::Plan;
-use crate::workload::throttling::Api;
-use crate::workload::{Clients, committed, probe};
+use harness_base::history::{Event, Kind, Process, Value};
+use harness_kafka::kafka::{ClusterView, newest};
+use harness_workload::clients::beside;
+use harness_workload::workload::plan::Plan;
+use harness_workload::workload::throttling::Api;
+use harness_workload::workload::{Clients, committed, probe};
 
 const WITHIN: Duration = Duration::from_secs(1);
 /// So long after a restart a group is asked for its offsets from the first moment on.

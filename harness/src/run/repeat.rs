@@ -6,11 +6,11 @@
 use anyhow::Context as _;
 use nemesis::Schedule;
 
-use super::folder::Folder;
 use crate::args::settings::Given;
 use crate::args::{RunArgs, schedule_of};
-use crate::called::called;
 use crate::schedule_file;
+use harness_base::folder::Folder;
+use harness_base::invocation::called;
 
 /// Flags that are about this start of the run and not about the run.
 const PASSING: [&str; 10] = [

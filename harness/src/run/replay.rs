@@ -12,8 +12,8 @@ use serde_json::Value as Json;
 use super::command::carry_out;
 use super::replay_args::{ReplayArgs, ReplayTargets, ReplayTimes};
 use crate::args::{RunArgs, RuntimeName};
-use crate::exit::Exit;
 use crate::schedule_file::ScheduleFile;
+use harness_base::exit::Exit;
 
 /// `harness replay`.
 #[must_use]
@@ -21,7 +21,7 @@ pub fn replay(args: &ReplayArgs) -> Exit {
     match again(args) {
         Ok(run) => carry_out(&run),
         Err(error) => {
-            say!("error: {error:#}");
+            to_stderr!("error: {error:#}");
             Exit::Usage
         }
     }

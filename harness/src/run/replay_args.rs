@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 
 use crate::args::{Form, RuntimeName};
-use crate::ci::FailOn;
+use harness_results::ci::FailOn;
 
 /// Whom the faults of a replay hit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

@@ -13,17 +13,17 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tokio::process::Command;
 
-use super::folder::Folder;
 use super::interrupt::{Interrupts, Patience};
 use super::publish::Series;
-use super::threads::block_on;
 use super::{repeat, unstarted};
 use crate::args::{RunArgs, settings};
-use crate::called::{CALLED, called};
-use crate::ci::Shard;
-use crate::exit::Exit;
-use crate::secure::concealed;
-use crate::stored::{Run, Sorts};
+use harness_base::exit::Exit;
+use harness_base::folder::Folder;
+use harness_base::invocation::{CALLED, called};
+use harness_base::threads::block_on;
+use harness_kafka::secure::concealed;
+use harness_results::ci::Shard;
+use harness_results::stored::{Run, Sorts};
 
 /// Carries out the runs. The first that fails ends them, unless they are to keep going; one that
 /// was vacuous is no failure.
@@ -42,7 +42,7 @@ async fn all(args: &RunArgs, first: u64, shard: Shard) -> anyhow::Result<Exit> {
     let seeds = shard.seeds(first, args.seeds);
     let count = seeds.clone().count();
     for (at, seed) in (1..).zip(seeds) {
-        say!("run {at} of {count}: seed {seed}");
+        to_stderr!("run {at} of {count}: seed {seed}");
         let before = Folder::of_seed(&args.out, seed);
         let exit = one(args, seed, &interrupts).await?;
         let interrupted = interrupts.patience() != Patience::Whole;
@@ -55,7 +55,7 @@ async fn all(args: &RunArgs, first: u64, shard: Shard) -> anyhow::Result<Exit> {
             break;
         }
     }
-    say!("{}", summary(&ended));
+    to_stderr!("{}", summary(&ended));
     // There may be more shards than seeds.
     Ok(series.end(if count == 0 {
         Exit::Valid

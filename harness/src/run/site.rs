@@ -10,15 +10,15 @@ use nemesis::{Journal, NodeId, NodeState};
 use tokio::time::Instant;
 
 use crate::args::{ClientArgs, DurabilityName, RunArgs, Target};
-use crate::artifacts::Artifacts;
-use crate::kafka::{Brokers, ClusterView, RequestError};
 use crate::run::entrance::Entrance;
-use crate::run::folder::Folder;
 use crate::run::housekeeping::journal_dir;
-use crate::runtime::driver::{self, Driven, Driver};
-use crate::runtime::{self, ClusterSpec, Program, Runtime, RuntimeKind};
-use crate::secure::admission;
-use crate::secure::claim::Claim;
+use harness_base::folder::Folder;
+use harness_cluster::artifacts::Artifacts;
+use harness_cluster::runtime::driver::{self, Driven, Driver};
+use harness_cluster::runtime::{self, ClusterSpec, Program, Runtime, RuntimeKind};
+use harness_kafka::kafka::{Brokers, ClusterView, RequestError};
+use harness_kafka::secure::admission;
+use harness_kafka::secure::claim::Claim;
 
 /// The cluster comes up within this time, or never.
 pub const UP_WITHIN: Duration = Duration::from_secs(120);
@@ -223,8 +223,8 @@ impl Site {
         abandoned.retain(|claim| claim.bootstrap() == named);
         for claim in abandoned {
             match claim.remove(&self.brokers).await {
-                Ok(what) => say!("left by a killed run, removed: {what}"),
-                Err(left) => say!("{left:#}"),
+                Ok(what) => to_stderr!("left by a killed run, removed: {what}"),
+                Err(left) => to_stderr!("{left:#}"),
             }
         }
         let claim = Claim::open(&dir, &clients.prefix, named, clients.access.source.clone());

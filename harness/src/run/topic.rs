@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::site::{Site, UP_WITHIN, WITHIN};
 use crate::args::{MIN_ISR, RunArgs};
-use crate::kafka::{ClusterView, CreateTopic, RequestError, newest};
+use harness_kafka::kafka::{ClusterView, CreateTopic, RequestError, newest};
 
 /// A topic as the cluster reports it after its creation.
 pub struct Topic {

@@ -21,7 +21,7 @@ use ratatui::text::{Line, Span};
 use ratatui::widgets::{Block, Cell, Gauge, Paragraph, Row, Table};
 use tokio::sync::watch;
 
-use crate::output;
+use harness_base::output;
 
 const DRAW_EVERY: Duration = Duration::from_millis(200);
 /// Lines of others that are kept, to be written when the screen is given back.
@@ -149,7 +149,7 @@ impl Drop for Screen {
         output::undivert();
         self.kept.extend(self.said.try_iter());
         for line in &self.kept {
-            say!("{line}");
+            to_stderr!("{line}");
         }
     }
 }

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::config::config;
 use super::{repeat, verdict};
 use crate::args::RunArgs;
-use crate::history;
+use harness_base::history;
 
 /// Adds the failure to the folder's history, and stores the checker's verdict on that.
 pub fn store(dir: &Path, args: &RunArgs, seed: u64, why: &str) -> anyhow::Result<Verdict> {

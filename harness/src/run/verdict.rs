@@ -6,12 +6,12 @@ use anyhow::Context as _;
 use checker::{Options, Verdict};
 use serde_json::json;
 
-use super::folder::Folder;
 use super::publish;
 use crate::args::{DurabilityName, RunArgs, RuntimeName};
-use crate::exit::{Exit, exit_of};
-use crate::history::Sentry;
-use crate::power;
+use harness_base::exit::{Exit, exit_of};
+use harness_base::folder::Folder;
+use harness_base::history::Sentry;
+use harness_results::power;
 
 /// Checks a run's history, as `harness check` and `checker check` do.
 ///
@@ -38,17 +38,17 @@ pub fn profile(args: &RunArgs) -> &'static str {
         return "txn";
     }
     match args.acks {
-        crate::clients::Acks::Zero => "at-most-once",
+        harness_workload::clients::Acks::Zero => "at-most-once",
         // The only replica cannot lose what it held to another leader.
-        crate::clients::Acks::One
+        harness_workload::clients::Acks::One
             if args.replication_factor() == 1
                 && args.durability() == DurabilityName::Fsync
                 && args.runtime() != RuntimeName::External =>
         {
             "safe"
         }
-        crate::clients::Acks::One => "acks1",
-        crate::clients::Acks::All => "safe",
+        harness_workload::clients::Acks::One => "acks1",
+        harness_workload::clients::Acks::All => "safe",
     }
 }
 
@@ -56,7 +56,7 @@ pub fn profile(args: &RunArgs) -> &'static str {
 pub(crate) fn tell_not_checked(verdict: &Verdict) {
     if verdict.counts.acknowledged > 0 {
         for line in verdict.not_checked_lines() {
-            tell!("not checked: {line}");
+            to_stdout!("not checked: {line}");
         }
     }
 }
@@ -74,12 +74,12 @@ pub fn conclude(
     let stored = serde_json::to_value(verdict).context("a verdict is JSON")?;
     folder.write_json("verdict.json", &stored)?;
     let power = power::store(folder.path()).unwrap_or_else(|error| {
-        say!("power.json cannot be written: {error}");
+        to_stderr!("power.json cannot be written: {error}");
         None
     });
     if let Err(error) = checker::report::render(folder.path()) {
         // The verdict stands without its picture.
-        say!("the report could not be rendered: {error}");
+        to_stderr!("the report could not be rendered: {error}");
     }
     let report = folder.shown("report.html");
     if args.json {
@@ -88,15 +88,15 @@ pub fn conclude(
         object["report"] = json!(report);
         object["folder"] = json!(folder.path());
         object["power"] = json!(power.map(|power| power.to_json()));
-        tell!("{object}");
+        to_stdout!("{object}");
     } else {
         tell_not_checked(verdict);
-        tell!("{}", verdict.sentence);
+        to_stdout!("{}", verdict.sentence);
         if let Some(power) = power {
-            tell!("power: {}", power.sentence());
+            to_stdout!("power: {}", power.sentence());
         }
-        tell!("replay: {replay}");
-        tell!("report: {report}");
+        to_stdout!("replay: {replay}");
+        to_stdout!("report: {report}");
     }
     Ok(publish::one(args, folder.path(), exit_of(verdict.verdict)))
 }

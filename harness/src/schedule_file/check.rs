@@ -4,7 +4,7 @@
 use nemesis::{Action, NodeId, Platform, Shape, Target};
 
 use super::{Entry, Limits};
-use crate::located::{Mistake, Text};
+use harness_base::source::{Mistake, Text};
 
 pub(super) fn check(text: Text<'_>, entries: &[Entry], limits: &Limits) -> Result<(), Mistake> {
     for entry in entries {

@@ -12,8 +12,8 @@ use toml::Spanned;
 use toml::de::{DeString, DeTable, DeValue};
 
 use super::Entry;
-use crate::located::{Mistake, Text, sort};
 use checker::suggest::nearest;
+use harness_base::source::{Mistake, Text, sort};
 
 const TIMES: [&str; 2] = ["at-ms", "for-ms"];
 /// Fields that are not written where they are empty.
@@ -161,7 +161,7 @@ impl Reader<'_, '_> {
         let mut found = None;
         for value in self.table.values() {
             leaves(value, &mut |leaf| {
-                let word = crate::located::word(leaf).unwrap_or_default();
+                let word = harness_base::source::word(leaf).unwrap_or_default();
                 if found.is_none() && (word == meant || string == Some(&word)) {
                     found = Some((leaf.span(), word));
                 }

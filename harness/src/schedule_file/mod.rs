@@ -28,7 +28,7 @@ use nemesis::{Fault, Platform, Schedule};
 use serde_json::Value as Json;
 use toml::de::DeValue;
 
-use crate::located::{Mistake, Text};
+use harness_base::source::{Mistake, Text};
 
 /// A schedule that was read from a file.
 #[derive(Clone, Debug)]
@@ -74,7 +74,7 @@ impl ScheduleFile {
     /// Where it cannot be read or understood; the latter with its line.
     pub fn read(path: &Path) -> anyhow::Result<Self> {
         let name = path.display().to_string();
-        let text = crate::located::read(path)
+        let text = harness_base::source::read(path)
             .with_context(|| format!("the schedule {name} cannot be read"))?;
         Ok(Self::parse(&name, text)?)
     }

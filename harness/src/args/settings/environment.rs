@@ -5,8 +5,8 @@ use clap::Command;
 use super::{
     COMMANDS, Layer, Origin, RUN, Setting, SettingError, complaint, flag, flags, is_list, is_switch,
 };
-use crate::secure::concealed;
 use checker::suggest::nearest;
+use harness_kafka::secure::concealed;
 
 const PREFIX: &str = "HARNESS_";
 /// Variables of that prefix that are no flags: the harness's own, and one of the docker runtime.

@@ -9,7 +9,7 @@ use toml::de::{DeTable, DeValue};
 use super::{
     COMMANDS, Layer, Origin, RUN, Setting, complaint, flag, flags, is_list, is_pairs, is_switch,
 };
-use crate::located::{Mistake, Text, sort, word};
+use harness_base::source::{Mistake, Text, sort, word};
 
 /// Reads `harness.toml`.
 ///

@@ -27,10 +27,10 @@ use harness_security::secrets;
 
 pub use show::show;
 
-use super::workloads::Workload;
-use crate::located::Mistake;
+use super::Workload;
 use crate::schedule_file::ScheduleFile;
-use crate::secure::concealed;
+use harness_base::source::Mistake;
+use harness_kafka::secure::concealed;
 
 /// Commands with settings: those whose flags are all that they take.
 pub const COMMANDS: [&str; 4] = [RUN, "bench", "matrix", "power-loss"];
@@ -159,7 +159,7 @@ pub enum SettingError {
 pub fn layers(clap: &Command, around: &Surroundings) -> Result<Vec<Layer>, SettingError> {
     let mut layers = vec![environment::layer(clap, &around.variables)?];
     for path in [&around.project, &around.user].into_iter().flatten() {
-        let text = match crate::located::read(path) {
+        let text = match harness_base::source::read(path) {
             Ok(text) => text,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
             Err(error) => {

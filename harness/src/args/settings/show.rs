@@ -88,7 +88,7 @@ fn print_json(lines: &[Line]) {
             })
         })
         .collect();
-    tell!("{}", json!(list));
+    to_stdout!("{}", json!(list));
 }
 
 fn print_table(lines: &[Line]) {
@@ -98,7 +98,7 @@ fn print_table(lines: &[Line]) {
     for line in lines {
         if line.command != command {
             command = line.command;
-            tell!("\n{command}:");
+            to_stdout!("\n{command}:");
         }
         let Line {
             flag,
@@ -106,6 +106,6 @@ fn print_table(lines: &[Line]) {
             origin,
             ..
         } = line;
-        tell!("{flag:flags$}  {value:values$}  {origin}");
+        to_stdout!("{flag:flags$}  {value:values$}  {origin}");
     }
 }

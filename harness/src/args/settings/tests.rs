@@ -141,8 +141,18 @@ fn a_setting_of_a_file_that_is_wrong_is_a_usage_error() {
     let place = Place::new(&[], "mesages = 5\n", "");
     let exit =
         |words: &[&str]| crate::cli::main_in(words.iter().map(OsString::from), &place.around);
-    assert_eq!(exit(&["harness", "--dry-run"]), crate::exit::Exit::Usage);
-    assert_eq!(exit(&["harness", "config"]), crate::exit::Exit::Usage);
+    assert_eq!(
+        exit(&["harness", "--dry-run"]),
+        harness_base::exit::Exit::Usage
+    );
+    assert_eq!(
+        exit(&["harness", "config"]),
+        harness_base::exit::Exit::Usage
+    );
     let lists = ["harness", "list", "workloads"];
-    assert_eq!(exit(&lists), crate::exit::Exit::Valid, "it sets nothing up");
+    assert_eq!(
+        exit(&lists),
+        harness_base::exit::Exit::Valid,
+        "it sets nothing up"
+    );
 }

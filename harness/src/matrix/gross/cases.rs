@@ -2,7 +2,7 @@
 
 use checker::verdict::Conclusion::{self, Invalid, Stalled};
 
-use crate::wire::gross::Defect;
+use harness_kafka::wire::gross::Defect;
 
 /// A broker that fails grossly.
 #[derive(Debug)]

@@ -17,9 +17,9 @@ use serde::{Deserialize, Serialize};
 
 use super::trial;
 use crate::run::quoted;
-use crate::wire::Front;
-use crate::wire::gross::Gross;
 pub(super) use cases::{CASES, Case};
+use harness_kafka::wire::Front;
+use harness_kafka::wire::gross::Gross;
 
 /// A small run: these failures need no load to show.
 const FLAGS: [&str; 9] = [
@@ -74,7 +74,7 @@ pub(super) fn run_all(cases: &[&'static Case], seed: u64, out: &Path) -> anyhow:
         } else {
             "NOT AS EXPECTED: "
         };
-        say!("{:18} {mark}{}", row.name, row.sentence);
+        to_stderr!("{:18} {mark}{}", row.name, row.sentence);
         anyhow::Ok(row)
     });
     let tokio = tokio.context("no asynchronous runtime")?;

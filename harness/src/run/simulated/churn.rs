@@ -14,7 +14,7 @@ use kafka_protocol::protocol::StrBytes;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::kafka::{Brokers, Conn, CreateTopic, batch_of, newest};
+use harness_kafka::kafka::{Brokers, Conn, CreateTopic, batch_of, newest};
 
 const TOPIC: &str = "churn";
 const PARTITIONS: i32 = 2;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use broker::sim::Links;
 use tokio::time::{Instant, sleep};
 
-use crate::workload::Clients;
+use harness_workload::workload::Clients;
 
 const LOOK: Duration = Duration::from_millis(10);
 

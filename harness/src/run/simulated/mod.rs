@@ -24,12 +24,12 @@ use serde_json::{Value as Json, json};
 use super::publish::{self, Series};
 use super::repeat;
 use crate::args::{RunArgs, schedule_of};
-use crate::artifacts::{Artifacts, Executable};
-use crate::ci::Shard;
-use crate::exit::{Exit, exit_of};
-use crate::power::{self, bound};
-use crate::run::folder::Folder;
-use crate::stored::{Run, Sort};
+use harness_base::exit::{Exit, exit_of};
+use harness_base::folder::Folder;
+use harness_cluster::artifacts::{Artifacts, Executable};
+use harness_results::ci::Shard;
+use harness_results::power::{self, bound};
+use harness_results::stored::{Run, Sort};
 use judgement::{is_bad, judged};
 
 pub use crate::args::Ambush;
@@ -63,10 +63,10 @@ pub(super) fn shard(args: &RunArgs, first: u64, shard: Shard) -> anyhow::Result<
     let mut series = (args.seeds > 1)
         .then(|| Series::begin(args, first, shard))
         .transpose()?;
-    let sort = Sort::new(power::sort::sort(args, &config(args, first)?, None));
+    let sort = Sort::new(super::setup::sort(args, &config(args, first)?, None));
     let harness = Executable::this().context("the harness does not find its own program")?;
     let broker = Artifacts::of_itself(&harness, None);
-    say!("broker: {broker}");
+    to_stderr!("broker: {broker}");
     let mut last = None;
     for seed in shard.seeds(first, args.seeds) {
         let (started, clock) = (jiff::Timestamp::now(), Instant::now());
@@ -108,12 +108,12 @@ pub(super) fn shard(args: &RunArgs, first: u64, shard: Shard) -> anyhow::Result<
             }
         }
         if tally.run.is_multiple_of(50) {
-            say!("{}", tally.sentence(began.elapsed()));
+            to_stderr!("{}", tally.sentence(began.elapsed()));
         }
     }
     match args.json {
-        true => tell!("{}", tally.to_json(began.elapsed())),
-        false => tell!("{}", tally.sentence(began.elapsed())),
+        true => to_stdout!("{}", tally.to_json(began.elapsed())),
+        false => to_stdout!("{}", tally.sentence(began.elapsed())),
     }
     let usual = tally.worst.map_or(Exit::Valid, exit_of);
     Ok(match (series, last) {
@@ -162,11 +162,11 @@ fn store(
     run["command"] = json!(repeat::replay_command(args, seed, &folder.shown("")));
     folder.write_json("run.json", run)?;
     if let Err(error) = power::store(folder.path()) {
-        say!("power.json cannot be written: {error}");
+        to_stderr!("power.json cannot be written: {error}");
     }
     if let Err(error) = checker::report::render(folder.path()) {
         // The verdict stands without its picture.
-        say!("the report could not be rendered: {error}");
+        to_stderr!("the report could not be rendered: {error}");
     }
     Ok(folder)
 }
@@ -176,16 +176,18 @@ const EXACT: &str = "RUSTFLAGS=\"--cfg tokio_unstable\" makes one that does";
 
 fn tell(args: &RunArgs, seed: u64, simulated: &Simulated, verdict: &Verdict, folder: &Folder) {
     super::verdict::tell_not_checked(verdict);
-    tell!("seed {seed}: {}", verdict.sentence);
+    to_stdout!("seed {seed}: {}", verdict.sentence);
     for line in simulated.panics.iter().chain(&simulated.broken) {
-        tell!("  {line}");
+        to_stdout!("  {line}");
     }
     let replay = repeat::replay_command(args, seed, &folder.shown(""));
-    tell!("replay: {replay}");
+    to_stdout!("replay: {replay}");
     if !one::IS_EXACT {
-        tell!("  (this build repeats the faults of a seed, but not the order of tasks: {EXACT})");
+        to_stdout!(
+            "  (this build repeats the faults of a seed, but not the order of tasks: {EXACT})"
+        );
     }
-    tell!("report: {}", folder.shown("report.html"));
+    to_stdout!("report: {}", folder.shown("report.html"));
 }
 
 /// What `--json` says of a seed that was stored.

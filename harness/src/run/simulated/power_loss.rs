@@ -18,10 +18,10 @@ use serde_json::json;
 use super::judgement::{is_bad, judge};
 use super::one::{Simulated, simulate};
 use crate::args::{DurabilityName, RunArgs, schedule_spec};
-use crate::called::called;
-use crate::exit::Exit;
 use crate::run::power_loss_args::PowerLossArgs;
-use crate::seed::{self, Use};
+use harness_base::exit::Exit;
+use harness_base::invocation::called;
+use harness_base::seed::{self, Use};
 
 const BROKERS: u32 = 3;
 
@@ -117,7 +117,7 @@ pub fn main(args: &PowerLossArgs) -> anyhow::Result<Exit> {
     let mut rows = Vec::new();
     for case in cases() {
         let row = simulate_case(args, case)?;
-        say!("{}", line(&row));
+        to_stderr!("{}", line(&row));
         rows.push(row);
     }
     let page = markdown(args, &rows);
@@ -134,8 +134,8 @@ pub fn main(args: &PowerLossArgs) -> anyhow::Result<Exit> {
     std::fs::write(folder.join("table.json"), format!("{stored:#}\n"))
         .context("the table cannot be written")?;
     match args.json {
-        true => tell!("{stored}"),
-        false => tell_raw!("{page}"),
+        true => to_stdout!("{stored}"),
+        false => to_stdout_raw!("{page}"),
     }
     let broken = rows
         .iter()

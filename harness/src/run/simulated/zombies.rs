@@ -10,12 +10,12 @@ use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::clients::own::OwnProducer;
-use crate::clients::{BatchOutcome, Outgoing};
-use crate::history::{Event, Kind, Process, Value};
-use crate::workload::Clients;
-use crate::workload::plan::Plan;
-use crate::workload::producers;
+use harness_base::history::{Event, Kind, Process, Value};
+use harness_workload::clients::own::OwnProducer;
+use harness_workload::clients::{BatchOutcome, Outgoing};
+use harness_workload::workload::Clients;
+use harness_workload::workload::plan::Plan;
+use harness_workload::workload::producers;
 
 const PAUSE: Duration = Duration::from_millis(700);
 

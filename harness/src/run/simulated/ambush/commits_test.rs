@@ -13,11 +13,11 @@ use tokio::time::{Instant, sleep};
 
 use super::Field;
 use crate::args::RunArgs;
-use crate::history;
-use crate::kafka::{Brokers, CreateTopic};
 use crate::run::simulated::{one, settings};
-use crate::runtime::sim::{Crash, SimCluster, address_of};
-use crate::seed::{self, Use};
+use harness_base::history;
+use harness_base::seed::{self, Use};
+use harness_cluster::runtime::sim::{Crash, SimCluster, address_of};
+use harness_kafka::kafka::{Brokers, CreateTopic};
 use nemesis::{NodeId, Ports};
 
 const BROKERS: u32 = 3;

@@ -13,9 +13,9 @@ use serde_json::json;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::history::{Event, Kind, Process, Recorder, Value};
-use crate::kafka::{Brokers, newest};
-use crate::runtime::sim::{Crash, SimCluster, address_of};
+use harness_base::history::{Event, Kind, Process, Recorder, Value};
+use harness_cluster::runtime::sim::{Crash, SimCluster, address_of};
+use harness_kafka::kafka::{Brokers, newest};
 
 const TAG: &str = "ambush";
 const ASK_WITHIN: Duration = Duration::from_millis(200);

@@ -8,7 +8,7 @@ use rand::Rng as _;
 use tokio::time::sleep;
 
 use super::field::{self, CONTROLLER, Field, REPLICATION, Scene};
-use crate::runtime::sim::Crash;
+use harness_cluster::runtime::sim::Crash;
 
 /// Longer than a follower may lag, and shorter than two of it.
 const LEAVES_AFTER: (u64, u64) = (2_600, 3_300);

@@ -9,7 +9,7 @@ use rand::Rng as _;
 use tokio::time::{Instant, sleep};
 
 use super::field::{Field, REPLICATION, Scene};
-use crate::runtime::sim::Crash;
+use harness_cluster::runtime::sim::Crash;
 
 /// For a new leader to be there.
 const ELECTED_WITHIN: Duration = Duration::from_millis(1_200);

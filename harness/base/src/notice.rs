@@ -1,0 +1,63 @@
+//! Progress messages from code that has no event channel of its own, such as a driver that waits
+//! for a broker. A run redirects them into its events; outside a run they go to standard error.
+
+use std::cell::RefCell;
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// Reports a line of progress to the current run's observer.
+#[macro_export]
+macro_rules! notice {
+    ($($text:tt)*) => {
+        $crate::notice::emit(&format!($($text)*))
+    };
+}
+
+/// Receives notices.
+pub type Sink = Arc<dyn Fn(&str) + Send + Sync>;
+
+static OF_PROCESS: Mutex<Option<Sink>> = Mutex::new(None);
+thread_local! {
+    static OF_THREAD: RefCell<Option<Sink>> = const { RefCell::new(None) };
+}
+
+/// Whose notices are redirected.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum Scope {
+    /// Every thread's. A real run has many threads, and is the only run in its process.
+    Process,
+    /// This thread's. A simulation has one thread, and others may run beside it.
+    Thread,
+}
+
+/// Ends a redirection when it is dropped.
+#[must_use]
+pub struct Redirection(Scope);
+
+/// Sends notices to `sink`.
+pub fn redirect(scope: Scope, sink: Sink) -> Redirection {
+    set(scope, Some(sink));
+    Redirection(scope)
+}
+
+impl Drop for Redirection {
+    fn drop(&mut self) {
+        set(self.0, None);
+    }
+}
+
+fn set(scope: Scope, sink: Option<Sink>) {
+    match scope {
+        Scope::Process => *OF_PROCESS.lock().unwrap_or_else(PoisonError::into_inner) = sink,
+        Scope::Thread => OF_THREAD.set(sink),
+    }
+}
+
+#[doc(hidden)]
+pub fn emit(text: &str) {
+    let of_process = || OF_PROCESS.lock().ok()?.clone();
+    match OF_THREAD.with_borrow(Clone::clone).or_else(of_process) {
+        Some(sink) => sink(text),
+        None => to_stderr!("{text}"),
+    }
+}

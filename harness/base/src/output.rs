@@ -1,0 +1,172 @@
+//! Standard output and standard error that may be gone: a closed terminal or a full disk behind a
+//! redirection must not stop a run in the middle of a fault, with its cluster left behind.
+
+use std::fmt;
+use std::io::Write;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Mutex, PoisonError};
+
+use checker::report::text::{visible, without_runner_commands};
+
+/// A line to standard error, for people; lost where nobody can be told.
+#[macro_export]
+macro_rules! to_stderr {
+    ($($text:tt)*) => {
+        $crate::output::write_stderr(format_args!($($text)*))
+    };
+}
+
+/// A line to standard output: a result. Where it cannot be written, that is said on standard error,
+/// and the exit code still tells the verdict.
+#[macro_export]
+macro_rules! to_stdout {
+    ($($text:tt)*) => {{
+        use std::io::Write as _;
+        let line = $crate::output::for_the_log(format!($($text)*));
+        $crate::output::check_stdout(writeln!(std::io::stdout(), "{line}"));
+    }};
+}
+
+/// As [`to_stdout`], without a line's end.
+#[macro_export]
+macro_rules! to_stdout_raw {
+    ($($text:tt)*) => {{
+        use std::io::Write as _;
+        $crate::output::check_stdout(write!(std::io::stdout(), $($text)*));
+    }};
+}
+
+#[doc(hidden)]
+pub use {check_stdout as told, write_stderr as said};
+
+/// Who gets the lines instead of standard error, while somebody has the whole terminal.
+static DIVERTED: Mutex<Option<Sender<String>>> = Mutex::new(None);
+
+/// Writes a line to standard error, or to whoever has the terminal.
+pub fn write_stderr(line: fmt::Arguments<'_>) {
+    write_printable(&for_the_log(line.to_string()));
+}
+
+fn write_printable(text: &str) {
+    let diverted = DIVERTED.lock().unwrap_or_else(PoisonError::into_inner);
+    let taken = diverted
+        .as_ref()
+        .is_some_and(|to| text.lines().all(|line| to.send(line.to_owned()).is_ok()));
+    if !taken {
+        // Lost where nobody can be told.
+        let _ = writeln!(std::io::stderr(), "{text}");
+    }
+}
+
+/// Whether this is a step of GitHub Actions.
+#[must_use]
+pub fn on_github() -> bool {
+    std::env::var_os("GITHUB_ACTIONS").is_some_and(|value| value == "true")
+}
+
+/// Text as it may be printed. Ours quotes brokers and drivers, and terminals obey control
+/// characters, as GitHub's runner obeys commands in a step's output.
+#[must_use]
+pub fn for_the_log(text: String) -> String {
+    // JSON has escaped what matters, and must keep its meaning.
+    if text.starts_with(['{', '[']) && !text.contains('\u{1b}') {
+        return without_runner_commands(&text);
+    }
+    without_runner_commands(&visible(&text.replace("\r\n", "\n")))
+}
+
+/// From now on lines come out of the receiver.
+#[must_use]
+pub fn divert() -> Receiver<String> {
+    let (to, lines) = channel();
+    *DIVERTED.lock().unwrap_or_else(PoisonError::into_inner) = Some(to);
+    lines
+}
+
+/// From now on lines go to standard error again.
+pub fn undivert() {
+    *DIVERTED.lock().unwrap_or_else(PoisonError::into_inner) = None;
+}
+
+/// Standard error for who writes bytes: each write is taken for whole lines.
+#[derive(Clone, Copy, Debug)]
+pub struct Lines;
+
+impl Write for Lines {
+    fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
+        let text = String::from_utf8_lossy(bytes);
+        // Its escape characters are its own colours: `tracing` escapes those of messages.
+        write_printable(&without_runner_commands(text.trim_end_matches('\n')));
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> std::io::Result<()> {
+        Ok(())
+    }
+}
+
+/// What came of writing to standard output. A reader that has gone away (`| head`) is no error.
+pub fn check_stdout(result: std::io::Result<()>) {
+    if let Err(error) = result
+        && error.kind() != std::io::ErrorKind::BrokenPipe
+    {
+        to_stderr!("standard output cannot be written: {error}");
+    }
+}
+
+/// Whether standard error may have colours: on a terminal, unless `NO_COLOR` is set or `CLICOLOR`
+/// is 0; elsewhere only if `CLICOLOR_FORCE` asks for them (bixense.com/clicolors, no-color.org).
+#[must_use]
+pub fn colours() -> bool {
+    let set = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
+    let terminal = std::io::IsTerminal::is_terminal(&std::io::stderr());
+    wanted(
+        set("NO_COLOR"),
+        set("CLICOLOR"),
+        set("CLICOLOR_FORCE"),
+        terminal,
+    )
+}
+
+fn wanted(
+    no_color: Option<String>,
+    clicolor: Option<String>,
+    force: Option<String>,
+    terminal: bool,
+) -> bool {
+    if no_color.is_some() {
+        return false;
+    }
+    let forced = force.is_some_and(|value| value != "0");
+    forced || terminal && clicolor.is_none_or(|value| value != "0")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_a_broker_said_is_no_command_to_a_runner_or_a_terminal() {
+        assert_eq!(
+            for_the_log("a::b\r\n ::error::c\r::d\u{1b}[2J".to_owned()),
+            "a::b\n>  ::error::c␍::d␛[2J"
+        );
+        let json = for_the_log("\"a ##[error]\"".to_owned());
+        assert!(!json.contains("##["));
+        assert_eq!(
+            serde_json::from_str::<String>(&json).expect("JSON"),
+            "a ##[error]"
+        );
+    }
+
+    #[test]
+    fn colours_are_for_terminals_and_can_be_refused_or_forced() {
+        let set = |value: &str| Some(value.to_owned());
+        assert!(wanted(None, None, None, true));
+        assert!(!wanted(None, None, None, false));
+        assert!(!wanted(set("1"), None, set("1"), true));
+        assert!(!wanted(None, set("0"), None, true));
+        assert!(wanted(None, set("0"), set("1"), false));
+        assert!(!wanted(None, None, set("0"), false));
+    }
+}

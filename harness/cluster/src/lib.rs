@@ -1,0 +1,9 @@
+//! Starts, stops and cleans up clusters: containers, namespaces, local processes, drivers and
+//! simulations.
+
+#[macro_use]
+extern crate harness_base;
+
+pub mod artifacts;
+pub mod runtime;
+pub mod target;

@@ -1,0 +1,245 @@
+//! Images built from nothing but a program: an archive in memory with a Dockerfile, the file, and
+//! the shared libraries that it loads.
+//!
+//! The tag holds a checksum of everything that goes in, so an image that exists is the right one
+//! and is not built again. Where the broker is the harness itself, one image serves it and its
+//! agent.
+
+use std::collections::HashMap;
+use std::path::Path;
+
+use bollard::Docker;
+use bollard::query_parameters::{
+    BuildImageOptionsBuilder, ListImagesOptionsBuilder, RemoveImageOptions,
+};
+use bytes::Bytes;
+use futures_util::StreamExt;
+
+use super::engine;
+use crate::artifacts::{Artifacts, Executable, libraries};
+use crate::runtime::RuntimeError;
+
+/// On our images, so that old ones are found.
+const LABEL: &str = "harness.image";
+const REPOSITORY: &str = "harness-node";
+/// Images that are older than this, in seconds, make way for a new one.
+const OLD_SECONDS: i64 = 24 * 3600;
+
+/// The Dockerfile of the repository, so that by hand and by harness the same image comes out.
+const DOCKERFILE: &str = include_str!("../../../../../Dockerfile");
+/// The program in an image of ours.
+pub const PROGRAM: &str = "/broker";
+/// Where its libraries are.
+const LIBRARIES: &str = "libraries";
+const LOADER: &str = "loader";
+
+/// The images of a cluster.
+#[derive(Clone, Debug)]
+pub struct Images {
+    pub broker: String,
+    pub agent: String,
+}
+
+/// What goes into an image.
+#[derive(Debug, PartialEq, Eq)]
+struct Recipe {
+    dockerfile: String,
+    /// By name.
+    files: Vec<(String, Bytes)>,
+}
+
+/// An image of somebody else's broker, which must be there already, beside our agent.
+pub async fn beside(
+    docker: &Docker,
+    artifacts: &Artifacts,
+    broker: &str,
+) -> Result<Images, RuntimeError> {
+    let found = docker.inspect_image(broker).await;
+    found.map_err(|error| RuntimeError::Failed {
+        what: format!("the image {broker}"),
+        why: format!(
+            "{}; `targets/kafka/build-image.sh` makes {}, `docker pull` fetches a published one",
+            engine::message(&error),
+            crate::runtime::KAFKA_IMAGE,
+        ),
+    })?;
+    Ok(Images {
+        broker: broker.to_owned(),
+        agent: built(docker, &recipe(&artifacts.agent)?).await?,
+    })
+}
+
+/// Builds the images that do not exist yet.
+pub async fn prepare(docker: &Docker, artifacts: &Artifacts) -> Result<Images, RuntimeError> {
+    let broker = built(docker, &recipe(&artifacts.broker)?).await?;
+    let agent = if artifacts.agent.is_file_of(&artifacts.broker) {
+        broker.clone()
+    } else {
+        built(docker, &recipe(&artifacts.agent)?).await?
+    };
+    Ok(Images { broker, agent })
+}
+
+fn recipe(program: &Executable) -> Result<Recipe, RuntimeError> {
+    let read = |path: &Path| {
+        let reading = format!("reading {}", path.display());
+        std::fs::read(path)
+            .map(Bytes::from)
+            .map_err(RuntimeError::at(reading))
+    };
+    let path = program.path();
+    let reading = format!("reading {}", path.display());
+    let content = program.mapped().map_err(RuntimeError::at(reading))?;
+    let packing = format!("packing {} for a container", path.display());
+    let needed = libraries::of(path, &content).map_err(RuntimeError::at(packing))?;
+    let mut dockerfile = DOCKERFILE.to_owned();
+    let mut files = vec![("broker".to_owned(), content)];
+    if let Some(loader) = needed.loader {
+        let place = loader.display();
+        dockerfile.push_str(&format!(
+            "COPY {LOADER} {place}\nCOPY {LIBRARIES} /{LIBRARIES}\n\
+             ENV LD_LIBRARY_PATH=/{LIBRARIES}\n"
+        ));
+        files.push((LOADER.to_owned(), read(&loader)?));
+        for (name, place) in needed.files {
+            files.push((format!("{LIBRARIES}/{name}"), read(&place)?));
+        }
+    }
+    let words = serde_json::json!(program.words(PROGRAM));
+    dockerfile.push_str(&format!("ENTRYPOINT {words}\n"));
+    Ok(Recipe { dockerfile, files })
+}
+
+impl Recipe {
+    /// The same for the same content, and for no other.
+    fn name(&self) -> String {
+        let mut sum = crc32c::crc32c(self.dockerfile.as_bytes());
+        let mut length = 0;
+        for (name, content) in &self.files {
+            sum = crc32c::crc32c_append(sum, name.as_bytes());
+            sum = crc32c::crc32c_append(sum, content);
+            length += content.len();
+        }
+        format!("{REPOSITORY}:{sum:08x}-{length}")
+    }
+}
+
+/// The name of the image, built if need be.
+async fn built(docker: &Docker, recipe: &Recipe) -> Result<String, RuntimeError> {
+    let name = recipe.name();
+    if docker.inspect_image(&name).await.is_ok() {
+        return Ok(name);
+    }
+    let archive = archive(recipe).map_err(RuntimeError::at("packing an image"))?;
+    let labels = HashMap::from([(LABEL, REPOSITORY)]);
+    let options = BuildImageOptionsBuilder::default()
+        .dockerfile("Dockerfile")
+        .t(&name)
+        .rm(true)
+        .forcerm(true)
+        .labels(&labels)
+        .build();
+    let body = bollard::body_full(archive.into());
+    let mut output = docker.build_image(options, None, Some(body));
+    let mut said = String::new();
+    let failed = |why: String| RuntimeError::Failed {
+        what: format!("building the image {name}"),
+        why,
+    };
+    while let Some(step) = output.next().await {
+        let step = step.map_err(|error| failed(engine::message(&error)))?;
+        if let Some(detail) = step.error_detail {
+            let why = detail.message.unwrap_or_default();
+            return Err(failed(format!("{why}; before that:\n{said}")));
+        }
+        said.extend(step.stream);
+    }
+    // A stream that breaks off is no success.
+    let exists = docker.inspect_image(&name).await;
+    exists.map_err(|error| failed(engine::message(&error)))?;
+    remove_old(docker, &name).await;
+    Ok(name)
+}
+
+/// Owner, times and order are fixed, so that the engine's cache knows the layers again.
+fn archive(recipe: &Recipe) -> std::io::Result<Vec<u8>> {
+    let mut archive = tar::Builder::new(Vec::new());
+    let mut add = |name: &str, kind, mode, content: &[u8]| {
+        let mut header = tar::Header::new_gnu();
+        header.set_entry_type(kind);
+        header.set_size(content.len() as u64);
+        header.set_mode(mode);
+        header.set_mtime(0);
+        header.set_cksum();
+        archive.append_data(&mut header, name, content)
+    };
+    let dockerfile = recipe.dockerfile.as_bytes();
+    add("Dockerfile", tar::EntryType::Regular, 0o644, dockerfile)?;
+    add("data", tar::EntryType::Directory, 0o755, &[])?;
+    add(LIBRARIES, tar::EntryType::Directory, 0o755, &[])?;
+    for (name, content) in &recipe.files {
+        add(name, tar::EntryType::Regular, 0o755, content)?;
+    }
+    archive.into_inner()
+}
+
+/// Best effort: an image in use, or gone already, stays as it is.
+async fn remove_old(docker: &Docker, keep: &str) {
+    let filters = HashMap::from([("label", vec![LABEL])]);
+    let options = ListImagesOptionsBuilder::default()
+        .filters(&filters)
+        .build();
+    let images = docker.list_images(Some(options)).await.unwrap_or_default();
+    let now = nemesis::journal::unix_ms() as i64 / 1_000;
+    for image in images {
+        let old = now - image.created > OLD_SECONDS;
+        if old && !image.repo_tags.iter().any(|tag| tag == keep) {
+            let options = None::<RemoveImageOptions>;
+            let _ = docker.remove_image(&image.id, options, None).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::artifacts::Role;
+
+    #[test]
+    fn the_same_program_makes_the_same_image() {
+        let recipe = |content: &[u8]| Recipe {
+            dockerfile: DOCKERFILE.to_owned(),
+            files: vec![("broker".to_owned(), content.to_vec().into())],
+        };
+        let first = recipe(b"elf");
+        assert_eq!(first.name(), recipe(b"elf").name());
+        assert_ne!(first.name(), recipe(b"fle").name());
+        let packed = archive(&first).unwrap();
+        assert_eq!(packed, archive(&recipe(b"elf")).unwrap());
+        let mut read = tar::Archive::new(packed.as_slice());
+        let entries = read.entries().unwrap();
+        let paths = entries.map(|e| e.unwrap().path().unwrap().display().to_string());
+        let expected = ["Dockerfile", "data", LIBRARIES, "broker"];
+        assert_eq!(paths.collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn a_program_takes_its_libraries_with_it() {
+        let this = Executable::this().unwrap().playing(Role::Agent);
+        let recipe = recipe(&this).unwrap();
+        let last = recipe.dockerfile.lines().last();
+        assert_eq!(last, Some(r#"ENTRYPOINT ["/broker","agent"]"#));
+        let libc = recipe.files.iter().any(|(name, _)| name.contains("/libc."));
+        assert_eq!(libc, recipe.dockerfile.contains("LD_LIBRARY_PATH"));
+    }
+
+    #[test]
+    fn the_dockerfile_needs_no_shell() {
+        for line in DOCKERFILE.lines().filter(|line| !line.starts_with('#')) {
+            assert!(!line.starts_with("RUN"), "{line}");
+            if line.starts_with("ENTRYPOINT") || line.starts_with("CMD") {
+                assert!(line.contains('['), "exec form only: {line}");
+            }
+        }
+    }
+}

@@ -1,0 +1,585 @@
+//! The runtime in containers, through the engine's API.
+//!
+//! A node is two containers. The *holder* runs the agent (every capability dropped but
+//! CAP_NET_ADMIN) and owns the network namespace: address, rules, published ports. The *broker*
+//! (no capability, not root, nothing but its program) joins that namespace and has a volume. So the
+//! broker can be killed and started without losing anything but its process, and a fault is an
+//! `exec` of the agent in the holder.
+//!
+//! Clients reach a node at its own address where the engine is on this machine, else through
+//! published ports (`HARNESS_DOCKER_PUBLISH=1` asks for that).
+//!
+//! Everything carries labels (run, journal, host), by which it is removed at the end, or by the
+//! next harness if this one is killed.
+
+pub mod clocks;
+mod compose;
+mod endpoint;
+mod engine;
+mod heal;
+mod holders;
+mod image;
+mod logs;
+mod network;
+mod private;
+mod runtime;
+mod signals;
+mod traffic;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bollard::Docker;
+use bollard::exec::{CreateExecOptions, StartExecOptions, StartExecResults};
+use bollard::models::{
+    ContainerCreateBody, ContainerStateStatusEnum, HostConfig, HostConfigLogConfig, Mount,
+    MountType, VolumeCreateRequest,
+};
+use bollard::query_parameters::{
+    ContainerArchiveInfoOptionsBuilder, CreateContainerOptionsBuilder, StopContainerOptionsBuilder,
+};
+use futures_util::StreamExt;
+use futures_util::future::try_join_all;
+use nemesis::agent::{AgentCommand, AgentReply};
+use nemesis::{
+    ClockReading, Cluster, ClusterError, DiskOrder, DiskReport, Listener, NodeId, NodeState, Ports,
+    Skew, WireOrder, WireStatus,
+};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::{Instant, sleep, timeout};
+
+use self::clocks::Clocks;
+use self::engine::{Engine, settled};
+use self::image::{Images, PROGRAM};
+use self::network::Access;
+use self::signals::PausedBy;
+use super::disks::{self, Disk};
+use super::kafka;
+use super::plan::{self, API_VERSIONS, Node, Program};
+use super::{ClusterSpec, Healed, Runtime, RuntimeError, data};
+use crate::artifacts::{Artifacts, Executable};
+use harness_kafka::wire::Fronts;
+
+pub use compose::ComposeDriver;
+pub use heal::heal;
+
+const DATA: &str = "/data";
+/// Who sets rules; every capability but one is taken from it.
+const ROOT: &str = "0:0";
+/// Between two looks at a container that is on its way to another state.
+const POLL: Duration = Duration::from_millis(10);
+/// A killed process is gone within this, unless the disk hangs.
+const DEATH_LIMIT: Duration = Duration::from_secs(10);
+
+/// Whether an engine answers: which, in words; or what is missing.
+pub async fn answers() -> Result<String, String> {
+    Ok(Engine::find().await?.description)
+}
+
+/// The name of the broker's image, which is built if need be.
+pub async fn broker_image(artifacts: &Artifacts) -> Result<String, RuntimeError> {
+    let docker = engine::connect()
+        .await
+        .map_err(RuntimeError::at("connecting to Docker"))?;
+    Ok(image::prepare(&docker, artifacts).await?.broker)
+}
+
+/// A cluster in containers.
+pub struct Containers {
+    docker: Docker,
+    spec: ClusterSpec,
+    images: Images,
+    /// `harness-<run>`: the network, and the first part of every other name.
+    name: String,
+    labels: HashMap<String, String>,
+    subnet: Ipv4Addr,
+    access: Access,
+    /// Brokers that stand still by SIGSTOP, of which the engine knows nothing.
+    signalled: Mutex<BTreeSet<NodeId>>,
+    nodes: Vec<Node>,
+    /// In front of the brokers, if requests are to be hurt.
+    fronts: Fronts,
+    /// In place of volumes, where the nemesis is to have a hand in them.
+    disks: BTreeMap<NodeId, Disk>,
+    /// Where the nemesis is to have a hand in them.
+    clocks: Option<Clocks>,
+    agent: Executable,
+}
+
+/// Brings a cluster up; see [`super::up`].
+pub async fn up(
+    spec: &ClusterSpec,
+    artifacts: &Artifacts,
+) -> Result<Arc<dyn Runtime>, RuntimeError> {
+    let Engine {
+        docker, is_podman, ..
+    } = Engine::find()
+        .await
+        .map_err(RuntimeError::at("connecting to Docker"))?;
+    let indirect = match is_podman {
+        true => Access::Relayed,
+        false => Access::Published,
+    };
+    let images = images(&docker, spec, artifacts).await?;
+    let name = format!("harness-{}", spec.run_id);
+    let labels = engine::labels(&spec.run_id, &spec.journal);
+    let begun = async {
+        let subnet = network::create(&docker, &name, labels.clone()).await?;
+        let mut cluster = Containers {
+            docker: docker.clone(),
+            spec: spec.clone(),
+            images,
+            name,
+            labels,
+            subnet,
+            access: match network::may_be_direct(subnet) {
+                true => Access::Direct,
+                false => indirect,
+            },
+            signalled: Mutex::default(),
+            nodes: Vec::new(),
+            fronts: Fronts::of(spec.odd.clone()).secured(spec.connector.clone()),
+            disks: BTreeMap::new(),
+            clocks: None,
+            agent: artifacts.agent.clone(),
+        };
+        cluster.begin(indirect).await?;
+        Ok::<_, RuntimeError>(cluster)
+    };
+    match begun.await {
+        Ok(cluster) => Ok(Arc::new(cluster)),
+        Err(error) => {
+            let removed = heal::remove_run(&docker, &spec.run_id).await;
+            // What is left in the run's own folder harms nobody.
+            let _ = data::remove(&spec.dir, &mut Healed::default());
+            Err(error.after(removed.map(|_| ())))
+        }
+    }
+}
+
+async fn images(
+    docker: &Docker,
+    spec: &ClusterSpec,
+    artifacts: &Artifacts,
+) -> Result<Images, RuntimeError> {
+    match spec.program {
+        Program::Broker | Program::Echo => image::prepare(docker, artifacts).await,
+        Program::Kafka => {
+            let name = spec.image.as_deref().unwrap_or(kafka::IMAGE);
+            image::beside(docker, artifacts, name).await
+        }
+    }
+}
+
+impl Containers {
+    async fn begin(&mut self, indirect: Access) -> Result<(), RuntimeError> {
+        data::make_logs(&self.spec.dir)?;
+        // Ports are known once holders run; only then can brokers be told what to advertise.
+        self.nodes = self.holders().await?;
+        if self.access == Access::Direct && !network::is_reached(self.nodes[0].ip).await {
+            // Something between here and there drops packets: the engine's proxy gets through.
+            self.access = indirect;
+            heal::remove_containers(&self.docker, &self.spec.run_id).await?;
+            self.nodes = self.holders().await?;
+        }
+        if self.spec.wire {
+            for node in &mut self.nodes {
+                let opened = self.fronts.open(node.id, node.client);
+                node.client = opened.map_err(RuntimeError::at("opening a front for clients"))?;
+            }
+        }
+        if self.spec.disks {
+            let place = data::make(&self.spec.dir)?;
+            for node in plan::ids(self.spec.nodes) {
+                let disk = plan::disk(&self.spec, &self.agent, &place, node).await?;
+                self.disks.insert(node, disk);
+            }
+        }
+        if self.spec.clocks {
+            let place = data::make(&self.spec.dir)?;
+            let clocks = Clocks::new(&place, plan::ids(self.spec.nodes));
+            self.clocks = Some(clocks.map_err(RuntimeError::at("making clocks"))?);
+        }
+        let this = &*self;
+        let brokers = this.nodes.iter().map(|node| this.create_broker(node));
+        try_join_all(brokers).await?;
+        try_join_all(this.nodes.iter().map(|node| this.start(node.id))).await?;
+        Ok(())
+    }
+
+    fn holder(&self, node: NodeId) -> String {
+        format!("{}-{node}{}", self.name, network::HOLDER)
+    }
+
+    fn broker(&self, node: NodeId) -> String {
+        format!("{}-{node}", self.name)
+    }
+
+    async fn create_broker(&self, node: &Node) -> Result<(), ClusterError> {
+        let id = node.id;
+        let name = self.broker(id);
+        let mut mounts = vec![self.data_of(id, &name).await?];
+        mounts.extend(self.clocks.as_ref().map(|clocks| clocks.mount(id)));
+        let mut security = vec!["no-new-privileges".to_owned()];
+        if mounts
+            .iter()
+            .any(|mount| mount.typ == Some(MountType::BIND))
+        {
+            // SELinux keeps containers out of the user's files, and FUSE takes no label.
+            security.push("label=disable".to_owned());
+        }
+        let log = HostConfigLogConfig {
+            typ: Some("json-file".to_owned()),
+            config: Some(HashMap::from([("max-size".to_owned(), "20m".to_owned())])),
+        };
+        let more = &self.spec.broker_args;
+        // Whoever owns /data in an image that is not ours, root can write there without a right.
+        let (image, entrypoint, user) = match self.spec.program {
+            Program::Kafka => {
+                let words = ["/bin/sh", "-c", kafka::START, "start"].map(str::to_owned);
+                let root = Some(ROOT.to_owned());
+                (&self.images.broker, Some(words.to_vec()), root)
+            }
+            Program::Broker => (&self.images.broker, None, None),
+            Program::Echo => (&self.images.agent, Some(self.agent.words(PROGRAM)), None),
+        };
+        let body = ContainerCreateBody {
+            image: Some(image.clone()),
+            entrypoint,
+            user,
+            env: self.clocks.as_ref().map(|_| clocks::environment()),
+            cmd: Some(self.spec.program.arguments(&self.nodes, node, DATA, more)),
+            labels: Some(self.labels.clone()),
+            host_config: Some(HostConfig {
+                network_mode: Some(format!("container:{}", self.holder(id))),
+                cap_drop: Some(vec!["ALL".to_owned()]),
+                security_opt: Some(security),
+                mounts: Some(mounts),
+                log_config: Some(log),
+                ..HostConfig::default()
+            }),
+            ..ContainerCreateBody::default()
+        };
+        let options = CreateContainerOptionsBuilder::default().name(&name).build();
+        let created = self.docker.create_container(Some(options), body).await;
+        created.map_err(engine::on(id, "creating the broker"))?;
+        if self.disks.contains_key(&id) {
+            self.check_disk_is_seen(id).await?;
+        }
+        if let Some(dir) = &self.spec.private {
+            let copied = private::copy_in(&self.docker, &name, dir).await;
+            copied.map_err(|why| ClusterError::Refused {
+                what: "copying keys into the container".to_owned(),
+                node: id,
+                why,
+            })?;
+        }
+        if self.clocks.is_some() {
+            let possible = clocks::possible(&self.docker, &name, &self.images.broker).await;
+            possible.map_err(|why| clocks::refused(id, why))?;
+        }
+        Ok(())
+    }
+
+    /// What is mounted at the broker's data directory: a volume, or a disk of ours, which is
+    /// mounted on this machine before the broker's container is.
+    async fn data_of(&self, id: NodeId, name: &str) -> Result<Mount, ClusterError> {
+        let target = Some(DATA.to_owned());
+        if let Some(disk) = self.disks.get(&id) {
+            return Ok(Mount {
+                target,
+                source: Some(disk.at().display().to_string()),
+                typ: Some(MountType::BIND),
+                ..Mount::default()
+            });
+        }
+        let volume = VolumeCreateRequest {
+            name: Some(name.to_owned()),
+            labels: Some(self.labels.clone()),
+            ..VolumeCreateRequest::default()
+        };
+        let made = self.docker.create_volume(volume).await;
+        made.map_err(engine::on(id, "creating a volume"))?;
+        Ok(Mount {
+            target,
+            source: Some(name.to_owned()),
+            typ: Some(MountType::VOLUME),
+            ..Mount::default()
+        })
+    }
+
+    /// An engine with a mount namespace of its own may see the bare folder under a disk.
+    async fn check_disk_is_seen(&self, node: NodeId) -> Result<(), ClusterError> {
+        let (name, path) = (self.broker(node), format!("{DATA}/{}", disks::COVERED));
+        let options = ContainerArchiveInfoOptionsBuilder::new()
+            .path(&path)
+            .build();
+        let covered = self.docker.get_container_archive_info(&name, Some(options));
+        if covered.await.is_err() {
+            return Ok(());
+        }
+        Err(ClusterError::Refused {
+            what: "mounting a disk that faults can be done to".to_owned(),
+            node,
+            why: "the engine does not see what is mounted after its start: share mounts (sudo \
+                  mount --make-rshared /) and restart it, or give --runtime namespaces"
+                .to_owned(),
+        })
+    }
+
+    fn signalled(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
+        self.signalled
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn known(&self, node: NodeId) -> Result<&Node, ClusterError> {
+        plan::find(&self.nodes, node)
+    }
+
+    /// Runs the agent in the holder; what it said on standard output.
+    async fn exec(
+        &self,
+        node: NodeId,
+        command: &AgentCommand,
+    ) -> Result<String, bollard::errors::Error> {
+        let mut words = self.agent.words(PROGRAM);
+        words.extend(command.arguments());
+        let options = CreateExecOptions {
+            attach_stdout: Some(true),
+            attach_stderr: Some(true),
+            cmd: Some(words),
+            ..CreateExecOptions::default()
+        };
+        let exec = self.docker.create_exec(&self.holder(node), options).await?;
+        let attached = StartExecOptions::default();
+        let mut said = String::new();
+        if let StartExecResults::Attached { mut output, .. } =
+            self.docker.start_exec(&exec.id, Some(attached)).await?
+        {
+            while let Some(piece) = output.next().await {
+                said.push_str(&piece?.to_string());
+            }
+        }
+        Ok(said)
+    }
+
+    /// The directory of a node's volume, where the engine is on this machine and this user may
+    /// read it: then nothing needs to be copied through the engine.
+    async fn volume_here(&self, node: NodeId) -> Option<PathBuf> {
+        if let Some(disk) = self.disks.get(&node) {
+            return Some(disk.at().to_owned());
+        }
+        let volume = self.docker.inspect_volume(&self.broker(node)).await.ok()?;
+        let path = PathBuf::from(volume.mountpoint);
+        std::fs::read_dir(&path).is_ok().then_some(path)
+    }
+
+    /// Waits until the broker is in a state.
+    async fn until(
+        &self,
+        node: NodeId,
+        what: &str,
+        limit: Duration,
+        wanted: impl Fn(NodeState) -> bool,
+    ) -> Result<(), ClusterError> {
+        let deadline = Instant::now() + limit;
+        while !wanted(self.state(node).await?) {
+            if Instant::now() >= deadline {
+                let what = what.to_owned();
+                return Err(ClusterError::TimedOut { what, node, limit });
+            }
+            sleep(POLL).await;
+        }
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl Cluster for Containers {
+    fn nodes(&self) -> Vec<NodeId> {
+        self.nodes.iter().map(|node| node.id).collect()
+    }
+
+    fn address(&self, node: NodeId) -> Result<Ipv4Addr, ClusterError> {
+        self.known(node).map(|node| node.ip)
+    }
+
+    fn ports(&self) -> Ports {
+        Ports::REFERENCE
+    }
+
+    fn healing_limit(&self) -> Duration {
+        self.spec.program.comes_up_within()
+    }
+
+    fn outlives_full_disk(&self) -> bool {
+        self.spec.program != Program::Kafka
+    }
+
+    fn question(&self) -> (Listener, String) {
+        self.spec.program.question()
+    }
+
+    fn client_addresses(&self) -> Vec<Ipv4Addr> {
+        vec![self.access.client_address(self.subnet)]
+    }
+
+    async fn agent(
+        &self,
+        node: NodeId,
+        command: &AgentCommand,
+    ) -> Result<AgentReply, ClusterError> {
+        self.known(node)?;
+        let what = format!("`{}` of the agent", command.name());
+        let said = self
+            .exec(node, command)
+            .await
+            .map_err(engine::on(node, &what))?;
+        serde_json::from_str(said.trim()).map_err(|error| ClusterError::Refused {
+            what,
+            node,
+            why: format!("{error}: {said:?}"),
+        })
+    }
+
+    async fn reach(
+        &self,
+        node: NodeId,
+        listener: Listener,
+        limit: Duration,
+    ) -> Result<Option<Duration>, ClusterError> {
+        let node = self.known(node)?;
+        let to = match listener {
+            Listener::Client => self.fronts.behind(node.id).unwrap_or(node.client),
+            Listener::Admin => node.admin,
+            other => SocketAddr::from((node.ip, self.ports().of(other))),
+        };
+        let begin = Instant::now();
+        let reaching = async {
+            let mut stream = tokio::net::TcpStream::connect(to).await?;
+            if self.access != Access::Direct {
+                // The engine's proxy accepts whatever is behind it: only an answer counts.
+                stream.write_all(API_VERSIONS.as_bytes()).await?;
+                stream.read_u8().await?;
+            }
+            Ok::<_, std::io::Error>(())
+        };
+        let reached = timeout(limit, reaching).await;
+        Ok(matches!(reached, Ok(Ok(()))).then(|| begin.elapsed()))
+    }
+
+    async fn kill(&self, node: NodeId) -> Result<(), ClusterError> {
+        self.known(node)?;
+        // A frozen process takes the signal when it thaws.
+        let _ = self.docker.unpause_container(&self.broker(node)).await;
+        let killed = signals::send(&self.docker, &self.broker(node), "KILL").await;
+        killed.map_err(engine::on(node, "kill -9 of the broker"))?;
+        let gone = |state| matches!(state, NodeState::Stopped { .. });
+        self.until(node, "kill -9 of the broker", DEATH_LIMIT, gone)
+            .await
+    }
+
+    async fn stop(&self, node: NodeId, grace: Duration) -> Result<(), ClusterError> {
+        self.known(node)?;
+        let seconds = i32::try_from(grace.as_secs().max(1)).unwrap_or(i32::MAX);
+        let options = StopContainerOptionsBuilder::default().t(seconds).build();
+        let stopped = self
+            .docker
+            .stop_container(&self.broker(node), Some(options))
+            .await;
+        settled(stopped).map_err(engine::on(node, "stopping the broker"))
+    }
+
+    async fn start(&self, node: NodeId) -> Result<(), ClusterError> {
+        if !matches!(self.state(node).await?, NodeState::Stopped { .. }) {
+            return Ok(());
+        }
+        self.signalled().remove(&node);
+        if let Some(disk) = self.disks.get(&node) {
+            disk.power_on(self).await?;
+        }
+        let name = self.broker(node);
+        logs::follow(&self.docker, &name, &self.log_file(node)?)
+            .await
+            .map_err(|why| ClusterError::Refused {
+                what: "following the broker's log".to_owned(),
+                node,
+                why,
+            })?;
+        let started = self.docker.start_container(&name, None).await;
+        settled(started).map_err(engine::on(node, "starting the broker"))
+    }
+
+    async fn pause(&self, node: NodeId) -> Result<(), ClusterError> {
+        self.known(node)?;
+        let paused = signals::pause(&self.docker, &self.broker(node)).await;
+        if paused.map_err(engine::on(node, "pausing the broker"))? == PausedBy::Signal {
+            self.signalled().insert(node);
+        }
+        Ok(())
+    }
+
+    async fn resume(&self, node: NodeId) -> Result<(), ClusterError> {
+        if self.state(node).await? != NodeState::Paused {
+            return Ok(());
+        }
+        let resumed = signals::resume(&self.docker, &self.broker(node)).await;
+        resumed.map_err(engine::on(node, "resuming the broker"))?;
+        self.signalled().remove(&node);
+        Ok(())
+    }
+
+    async fn wire(&self, node: NodeId, order: &WireOrder) -> Result<Vec<WireStatus>, ClusterError> {
+        self.fronts.obey(node, order)
+    }
+
+    async fn disk(&self, node: NodeId, order: DiskOrder) -> Result<(), ClusterError> {
+        match self.disks.get(&node) {
+            Some(disk) => disk.obey(self, order).await,
+            None => Err(plan::no_disk(node, order)),
+        }
+    }
+
+    async fn disk_report(&self, node: NodeId) -> Result<Option<DiskReport>, ClusterError> {
+        match self.disks.get(&node) {
+            Some(disk) => Ok(Some(disk.report().await?)),
+            None => Ok(None),
+        }
+    }
+
+    async fn set_clock(&self, node: NodeId, skew: Skew) -> Result<(), ClusterError> {
+        self.known(node)?;
+        let set = match &self.clocks {
+            Some(clocks) => clocks.set(node, skew).map_err(|error| error.to_string()),
+            None => Err("this run began without clocks that can be made wrong".to_owned()),
+        };
+        set.map_err(|why| clocks::refused(node, why))
+    }
+
+    async fn read_clock(&self, node: NodeId) -> Result<ClockReading, ClusterError> {
+        let ids = self.nodes.iter().map(|node| node.id.0 as i32);
+        let connector = self.spec.connector.as_deref();
+        clocks::read_secured(self.direct_address(node)?, connector, ids.collect(), node).await
+    }
+
+    async fn state(&self, node: NodeId) -> Result<NodeState, ClusterError> {
+        self.known(node)?;
+        let state = engine::state(&self.docker, &self.broker(node)).await;
+        let state = state.map_err(engine::on(node, "asking for the broker's state"))?;
+        Ok(match state.status {
+            Some(ContainerStateStatusEnum::RUNNING) if self.signalled().contains(&node) => {
+                NodeState::Paused
+            }
+            Some(ContainerStateStatusEnum::RUNNING) => NodeState::Running,
+            Some(ContainerStateStatusEnum::PAUSED) => NodeState::Paused,
+            _ => NodeState::Stopped {
+                code: state.exit_code.and_then(|code| i32::try_from(code).ok()),
+            },
+        })
+    }
+}

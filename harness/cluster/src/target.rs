@@ -1,0 +1,61 @@
+//! The broker under test, and its durability mode.
+
+use clap::ValueEnum;
+use serde::{Deserialize, Serialize};
+
+use crate::runtime::Program;
+
+/// Whose broker is under test in a cluster that the harness starts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Target {
+    /// The reference broker of this repository.
+    #[default]
+    Broker,
+    /// Apache Kafka (KRaft, every node broker and controller), in containers.
+    Kafka,
+}
+
+impl Target {
+    /// The name on the command line.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Broker => "broker",
+            Self::Kafka => "kafka",
+        }
+    }
+
+    /// What plays the broker.
+    #[must_use]
+    pub fn program(self) -> Program {
+        match self {
+            Self::Broker => Program::Broker,
+            Self::Kafka => Program::Kafka,
+        }
+    }
+}
+
+/// One setting, `KEY=VALUE`.
+pub type Setting = (String, String);
+
+/// When the broker counts a write as held.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum DurabilityName {
+    /// After fdatasync.
+    Fsync,
+    /// After the write, as Kafka does: durable by replication.
+    Replicated,
+}
+
+impl DurabilityName {
+    /// The name on the command line and in histories.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Fsync => "fsync",
+            Self::Replicated => "replicated",
+        }
+    }
+}

@@ -1,0 +1,458 @@
+//! One connection to each broker, opened when needed, and opened anew after a failure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use harness_security::Connector;
+use tokio::sync::Mutex;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use super::admin::{delete_groups, describe_topic};
+use super::offsets::list_offsets_in_epoch;
+use super::settings::settings_of;
+use super::{
+    ClusterView, Conn, Coordinated, CreateTopic, PartitionOffsets, PartitionView, QuestionUnknown,
+    QuorumLeader, RequestError, create_topic, delete_topics, describe_cluster, find_coordinator,
+    list_offsets, quorum, quorum_leader, touch_topic,
+};
+
+/// Each step of TLS and SASL has at least this long.
+const LOGIN_STEP: Duration = Duration::from_secs(4);
+
+/// The brokers of a cluster by id, each asked on its own connection.
+pub struct Brokers {
+    slots: BTreeMap<i32, Slot>,
+    connector: Option<Arc<Connector>>,
+    /// Held by who asks in the name of a process of the history, which does one thing at a time.
+    pub turn: Mutex<()>,
+}
+
+struct Slot {
+    address: String,
+    conn: Mutex<Option<Conn>>,
+    /// At most one.
+    login: Mutex<JoinSet<Result<Conn, RequestError>>>,
+    /// Its ListOffsets responses have no leader epoch.
+    omits_epochs: AtomicBool,
+}
+
+impl Brokers {
+    /// Brokers at their client addresses (`host:port`).
+    #[must_use]
+    pub fn new(addresses: impl IntoIterator<Item = (i32, String)>) -> Self {
+        let slot = |address| Slot {
+            address,
+            conn: Mutex::new(None),
+            login: Mutex::default(),
+            omits_epochs: AtomicBool::new(false),
+        };
+        let slots = addresses
+            .into_iter()
+            .map(|(id, address)| (id, slot(address)))
+            .collect();
+        Self {
+            slots,
+            connector: None,
+            turn: Mutex::new(()),
+        }
+    }
+
+    /// The same with TLS and SASL, where there is a connector.
+    #[must_use]
+    pub fn secured(self, connector: Option<Arc<Connector>>) -> Self {
+        Self { connector, ..self }
+    }
+
+    /// A further connection to one of them.
+    ///
+    /// # Errors
+    /// As [`Conn::secured`].
+    pub async fn open(&self, address: &str, within: Duration) -> Result<Conn, RequestError> {
+        Conn::secured(address, self.connector.as_deref(), within).await
+    }
+
+    /// Learns the brokers of a cluster from any of its `bootstrap` addresses.
+    ///
+    /// # Errors
+    /// The last failure, where none of them answers.
+    pub async fn discover(bootstrap: &str, within: Duration) -> Result<Self, RequestError> {
+        Self::discover_secured(bootstrap, None, within).await
+    }
+
+    /// The same with TLS and SASL, where there is a connector.
+    ///
+    /// # Errors
+    /// The last failure, where none of them answers.
+    pub async fn discover_secured(
+        bootstrap: &str,
+        connector: Option<Arc<Connector>>,
+        within: Duration,
+    ) -> Result<Self, RequestError> {
+        let mut last = RequestError::Unreachable {
+            address: bootstrap.to_owned(),
+            why: "no address was given".to_owned(),
+        };
+        for address in bootstrap
+            .split(',')
+            .map(str::trim)
+            .filter(|a| !a.is_empty())
+        {
+            let view = match Conn::secured(address, connector.as_deref(), within).await {
+                Ok(mut conn) => describe_cluster(&mut conn, None, within).await,
+                Err(error) => Err(error),
+            };
+            match view {
+                Ok(view) if !view.brokers.is_empty() => {
+                    let named = view.brokers.into_iter().map(|b| (b.id, b.address));
+                    return Ok(Self::new(named).secured(connector));
+                }
+                Ok(_) => {}
+                Err(error) => last = error,
+            }
+        }
+        Err(last)
+    }
+
+    /// All ids, in order.
+    #[must_use]
+    pub fn ids(&self) -> Vec<i32> {
+        self.slots.keys().copied().collect()
+    }
+
+    /// Each id with its address, in order.
+    pub fn addresses(&self) -> impl Iterator<Item = (i32, &str)> + Clone {
+        self.slots
+            .iter()
+            .map(|(id, slot)| (*id, slot.address.as_str()))
+    }
+
+    /// How one broker sees the cluster.
+    ///
+    /// # Errors
+    /// Where it does not answer.
+    pub async fn view(
+        &self,
+        id: i32,
+        topic: Option<&str>,
+        within: Duration,
+    ) -> Result<ClusterView, RequestError> {
+        let slot = self.slot(id)?;
+        let mut guard = slot.conn.lock().await;
+        let conn = self.opened(slot, &mut guard, within).await?;
+        describe_cluster(conn, topic, within).await
+    }
+
+    /// How every broker sees the cluster; those that do not answer are absent.
+    pub async fn views(&self, topic: Option<&str>, within: Duration) -> BTreeMap<i32, ClusterView> {
+        let asked = self.slots.keys().map(|id| async move {
+            let view = self.view(*id, topic, within).await;
+            view.ok().map(|view| (*id, view))
+        });
+        let answers = futures_util::future::join_all(asked).await;
+        answers.into_iter().flatten().collect()
+    }
+
+    /// As [`Brokers::views`] for a topic of so many partitions, with those partitions that every
+    /// broker says do not exist.
+    pub async fn topic_views(
+        &self,
+        topic: &str,
+        partitions: i32,
+        within: Duration,
+    ) -> (BTreeMap<i32, ClusterView>, BTreeSet<i32>) {
+        let asked = self.slots.iter().map(|(id, slot)| async move {
+            let mut guard = slot.conn.lock().await;
+            let conn = self.opened(slot, &mut guard, within).await.ok()?;
+            let described = describe_topic(conn, topic, partitions, within).await;
+            Some((*id, described.ok()?))
+        });
+        let (mut views, mut unknown) = (BTreeMap::new(), BTreeSet::from_iter(0..partitions));
+        for response in futures_util::future::join_all(asked).await {
+            match response {
+                Some((id, (view, denied))) => {
+                    views.insert(id, view);
+                    unknown = &unknown & &denied;
+                }
+                None => unknown.clear(),
+            }
+        }
+        (views, unknown)
+    }
+
+    /// Who leads the metadata quorum, by the newest answer of all brokers; `None` while none of
+    /// those that answer knows of a leader.
+    ///
+    /// # Errors
+    /// Where the brokers do not offer DescribeQuorum: ask [`Brokers::views`] then.
+    pub async fn quorum_leader(
+        &self,
+        within: Duration,
+    ) -> Result<Option<QuorumLeader>, QuestionUnknown> {
+        let asked = self.slots.values().map(|slot| async move {
+            let mut guard = slot.conn.lock().await;
+            let conn = self.opened(slot, &mut guard, within).await?;
+            quorum_leader(conn, within).await
+        });
+        quorum::newest_leader(futures_util::future::join_all(asked).await)
+    }
+
+    /// Who coordinates a group or a producer's transactions, as most brokers say; `None` while
+    /// nobody does, or nobody knows the question.
+    pub async fn coordinator(&self, whose: Coordinated<'_>, within: Duration) -> Option<i32> {
+        let asked = self.slots.values().map(|slot| async move {
+            let mut guard = slot.conn.lock().await;
+            let conn = self.opened(slot, &mut guard, within).await.ok()?;
+            find_coordinator(conn, whose, within).await.ok()?
+        });
+        let answers = futures_util::future::join_all(asked).await;
+        most(answers.into_iter().flatten().collect())
+    }
+
+    /// What one broker says of the ends of a topic's partitions.
+    ///
+    /// # Errors
+    /// Where it does not answer.
+    pub async fn offsets(
+        &self,
+        id: i32,
+        topic: &str,
+        partitions: i32,
+        within: Duration,
+    ) -> Result<BTreeMap<i32, PartitionOffsets>, RequestError> {
+        let slot = self.slot(id)?;
+        let mut guard = slot.conn.lock().await;
+        let conn = self.opened(slot, &mut guard, within).await?;
+        if slot.omits_epochs.load(Ordering::Relaxed) {
+            return list_offsets_in_epoch(conn, id, topic, partitions, within).await;
+        }
+        let offsets = list_offsets(conn, topic, partitions, within).await?;
+        let mut led = offsets.values().filter(|one| one.high_watermark.is_some());
+        let omits = led.any(|one| one.epoch.is_none());
+        slot.omits_epochs.store(omits, Ordering::Relaxed);
+        Ok(offsets)
+    }
+
+    /// A topic's settings of these names, from the first broker that reports any.
+    pub async fn topic_settings(
+        &self,
+        topic: &str,
+        names: &[&str],
+        within: Duration,
+    ) -> BTreeMap<String, String> {
+        for slot in self.slots.values() {
+            let mut guard = slot.conn.lock().await;
+            if let Ok(conn) = self.opened(slot, &mut guard, within).await
+                && let Ok(settings) = settings_of(conn, topic, names, within).await
+                && !settings.is_empty()
+            {
+                return settings;
+            }
+        }
+        BTreeMap::new()
+    }
+
+    /// Creates a topic through the first broker that does it.
+    ///
+    /// # Errors
+    /// The last failure, where none does.
+    pub async fn create_topic(
+        &self,
+        topic: &CreateTopic<'_>,
+        within: Duration,
+    ) -> Result<(), RequestError> {
+        let mut last = None;
+        for slot in self.slots.values() {
+            let mut guard = slot.conn.lock().await;
+            let result = match self.opened(slot, &mut guard, within).await {
+                Ok(conn) => create_topic(conn, topic, within).await,
+                Err(error) => Err(error),
+            };
+            match result {
+                // A first try whose answer was lost may have created it: the name is ours alone.
+                Err(RequestError::Refused { ref code, .. }) if code == "TOPIC_ALREADY_EXISTS" => {
+                    return Ok(());
+                }
+                Ok(()) => return Ok(()),
+                // It must not hide the reason that the controller gave.
+                Err(error) if error.code() == "NOT_CONTROLLER" => last = last.or(Some(error)),
+                Err(error) => last = Some(error),
+            }
+        }
+        Err(last.unwrap_or_else(|| self.unknown(-1)))
+    }
+
+    /// Removes topics through the first broker that does it.
+    ///
+    /// # Errors
+    /// The last failure, where none does.
+    pub async fn delete_topics(
+        &self,
+        topics: &[String],
+        within: Duration,
+    ) -> Result<(), RequestError> {
+        let mut last = None;
+        for slot in self.slots.values() {
+            let mut guard = slot.conn.lock().await;
+            let result = match self.opened(slot, &mut guard, within).await {
+                Ok(conn) => delete_topics(conn, topics, within).await,
+                Err(error) => Err(error),
+            };
+            match result {
+                Ok(()) => return Ok(()),
+                Err(error) => last = Some(error),
+            }
+        }
+        Err(last.unwrap_or_else(|| self.unknown(-1)))
+    }
+
+    /// Removes groups. Each broker is asked for all, and does it for those that it coordinates.
+    ///
+    /// # Errors
+    /// Why one of them is still there (`NON_EMPTY_GROUP` among the reasons).
+    pub async fn delete_groups(
+        &self,
+        groups: &[String],
+        within: Duration,
+    ) -> Result<(), RequestError> {
+        let (mut left, mut why) = (groups.to_vec(), None::<RequestError>);
+        for slot in self.slots.values() {
+            if left.is_empty() {
+                break;
+            }
+            let mut guard = slot.conn.lock().await;
+            let result = match self.opened(slot, &mut guard, within).await {
+                Ok(conn) => delete_groups(conn, &mut left, within).await,
+                Err(error) => Err(error),
+            };
+            why = why
+                .filter(|why| why.code() != "NOT_COORDINATOR" || result.is_ok())
+                .or(result.err());
+        }
+        match left.is_empty() {
+            true => Ok(()),
+            false => Err(why.unwrap_or_else(|| self.unknown(-1))),
+        }
+    }
+
+    /// Asks a broker about a topic in the way that makes it, where brokers do that.
+    pub async fn touch_topic(&self, topic: &str, within: Duration) {
+        for slot in self.slots.values() {
+            let mut guard = slot.conn.lock().await;
+            if let Ok(conn) = self.opened(slot, &mut guard, within).await
+                && touch_topic(conn, topic, within).await.is_ok()
+            {
+                return;
+            }
+        }
+    }
+
+    fn slot(&self, id: i32) -> Result<&Slot, RequestError> {
+        self.slots.get(&id).ok_or_else(|| self.unknown(id))
+    }
+
+    fn unknown(&self, id: i32) -> RequestError {
+        RequestError::Unreachable {
+            address: format!("of broker {id}"),
+            why: format!("known brokers are {:?}", self.ids()),
+        }
+    }
+
+    async fn opened<'a>(
+        &self,
+        slot: &Slot,
+        conn: &'a mut Option<Conn>,
+        within: Duration,
+    ) -> Result<&'a mut Conn, RequestError> {
+        if !conn.as_ref().is_some_and(Conn::usable) {
+            *conn = None;
+            *conn = Some(match &self.connector {
+                Some(connector) => slot.logged_in(connector, within).await?,
+                None => Conn::open(&slot.address, within).await?,
+            });
+        }
+        Ok(conn.as_mut().expect("it was just opened"))
+    }
+}
+
+impl Slot {
+    /// A login that takes longer than `within` goes on for whoever asks next. To begin anew each
+    /// time would never end with a slow broker, and make it slower.
+    async fn logged_in(
+        &self,
+        connector: &Arc<Connector>,
+        within: Duration,
+    ) -> Result<Conn, RequestError> {
+        let mut login = self.login.lock().await;
+        // A failure that nobody waited for is no news of the broker as it is now.
+        if let Some(Ok(Ok(conn))) = login.try_join_next()
+            && conn.usable()
+        {
+            return Ok(conn);
+        }
+        if login.is_empty() {
+            let (address, connector) = (self.address.clone(), connector.clone());
+            login.spawn(async move {
+                Conn::secured(&address, Some(&connector), within.max(LOGIN_STEP)).await
+            });
+        }
+        match timeout(within, login.join_next()).await {
+            Ok(ended) => ended
+                .and_then(Result::ok)
+                .expect("a login was begun, and does not panic"),
+            Err(_) => Err(RequestError::Timeout {
+                address: self.address.clone(),
+                what: "the login",
+                within,
+            }),
+        }
+    }
+}
+
+/// What most say: who is cut off may still name whom it knew last.
+#[must_use]
+pub fn most(mut votes: Vec<i32>) -> Option<i32> {
+    votes.sort_unstable();
+    let same = votes.chunk_by(|a, b| a == b);
+    same.max_by_key(|same| same.len()).map(|same| same[0])
+}
+
+/// The view of each partition with the highest leader epoch among all answers.
+#[must_use]
+pub fn newest(views: &BTreeMap<i32, ClusterView>) -> BTreeMap<i32, PartitionView> {
+    let mut newest: BTreeMap<i32, PartitionView> = BTreeMap::new();
+    for (partition, view) in views.values().flat_map(|view| &view.partitions) {
+        let older = newest
+            .get(partition)
+            .is_none_or(|known| (known.epoch, known.leader) < (view.epoch, view.leader));
+        if older {
+            newest.insert(*partition, view.clone());
+        }
+    }
+    newest
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_highest_epoch_is_believed() {
+        let view = |leader, epoch| {
+            let partition = PartitionView {
+                leader: Some(leader),
+                epoch,
+                replicas: vec![1, 2, 3],
+                isr: vec![leader],
+            };
+            ClusterView {
+                partitions: BTreeMap::from([(0, partition)]),
+                ..ClusterView::default()
+            }
+        };
+        let views = BTreeMap::from([(1, view(1, 4)), (2, view(2, 5)), (3, view(1, 4))]);
+        assert_eq!(newest(&views)[&0].leader, Some(2));
+    }
+}

@@ -1,0 +1,262 @@
+//! What a run makes on somebody else's cluster. Each name is written down before it is used, in a
+//! file beside the journals of faults that is locked while the harness lives. Only names in such a
+//! file are ever removed, and only those that begin with the run's stem.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::Context as _;
+use harness_security::secrets;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+
+use super::access::Source;
+use crate::kafka::{Brokers, Coordinated, RequestError};
+
+const EXTENSION: &str = "claim";
+const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const REMOVED_WITHIN: Duration = Duration::from_secs(10);
+/// Members that were killed are in their group until their sessions end.
+const EMPTY_WITHIN: Duration = Duration::from_secs(30);
+const AGAIN: Duration = Duration::from_millis(250);
+/// Random hexadecimal digits of a stem.
+const DIGITS: usize = 12;
+
+/// The first line of the file.
+#[derive(Debug, Serialize, Deserialize)]
+struct Head {
+    stem: String,
+    bootstrap: String,
+    client: Source,
+}
+
+/// Each further line, and all of them together.
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Names {
+    /// Of topics.
+    pub topics: Vec<String>,
+    /// Of groups.
+    pub groups: Vec<String>,
+}
+
+/// The names of one run.
+#[derive(Debug)]
+pub struct Claim {
+    head: Head,
+    path: PathBuf,
+    file: File,
+}
+
+/// What the names of a run will begin with, for people.
+#[must_use]
+pub fn pattern(prefix: &str) -> String {
+    format!("{prefix}<{DIGITS} random digits>-")
+}
+
+/// Removes what harnesses that are gone have claimed; says what was removed, and what is left.
+pub async fn heal(dir: &Path) -> (Vec<String>, Vec<String>) {
+    let (mut removed, mut left) = (Vec::new(), Vec::new());
+    for claim in Claim::abandoned(dir) {
+        match claim.heal().await {
+            Ok(what) => removed.push(what),
+            // No later try will tell of one that was given up.
+            Err(why) if !claim.path.exists() => notice!("{why:#}"),
+            Err(why) => left.push(format!("{why:#}")),
+        }
+    }
+    (removed, left)
+}
+
+impl Claim {
+    /// Begins one in the folder of the journals.
+    ///
+    /// # Errors
+    /// Where it cannot be written.
+    pub fn open(dir: &Path, prefix: &str, bootstrap: &str, client: Source) -> io::Result<Self> {
+        let name = format!("{prefix}{}", &secrets::random()[..DIGITS]);
+        let path = dir.join(format!("{name}.{EXTENSION}"));
+        fs::create_dir_all(dir)?;
+        let file = File::create_new(&path)?;
+        file.lock()?;
+        let head = Head {
+            stem: format!("{name}-"),
+            bootstrap: bootstrap.to_owned(),
+            client,
+        };
+        let claim = Self { head, path, file };
+        claim.append(&claim.head).map(|()| claim)
+    }
+
+    /// Those of harnesses that are gone.
+    #[must_use]
+    pub fn abandoned(dir: &Path) -> Vec<Self> {
+        let take = |path: PathBuf| {
+            path.extension()
+                .filter(|extension| *extension == EXTENSION)?;
+            let file = File::open(&path).ok()?;
+            file.try_lock().ok()?;
+            let head =
+                serde_json::from_str(fs::read_to_string(&path).ok()?.lines().next()?).ok()?;
+            Some(Self { head, path, file })
+        };
+        let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+        entries.filter_map(|entry| take(entry.path())).collect()
+    }
+
+    /// What all its names begin with.
+    #[must_use]
+    pub fn stem(&self) -> &str {
+        &self.head.stem
+    }
+
+    /// Where the cluster is.
+    #[must_use]
+    pub fn bootstrap(&self) -> &str {
+        &self.head.bootstrap
+    }
+
+    /// Writes down what is about to be made.
+    ///
+    /// # Errors
+    /// Where it cannot be written; nothing may be made then.
+    pub fn add(&self, names: &Names) -> anyhow::Result<()> {
+        self.append(names)
+            .with_context(|| format!("{} cannot be written", self.path.display()))
+    }
+
+    fn append(&self, line: &impl Serialize) -> io::Result<()> {
+        (&self.file).write_all(format!("{}\n", serde_json::to_string(line)?).as_bytes())?;
+        self.file.sync_data()
+    }
+
+    fn names(&self) -> io::Result<Names> {
+        let mut all = Names::default();
+        let text = fs::read_to_string(&self.path)?;
+        // What a line names that was cut short was never made.
+        for names in text.lines().skip(1).flat_map(serde_json::from_str::<Names>) {
+            let ours = |name: &String| name.starts_with(self.stem());
+            all.topics.extend(names.topics.into_iter().filter(ours));
+            all.groups.extend(names.groups.into_iter().filter(ours));
+        }
+        Ok(all)
+    }
+
+    /// Leaves everything to the user.
+    ///
+    /// # Errors
+    /// Where the file stays.
+    pub fn give_up(&self) -> anyhow::Result<()> {
+        fs::remove_file(&self.path)
+            .with_context(|| format!("{} cannot be removed", self.path.display()))
+    }
+
+    /// Removes topics and groups, and then the file; says what.
+    ///
+    /// # Errors
+    /// What is left, why, and who removes it.
+    pub async fn remove(&self, brokers: &Brokers) -> anyhow::Result<String> {
+        let Names { topics, groups } = self.names()?;
+        let of_topics = match topics.is_empty() {
+            true => Ok(()),
+            false => brokers.delete_topics(&topics, REMOVED_WITHIN).await,
+        };
+        match of_topics.and(remove_groups(brokers, &groups).await) {
+            Ok(()) => self.give_up().map(|()| self.to_string()),
+            Err(error @ RequestError::Unsupported { .. }) => {
+                self.give_up()?;
+                anyhow::bail!("left on the cluster, remove by hand: {self} ({error})")
+            }
+            Err(error) => Err(self.left(&error)),
+        }
+    }
+
+    /// The same with the settings that the run's clients had, which are read again.
+    async fn heal(&self) -> anyhow::Result<String> {
+        let connector = self
+            .head
+            .client
+            .clone()
+            .read()
+            .map_err(|why| self.left(&why))?
+            .connector;
+        let all =
+            Brokers::discover_secured(self.bootstrap(), connector.clone(), ANSWER_WITHIN).await;
+        let all = all.map_err(|why| self.left(&why))?;
+        // A fault of the killed run may still hold.
+        let views = all.views(None, ANSWER_WITHIN).await;
+        let well = all.addresses().filter(|(id, _)| views.contains_key(id));
+        self.remove(&Brokers::new(well.map(|(id, at)| (id, at.to_owned()))).secured(connector))
+            .await
+    }
+
+    fn left(&self, why: &dyn std::fmt::Display) -> anyhow::Error {
+        anyhow::anyhow!(
+            "left on the cluster: {self} ({why}); `harness heal` and the next run there try again, as long as {} exists",
+            self.path.display()
+        )
+    }
+}
+
+impl std::fmt::Display for Claim {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(
+            f,
+            "topics and groups {}* at {}",
+            self.stem(),
+            self.bootstrap()
+        )
+    }
+}
+
+async fn remove_groups(brokers: &Brokers, groups: &[String]) -> Result<(), RequestError> {
+    const PASSING: [&str; 4] = [
+        "NON_EMPTY_GROUP",
+        "NOT_COORDINATOR",
+        "COORDINATOR_LOAD_IN_PROGRESS",
+        "COORDINATOR_NOT_AVAILABLE",
+    ];
+    let deadline = Instant::now() + EMPTY_WITHIN;
+    loop {
+        match brokers.delete_groups(groups, REMOVED_WITHIN).await {
+            Err(error) if PASSING.contains(&error.code()) && Instant::now() < deadline => {
+                // A cluster that nobody has ever asked for a coordinator has none.
+                brokers
+                    .coordinator(Coordinated::Group(&groups[0]), ANSWER_WITHIN)
+                    .await;
+                sleep(AGAIN).await;
+            }
+            result => return result,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn neither_a_living_runs_names_nor_foreign_ones_are_to_be_removed() {
+        let dir = tempfile::tempdir().unwrap();
+        let claim = Claim::open(dir.path(), "p.", "h:1", Source::default()).unwrap();
+        let own = format!("{}t", claim.stem());
+        claim
+            .add(&Names {
+                topics: vec![own.clone(), "p.orders".to_owned()],
+                groups: vec!["billing".to_owned()],
+            })
+            .unwrap();
+        write!(&claim.file, "{{\"topics\":[\"").unwrap();
+        assert!(Claim::abandoned(dir.path()).is_empty());
+        claim.file.unlock().unwrap();
+        let names = Claim::abandoned(dir.path())[0].names().unwrap();
+        assert_eq!(
+            names,
+            Names {
+                topics: vec![own],
+                groups: Vec::new()
+            }
+        );
+    }
+}

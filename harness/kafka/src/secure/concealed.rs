@@ -1,0 +1,120 @@
+//! Secrets that come as `KEY=VALUE` of brokers or topics: stored as `KEY=[hidden]`, taken from the
+//! environment by whoever repeats the run, and wiped where others could read them.
+
+use std::fs::{self, OpenOptions};
+use std::io;
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+
+use harness_security::secrets::{self, HIDDEN};
+
+/// What the variables begin with that hold hidden values.
+pub const VARIABLES: &str = "HARNESS_SECRET_";
+
+/// The variable for a setting: `HARNESS_SECRET_SSL_KEY_PASSWORD`.
+#[must_use]
+pub fn variable(key: &str) -> String {
+    let name = key.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
+    format!("{VARIABLES}{}", name.to_ascii_uppercase())
+}
+
+/// A value as it may be shown.
+#[must_use]
+pub fn value<'a>(key: &str, value: &'a str) -> &'a str {
+    if secrets::remember_setting(key, value) {
+        HIDDEN
+    } else {
+        value
+    }
+}
+
+/// A word of a command line as it may be shown: `KEY=VALUE` and `--flag=KEY=VALUE` lose a secret.
+#[must_use]
+pub fn word(text: &str) -> String {
+    match text.split_once('=') {
+        Some((flag, rest)) if flag.starts_with("--") => format!("{flag}={}", word(rest)),
+        Some((key, rest)) => format!("{key}={}", value(key, rest)),
+        None => text.to_owned(),
+    }
+}
+
+/// Gives hidden values back to their settings.
+///
+/// # Errors
+/// Which variable is missing.
+pub fn recover(settings: &mut [(String, String)]) -> Result<(), String> {
+    for (key, value) in settings.iter_mut().filter(|(_, value)| value == HIDDEN) {
+        let variable = variable(key);
+        *value = std::env::var(&variable).map_err(|_| {
+            format!("the value of {key} is secret and was not stored; set {variable} to it")
+        })?;
+    }
+    Ok(())
+}
+
+/// Puts stars over secrets in this process's command line, which every user can read. Whoever
+/// starts itself again by that line has to do so before.
+pub fn wipe_command_line() {
+    if let Err(error) = overwrite_arguments() {
+        notice!(
+            "warning: a secret stays in the list of processes ({error}); harness.toml is a better place for it"
+        );
+    }
+}
+
+fn overwrite_arguments() -> io::Result<()> {
+    let mut line = Vec::new();
+    let mut wiped = false;
+    for argument in std::env::args_os() {
+        let shown = argument
+            .to_str()
+            .map(word)
+            .filter(|shown| argument != shown.as_str());
+        let mut bytes = argument.into_encoded_bytes();
+        if let Some(shown) = shown {
+            bytes[shown.len() - HIDDEN.len()..].fill(b'*');
+            wiped = true;
+        }
+        line.extend(bytes.into_iter().chain([0]));
+    }
+    if !wiped {
+        return Ok(());
+    }
+    // Fields 48 and 49 say where the arguments lie; the third follows the name in brackets.
+    let stat = fs::read_to_string("/proc/self/stat")?;
+    let fields = stat.rsplit(") ").next().unwrap_or_default().split(' ');
+    let ends: Vec<u64> = fields.skip(45).take(2).flat_map(str::parse).collect();
+    match ends[..] {
+        [start, end] if start + line.len() as u64 == end => OpenOptions::new()
+            .write(true)
+            .open("/proc/self/mem")?
+            .write_all_at(&line, start),
+        _ => Err(io::Error::other(
+            "the kernel does not say where the arguments are",
+        )),
+    }
+}
+
+/// Puts stars over secrets in what brokers and a driver's commands wrote into a run's folder.
+pub fn wipe_logs(run: &Path) {
+    let wipe = |path: &Path| {
+        let mut bytes = fs::read(path)?;
+        // In place: a broker may still append.
+        match secrets::hide(&mut bytes) {
+            true => OpenOptions::new()
+                .write(true)
+                .open(path)?
+                .write_all_at(&bytes, 0),
+            false => Ok(()),
+        }
+    };
+    let logs = fs::read_dir(run.join("brokers"))
+        .into_iter()
+        .flatten()
+        .flatten();
+    for path in logs.map(|log| log.path()).filter(|path| path.is_file()) {
+        if let Err(error) = wipe(&path) {
+            notice!("warning: {} may hold secrets: {error}", path.display());
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! `--fail-on`: which runs turn a job red.
+
+use std::str::FromStr;
+
+use checker::report::digest::Digest;
+use checker::report::glossary;
+use checker::suggest::nearest;
+use checker::verdict::Conclusion;
+
+use harness_base::exit::{Exit, exit_of};
+
+const BAD: [Conclusion; 5] = [
+    Conclusion::Invalid,
+    Conclusion::Infrastructure,
+    Conclusion::Stalled,
+    Conclusion::Vacuous,
+    Conclusion::Unknown,
+];
+
+/// Verdicts and anomalies that turn a job red.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FailOn {
+    verdicts: Vec<Conclusion>,
+    anomalies: Vec<String>,
+}
+
+impl FailOn {
+    /// Whether this run is one of them. An anomaly stands for its variants, too (`G1c-realtime`).
+    #[must_use]
+    pub fn holds(&self, run: &Digest) -> bool {
+        let named = |name: &str| self.anomalies.iter().any(|one| one == name);
+        self.verdicts.contains(&run.verdict)
+            || run.findings.iter().any(|found| {
+                named(&found.name)
+                    || glossary::anomaly(&found.name).is_some_and(|of| named(of.name))
+            })
+    }
+
+    /// The exit of the worst run that is one of them.
+    pub fn exit<'a>(&self, runs: impl IntoIterator<Item = &'a Digest>) -> Exit {
+        let red = runs.into_iter().filter(|run| self.holds(run));
+        red.map(|run| run.verdict)
+            .min()
+            .map_or(Exit::Valid, exit_of)
+    }
+}
+
+impl FromStr for FailOn {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let mut list = Self::default();
+        if text == "none" {
+            return Ok(list);
+        }
+        for word in text.split(',').map(str::trim) {
+            let meant =
+                |bad: &Conclusion| word == bad.word() || word.parse() == Ok(bad.exit_code());
+            match (word, BAD.into_iter().find(meant)) {
+                (_, Some(verdict)) => list.verdicts.push(verdict),
+                ("any", None) => list.verdicts.extend(BAD),
+                ("none", None) => return Err("`none` stands alone".to_owned()),
+                _ if glossary::anomaly(word).is_some() => list.anomalies.push(word.to_owned()),
+                _ => return Err(unknown(word)),
+            }
+        }
+        Ok(list)
+    }
+}
+
+fn unknown(word: &str) -> String {
+    let verdicts = BAD.map(Conclusion::word);
+    let anomalies = glossary::ANOMALIES.iter().map(|term| term.name);
+    let mend = match nearest(word, verdicts.into_iter().chain(anomalies)) {
+        Some(near) => format!("did you mean `{near}`?"),
+        None => format!(
+            "give {}, any, none, or one of `harness list anomalies`",
+            verdicts.join(", ")
+        ),
+    };
+    format!("`{word}` is neither a bad verdict nor an anomaly; {mend}")
+}

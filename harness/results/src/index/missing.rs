@@ -1,0 +1,82 @@
+//! Results that should be there and are not. Each is told as a run of unknown verdict: a night
+//! of which a machine vanished must not look green.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use checker::report::digest::Digest;
+use checker::report::text::{clip, count};
+use serde_json::json;
+
+use crate::ci::Shard;
+use crate::stored::Found;
+use crate::stored::series::Progress;
+use harness_base::invocation::called;
+
+/// Whose results a folder is to have.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Expected {
+    /// It was put together.
+    AllShards,
+    /// It is that of a job, and the others have theirs elsewhere.
+    ShardsThatBegan,
+}
+
+pub fn of(found: &Found, expected: Expected) -> Vec<Digest> {
+    let mut series: BTreeMap<_, Vec<&Progress>> = BTreeMap::new();
+    for one in &found.series {
+        series
+            .entry((&one.plan.flags, one.plan.seeds))
+            .or_default()
+            .push(one);
+    }
+    let again = format!("{} index", called());
+    let unreadable = found.unreadable.iter().map(|why| gap(why, &again));
+    let of_series = series.values().filter_map(|shards| seeds(shards, expected));
+    let mut missing: Vec<Digest> = of_series.chain(unreadable).collect();
+    if found.runs.is_empty() && missing.is_empty() && expected == Expected::AllShards {
+        missing.push(gap("There is no run in this folder.", &again));
+    }
+    missing
+}
+
+fn seeds(shards: &[&Progress], expected: Expected) -> Option<Digest> {
+    let plan = &shards.last()?.plan;
+    let done: BTreeSet<&u64> = shards.iter().flat_map(|one| &one.done).collect();
+    let owes = |shard: &Shard| {
+        let mut own = shards
+            .iter()
+            .filter(|one| one.plan.shard == *shard)
+            .peekable();
+        (own.peek().is_some() || expected == Expected::AllShards) && !own.any(|one| one.stopped)
+    };
+    let lacking = plan.shard.all().filter(owes).map(|shard| {
+        let seeds = shard.seeds(plan.first, plan.seeds);
+        (
+            shard,
+            seeds.filter(|seed| !done.contains(seed)).count() as u64,
+        )
+    });
+    let lacking: Vec<(Shard, u64)> = lacking.filter(|(_, seeds)| *seeds > 0).collect();
+    let names: Vec<String> = lacking.iter().map(|(shard, _)| shard.to_string()).collect();
+    let (who, command) = match lacking.first()?.0 {
+        Shard::WHOLE => ("the series".to_owned(), plan.command.clone()),
+        first => (
+            format!("shard {}", clip(&names.join(", "), 200)),
+            format!("{} --shard {first}", plan.command),
+        ),
+    };
+    let sentence = format!(
+        "No result for {} of {} seeds from {} on. Cut off, not here, or still going: {who}.",
+        count(lacking.iter().map(|(_, seeds)| seeds).sum()),
+        count(plan.seeds),
+        plan.first,
+    );
+    Some(gap(&sentence, &command))
+}
+
+fn gap(sentence: &str, command: &str) -> Digest {
+    Digest {
+        sentence: sentence.to_owned(),
+        ..Digest::of("", &json!({"command": command}), None, None)
+    }
+}

@@ -1,0 +1,146 @@
+//! All runs of a folder together: `index.html`, and one `junit.xml` and `summary.md` for them all.
+//!
+//! [`overview`] sorts what [`crate::stored`] found, with [`failures`], [`missing`] and [`trends`];
+//! [`page`] (with [`charts`]) and [`summary`] tell it.
+
+mod args;
+mod charts;
+mod failures;
+mod missing;
+mod overview;
+mod page;
+mod summary;
+mod trends;
+
+use std::fs::File;
+use std::io::Read as _;
+use std::path::Path;
+
+use anyhow::{Context as _, bail, ensure};
+use checker::report::ci::{self, MARK, junit};
+use checker::report::digest::Digest;
+use checker::report::text::visible;
+use serde_json::json;
+
+use crate::ci::github;
+use crate::stored::{self, Run, Sorts};
+use harness_base::exit::Exit;
+use missing::Expected;
+use overview::Overview;
+
+pub use args::IndexArgs;
+
+const PAGE: &str = "index.html";
+/// Levels of folders between the one that is named and a run: night, job, shard, `results`.
+const DEPTH: usize = 4;
+
+/// `harness index`.
+#[must_use]
+pub fn main(args: &IndexArgs) -> Exit {
+    index(args).unwrap_or_else(|error| {
+        to_stderr!("error: {error:#}");
+        Exit::BadInput
+    })
+}
+
+fn index(args: &IndexArgs) -> anyhow::Result<Exit> {
+    let _turn = turn(&args.dir)?;
+    let earlier = args.trends.as_deref().map(trends::read).transpose()?;
+    let found = stored::find(&args.dir, DEPTH);
+    let missing = missing::of(&found, Expected::AllShards);
+    let all = Overview::new(&found.runs, missing, earlier.unwrap_or_default());
+    write(&args.dir, &all)?;
+    if let Some(path) = &args.trends {
+        replace(path, &trends::to_text(&all.points))?;
+    }
+    let page = args.dir.join(PAGE);
+    if args.json {
+        let mut object = all.to_json();
+        object["page"] = json!(page.to_string_lossy());
+        to_stdout!("{object}");
+    } else {
+        to_stdout!("{}", all.sentence());
+        for group in all.failures.iter().take(20) {
+            to_stdout!("  {}", visible(&group.heading()));
+        }
+        for gap in &all.missing {
+            to_stdout!("  {}", visible(&gap.sentence));
+        }
+        to_stdout!("fingerprint: {}", all.fingerprint());
+        to_stdout!("index: {}", page.display());
+    }
+    let fail_on = args.fail_on.clone().unwrap_or_default();
+    let annotations = summary::annotations(&all, &|run| fail_on.holds(run));
+    github::tell(&summary::document(&all), &annotations);
+    Ok(fail_on.exit(all.digests()))
+}
+
+/// Brings the files of a folder of runs up to date after a run. Its verdict stands without them.
+pub fn refresh(dir: &Path) {
+    let refreshed = turn(dir).and_then(|_turn| {
+        let found = stored::find(dir, DEPTH);
+        let missing = missing::of(&found, Expected::ShardsThatBegan);
+        write(dir, &Overview::new(&found.runs, missing, Vec::new()))
+    });
+    if let Err(error) = refreshed {
+        to_stderr!("the index of the runs is not up to date: {error:#}");
+    }
+}
+
+/// Tells GitHub of the runs of a series, of which those are `red` that turn the job so.
+pub fn tell_github(runs: &[Run], red: &dyn Fn(&Digest) -> bool) {
+    let all = Overview::new(runs, Vec::new(), Vec::new());
+    github::tell(&summary::document(&all), &summary::annotations(&all, red));
+}
+
+/// Waits until nobody else indexes the folder, so that the last page is of the latest state.
+fn turn(dir: &Path) -> anyhow::Result<File> {
+    let shown = dir.display();
+    ensure!(
+        dir.is_dir(),
+        "{shown} is no folder: give the one that --out named"
+    );
+    let is_run = Run::read(dir, &mut Sorts::default()).is_some();
+    ensure!(
+        !is_run,
+        "{shown} is the folder of one run: give the folder that it is in"
+    );
+    let folder = File::open(dir).with_context(|| format!("{shown} cannot be read"))?;
+    // Some shared volumes have no locks. Each file is whole there, too, and at worst a run behind.
+    let _ = folder.lock();
+    Ok(folder)
+}
+
+fn write(dir: &Path, all: &Overview<'_>) -> anyhow::Result<()> {
+    let files = [
+        (PAGE, page::render(dir, all)?),
+        (junit::FILE, junit::document(&all.suites())),
+        (ci::summary::FILE, summary::document(all)),
+    ];
+    let written = files.map(|(name, text)| {
+        let (path, mut head) = (dir.join(name), Vec::new());
+        let read = File::open(&path).and_then(|file| file.take(200).read_to_end(&mut head));
+        if read.is_ok_and(|bytes| bytes > 0) && !String::from_utf8_lossy(&head).contains(MARK) {
+            bail!(
+                "{} is not the harness's: move it, or keep runs in another folder",
+                path.display()
+            );
+        }
+        replace(&path, &text)
+    });
+    written.into_iter().collect()
+}
+
+/// Writes a file whole or not at all.
+fn replace(path: &Path, text: &str) -> anyhow::Result<()> {
+    // Not the process's number: in containers on one volume everybody has the same.
+    let half = path.with_file_name(format!(".{}.half", uuid::Uuid::new_v4()));
+    let written = std::fs::write(&half, text).and_then(|()| std::fs::rename(&half, path));
+    written
+        .inspect_err(|_| _ = std::fs::remove_file(&half))
+        .with_context(|| format!("{} cannot be written", path.display()))
+}
+
+#[cfg(test)]
+#[path = "index_test.rs"]
+mod tests;

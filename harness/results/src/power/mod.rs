@@ -1,0 +1,273 @@
+//! What the runs so far support: how many of one sort were clean, and below which probability a
+//! failure lies then.
+//!
+//! A run counts when it proves something: its verdict is valid (nothing forbidden, and every
+//! demand on what it had to exercise met), or it failed (invalid or stalled). Vacuous, unknown,
+//! broken and interrupted runs say nothing. Each seed counts once: a replay is no new draw.
+
+mod args;
+pub mod bound;
+pub mod sort;
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use checker::verdict::Conclusion;
+use serde_json::{Value as Json, json};
+
+use crate::stored::{self, Run, Sorts};
+use harness_base::exit::Exit;
+
+pub use args::PowerArgs;
+
+/// What a run adds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Worth {
+    /// Nothing was wrong, and it would have shown.
+    Clean,
+    /// Something was.
+    Failed,
+    /// It proves nothing, and why.
+    Nothing(&'static str),
+}
+
+/// Runs of one sort together.
+#[derive(Clone, Debug, Default)]
+pub struct Tally {
+    /// Seeds of which every run that counts was clean.
+    pub clean: u64,
+    /// Seeds of which a run failed.
+    pub failed: u64,
+    /// Runs that do not count, by reason.
+    pub left_out: BTreeMap<&'static str, u64>,
+    /// Runs that count and have a folder, by its name.
+    pub runs: Vec<String>,
+}
+
+impl Tally {
+    /// Counts runs of one sort.
+    pub fn of<'a>(runs: impl IntoIterator<Item = &'a Run>) -> Self {
+        let mut tally = Self::default();
+        let mut seeds: BTreeMap<Option<u64>, bool> = BTreeMap::new();
+        for run in runs {
+            let clean = match worth(run) {
+                Worth::Nothing(why) => {
+                    *tally.left_out.entry(why).or_default() += 1;
+                    continue;
+                }
+                Worth::Clean => true,
+                Worth::Failed => false,
+            };
+            tally
+                .runs
+                .extend(run.folder.as_ref().map(|_| run.digest.name.clone()));
+            match seeds.entry(run.digest.seed) {
+                std::collections::btree_map::Entry::Vacant(seed) => {
+                    seed.insert(clean);
+                }
+                std::collections::btree_map::Entry::Occupied(mut seed) => {
+                    *tally
+                        .left_out
+                        .entry("of a seed that was counted")
+                        .or_default() += 1;
+                    *seed.get_mut() &= clean;
+                }
+            }
+        }
+        tally.clean = seeds.values().filter(|clean| **clean).count() as u64;
+        tally.failed = seeds.len() as u64 - tally.clean;
+        tally
+    }
+
+    /// Below this lies the probability that such a run fails, with [`bound::CONFIDENCE`].
+    #[must_use]
+    pub fn upper(&self) -> f64 {
+        bound::upper(self.failed, self.clean + self.failed)
+    }
+
+    /// What they support, in words.
+    #[must_use]
+    pub fn sentence(&self) -> String {
+        let counted = self.clean + self.failed;
+        let mut text = match (counted, self.failed) {
+            (0, _) => "no run of this sort proves anything yet".to_owned(),
+            (1, 0) => "the only run of this sort was clean".to_owned(),
+            (n, 0) => format!("all {n} runs of this sort (each with a seed of its own) were clean"),
+            (n, k) => format!("{k} of {n} runs of this sort (each with a seed of its own) failed"),
+        };
+        if counted > 0 {
+            text += ": ";
+            text += &bound::sentence("such a run", self.failed, counted);
+        }
+        if !self.left_out.is_empty() {
+            let left_out = self.left_out.iter();
+            let left_out: Vec<String> = left_out.map(|(why, n)| format!("{n} {why}")).collect();
+            text += &format!("; not counted: {}", left_out.join(", "));
+        }
+        text
+    }
+
+    /// As `power.json` holds it.
+    #[must_use]
+    pub fn to_json(&self) -> Json {
+        json!({
+            "clean": self.clean,
+            "failed": self.failed,
+            "left-out": self.left_out,
+            "confidence": bound::CONFIDENCE,
+            "failure-probability-below": self.upper(),
+            "sentence": self.sentence(),
+            "runs": self.runs,
+        })
+    }
+}
+
+fn worth(run: &Run) -> Worth {
+    match run.digest.verdict {
+        _ if !run.sample => Worth::Nothing("kept only because they were not valid"),
+        // However a run ended: what it proved is proved.
+        Conclusion::Invalid => Worth::Failed,
+        _ if run.digest.interrupted => Worth::Nothing("interrupted"),
+        _ if !run.digest.checked => Worth::Nothing("without a verdict"),
+        Conclusion::Valid if run.slight => Worth::Nothing("that did too little"),
+        Conclusion::Valid => Worth::Clean,
+        Conclusion::Stalled => Worth::Failed,
+        Conclusion::Vacuous => Worth::Nothing("vacuous"),
+        Conclusion::Unknown => Worth::Nothing("unknown"),
+        // In a simulation the test bed is the brokers: one of their assertions failed, most likely.
+        Conclusion::Infrastructure if run.sort.json["settings"]["runtime"] == "sim" => {
+            Worth::Failed
+        }
+        Conclusion::Infrastructure => Worth::Nothing("with a broken test bed"),
+    }
+}
+
+/// Reads a run's folder; nothing where it is none, or no sample of its sort.
+fn read(dir: &Path) -> Option<Run> {
+    Run::read(dir, &mut Sorts::default()).filter(|run| run.sample)
+}
+
+/// Every run of a folder of runs that is a sample of its sort.
+fn runs_of(out: &Path) -> Vec<Run> {
+    let runs = stored::find(out, 0).runs.into_iter();
+    runs.filter(|run| run.sample).collect()
+}
+
+/// What the runs beside a run support, its own among them, as `power.json` in its folder.
+///
+/// # Errors
+/// Where it cannot be written.
+pub fn store(run: &Path) -> std::io::Result<Option<Tally>> {
+    let (Some(own), Some(out)) = (read(run), run.parent()) else {
+        return Ok(None);
+    };
+    let runs = runs_of(out);
+    let tally = Tally::of(runs.iter().filter(|other| other.sort.key == own.sort.key));
+    let mut text = serde_json::to_string_pretty(&tally.to_json())?;
+    text.push('\n');
+    std::fs::write(run.join("power.json"), text)?;
+    Ok(Some(tally))
+}
+
+/// `harness power`.
+#[must_use]
+pub fn main(args: &PowerArgs) -> Exit {
+    let mut sorts: Vec<(Json, Vec<Run>)> = Vec::new();
+    for dir in &args.dirs {
+        if !dir.is_dir() {
+            to_stderr!("error: {} is no folder", dir.display());
+            return Exit::BadInput;
+        }
+        // A run's own folder, or a folder of runs.
+        let runs = match read(dir) {
+            Some(run) => vec![run],
+            None => runs_of(dir),
+        };
+        for run in runs {
+            let sort = if args.across_builds {
+                sort::across_builds(&run.sort.json)
+            } else {
+                run.sort.json.clone()
+            };
+            match sorts.iter_mut().find(|(other, _)| *other == sort) {
+                Some((_, runs)) => runs.push(run),
+                None => sorts.push((sort, vec![run])),
+            }
+        }
+    }
+    let names = sort::names(&sorts.iter().map(|(sort, _)| sort).collect::<Vec<_>>());
+    let named = names.into_iter().zip(&sorts);
+    let tallies = named.map(|(name, (sort, runs))| (name, sort, Tally::of(runs)));
+    if args.json {
+        let list: Vec<Json> = tallies
+            .map(|(name, sort, tally)| {
+                let mut object = tally.to_json();
+                object["name"] = json!(name);
+                object["sort"] = sort.clone();
+                object
+            })
+            .collect();
+        to_stdout!("{}", json!(list));
+        return Exit::Valid;
+    }
+    for (name, _, tally) in tallies {
+        to_stdout!("{name}\n  {}", tally.sentence());
+    }
+    if sorts.is_empty() {
+        to_stdout!("no runs");
+    }
+    Exit::Valid
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn run(out: &Path, name: &str, seed: u64, sort: &str, verdict: &str) {
+        let dir = out.join(name);
+        std::fs::create_dir(&dir).expect("made");
+        let run = json!({"seed": seed, "sort": {"settings": {"nemesis": sort}}});
+        std::fs::write(dir.join("run.json"), run.to_string()).expect("written");
+        let verdict = json!({"verdict": verdict});
+        std::fs::write(dir.join("verdict.json"), verdict.to_string()).expect("written");
+    }
+
+    #[test]
+    fn runs_of_one_sort_count_once_a_seed_and_only_if_they_prove_something() {
+        let out = tempfile::tempdir().expect("temp dir");
+        let out = out.path();
+        for seed in 1..=9 {
+            run(out, &format!("a{seed}"), seed, "kill", "valid");
+        }
+        run(out, "b", 9, "kill", "valid");
+        run(out, "c", 10, "kill", "vacuous");
+        run(out, "d", 11, "pause", "invalid");
+        run(out, "e", 12, "kill", "valid");
+        std::os::unix::fs::symlink("e", out.join("latest")).expect("linked");
+        let tally = store(&out.join("e")).expect("stored").expect("a run");
+        assert_eq!((tally.clean, tally.failed), (10, 0));
+        assert_eq!(tally.left_out["vacuous"], 1);
+        assert_eq!(tally.left_out["of a seed that was counted"], 1);
+        assert!((tally.upper() - 0.258_866).abs() < 1e-6);
+        let sentence = tally.sentence();
+        assert!(sentence.contains("all 10 runs"), "{sentence}");
+        assert!(sentence.contains("below 26 %"), "{sentence}");
+        let stored = std::fs::read_to_string(out.join("e/power.json")).expect("stored");
+        assert!(stored.contains("\"clean\": 10"), "{stored}");
+    }
+
+    #[test]
+    fn a_seed_of_which_one_run_failed_is_no_clean_one() {
+        let out = tempfile::tempdir().expect("temp dir");
+        run(out.path(), "a", 1, "kill", "valid");
+        run(out.path(), "b", 1, "kill", "stalled");
+        run(out.path(), "c", 2, "kill", "valid");
+        let tally = Tally::of(&runs_of(out.path()));
+        assert_eq!((tally.clean, tally.failed), (1, 1));
+        assert!(
+            tally.sentence().contains("1 of 2 runs"),
+            "{}",
+            tally.sentence()
+        );
+    }
+}

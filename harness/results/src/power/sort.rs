@@ -1,0 +1,110 @@
+//! Which runs are of one sort: those that differ in their seed alone. Everything else that could
+//! make one run find what another cannot is compared: settings, the runtime, the builds of the
+//! harness and of the broker, and, where the faults were not drawn from the seed, the faults.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value as Json;
+
+/// The same without the builds, to compare across them.
+#[must_use]
+pub fn across_builds(sort: &Json) -> Json {
+    let mut sort = sort.clone();
+    if let Some(fields) = sort.as_object_mut() {
+        fields.remove("builds");
+    }
+    sort
+}
+
+/// The names of several sorts; two that would be called alike are told apart by what differs.
+#[must_use]
+pub fn names(sorts: &[&Json]) -> Vec<String> {
+    let names: Vec<String> = sorts.iter().map(|sort| name(sort)).collect();
+    let named = names.iter().zip(sorts).map(|(name, sort)| {
+        let alike = names.iter().zip(sorts).filter(|(other, _)| *other == name);
+        let alike: Vec<&Json> = alike.map(|(_, sort)| *sort).collect();
+        let mut words = vec![name.clone()];
+        for part in ["settings", "builds"] {
+            let fields = |sort: &Json| sort[part].as_object().cloned().unwrap_or_default();
+            let all: BTreeSet<String> = alike
+                .iter()
+                .flat_map(|sort| fields(sort).into_iter().map(|(field, _)| field))
+                .collect();
+            let differ = |field: &&String| {
+                let value = &sort[part][field.as_str()];
+                alike
+                    .iter()
+                    .any(|sort| sort[part][field.as_str()] != *value)
+            };
+            words.extend(all.iter().filter(differ).map(|field| {
+                let what = if part == "builds" { "build of " } else { "" };
+                match &sort[part][field.as_str()] {
+                    Json::String(value) => format!("{what}{field} {value}"),
+                    value => format!("{what}{field} {value}"),
+                }
+            }));
+        }
+        words.join(", ")
+    });
+    named.collect()
+}
+
+/// A sort in a few words: its nemesis, runtime, and what is not as it is by default.
+fn name(sort: &Json) -> String {
+    let settings = &sort["settings"];
+    let text = |name: &str| match &settings[name] {
+        Json::String(text) => text.clone(),
+        other => other.to_string(),
+    };
+    let mut words = vec![
+        format!("nemesis {}", text("nemesis")),
+        text("runtime"),
+        format!("target {}", text("target")),
+        format!("acks {}", text("acks")),
+        format!("{} messages", text("messages")),
+        format!("{} s", text("time-seconds")),
+    ];
+    if settings["overlap"] == true {
+        words.push("overlapping".to_owned());
+    }
+    if let Some(bug) = settings["seeded-bug"].as_str() {
+        words.push(format!("seeded bug {bug}"));
+    }
+    if sort["faults"].is_string() {
+        words.push(format!("schedule {}", text_of(&sort["faults"])));
+    }
+    words.join(", ")
+}
+
+fn text_of(json: &Json) -> &str {
+    json.as_str().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn sorts_that_would_be_called_alike_are_told_apart() {
+        let sort = |nemesis: &str, min_isr: u32, harness: &str| {
+            json!({
+                "settings": {"nemesis": nemesis, "acks": "all", "min.insync.replicas": min_isr},
+                "builds": {"harness": harness},
+            })
+        };
+        let sorts = [
+            sort("kill", 1, "a"),
+            sort("kill", 2, "a"),
+            sort("pause", 2, "b"),
+        ];
+        let names = names(&sorts.iter().collect::<Vec<_>>());
+        assert!(names[0].ends_with(", min.insync.replicas 1"), "{names:?}");
+        assert!(names[1].ends_with(", min.insync.replicas 2"), "{names:?}");
+        assert!(!names[2].contains("min.insync") && !names[2].contains("build"));
+        let sorts = [sort("kill", 1, "a"), sort("kill", 1, "b")];
+        let names = super::names(&sorts.iter().collect::<Vec<_>>());
+        assert!(names[1].ends_with(", build of harness b"), "{names:?}");
+    }
+}

@@ -1,0 +1,292 @@
+//! The client library that a run's clients are made of: librdkafka everywhere but in a
+//! simulation, where it is our own. The workload is the same code over either, and wherever
+//! librdkafka's clients live: in this process, or each in its own.
+//!
+//! librdkafka's calls block their thread, so a future over them is ready when it is first polled
+//! ([`finished`]); work that is to go on beside other work has a thread of its own ([`beside`]).
+
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use tokio::sync::oneshot;
+
+use super::apart::Apart;
+use super::own::{OwnMember, OwnProducer, OwnReader};
+use super::{
+    BatchOutcome, BatchProducer, ClientSettings, GroupReader, Library, LogReader, Moved,
+    NotCommitted, Outgoing, Received,
+};
+use harness_base::history::Kind;
+use harness_kafka::kafka::Membership;
+
+/// A producer of either library; see [`BatchProducer`].
+pub enum Producer {
+    /// librdkafka's.
+    Librdkafka(Box<BatchProducer>),
+    /// Ours.
+    Own(Box<OwnProducer>),
+    /// librdkafka's, in a process of its own.
+    Apart(Box<Apart>),
+}
+
+const NO_TRANSACTIONS: &str = "our own client has no transactions";
+
+impl Producer {
+    /// A new producer.
+    ///
+    /// # Errors
+    /// Where librdkafka refuses the configuration; why.
+    pub fn new(settings: &ClientSettings) -> Result<Self, String> {
+        match (settings.library, &settings.who.place) {
+            (Library::Own, _) => Ok(Self::Own(Box::new(OwnProducer::new(settings)))),
+            (Library::Librdkafka, Some(place)) => {
+                let producer = Apart::producer(place, settings, None)?;
+                Ok(Self::Apart(Box::new(producer)))
+            }
+            (Library::Librdkafka, None) => match BatchProducer::new(settings) {
+                Ok(producer) => Ok(Self::Librdkafka(Box::new(producer))),
+                Err(error) => Err(error.to_string()),
+            },
+        }
+    }
+
+    /// A producer of transactions; see [`BatchProducer::transactional`].
+    ///
+    /// # Errors
+    /// Where librdkafka refuses the configuration, or no coordinator answers in time; why.
+    pub fn transactional(settings: &ClientSettings, id: &str) -> Result<Self, String> {
+        if let Some(place) = &settings.who.place {
+            let producer = Apart::producer(place, settings, Some(id))?;
+            return Ok(Self::Apart(Box::new(producer)));
+        }
+        let producer = BatchProducer::transactional(settings, id);
+        let producer = producer.map_err(|error| error.to_string())?;
+        Ok(Self::Librdkafka(Box::new(producer)))
+    }
+
+    /// Whether its process was killed while it did something.
+    #[must_use]
+    pub fn is_gone(&self) -> bool {
+        matches!(self, Self::Apart(producer) if producer.is_gone())
+    }
+
+    /// See [`BatchProducer::begin`].
+    ///
+    /// # Errors
+    /// Why not.
+    pub fn begin(&mut self) -> Result<(), String> {
+        match self {
+            Self::Librdkafka(producer) => producer.begin().map_err(|error| error.to_string()),
+            Self::Apart(producer) => producer.begin_transaction(),
+            Self::Own(_) => Err(NO_TRANSACTIONS.to_owned()),
+        }
+    }
+
+    /// See [`BatchProducer::commit`].
+    pub fn commit(&mut self) -> (Kind, bool, Option<String>) {
+        match self {
+            Self::Librdkafka(producer) => producer.commit(),
+            Self::Apart(producer) => producer.commit(),
+            Self::Own(_) => (Kind::Fail, false, Some(NO_TRANSACTIONS.to_owned())),
+        }
+    }
+
+    /// See [`BatchProducer::abort`].
+    ///
+    /// # Errors
+    /// Why nobody says that it is.
+    pub fn abort(&mut self) -> Result<(), String> {
+        match self {
+            Self::Librdkafka(producer) => producer.abort().map_err(|error| error.to_string()),
+            Self::Apart(producer) => producer.abort(),
+            Self::Own(_) => Err(NO_TRANSACTIONS.to_owned()),
+        }
+    }
+
+    /// Sends the messages in order, and returns when the fate of each is known.
+    pub async fn send_batch(
+        &mut self,
+        topic: &str,
+        run: u64,
+        batch: &[Outgoing],
+        give_up: &(dyn Fn() -> bool + Send + Sync),
+    ) -> BatchOutcome {
+        match self {
+            Self::Librdkafka(producer) => producer.send_batch(topic, run, batch, give_up),
+            Self::Own(producer) => producer.send_batch(topic, run, batch, give_up).await,
+            Self::Apart(producer) => producer.send_batch(topic, run, batch, give_up),
+        }
+    }
+
+    /// The longest time for which a broker throttled it since the last call, where that is known.
+    pub(crate) fn take_throttle_time(&self) -> Option<Duration> {
+        match self {
+            Self::Librdkafka(producer) => producer.take_throttle_time(),
+            Self::Own(_) | Self::Apart(_) => None,
+        }
+    }
+}
+
+/// A reader of either library; see [`LogReader`].
+pub enum Reader {
+    /// librdkafka's.
+    Librdkafka(Box<LogReader>),
+    /// Ours.
+    Own(Box<OwnReader>),
+    /// librdkafka's, in a process of its own.
+    Apart(Box<Apart>),
+}
+
+impl Reader {
+    /// Starts to read each partition at its offset.
+    ///
+    /// # Errors
+    /// Where librdkafka refuses the configuration or a partition; why.
+    pub fn start(
+        settings: &ClientSettings,
+        topic: &str,
+        run: u64,
+        from: &[(i32, i64)],
+    ) -> Result<Self, String> {
+        match (settings.library, &settings.who.place) {
+            (Library::Own, _) => {
+                let reader = OwnReader::start(settings, topic, run, from);
+                Ok(Self::Own(Box::new(reader)))
+            }
+            (Library::Librdkafka, Some(place)) => {
+                let reader = Apart::reader(place, settings, topic, run, from)?;
+                Ok(Self::Apart(Box::new(reader)))
+            }
+            (Library::Librdkafka, None) => match LogReader::start(settings, topic, run, from) {
+                Ok(reader) => Ok(Self::Librdkafka(Box::new(reader))),
+                Err(error) => Err(error.to_string()),
+            },
+        }
+    }
+
+    /// Returns as soon as something was delivered, at the latest after `within`.
+    pub async fn poll(&mut self, within: Duration) -> Received {
+        match self {
+            Self::Librdkafka(reader) => reader.poll(within),
+            Self::Own(reader) => reader.poll(within).await,
+            Self::Apart(reader) => reader.poll(within).0,
+        }
+    }
+
+    /// The longest time for which a broker throttled it since the last call, where that is known.
+    pub(crate) fn take_throttle_time(&self) -> Option<Duration> {
+        match self {
+            Self::Librdkafka(reader) => reader.take_throttle_time(),
+            Self::Own(_) | Self::Apart(_) => None,
+        }
+    }
+}
+
+/// A member of a group; see [`GroupReader`].
+pub enum Member {
+    /// In this process.
+    Here(Box<GroupReader>),
+    /// Ours.
+    Own(Box<OwnMember>),
+    /// In a process of its own.
+    Apart(Box<Apart>),
+}
+
+impl Member {
+    /// Asks to join the group.
+    ///
+    /// # Errors
+    /// Where librdkafka refuses; why.
+    pub fn join(
+        settings: &ClientSettings,
+        group: &str,
+        topic: &str,
+        partitions: i32,
+        run: u64,
+    ) -> Result<Self, String> {
+        if settings.library == Library::Own {
+            return Ok(Self::Own(Box::new(OwnMember::new(
+                settings, group, topic, partitions, run,
+            ))));
+        }
+        if let Some(place) = &settings.who.place {
+            let member = Apart::member(place, settings, group, topic, run)?;
+            return Ok(Self::Apart(Box::new(member)));
+        }
+        let joined = GroupReader::new(settings, group, topic, run).and_then(|member| {
+            member.subscribe()?;
+            Ok(Self::Here(Box::new(member)))
+        });
+        joined.map_err(|error| error.to_string())
+    }
+
+    /// See [`GroupReader::poll`].
+    pub async fn poll(&mut self, within: Duration) -> (Received, Vec<Moved>) {
+        match self {
+            Self::Own(member) => member.poll(within).await,
+            Self::Here(member) => member.poll(within),
+            Self::Apart(member) => member.poll(within),
+        }
+    }
+
+    /// See [`GroupReader::commit`].
+    ///
+    /// # Errors
+    /// Where there was no answer, or not a good one.
+    pub async fn commit(&mut self, next: &[(i32, i64)]) -> Result<(), NotCommitted> {
+        match self {
+            Self::Here(member) => member.commit(next),
+            Self::Apart(member) => member.commit_offsets(next),
+            Self::Own(member) => member.commit(next).await,
+        }
+    }
+
+    /// In whose name it acts. librdkafka joins in the background, so nobody knows that of its
+    /// operations.
+    #[must_use]
+    pub fn membership(&self) -> Option<&Membership> {
+        match self {
+            Self::Own(member) => Some(member.membership()),
+            Self::Here(_) | Self::Apart(_) => None,
+        }
+    }
+
+    /// Leaves the group, as librdkafka's do when they are dropped.
+    pub async fn leave(self) {
+        if let Self::Own(mut member) = self {
+            member.leave().await;
+        }
+    }
+}
+
+/// The result of work with librdkafka's clients, which block instead of waiting.
+///
+/// # Panics
+/// Where it waits: clients of our own need a runtime.
+pub fn finished<T>(work: impl Future<Output = T>) -> T {
+    let done = work.now_or_never();
+    done.expect("librdkafka's clients block, they do not wait")
+}
+
+/// Does work with clients of `library` beside whatever else the runtime does.
+///
+/// # Panics
+/// Where the work panics, or the operating system gives no thread: both are ours to mend.
+pub async fn beside<T: Send + 'static>(
+    library: Library,
+    name: &str,
+    work: impl Future<Output = T> + Send + 'static,
+) -> T {
+    if library == Library::Own {
+        return work.await;
+    }
+    let (done, result) = oneshot::channel();
+    std::thread::Builder::new()
+        .name(name.to_owned())
+        .spawn(move || {
+            // Nobody waits any more only where the whole run is being torn down.
+            let _ = done.send(finished(work));
+        })
+        .expect("the system gives a thread");
+    result.await.expect("the work does not panic")
+}

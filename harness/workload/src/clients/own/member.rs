@@ -1,0 +1,209 @@
+//! A member of a group. It gives up all its partitions before it joins again (eager rebalancing),
+//! and does nothing between two calls: one that is not polled is a process that stands still.
+//!
+//! A poll returns records or tells of a rebalance, never both, so that the generation of each
+//! record is known.
+
+use std::time::Duration;
+
+use rdkafka::types::RDKafkaErrorCode as Code;
+use tokio::time::{Instant, sleep};
+
+use super::classify::code_of;
+use super::reader::OwnReader;
+use crate::clients::{
+    Asked, ClientSettings, Moved, NotCommitted, OffsetReset, ReadProblem, Received,
+};
+use harness_kafka::kafka::{Coordinator, GroupError, Membership};
+
+/// Longer than an election of a leader and shorter than a fault: some members keep their generation
+/// under a new coordinator, and some lose it.
+pub const SESSION: Duration = Duration::from_secs(3);
+const HEARTBEAT: Duration = Duration::from_millis(500);
+const ANSWER_WITHIN: Duration = Duration::from_millis(2500);
+
+enum State {
+    Joining,
+    /// It has its partitions, and does not know yet where to go on.
+    Assigned,
+    Reading(Box<OwnReader>),
+    /// It was given nothing.
+    Idle,
+    /// Its generation is over, which the next poll tells.
+    Revoked,
+    /// The group has no offset for this partition.
+    Lost(i32),
+}
+
+/// Reads its share of one topic.
+pub struct OwnMember {
+    settings: ClientSettings,
+    topic: String,
+    partitions: i32,
+    run: u64,
+    coordinator: Coordinator,
+    who: Membership,
+    owned: Vec<i32>,
+    state: State,
+    /// When the coordinator last said that it is a member.
+    heard: Instant,
+}
+
+impl OwnMember {
+    /// It joins with its first poll.
+    #[must_use]
+    pub fn new(
+        settings: &ClientSettings,
+        group: &str,
+        topic: &str,
+        partitions: i32,
+        run: u64,
+    ) -> Self {
+        let mut settings = settings.clone();
+        // Where it reads is the group's to say.
+        settings.manners.reset = OffsetReset::Error;
+        settings.manners.seeks_by_time = false;
+        Self {
+            coordinator: Coordinator::new(&settings.bootstrap, group, topic, ANSWER_WITHIN),
+            settings,
+            topic: topic.to_owned(),
+            partitions,
+            run,
+            who: Membership::none(),
+            owned: Vec::new(),
+            state: State::Joining,
+            heard: Instant::now(),
+        }
+    }
+
+    /// Who it believes to be.
+    #[must_use]
+    pub fn membership(&self) -> &Membership {
+        &self.who
+    }
+
+    /// Records, or partitions that came or went. What it asks its coordinator may take longer than
+    /// `within`.
+    pub async fn poll(&mut self, within: Duration) -> (Received, Vec<Moved>) {
+        if matches!(self.state, State::Reading(_) | State::Idle)
+            && self.heard.elapsed() >= HEARTBEAT
+        {
+            self.heartbeat().await;
+        }
+        let (mut received, mut moved) = (Received::default(), Vec::new());
+        match &mut self.state {
+            State::Reading(reader) => received = reader.poll(within).await,
+            State::Assigned | State::Idle => sleep(within).await,
+            State::Lost(partition) => received
+                .problems
+                .push(ReadProblem::of(Some(*partition), Code::AutoOffsetReset)),
+            State::Revoked => {
+                self.state = State::Joining;
+                moved.push(Moved {
+                    assigned: false,
+                    partitions: std::mem::take(&mut self.owned),
+                });
+            }
+            State::Joining => match self
+                .coordinator
+                .join(&mut self.who, self.partitions, SESSION)
+                .await
+            {
+                Ok(share) => {
+                    self.heard = Instant::now();
+                    self.owned.clone_from(&share.partitions);
+                    self.state = if self.owned.is_empty() {
+                        State::Idle
+                    } else {
+                        State::Assigned
+                    };
+                    moved.push(Moved {
+                        assigned: true,
+                        partitions: share.partitions,
+                    });
+                }
+                Err(error) => {
+                    received.problems.push(ReadProblem::of(None, code(&error)));
+                    sleep(within).await;
+                }
+            },
+        }
+        (received, moved)
+    }
+
+    async fn heartbeat(&mut self) {
+        let Err(error) = self.coordinator.heartbeat(&self.who).await else {
+            self.heard = Instant::now();
+            return;
+        };
+        // What refuses a commit says the same here: its generation is over.
+        if Asked::Commit.is_refused_by(code(&error)) || self.heard.elapsed() > SESSION {
+            self.state = State::Revoked;
+        }
+    }
+
+    /// Whether it reads nothing until [`OwnMember::resume`] is called.
+    #[must_use]
+    pub fn needs_offsets(&self) -> bool {
+        matches!(self.state, State::Assigned)
+    }
+
+    /// Asks for the committed offsets of its partitions, and goes on there.
+    ///
+    /// # Errors
+    /// Where they are not told; it joins again then.
+    pub async fn resume(&mut self) -> Result<Vec<(i32, Option<i64>)>, GroupError> {
+        self.state = State::Revoked;
+        let committed = self.coordinator.committed(&self.owned).await?;
+        let from = committed
+            .iter()
+            .map(|&(partition, offset)| offset.map(|offset| (partition, offset)).ok_or(partition));
+        self.state = match from.collect::<Result<Vec<_>, _>>() {
+            Ok(from) => State::Reading(Box::new(OwnReader::start(
+                &self.settings,
+                &self.topic,
+                self.run,
+                &from,
+            ))),
+            Err(partition) => State::Lost(partition),
+        };
+        Ok(committed)
+    }
+
+    /// Commits the next offsets to read in the generation that it knows, however old that is.
+    ///
+    /// # Errors
+    /// Where there was no answer, or not a good one.
+    pub async fn commit(&mut self, next: &[(i32, i64)]) -> Result<(), NotCommitted> {
+        let (began, mut tries) = (Instant::now(), 0);
+        loop {
+            tries += 1;
+            let Err(error) = self.coordinator.commit(&self.who, next).await else {
+                return Ok(());
+            };
+            let code = code(&error);
+            if Asked::Commit.is_refused_by(code) || began.elapsed() > SESSION {
+                self.state = State::Revoked;
+                return Err(NotCommitted::after(tries, code));
+            }
+            sleep(HEARTBEAT / 5).await;
+        }
+    }
+
+    /// Leaves the group, as far as anybody hears it.
+    pub async fn leave(&mut self) {
+        if let Err(error) = self.coordinator.leave(&self.who).await {
+            tracing::debug!("a member leaves unheard: {error}");
+        }
+    }
+}
+
+/// What librdkafka would call it.
+fn code(error: &GroupError) -> Code {
+    match error {
+        GroupError::NoCoordinator => Code::CoordinatorNotAvailable,
+        GroupError::Request(_) => Code::BrokerTransportFailure,
+        GroupError::Refused(error) => code_of(error.code()),
+        GroupError::Lacks(_) => Code::BadMessage,
+    }
+}

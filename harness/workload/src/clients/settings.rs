@@ -1,0 +1,324 @@
+//! How librdkafka is set up: to notice a fault within seconds, and to be certain.
+
+use std::fmt;
+use std::str::FromStr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use nemesis::Client;
+use rdkafka::ClientConfig;
+use rdkafka::consumer::BaseConsumer;
+use rdkafka::error::KafkaError;
+use rdkafka::producer::BaseProducer;
+use serde::{Deserialize, Serialize};
+
+use super::Manners;
+use super::apart::Place;
+
+/// Which library.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Library {
+    /// librdkafka, which everybody uses.
+    #[default]
+    Librdkafka,
+    /// Ours, which lives on the runtime that it is polled by.
+    Own,
+}
+
+/// What a producer waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Acks {
+    /// Nothing.
+    Zero,
+    /// The leader.
+    One,
+    /// Every in-sync replica.
+    All,
+}
+
+impl fmt::Display for Acks {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Acks::Zero => "0",
+            Acks::One => "1",
+            Acks::All => "all",
+        })
+    }
+}
+
+impl FromStr for Acks {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text {
+            "0" => Ok(Acks::Zero),
+            "1" => Ok(Acks::One),
+            "all" | "-1" => Ok(Acks::All),
+            other => Err(format!("`{other}` is none of 0, 1, all")),
+        }
+    }
+}
+
+/// Which client of the workload it is, if it is one of the main phase.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Who {
+    /// Its name, which brokers are told, too (`client.id`).
+    pub client: Option<Client>,
+    /// Its place, where it has a process of its own there.
+    #[serde(skip)]
+    pub place: Option<Arc<Place>>,
+}
+
+/// What producers and readers of one run have in common, and who each is.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ClientSettings {
+    /// `bootstrap.servers`.
+    pub bootstrap: String,
+    /// What producers wait for.
+    pub acks: Acks,
+    /// `enable.idempotence`; needs [`Acks::All`].
+    pub idempotence: bool,
+    /// A message that is not acknowledged for this long is given up (`message.timeout.ms`).
+    pub delivery_timeout: Duration,
+    /// The user's settings of librdkafka, which win over ours; none of them is secret.
+    pub tuning: Vec<(String, String)>,
+    /// What the clients are made of.
+    #[serde(skip)]
+    pub library: Library,
+    /// How our own clients behave.
+    #[serde(skip)]
+    pub manners: Manners,
+    /// Which of them this is.
+    pub who: Who,
+}
+
+/// A leader that cannot commit holds a request back for this long, and no longer: then the
+/// client asks again who leads.
+const REQUEST_TIMEOUT_MS: &str = "3000";
+/// A transaction is not given up by its coordinator before its messages are by the client.
+const TRANSACTION_SLACK: Duration = Duration::from_secs(10);
+/// librdkafka's default of `message.max.bytes`.
+const MESSAGE_MAX_BYTES: u64 = 1_000_000;
+/// librdkafka wants `receive.message.max.bytes` to exceed `fetch.max.bytes` by this.
+const FETCH_OVERHEAD_BYTES: u64 = 512;
+/// A fetch that waited as long as it may has this much longer to return.
+const FETCH_SLACK_MS: u64 = 3_000;
+
+fn number(config: &ClientConfig, name: &str) -> Option<u64> {
+    config.get(name)?.trim().parse().ok()
+}
+
+impl ClientSettings {
+    fn common(&self) -> ClientConfig {
+        let name = self.who.client.map(|client| client.to_string());
+        let mut config = ClientConfig::new();
+        config
+            .set("bootstrap.servers", &self.bootstrap)
+            .set("client.id", name.as_deref().unwrap_or("harness"))
+            .set("socket.timeout.ms", "4000")
+            .set("socket.connection.setup.timeout.ms", "2000")
+            .set("socket.keepalive.enable", "true")
+            .set("socket.nagle.disable", "true")
+            .set("reconnect.backoff.ms", "50")
+            .set("reconnect.backoff.max.ms", "500")
+            .set("topic.metadata.refresh.interval.ms", "1000")
+            .set("topic.metadata.refresh.fast.interval.ms", "100")
+            .set("topic.metadata.propagation.max.ms", "10000")
+            .set("metadata.max.age.ms", "3000")
+            .set("retry.backoff.ms", "100")
+            .set("retry.backoff.max.ms", "500")
+            .set("api.version.request.timeout.ms", "3000")
+            .set("allow.auto.create.topics", "false")
+            // Disconnections are what we cause: outcomes tell them, the log need not.
+            .set("log.connection.close", "false")
+            .set_log_level(rdkafka::config::RDKafkaLogLevel::Critical);
+        config
+    }
+
+    fn tuned(&self, mut config: ClientConfig) -> ClientConfig {
+        config.extend(self.tuning.iter().cloned());
+        let backoff = number(&config, "reconnect.backoff.ms");
+        self.adapt(&mut config, "reconnect.backoff.max.ms", backoff, u64::max);
+        let backoff = number(&config, "retry.backoff.ms");
+        self.adapt(&mut config, "retry.backoff.max.ms", backoff, u64::max);
+        config
+    }
+
+    /// librdkafka refuses some pairs of settings that Java's clients accept. Where the user set
+    /// one half, the harness's own half gives way.
+    fn adapt(
+        &self,
+        config: &mut ClientConfig,
+        name: &str,
+        bound: Option<u64>,
+        choose: fn(u64, u64) -> u64,
+    ) {
+        let is_users = self.tuning.iter().any(|(tuned, _)| tuned == name);
+        if let (false, Some(own), Some(bound)) = (is_users, number(config, name), bound) {
+            config.set(name, choose(own, bound).to_string());
+        }
+    }
+
+    /// The configuration of a transactional producer.
+    pub(super) fn transactional(&self, id: &str) -> ClientConfig {
+        let timeout = (self.delivery_timeout + TRANSACTION_SLACK).as_millis();
+        let mut config = self.producer();
+        config
+            .set("transactional.id", id)
+            .set("transaction.timeout.ms", timeout.to_string());
+        let socket = number(&config, "socket.timeout.ms");
+        self.adapt(&mut config, "transaction.timeout.ms", socket, u64::max);
+        config
+    }
+
+    /// Creates each kind of client once, without brokers: librdkafka checks some settings against
+    /// each other only then.
+    ///
+    /// # Errors
+    /// librdkafka's reason.
+    pub fn try_out(&self, transactions: bool) -> Result<(), String> {
+        let refused = |client: &str, error: KafkaError| match error {
+            KafkaError::ClientCreation(why) => format!("librdkafka refuses a {client}: {why}"),
+            other => format!("librdkafka refuses a {client}: {other}"),
+        };
+        let mut producer = match transactions {
+            true => self.transactional("trial"),
+            false => self.producer(),
+        };
+        let producer = producer
+            .remove("bootstrap.servers")
+            .create::<BaseProducer>();
+        producer.map_err(|error| refused("producer", error))?;
+        let consumer = self
+            .reader()
+            .remove("bootstrap.servers")
+            .create::<BaseConsumer>();
+        consumer.map_err(|error| refused("consumer", error))?;
+        Ok(())
+    }
+
+    /// The configuration of a producer.
+    #[must_use]
+    pub fn producer(&self) -> ClientConfig {
+        let mut config = self.common();
+        let timeout = self.delivery_timeout.as_millis().to_string();
+        config
+            .set("acks", self.acks.to_string())
+            .set("enable.idempotence", self.idempotence.to_string())
+            .set("message.timeout.ms", timeout)
+            .set("request.timeout.ms", REQUEST_TIMEOUT_MS)
+            .set("max.in.flight.requests.per.connection", "5")
+            .set("message.send.max.retries", "2147483647")
+            .set("linger.ms", "5")
+            .set("batch.num.messages", "10000")
+            .set("batch.size", "1000000")
+            .set("queue.buffering.max.messages", "200000")
+            .set("queue.buffering.max.kbytes", "524288")
+            .set("compression.type", "none");
+        if !self.idempotence {
+            // What idempotence gives for free: a retry must not overtake a later batch.
+            config.set("max.in.flight.requests.per.connection", "1");
+        }
+        self.tuned(config)
+    }
+
+    /// The configuration of a member of a group. It commits when it is told to.
+    #[must_use]
+    pub fn member(&self, group: &str) -> ClientConfig {
+        let mut config = self.reader();
+        config
+            .set("group.id", group)
+            // The least that Kafka allows by default: members are replaced within a fault.
+            .set("session.timeout.ms", "6000")
+            .set("heartbeat.interval.ms", "1000");
+        config
+    }
+
+    /// The configuration of a reader. There is no `group.id`, so no coordinator is ever asked.
+    #[must_use]
+    pub fn reader(&self) -> ClientConfig {
+        let mut config = self.common();
+        config
+            .set("enable.auto.commit", "false")
+            .set("enable.auto.offset.store", "false")
+            .set("enable.partition.eof", "true")
+            // A reset is never silent: it ends the reader, and the history tells it.
+            .set("auto.offset.reset", "error")
+            .set("check.crcs", "true")
+            .set("isolation.level", "read_committed")
+            .set("fetch.error.backoff.ms", "50")
+            .set("fetch.wait.max.ms", "200")
+            .set("fetch.min.bytes", "1")
+            .set("fetch.message.max.bytes", "4194304")
+            .set("fetch.max.bytes", "16777216")
+            .set("queued.min.messages", "20000")
+            // By default a reader whose queue was full rests for a second.
+            .set("fetch.queue.backoff.ms", "10")
+            .set("queued.max.messages.kbytes", "65536");
+        let mut config = self.tuned(config);
+        let wait = number(&config, "fetch.wait.max.ms");
+        let wait = wait.map(|millis| millis.saturating_add(FETCH_SLACK_MS));
+        self.adapt(&mut config, "socket.timeout.ms", wait, u64::max);
+        let response = number(&config, "receive.message.max.bytes");
+        let response = response.map(|bytes| bytes.saturating_sub(FETCH_OVERHEAD_BYTES));
+        self.adapt(&mut config, "fetch.max.bytes", response, u64::min);
+        // It limits what a producer sends, but librdkafka also wants a fetch to be as large.
+        let message = number(&config, "message.max.bytes").unwrap_or(MESSAGE_MAX_BYTES);
+        let fetch = number(&config, "fetch.max.bytes").unwrap_or(message);
+        config.set("message.max.bytes", message.min(fetch).to_string());
+        config
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+
+    fn tuned(tuning: &[(&str, &str)]) -> ClientSettings {
+        let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
+        ClientSettings {
+            bootstrap: String::new(),
+            acks: Acks::All,
+            idempotence: true,
+            delivery_timeout: Duration::from_secs(30),
+            tuning: tuning.iter().map(owned).collect(),
+            library: Library::Librdkafka,
+            manners: Manners::default(),
+            who: Who::default(),
+        }
+    }
+
+    #[test]
+    fn a_setting_that_is_valid_by_itself_does_not_collide_with_the_harness_s_own() {
+        for setting in [
+            ("message.max.bytes", "20971520"),
+            ("reconnect.backoff.ms", "1000"),
+            ("retry.backoff.ms", "1000"),
+            ("socket.timeout.ms", "60000"),
+            ("fetch.max.bytes", "500000"),
+            ("receive.message.max.bytes", "2000000"),
+            ("request.timeout.ms", "60000"),
+        ] {
+            assert_eq!(tuned(&[setting]).try_out(true), Ok(()), "{setting:?}");
+        }
+    }
+
+    #[test]
+    fn settings_of_the_user_that_contradict_each_other_are_refused_by_name() {
+        let both = [
+            ("reconnect.backoff.ms", "1000"),
+            ("reconnect.backoff.max.ms", "10"),
+        ];
+        let why = tuned(&both).try_out(false).unwrap_err();
+        assert!(why.contains("reconnect.backoff.max.ms"), "{why}");
+    }
+
+    #[test]
+    fn acks_are_read_as_kafka_writes_them() {
+        assert_eq!("all".parse(), Ok(Acks::All));
+        assert_eq!("-1".parse(), Ok(Acks::All));
+        assert_eq!("1".parse(), Ok(Acks::One));
+        assert!("2".parse::<Acks>().is_err());
+    }
+}

@@ -1,0 +1,147 @@
+//! The group's offsets from outside: set to the beginning before anybody joins, and read back when
+//! everybody has left. Without that, a lost commit would show only if a member began just there.
+//!
+//! Nobody asks during faults: a coordinator that is cut off may not know yet that it is none.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde_json::{Value as Json, json};
+use tokio::time::{Instant, sleep};
+
+use super::Clients;
+use harness_base::history::{Event, Kind, Process, Value};
+use harness_kafka::kafka::{Coordinator, GroupError, Membership};
+
+const ANSWER_WITHIN: Duration = Duration::from_secs(6);
+/// The coordinator of a new group comes into office within this time.
+const BEGUN_WITHIN: Duration = Duration::from_secs(60);
+/// Soon, so that a coordinator is asked while it still reads its offsets.
+const AGAIN: Duration = Duration::from_millis(10);
+const BACKOFF: Duration = Duration::from_millis(500);
+
+type Fetched = Result<Vec<(i32, Option<i64>)>, GroupError>;
+
+/// The name of a topic's group: the topic is new in each run, and so is the group.
+#[must_use]
+pub fn group_of(topic: &str) -> String {
+    format!("{topic}-group")
+}
+
+/// The value of `commit-offsets` and `fetch-offsets`.
+pub(super) fn value(clients: &Clients, offsets: &[(i32, impl serde::Serialize)]) -> Value {
+    let offsets: BTreeMap<_, _> = offsets
+        .iter()
+        .map(|(partition, offset)| (clients.key(*partition), offset))
+        .collect();
+    Value::Json(json!({"group": group_of(&clients.topic), "offsets": offsets}))
+}
+
+/// Sets the group's offsets to the beginning.
+///
+/// # Errors
+/// Where the group cannot be reached; says why.
+pub async fn begin(clients: &Clients, enough: &(dyn Fn() -> bool + Sync)) -> Result<(), String> {
+    let deadline = Instant::now() + BEGUN_WITHIN;
+    let over = || Instant::now() >= deadline || enough();
+    let refused = |error| {
+        format!(
+            "the group {} takes no offsets: {error}; has the cluster a coordinator?",
+            group_of(&clients.topic)
+        )
+    };
+    let mut coordinator = coordinator(clients);
+    let beginning: Vec<(i32, i64)> = (0..clients.partitions).map(|p| (p, 0)).collect();
+    loop {
+        // First a question: an undecided commit of offset 0 would excuse every later return to it.
+        patiently(clients, &mut coordinator, &over)
+            .await
+            .map_err(refused)?;
+        let process = clients.new_process();
+        let event = |kind| Event::new(process, kind, "commit-offsets", value(clients, &beginning));
+        clients.recorder.record(event(Kind::Invoke));
+        let Err(error) = coordinator.commit(&Membership::none(), &beginning).await else {
+            clients.recorder.record(event(Kind::Ok));
+            return Ok(());
+        };
+        clients
+            .recorder
+            .record(event(Kind::Info).with_error(Some(told(&error))));
+        if over() {
+            return Err(refused(error));
+        }
+        sleep(BACKOFF).await;
+    }
+}
+
+/// Asks for the group's offsets until they are told or it is `over`, as one recorded operation.
+///
+/// # Errors
+/// Where they were not told; says why.
+pub async fn read_back(clients: &Clients, over: &(dyn Fn() -> bool + Sync)) -> Result<(), String> {
+    let mut coordinator = coordinator(clients);
+    let asking = patiently(clients, &mut coordinator, over);
+    match fetch(clients, clients.new_process(), asking).await {
+        None => Ok(()),
+        Some(error) => Err(format!(
+            "the offsets of group {} cannot be read: {error}",
+            group_of(&clients.topic)
+        )),
+    }
+}
+
+/// A question for offsets as one recorded operation; what went wrong, if anything did.
+pub(super) async fn fetch(
+    clients: &Clients,
+    process: Process,
+    asking: impl Future<Output = Fetched>,
+) -> Option<GroupError> {
+    let bare = |kind| Event::new(process, kind, "fetch-offsets", Value::Json(Json::Null));
+    clients.recorder.record(bare(Kind::Invoke));
+    let fetched = asking.await;
+    clients.recorder.record(match &fetched {
+        Ok(offsets) => Event {
+            value: value(clients, offsets),
+            ..bare(Kind::Ok)
+        },
+        Err(error) => bare(Kind::Fail).with_error(Some(told(error))),
+    });
+    fetched.err()
+}
+
+fn coordinator(clients: &Clients) -> Coordinator {
+    Coordinator::new(
+        &clients.settings.bootstrap,
+        &group_of(&clients.topic),
+        &clients.topic,
+        ANSWER_WITHIN,
+    )
+}
+
+async fn patiently(
+    clients: &Clients,
+    coordinator: &mut Coordinator,
+    over: &(dyn Fn() -> bool + Sync),
+) -> Fetched {
+    let partitions: Vec<i32> = (0..clients.partitions).collect();
+    let began = Instant::now();
+    loop {
+        match coordinator.committed(&partitions).await {
+            // A cluster that is slow to start is not hammered.
+            Err(error) if !error.is_unsupported() && !over() => {
+                sleep(AGAIN.max(began.elapsed() / 100)).await
+            }
+            fetched => return fetched,
+        }
+    }
+}
+
+fn told(error: &GroupError) -> Json {
+    let code = match error {
+        GroupError::NoCoordinator => "COORDINATOR_NOT_AVAILABLE".to_owned(),
+        GroupError::Request(error) => error.code().to_owned(),
+        GroupError::Refused(error) => harness_kafka::kafka::name_of(error.code()),
+        GroupError::Lacks(_) => "MALFORMED".to_owned(),
+    };
+    json!({"code": code, "message": error.to_string()})
+}

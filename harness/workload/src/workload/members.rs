@@ -1,0 +1,240 @@
+//! Consumers of the main phase as members of one group (`--members`, `--sub-via subscribe`): which
+//! partitions each has is the group's to say. After each poll that returned something a member
+//! commits how far it has come.
+//!
+//! The group's offsets are set to the beginning before anybody joins, so that a member never has to
+//! make one up: an offset that is out of range ends it, as it ends a consumer without a group.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use nemesis::Client;
+use rand::Rng as _;
+use rand_chacha::ChaCha8Rng;
+use serde_json::{Value as Json, json};
+use tokio::time::Instant;
+
+use super::committed;
+pub use super::committed::group_of;
+use super::consumers::POLL;
+use super::{Clients, threads};
+use crate::clients::own::SESSION;
+use crate::clients::{Member, Moved, ReadProblem, code_name, code_text, finished};
+use harness_base::history::{Event, Kind, Process, Value};
+use harness_kafka::kafka::Membership;
+
+/// Before a member that ended is replaced.
+const BACKOFF: Duration = Duration::from_millis(500);
+/// Milliseconds from one whim of a member to its next.
+const STEADY_MS: std::ops::Range<u64> = 2_000..14_000;
+
+/// When a member leaves, crashes or stands still of its own accord. A simulation has no processes
+/// for the nemesis to do that to, and a group that never rebalances proves little.
+pub struct Whims {
+    rng: ChaCha8Rng,
+    next: Instant,
+}
+
+#[derive(Clone, Copy)]
+enum Whim {
+    Leave,
+    Crash,
+    StandStill,
+}
+
+impl Whims {
+    /// All of them follow from `rng`.
+    #[must_use]
+    pub fn new(mut rng: ChaCha8Rng) -> Self {
+        let next = Instant::now() + Duration::from_millis(rng.random_range(STEADY_MS));
+        Self { rng, next }
+    }
+
+    fn due(&mut self) -> Option<Whim> {
+        if Instant::now() < self.next {
+            return None;
+        }
+        self.next =
+            Instant::now() + SESSION * 2 + Duration::from_millis(self.rng.random_range(STEADY_MS));
+        // Only who stands still comes back as a zombie.
+        let whims = [Whim::Leave, Whim::Crash, Whim::StandStill, Whim::StandStill];
+        Some(whims[self.rng.random_range(0..whims.len())])
+    }
+}
+
+/// Starts a member; it polls until the clients are stopped.
+///
+/// # Errors
+/// Where the operating system gives no thread.
+pub fn spawn(clients: &Clients, number: u32, pause: Duration) -> std::io::Result<JoinHandle<()>> {
+    threads::spawn(clients, Client::Consumer { number }, move |clients| {
+        finished(run(clients, pause, None));
+    })
+}
+
+/// One member after the other, until the clients are stopped.
+pub async fn run(clients: &Clients, pause: Duration, mut whims: Option<Whims>) {
+    while !clients.stopping() {
+        run_one(clients, pause, &mut whims).await;
+        if clients.wait(BACKOFF).await {
+            return;
+        }
+    }
+}
+
+/// One process, until it cannot go on or is stopped.
+async fn run_one(clients: &Clients, pause: Duration, whims: &mut Option<Whims>) {
+    let process = clients.new_process();
+    let Some(mut reader) = subscribe(clients, process) else {
+        return;
+    };
+    while !clients.stopping() {
+        if let Member::Own(member) = &mut reader
+            && member.needs_offsets()
+        {
+            committed::fetch(clients, process, member.resume()).await;
+        }
+        let (next, ends) = poll(clients, process, &mut reader).await;
+        // Between reading and committing, where it matters most.
+        match whims
+            .as_mut()
+            .filter(|_| !next.is_empty())
+            .and_then(Whims::due)
+        {
+            Some(Whim::Leave) => break,
+            Some(Whim::Crash) => return clients.record_crash(process),
+            Some(Whim::StandStill) => _ = clients.wait(SESSION * 2).await,
+            None => {}
+        }
+        // What may have been committed ends a process of the history.
+        let committed =
+            next.is_empty() || commit(clients, process, &mut reader, &next).await != Kind::Info;
+        if ends && committed {
+            clients.record_crash(process);
+        }
+        if ends || !committed || !pause.is_zero() && clients.wait(pause).await {
+            break;
+        }
+    }
+    reader.leave().await;
+}
+
+/// Joins the group, as one recorded operation.
+fn subscribe(clients: &Clients, process: Process) -> Option<Member> {
+    let keys: Vec<String> = (0..clients.partitions).map(|p| clients.key(p)).collect();
+    let event = |kind| {
+        in_group(
+            clients,
+            None,
+            Event::new(process, kind, "subscribe", Value::Json(json!(keys))),
+        )
+    };
+    clients.recorder.record(event(Kind::Invoke));
+    let name = group_of(&clients.topic);
+    match Member::join(
+        &clients.settings,
+        &name,
+        &clients.topic,
+        clients.partitions,
+        clients.run,
+    ) {
+        Ok(reader) => {
+            clients.recorder.record(event(Kind::Ok));
+            Some(reader)
+        }
+        Err(error) => {
+            let why = json!({"code": "_INVALID_CLIENT", "message": error});
+            let event = event(Kind::Fail).with_error(Some(why));
+            clients.recorder.record(event);
+            None
+        }
+    }
+}
+
+/// The event with the group, and with member and generation where they are known.
+fn in_group(clients: &Clients, who: Option<&Membership>, mut event: Event) -> Event {
+    let mut add = |name: &str, value| event.beside.insert(name.to_owned(), value);
+    add("group", json!(group_of(&clients.topic)));
+    if let Some(who) = who {
+        add("member", json!(who.member.as_str()));
+        add("generation", json!(who.generation));
+    }
+    event
+}
+
+/// One poll as one recorded operation. Returns the next offset of each partition that it returned
+/// records of, and whether the reader cannot go on.
+async fn poll(clients: &Clients, process: Process, reader: &mut Member) -> (Vec<(i32, i64)>, bool) {
+    clients.record(process, Kind::Invoke, "poll", Value::Polling);
+    let (received, moved) = reader.poll(POLL).await;
+    let mut next = BTreeMap::new();
+    for record in &received.records {
+        clients.note_polled(record.partition, record.offset);
+        next.insert(record.partition, record.offset + 1);
+    }
+    super::consumers::note_corrupt(clients, &received);
+    let kind = if received.records.is_empty() && !received.problems.is_empty() {
+        Kind::Fail
+    } else {
+        Kind::Ok
+    };
+    let error = received.problem().map(ReadProblem::to_json);
+    let ends = received.problems.iter().any(|problem| problem.ends);
+    let value = Value::Polled(clients.topic.clone(), received.records);
+    if ends || !next.is_empty() {
+        clients.stats.served.fetch_add(1, Ordering::Relaxed);
+    }
+    let event = Event::new(process, kind, "poll", value).with_error(error);
+    let mut event = in_group(clients, reader.membership(), event);
+    if !moved.is_empty() {
+        let log = moved.iter().map(|moved| told(clients, moved));
+        let log: Vec<Json> = log.collect();
+        event.beside.insert("rebalance-log".to_owned(), json!(log));
+    }
+    clients.recorder.record(event);
+    (next.into_iter().collect(), ends)
+}
+
+fn told(clients: &Clients, moved: &Moved) -> Json {
+    let keys: Vec<String> = moved.partitions.iter().map(|p| clients.key(*p)).collect();
+    json!({"keys": keys, "assigned": moved.assigned})
+}
+
+/// One commit as one recorded operation; what it came to.
+async fn commit(
+    clients: &Clients,
+    process: Process,
+    reader: &mut Member,
+    next: &[(i32, i64)],
+) -> Kind {
+    let (value, who) = (
+        committed::value(clients, next),
+        reader.membership().cloned(),
+    );
+    let event = |kind| {
+        in_group(
+            clients,
+            who.as_ref(),
+            Event::new(process, kind, "commit-offsets", value.clone()),
+        )
+    };
+    clients.recorder.record(event(Kind::Invoke));
+    let (kind, error) = match reader.commit(next).await {
+        Ok(()) => {
+            clients.stats.commits.fetch_add(1, Ordering::Relaxed);
+            (Kind::Ok, None)
+        }
+        Err(why) => {
+            let kind = if why.refused { Kind::Fail } else { Kind::Info };
+            let code = why.code();
+            (
+                kind,
+                Some(json!({"code": code_name(code), "message": code_text(code)})),
+            )
+        }
+    };
+    clients.recorder.record(event(kind).with_error(error));
+    kind
+}

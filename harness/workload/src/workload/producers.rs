@@ -1,0 +1,224 @@
+//! The producers of the main phase: one thread, one process of the history, one batch at a time.
+
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use nemesis::Client;
+use serde_json::Value as Json;
+use tokio::time::Instant;
+
+use super::pace::Pace;
+use super::plan::Plan;
+use super::throttling::Api;
+use super::{Clients, threads};
+use crate::clients::{BatchOutcome, Fate, Outgoing, Producer, finished};
+use harness_base::history::{Event, Kind, Process, Recorder, Sent, Value};
+
+/// After a batch that did not go well, so that a refusing cluster is not hammered.
+const BACKOFF: Duration = Duration::from_millis(250);
+
+/// Starts producer `number`; it sends until the clients are stopped.
+///
+/// # Errors
+/// Where the operating system gives no thread.
+pub fn spawn(
+    clients: &Clients,
+    number: u32,
+    plan: Plan,
+    pace: Pace,
+    start: Instant,
+) -> std::io::Result<JoinHandle<()>> {
+    let task = Task::new(plan, pace, start);
+    threads::spawn(clients, Client::Producer { number }, move |clients| {
+        finished(carry_on(clients, &task));
+    })
+}
+
+/// One producer, until the clients are stopped.
+pub async fn run(clients: &Clients, plan: Plan, pace: Pace, start: Instant) {
+    carry_on(clients, &Task::new(plan, pace, start)).await;
+}
+
+/// What a producer has to do. Whoever has its place goes on with it where the last one was.
+struct Task {
+    plan: Mutex<Plan>,
+    /// Number of the next batch.
+    next: AtomicU32,
+    pace: Pace,
+    start: Instant,
+    /// A batch of it was acknowledged.
+    begun: AtomicBool,
+}
+
+impl Task {
+    fn new(plan: Plan, pace: Pace, start: Instant) -> Self {
+        Self {
+            plan: Mutex::new(plan),
+            next: AtomicU32::new(0),
+            pace,
+            start,
+            begun: AtomicBool::new(false),
+        }
+    }
+
+    /// Until the next batch is due.
+    fn until_due(&self) -> Duration {
+        let due = self.pace.due(self.next.load(Ordering::Relaxed));
+        due.saturating_sub(self.start.elapsed())
+    }
+
+    fn next_batch(&self) -> Vec<Outgoing> {
+        self.next.fetch_add(1, Ordering::Relaxed);
+        let mut plan = self.plan.lock().unwrap_or_else(PoisonError::into_inner);
+        plan.next_batch()
+    }
+}
+
+async fn carry_on(clients: &Clients, task: &Task) {
+    let mut process = clients.new_process();
+    let mut producer: Option<Producer> = None;
+    // Who comes after somebody else shows at once that it works.
+    let mut at_once = task.next.load(Ordering::Relaxed) > 0;
+    loop {
+        let until_due = if at_once {
+            Duration::ZERO
+        } else {
+            task.until_due()
+        };
+        if clients.wait(until_due).await {
+            return;
+        }
+        let batch = task.next_batch();
+        let kind = send(clients, process, &mut producer, &batch).await;
+        at_once = producer.as_ref().is_some_and(Producer::is_gone);
+        if kind == Kind::Ok && !task.begun.swap(true, Ordering::Relaxed) {
+            clients.stats.begun.fetch_add(1, Ordering::Relaxed);
+        }
+        if kind != Kind::Ok {
+            clients.failed_sends.fetch_add(1, Ordering::Relaxed);
+            // An idempotent producer that gave a message up has lost its place: a new one has none.
+            producer = None;
+            if kind == Kind::Info {
+                process = clients.new_process();
+            }
+            if clients.wait(BACKOFF).await {
+                return;
+            }
+        }
+    }
+}
+
+/// Sends one batch as one operation, and returns what it came to. A producer is made where there
+/// is none.
+pub async fn send(
+    clients: &Clients,
+    process: Process,
+    producer: &mut Option<Producer>,
+    batch: &[Outgoing],
+) -> Kind {
+    let topic = &clients.topic;
+    let value = Value::Sending(topic.clone(), invoked(clients, batch));
+    clients.record(process, Kind::Invoke, "send", value);
+    if producer.is_none() {
+        match Producer::new(&clients.settings) {
+            Ok(fresh) => *producer = Some(fresh),
+            Err(error) => return never_sent(clients, process, batch, &error),
+        }
+    }
+    let producer = producer.as_mut().expect("it was just made");
+    let give_up = || clients.abandoned();
+    let sending = producer.send_batch(topic, clients.run, batch, &give_up);
+    let outcome = sending.await;
+    conclude(clients, process, batch, &outcome);
+    clients.note_throttled(Api::Produce, producer.take_throttle_time());
+    outcome.kind
+}
+
+/// The messages of a batch that is about to be sent; they count as invoked.
+pub fn invoked(clients: &Clients, batch: &[Outgoing]) -> Vec<Sent> {
+    let messages = batch.len() as u64;
+    clients.stats.invoked.fetch_add(messages, Ordering::Relaxed);
+    batch.iter().map(|message| sent(message, None)).collect()
+}
+
+fn sent(message: &Outgoing, offset: Option<i64>) -> Sent {
+    Sent {
+        partition: message.partition,
+        value: message.value,
+        offset,
+    }
+}
+
+/// The messages of a batch as far as they went; they count as what became of them.
+pub fn concluded(clients: &Clients, batch: &[Outgoing], outcome: &BatchOutcome) -> Vec<Sent> {
+    let (mut acknowledged, mut failed, mut unknown) = (0, 0, 0);
+    let mut completed = Vec::with_capacity(batch.len());
+    for (message, fate) in batch.iter().zip(&outcome.fates) {
+        let offset = match fate {
+            Fate::Acknowledged(offset) => {
+                acknowledged += 1;
+                if let Some(offset) = offset {
+                    clients.note_acknowledged(message.partition, *offset);
+                }
+                *offset
+            }
+            Fate::NotPersisted(_) => {
+                failed += 1;
+                None
+            }
+            Fate::Unknown(_) => {
+                unknown += 1;
+                None
+            }
+        };
+        completed.push(sent(message, offset));
+    }
+    let stats = &clients.stats;
+    stats
+        .acknowledged
+        .fetch_add(acknowledged, Ordering::Relaxed);
+    stats.failed.fetch_add(failed, Ordering::Relaxed);
+    stats.unknown.fetch_add(unknown, Ordering::Relaxed);
+    completed
+}
+
+fn conclude(clients: &Clients, process: Process, batch: &[Outgoing], outcome: &BatchOutcome) {
+    let completed = concluded(clients, batch, outcome);
+    let value = Value::Sent(clients.topic.clone(), completed);
+    let mut event = Event::new(process, outcome.kind, "send", value);
+    if outcome.heard.iter().any(Option::is_some) {
+        let times = ack_times(&clients.recorder, &outcome.heard);
+        event.beside.insert("ack-times".to_owned(), times);
+    }
+    if outcome.epoch_bumped {
+        event.beside.insert("epoch-bumped".to_owned(), true.into());
+    }
+    clients
+        .recorder
+        .record(event.with_error(outcome.errors.to_json()));
+}
+
+/// When each message was acknowledged, in ns since the run began; null where it was not. A batch
+/// completes with its last message: latency and availability are those of the messages.
+fn ack_times(recorder: &Recorder, heard: &[Option<Instant>]) -> Json {
+    let (now, elapsed) = (Instant::now(), recorder.elapsed());
+    let time = |at: &Option<Instant>| {
+        let at = (*at)?;
+        let since = elapsed.saturating_sub(now.saturating_duration_since(at));
+        u64::try_from(since.as_nanos()).ok()
+    };
+    heard.iter().map(time).collect::<Vec<_>>().into()
+}
+
+fn never_sent(clients: &Clients, process: Process, batch: &[Outgoing], why: &str) -> Kind {
+    let completed = batch.iter().map(|message| sent(message, None)).collect();
+    let value = Value::Sent(clients.topic.clone(), completed);
+    let error = serde_json::json!({"code": "_INVALID_CLIENT", "message": why});
+    let event = Event::new(process, Kind::Fail, "send", value);
+    clients.recorder.record(event.with_error(Some(error)));
+    let failed = batch.len() as u64;
+    clients.stats.failed.fetch_add(failed, Ordering::Relaxed);
+    Kind::Fail
+}

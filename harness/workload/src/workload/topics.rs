@@ -1,0 +1,173 @@
+//! Further topics that come and go during the faults (`--change-topics`): each is made, given
+//! another retention, and every second one is deleted. Afterwards each broker is asked about them.
+//!
+//! No name is used twice and no request is sent again. A topic is left alone once a change of it is
+//! undecided, since that may take effect at any time.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use checker::history::TopicState;
+use serde_json::{Value as Json, json};
+use tokio::time::{Instant, sleep};
+
+use super::Clients;
+use harness_base::history::{Event, Kind, Value};
+use harness_kafka::kafka::{self, Brokers, Conn, CreateTopic, RequestError};
+
+const SETTING: &str = "retention.ms";
+/// A day; each topic has a value of its own above it.
+const RETENTION_MS: usize = 86_400_000;
+/// So many topics at most, however long the run is.
+const TOPICS: u32 = 40;
+const PAUSE: Duration = Duration::from_millis(500);
+const WITHIN: Duration = Duration::from_secs(3);
+/// A broker that disagrees is asked for longer than the checker grants it.
+const PATIENCE: Duration = Duration::from_secs(15);
+
+/// By topic, its last change, unless that is undecided.
+pub type Changed = BTreeMap<String, Option<TopicState>>;
+
+/// The topics that may be made beside that of the workload.
+pub fn names(topic: &str) -> impl Iterator<Item = String> {
+    (0..TOPICS).map(move |number| format!("{topic}.side{number}"))
+}
+
+/// Changes topics through one broker after the other until the clients are stopped, at a pace that
+/// fills `time`.
+pub async fn change(clients: &Clients, brokers: &Brokers, time: Duration) -> Changed {
+    let mut changed = Changed::new();
+    let addresses: Vec<&str> = brokers.addresses().map(|(_, address)| address).collect();
+    let replicas = i16::try_from(addresses.len().min(3)).unwrap_or(3);
+    let pause = PAUSE.max(time / TOPICS / 2);
+    let mut in_turn = addresses.iter().cycle();
+    for (number, topic) in names(&clients.topic).enumerate() {
+        let state = |exists, settings| TopicState {
+            topic: topic.clone(),
+            exists,
+            settings,
+            asked: None,
+        };
+        let setting = (SETTING.to_owned(), (RETENTION_MS + number).to_string());
+        let steps = [
+            state(Some(true), [].into()),
+            state(None, [setting].into()),
+            state(Some(false), [].into()),
+        ];
+        for step in steps.into_iter().take(3 - number % 2) {
+            let mut conn = loop {
+                let due = Instant::now() + pause;
+                while Instant::now() < due && !clients.stopping() {
+                    sleep(PAUSE).await;
+                }
+                let Some(address) = in_turn.next().filter(|_| !clients.stopping()) else {
+                    return changed;
+                };
+                if let Ok(conn) = brokers.open(address, WITHIN).await {
+                    break conn;
+                }
+            };
+            let done = apply(clients, &mut conn, &step, replicas).await;
+            changed.insert(topic.clone(), done.then_some(step));
+            if !done {
+                break;
+            }
+        }
+    }
+    changed
+}
+
+/// One change as one recorded operation; whether it was acknowledged.
+async fn apply(clients: &Clients, conn: &mut Conn, step: &TopicState, replicas: i16) -> bool {
+    let process = clients.new_process();
+    let event = |kind| Event::new(process, kind, "change-topic", Value::Json(json!(step)));
+    clients.recorder.record(event(Kind::Invoke));
+    let name = &step.topic;
+    let done = match step.exists {
+        Some(true) => {
+            let topic = CreateTopic {
+                name,
+                partitions: 1,
+                replication_factor: replicas,
+                min_insync_replicas: None,
+                settings: &[],
+            };
+            kafka::create_topic(conn, &topic, WITHIN).await
+        }
+        Some(false) => kafka::delete_topic(conn, name, WITHIN).await,
+        None => kafka::alter_setting(conn, name, (SETTING, &step.settings[SETTING]), WITHIN).await,
+    };
+    let kind = if done.is_ok() { Kind::Ok } else { Kind::Info };
+    clients
+        .recorder
+        .record(event(kind).with_error(done.as_ref().err().map(told)));
+    done.is_ok()
+}
+
+/// Asks every broker about every topic, again and again where it disagrees with the last change.
+///
+/// # Errors
+/// Names a broker that never agreed.
+pub async fn inspect(
+    clients: &Clients,
+    brokers: &Brokers,
+    changed: &Changed,
+) -> Result<(), String> {
+    let deadline = Instant::now() + PATIENCE;
+    let process = clients.new_process();
+    let event = |kind, value| Event::new(process, kind, "inspect-topic", Value::Json(value));
+    let mut open = Vec::new();
+    for wanted in changed.values().flatten() {
+        open.extend(brokers.addresses().map(|broker| (broker, wanted)));
+    }
+    loop {
+        for (broker, wanted) in std::mem::take(&mut open) {
+            clients.recorder.record(event(Kind::Invoke, Json::Null));
+            let answer = ask(brokers, broker, &wanted.topic).await;
+            clients.recorder.record(match &answer {
+                Ok(state) => event(Kind::Ok, json!(state)),
+                Err(error) => event(Kind::Fail, Json::Null).with_error(Some(told(error))),
+            });
+            let agrees = |is: TopicState| match wanted.exists {
+                Some(_) => is.exists == wanted.exists,
+                None => is.settings == wanted.settings,
+            };
+            if !answer.is_ok_and(agrees) {
+                open.push((broker, wanted));
+            }
+        }
+        match open.first() {
+            None => return Ok(()),
+            Some(((id, _), wanted)) if Instant::now() >= deadline => {
+                return Err(format!(
+                    "for {PATIENCE:?} broker {id} did not confirm the last change of topic {}",
+                    wanted.topic
+                ));
+            }
+            Some(_) => sleep(PAUSE * 2).await,
+        }
+    }
+}
+
+async fn ask(
+    brokers: &Brokers,
+    (id, address): (i32, &str),
+    topic: &str,
+) -> Result<TopicState, RequestError> {
+    let mut conn = brokers.open(address, WITHIN).await?;
+    let view = kafka::describe_cluster(&mut conn, Some(topic), WITHIN).await?;
+    let value = kafka::setting_of(&mut conn, topic, SETTING, WITHIN).await?;
+    Ok(TopicState {
+        topic: topic.to_owned(),
+        exists: Some(!view.partitions.is_empty()),
+        settings: value
+            .map(|value| (SETTING.to_owned(), value))
+            .into_iter()
+            .collect(),
+        asked: Some(id.into()),
+    })
+}
+
+fn told(error: &RequestError) -> Json {
+    json!({"code": error.code(), "message": error.to_string()})
+}
