@@ -11,9 +11,8 @@ mod flags;
 use checker::verdict::Conclusion;
 use clap::Parser as _;
 use harness::cli::{Cli, RunArgs};
-use harness::run::schedule_spec;
-use harness::run::simulated::{Simulated, judge, simulate};
-use nemesis::Schedule;
+use harness::run::schedule_of;
+use harness_run::Outcome;
 
 fn arguments(flags: &str) -> RunArgs {
     let words = ["harness", "--runtime", "sim"].into_iter();
@@ -21,27 +20,32 @@ fn arguments(flags: &str) -> RunArgs {
     cli.run.for_simulation()
 }
 
-fn run(args: &RunArgs, seed: u64) -> Simulated {
-    let schedule = Schedule::generate(seed, &schedule_spec(args)).expect("a schedule");
-    simulate(args, seed, schedule).expect("a runtime")
+fn run(args: &RunArgs, seed: u64) -> Outcome {
+    let schedule = schedule_of(args, seed).expect("a schedule");
+    let outcome = harness_run::run(&args.resolve(seed), &schedule, std::sync::Arc::new(|_| {}));
+    outcome.expect("a runtime")
 }
 
 #[test]
 fn seeds_of_every_fault_are_valid_and_repeat_themselves_byte_by_byte() {
     let args = arguments("--nemesis partition,kill,pause,delay-watermark");
     let history = |seed| {
-        let simulated = run(&args, seed);
-        assert_eq!(simulated.panics, [""; 0], "seed {seed}");
-        assert_eq!(simulated.broken, [""; 0], "seed {seed}");
-        let verdict = judge(&args, &simulated).expect("a history");
+        let Outcome {
+            verdict,
+            history,
+            summary,
+            ..
+        } = run(&args, seed);
+        let failures = [&summary.panics, &summary.exits, &summary.testbed_failures];
+        assert_eq!(failures, [&[""; 0]; 3], "seed {seed}");
         let sentence = &verdict.sentence;
         assert_eq!(
             verdict.verdict,
             Conclusion::Valid,
             "seed {seed}: {sentence}"
         );
-        assert!(simulated.counts(), "seed {seed} did too little");
-        simulated.history
+        assert!(summary.is_substantial(), "seed {seed} did too little");
+        history.expect("it is in memory").lines
     };
     let all = std::env::var("ALL_FAULTS").is_ok_and(|value| value == "1");
     let (seeds, repeated) = if all { (6, 6) } else { (2, 1) };
@@ -56,9 +60,7 @@ fn seeds_of_every_fault_are_valid_and_repeat_themselves_byte_by_byte() {
 fn is_caught(bug: &str, flags: &str, anomaly: &str) {
     let found = |more: &str, seed| {
         let args = arguments(&format!("--messages 200 {flags} {more}"));
-        judge(&args, &run(&args, seed))
-            .expect("a history")
-            .anomalies
+        run(&args, seed).verdict.anomalies
     };
     let with_bug = format!("--seeded-bug {bug}");
     let seed = (1..=20).find(|seed| found(&with_bug, *seed).contains_key(anomaly));
@@ -117,17 +119,12 @@ fn a_run_that_was_stored_without_members_is_replayed_without() {
 fn fail_fast_ends_a_run_at_its_first_violation() {
     let flags = "--nemesis partition --seeded-bug hw-is-leo --members 0 --time 20";
     let args = arguments(&format!("{flags} --fail-fast"));
-    let interrupted = br#""value":"interrupted""#;
-    let stopped = (1..=20)
-        .map(|seed| (seed, run(&args, seed)))
-        .find(|(_, simulated)| {
-            let history = &simulated.history;
-            history
-                .windows(interrupted.len())
-                .any(|part| part == interrupted)
-        });
-    let (seed, simulated) = stopped.expect("readers see what is cut off later");
-    let verdict = judge(&args, &simulated).expect("a history");
+    let mut runs = (1..=20).map(|seed| (seed, run(&args, seed)));
+    let stopped = runs.find(|(_, outcome)| outcome.summary.interrupted);
+    let (seed, stopped) = stopped.expect("consumers see records that are truncated later");
+    let history = String::from_utf8(stopped.history.expect("in memory").lines);
+    assert!(history.expect("UTF-8").contains(r#""value":"interrupted""#));
+    let verdict = stopped.verdict;
     let sentence = &verdict.sentence;
     assert_eq!(
         verdict.verdict,
@@ -137,7 +134,7 @@ fn fail_fast_ends_a_run_at_its_first_violation() {
     let patient = arguments(flags);
     let whole = run(&patient, seed);
     assert!(
-        simulated.simulated < whole.simulated,
+        stopped.summary.elapsed < whole.summary.elapsed,
         "seed {seed} was not cut short"
     );
 }
@@ -205,4 +202,14 @@ fn every_result_can_be_had_as_json() {
     let (code, said) = run_for_json(&["heal", "--out", out, "--json"]);
     assert_eq!(code, Some(0));
     assert_eq!(said["removed"], serde_json::json!([]));
+}
+
+#[test]
+#[allow(deprecated)]
+fn the_released_functions_simulate_the_same_run() {
+    let args = arguments("--nemesis none --time 1 --messages 1 --members 0");
+    let (simulated, verdict) = harness::run::simulated::of_seed(&args, 3).expect("a run");
+    let outcome = run(&args, 3);
+    assert!(simulated.history == outcome.history.expect("in memory").lines);
+    assert_eq!(verdict.sentence, outcome.verdict.sentence);
 }

@@ -1,10 +1,9 @@
 //! The folder of a run: everything that is known of it, and nothing that is not stored.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use serde_json::Value as Json;
+use serde::Serialize;
 
 /// A run's folder under `results/`.
 #[derive(Clone, Debug)]
@@ -43,16 +42,11 @@ impl Folder {
         Err(io::ErrorKind::AlreadyExists.into())
     }
 
-    /// The folders in `out` that were created for this seed.
-    #[must_use]
-    pub fn of_seed(out: &Path, seed: u64) -> BTreeSet<PathBuf> {
-        let (entries, seed) = (
-            std::fs::read_dir(out).into_iter().flatten().flatten(),
-            seed.to_string(),
-        );
-        let own = entries
-            .filter(|entry| entry.file_name().to_string_lossy().split('-').nth(1) == Some(&seed));
-        own.map(|entry| entry.path()).collect()
+    /// Opens a folder that [`Folder::create`] made.
+    pub fn open(path: &Path) -> io::Result<Self> {
+        let path = path.canonicalize()?;
+        let parent = path.parent().unwrap_or(&path).to_owned();
+        Ok(Self { path, parent })
     }
 
     /// Where it is.
@@ -78,7 +72,7 @@ impl Folder {
     ///
     /// # Errors
     /// Where it cannot be written.
-    pub fn write_json(&self, name: &str, value: &Json) -> io::Result<()> {
+    pub fn write_json(&self, name: &str, value: &impl Serialize) -> io::Result<()> {
         let half = self.file(&format!(".{name}.half"));
         let mut text = serde_json::to_string_pretty(value)?;
         text.push('\n');

@@ -7,6 +7,7 @@ pub mod output;
 pub mod notice;
 
 pub mod exit;
+pub mod flag;
 pub mod folder;
 pub mod history;
 pub mod invocation;

@@ -26,6 +26,14 @@ impl Target {
         }
     }
 
+    /// Broker settings as the target's program takes them on its command line.
+    #[must_use]
+    pub fn arguments(self, settings: &[Setting]) -> Vec<String> {
+        let dashes = if self == Self::Broker { "--" } else { "" };
+        let argument = |(name, value): &Setting| format!("{dashes}{name}={value}");
+        settings.iter().map(argument).collect()
+    }
+
     /// What plays the broker.
     #[must_use]
     pub fn program(self) -> Program {

@@ -5,16 +5,20 @@
 
 mod ci_args;
 mod client_args;
+mod effective;
+mod flags;
 mod inapplicable;
 mod limits;
 mod names;
 mod odd_list;
+mod resolve;
 mod run_args;
 mod schedule;
 pub mod settings;
 mod sim_args;
 mod target_args;
 mod validate;
+mod values;
 #[cfg(test)]
 mod workloads_test;
 
@@ -27,10 +31,10 @@ pub use harness_cluster::target::{DurabilityName, Setting, Target};
 pub use harness_workload::workloads::{SubVia, Workload};
 pub(crate) use odd_list::ODDITIES;
 pub use odd_list::OddList;
-pub(crate) use run_args::MIN_ISR;
-pub(crate) use run_args::{BUGS, parse_seconds};
-pub use run_args::{Choice, Form, NemesisList, RunArgs};
+pub use run_args::{Form, RunArgs};
 pub use schedule::{schedule_of, schedule_spec};
 pub use sim_args::SimArgs;
 pub use target_args::TargetArgs;
 pub(crate) use target_args::parse_setting;
+pub(crate) use values::{BUGS, parse_seconds};
+pub use values::{Choice, NemesisList};

@@ -6,54 +6,28 @@ use std::time::Duration;
 
 use broker::chaos::seeded_bug::SeededBug;
 use clap::{Args, ValueEnum};
-use nemesis::{Fault, FaultKind, Platform};
+use harness_kafka::secure::concealed;
+use harness_workload::clients::Acks;
+use nemesis::{Fault, FaultKind};
 
-use super::Setting;
-use super::Target;
-use super::Workload;
-use super::ci_args::CiArgs;
-use super::client_args::{ClientArgs, read_broker_config};
-use super::names::Names;
-use super::odd_list::{ODDITIES, OddList};
-use super::sim_args::SimArgs;
-use super::target_args::{TargetArgs, parse_setting, setting_flags};
-use super::{DurabilityName, RuntimeName, SubVia, settings};
+use super::client_args::read_broker_config;
+use super::odd_list::ODDITIES;
+use super::target_args::parse_setting;
+use super::values::{BUGS, NEMESES, parse_rate, parse_seconds, parse_share, parse_size};
+use super::{
+    Choice, CiArgs, ClientArgs, DurabilityName, NemesisList, OddList, RuntimeName, Setting,
+    SimArgs, SubVia, TargetArgs, Workload, settings,
+};
 use crate::schedule_file::ScheduleFile;
-use checker::suggest::nearest;
-use harness_base::payload::MIN_BYTES;
-use harness_cluster::artifacts::lacks_groups;
-use harness_cluster::runtime::disks;
-use harness_kafka::secure::{Access, concealed};
-use harness_kafka::wire::odd::Oddity;
-use harness_workload::clients::{Acks, ClientSettings, Library, Manners, Who};
-
-const NEMESES: Names<NemesisList> = Names {
-    parse: parse_nemesis,
-    all: || {
-        let kinds = FaultKind::every().map(FaultKind::name);
-        kinds.chain(["all", "random", "none"]).collect()
-    },
-};
-
-/// Names of seeded bugs.
-pub(crate) const BUGS: Names<SeededBug> = Names {
-    parse: parse_bug,
-    all: || SeededBug::ALL.iter().map(|bug| bug.name()).collect(),
-};
-
-/// Kafka's name for `--min-insync-replicas`.
-pub(crate) const MIN_ISR: &str = "min.insync.replicas";
 
 /// Messages of a batch.
-const BATCH: u32 = 5000;
+pub(super) const BATCH: u32 = 5000;
 /// Producers of small batches.
-const TRICKLES: u32 = 6;
-
-/// Members of the group beside the consumers: the fewest among whom partitions can move.
-const MEMBERS: u32 = 2;
+pub(super) const TRICKLES: u32 = 6;
 
 /// Flags of `run`.
 #[derive(Clone, Debug, Args)]
+#[command(args = super::flags::arguments())]
 pub struct RunArgs {
     /// Faults: partition, kill, pause, delay-watermark and many more (`harness list nemeses`), a
     /// list of them (partition,kill); all (each that the runtime offers, in turn; give it --time);
@@ -126,13 +100,11 @@ pub struct RunArgs {
     /// --sub-via assign [default: 2 on our broker; 0 on others, for large-batch and --schedule].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=256))]
     pub members: Option<u32>,
-    /// Further topics are made, changed and deleted during the faults; every broker must know that
-    /// afterwards, and after its restart.
-    #[arg(long)]
+    /// `--change-topics`.
+    #[arg(from_global, id = "change-topics")]
     pub change_topics: bool,
-    /// How many of the consumers pause for half a second after each poll.
-    #[arg(long, default_value_t = 0, value_name = "N",
-        value_parser = clap::value_parser!(u32).range(0..=256))]
+    /// `--slow-consumers`.
+    #[arg(from_global, id = "slow-consumers")]
     pub slow_consumers: u32,
     /// Share of the messages of large batches that goes to one partition, drawn from the seed.
     #[arg(long, default_value_t = 0.0, value_name = "SHARE", value_parser = parse_share)]
@@ -261,37 +233,6 @@ pub enum Form {
     Json,
 }
 
-/// The faults of `--nemesis`; empty is `none`.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct NemesisList(pub Vec<FaultKind>, pub Choice);
-
-/// How the kinds of faults were chosen.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Choice {
-    /// By name.
-    #[default]
-    Named,
-    /// `all`: what the runtime offers, in turn.
-    All,
-    /// `random`: subsets of what the runtime offers, by period.
-    Random,
-}
-
-impl std::fmt::Display for NemesisList {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self.1 {
-            Choice::Named => {}
-            Choice::All => return f.write_str("all"),
-            Choice::Random => return f.write_str("random"),
-        }
-        if self.0.is_empty() {
-            return f.write_str("none");
-        }
-        let names: Vec<&str> = self.0.iter().map(|kind| kind.name()).collect();
-        f.write_str(&names.join(","))
-    }
-}
-
 #[derive(clap::Parser)]
 struct Alone {
     #[command(flatten)]
@@ -326,20 +267,6 @@ impl RunArgs {
         self.given.iter().any(|(given, _)| given == flag)
     }
 
-    /// The settings of librdkafka's clients.
-    pub(crate) fn client_settings(&self, bootstrap: &str, access: &Access) -> ClientSettings {
-        ClientSettings {
-            bootstrap: bootstrap.to_owned(),
-            acks: self.acks,
-            idempotence: self.idempotence(),
-            delivery_timeout: self.delivery_timeout,
-            tuning: access.for_librdkafka(),
-            library: Library::Librdkafka,
-            manners: Manners::default(),
-            who: Who::default(),
-        }
-    }
-
     /// Reads the file of --schedule. From then on it says which kinds of faults there are.
     ///
     /// # Errors
@@ -372,7 +299,7 @@ impl RunArgs {
         if self.clients.access.tuning.is_empty() {
             return Ok(());
         }
-        let settings = self.client_settings("", &self.clients.access);
+        let settings = self.resolve(0).client_settings("", &self.clients.access);
         settings.try_out(self.transactions).map_err(|why| {
             let place = self.clients.client_config_file.as_ref();
             let place = place.map_or("--client-config".to_owned(), |it| it.display().to_string());
@@ -388,299 +315,4 @@ impl RunArgs {
         self.nemesis = Some(NemesisList(kinds, Choice::Named));
         self.faults = Some(faults);
     }
-
-    /// The size that suits the runtime and the broker.
-    #[must_use]
-    pub fn sized(&self) -> Self {
-        match self.runtime() {
-            RuntimeName::Sim => self.for_simulation(),
-            _ => Self {
-                groupless: self.broker_binary.as_deref().is_some_and(lacks_groups),
-                ..self.clone()
-            },
-        }
-    }
-
-    /// The faults.
-    #[must_use]
-    pub fn nemesis(&self) -> NemesisList {
-        let theirs = self.runtime() == RuntimeName::External;
-        let bare = self.workload == Workload::LargeBatch || theirs;
-        match &self.nemesis {
-            Some(NemesisList(named, Choice::Named)) => NemesisList(named.clone(), Choice::Named),
-            Some(NemesisList(_, choice)) => {
-                // Where there can be no disks of ours, what needs them is left out.
-                let disks =
-                    self.platform() == Platform::Sim || disks::possible_on(self.platform()).is_ok();
-                let driven = self.driven.as_ref();
-                let possible = |kind: &FaultKind| {
-                    (disks || !kind.is_of_disks())
-                        && (self.bootstrap.is_none() || kind.is_of_clients())
-                        && (self.has_places() || !kind.needs_places())
-                        && driven.is_none_or(|kinds| kinds.contains(kind))
-                };
-                let kinds = FaultKind::usual(self.platform()).filter(possible);
-                NemesisList(kinds.collect(), *choice)
-            }
-            None if bare => NemesisList::default(),
-            None => NemesisList(vec![FaultKind::Partition], Choice::Named),
-        }
-    }
-
-    /// Members of a group beside the consumers that are assigned their partitions.
-    #[must_use]
-    pub fn members(&self) -> u32 {
-        // A schedule names the members of its run, if that had any.
-        let usual = self.is_our_broker()
-            && !self.groupless
-            && self.sub_via == SubVia::Assign
-            && self.workload != Workload::LargeBatch
-            && self.schedule.is_none();
-        self.members.unwrap_or(if usual { MEMBERS } else { 0 })
-    }
-
-    /// Whether any consumer is a member of a group.
-    #[must_use]
-    pub fn has_group(&self) -> bool {
-        self.sub_via == SubVia::Subscribe || self.members() > 0
-    }
-
-    /// Whether the consumer of that number is; those of --members come last.
-    #[must_use]
-    pub fn is_member(&self, consumer: u32) -> bool {
-        self.sub_via == SubVia::Subscribe || consumer >= self.consumers
-    }
-
-    /// Whether the broker under test is known to be the reference broker.
-    #[must_use]
-    pub fn is_our_broker(&self) -> bool {
-        self.target.target == Target::Broker && self.runtime() != RuntimeName::External
-    }
-
-    /// In which ways the brokers are odd.
-    #[must_use]
-    pub fn odd(&self) -> &[Oddity] {
-        self.odd.as_ref().map_or(&[], |list| &list.0)
-    }
-
-    /// Where the faults are done. Docker and namespaces offer the same; where `auto` comes to
-    /// something else, that is found out later.
-    #[must_use]
-    pub fn platform(&self) -> Platform {
-        match self.runtime() {
-            _ if self.target.target == Target::Kafka => Platform::Docker,
-            RuntimeName::Sim => Platform::Sim,
-            RuntimeName::External => Platform::External,
-            RuntimeName::Docker => Platform::Docker,
-            RuntimeName::Local => Platform::Local,
-            RuntimeName::Auto | RuntimeName::Namespaces => Platform::Namespaces,
-        }
-    }
-
-    /// Fewest in-sync replicas for a write with acks=all.
-    #[must_use]
-    pub fn min_insync_replicas(&self) -> i32 {
-        let most = i32::from(self.replication_factor());
-        let set = |settings: &[Setting]| {
-            let mut all = settings.iter().rev();
-            let (_, value) = all.find(|(name, _)| name.replace('-', ".") == MIN_ISR)?;
-            value.parse().ok()
-        };
-        let own = self.runtime() != RuntimeName::External;
-        let of_brokers = set(&self.target.broker_config).filter(|_| own);
-        let given = set(&self.topic_config).or(self.min_insync_replicas);
-        given.or(of_brokers).unwrap_or(most.min(2))
-    }
-
-    /// When the broker counts a write as held.
-    #[must_use]
-    pub fn durability(&self) -> DurabilityName {
-        let usual = Self::usual_durability(self.target.target);
-        self.configured_durability()
-            .or(self.durability)
-            .unwrap_or(usual)
-    }
-
-    /// The reference broker's durability, where `--broker-config` sets it.
-    pub(super) fn configured_durability(&self) -> Option<DurabilityName> {
-        let mut settings = self.target.broker_config.iter().rev();
-        let (_, value) = settings.find(|(name, _)| name == "durability" && self.is_our_broker())?;
-        DurabilityName::from_str(value, true).ok()
-    }
-
-    /// What is taken where nothing is asked for: what the broker's authors ship.
-    #[must_use]
-    pub fn usual_durability(target: Target) -> DurabilityName {
-        match target {
-            Target::Broker => DurabilityName::Fsync,
-            Target::Kafka => DurabilityName::Replicated,
-        }
-    }
-
-    /// The flags that choose the broker under test and set it up, for a command that repeats a
-    /// run.
-    pub fn target_flags(&self) -> impl Iterator<Item = String> {
-        let topic = setting_flags("--topic-config", &self.topic_config);
-        self.target.flags().chain(topic)
-    }
-
-    /// Messages to be acknowledged.
-    #[must_use]
-    pub fn messages(&self) -> u64 {
-        self.messages.unwrap_or(match self.workload {
-            Workload::LargeBatch => 5000,
-            _ => 100_000,
-        })
-    }
-
-    /// Partitions of a topic.
-    #[must_use]
-    pub fn partitions(&self) -> i32 {
-        self.partitions.unwrap_or(match self.workload {
-            Workload::LargeBatch => 3,
-            _ => 6,
-        })
-    }
-
-    /// Messages a second, 0 for as fast as possible.
-    #[must_use]
-    pub fn rate(&self) -> f64 {
-        let needed = 1.25 * self.messages() as f64 / self.time.as_secs_f64().max(1.0);
-        self.rate.unwrap_or(needed)
-    }
-
-    /// Replicas of each partition.
-    #[must_use]
-    pub fn replication_factor(&self) -> i16 {
-        let brokers = i16::try_from(self.brokers).unwrap_or(i16::MAX);
-        self.replication_factor.unwrap_or(brokers.min(3))
-    }
-
-    /// Whether producers are idempotent; librdkafka allows it with acks=all alone.
-    #[must_use]
-    pub fn idempotence(&self) -> bool {
-        self.acks == Acks::All && !self.no_idempotence
-    }
-
-    /// Whether somebody else's processes can be worked.
-    #[must_use]
-    pub fn is_driven(&self) -> bool {
-        self.driver.is_some() || self.compose.is_some()
-    }
-
-    /// The runtime, `--bootstrap` and `--driver` taken into account.
-    #[must_use]
-    pub fn runtime(&self) -> RuntimeName {
-        match self.bootstrap.is_some() || self.is_driven() {
-            true => RuntimeName::External,
-            false => self.runtime,
-        }
-    }
-
-    /// The same run in a size that suits a simulation, where nothing else was asked for: its
-    /// point is the number of seeds.
-    #[must_use]
-    pub fn for_simulation(&self) -> Self {
-        let mut args = self.clone();
-        args.messages = self.messages.or(Some(3000));
-        args.partitions = self.partitions.or(Some(3));
-        if self.batch == BATCH && !self.is_given("batch") {
-            args.batch = 8;
-        }
-        if self.trickles == TRICKLES && !self.is_given("trickles") {
-            // Batches are as small as a trickle's.
-            args.trickles = 0;
-        }
-        if self.size == (100..=10_240) && !self.is_given("size") {
-            args.size = 100..=1000;
-        }
-        args
-    }
-}
-
-fn parse_nemesis(text: &str) -> Result<NemesisList, String> {
-    if text == "none" {
-        return Ok(NemesisList::default());
-    }
-    for (word, choice) in [("all", Choice::All), ("random", Choice::Random)] {
-        if text == word {
-            return Ok(NemesisList(Vec::new(), choice));
-        }
-    }
-    let alone = |name: &&str| ["none", "all", "random"].contains(name);
-    if let Some(word) = text.split(',').map(str::trim).find(alone) {
-        return Err(format!("`{word}` stands alone"));
-    }
-    let mut kinds = Vec::new();
-    for name in text.split(',').map(str::trim) {
-        let kind: FaultKind = name.parse().map_err(|error| {
-            let names = FaultKind::every().map(FaultKind::name);
-            match nearest(name, names.chain(["none", "all", "random"])) {
-                Some(near) => format!("unknown nemesis `{name}`; did you mean `{near}`?"),
-                None => format!("{error}"),
-            }
-        })?;
-        if !kinds.contains(&kind) {
-            kinds.push(kind);
-        }
-    }
-    Ok(NemesisList(kinds, Choice::Named))
-}
-
-fn parse_bug(text: &str) -> Result<SeededBug, String> {
-    SeededBug::by_name(text).ok_or_else(|| {
-        let names = SeededBug::ALL.iter().map(|bug| bug.name());
-        match nearest(text, names) {
-            Some(near) => format!("unknown seeded bug `{text}`; did you mean `{near}`?"),
-            None => format!("unknown seeded bug `{text}`; `harness list seeded-bugs` has them"),
-        }
-    })
-}
-
-pub(crate) fn parse_seconds(text: &str) -> Result<Duration, String> {
-    let number = text.strip_suffix('s').unwrap_or(text);
-    match number.parse::<f64>() {
-        Ok(seconds) if (1.0..=86_400.0).contains(&seconds) => Ok(Duration::from_secs_f64(seconds)),
-        _ => Err(format!("`{text}` is no number of seconds from 1 to 86400")),
-    }
-}
-
-fn parse_rate(text: &str) -> Result<f64, String> {
-    match text.parse::<f64>() {
-        Ok(rate) if (0.0..=1e9).contains(&rate) => Ok(rate),
-        _ => Err(format!("`{text}` is no number of messages a second")),
-    }
-}
-
-fn parse_share(text: &str) -> Result<f64, String> {
-    match text.parse::<f64>() {
-        Ok(share) if (0.0..=1.0).contains(&share) => Ok(share),
-        _ => Err(format!("`{text}` is no share from 0 to 1")),
-    }
-}
-
-fn parse_size(text: &str) -> Result<RangeInclusive<usize>, String> {
-    let (min, max) = text.split_once("..").unwrap_or((text, text));
-    let max = max.strip_prefix('=').unwrap_or(max);
-    let (min, max) = (parse_bytes(min)?, parse_bytes(max)?);
-    if min < MIN_BYTES || min > max || max > 900_000 {
-        return Err(format!(
-            "sizes go from {MIN_BYTES} to 900000 bytes, the smaller one first; `{text}` does not"
-        ));
-    }
-    Ok(min..=max)
-}
-
-fn parse_bytes(text: &str) -> Result<usize, String> {
-    let text = text.trim();
-    let upper = text.to_ascii_uppercase();
-    let (digits, factor) = match (upper.strip_suffix('K'), upper.strip_suffix('M')) {
-        (Some(digits), _) => (digits, 1024),
-        (_, Some(digits)) => (digits, 1024 * 1024),
-        _ => (upper.as_str(), 1),
-    };
-    let number: usize = digits
-        .parse()
-        .map_err(|_| format!("`{text}` is no number of bytes"))?;
-    Ok(number.saturating_mul(factor))
 }

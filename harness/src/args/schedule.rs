@@ -3,7 +3,7 @@
 use nemesis::schedule::SpecError;
 use nemesis::{Schedule, ScheduleSpec};
 
-use super::run_args::{Choice, RunArgs};
+use super::{Choice, RunArgs};
 
 /// What the schedule of faults is drawn for: nothing of the broker under test goes in.
 #[must_use]

@@ -28,12 +28,7 @@ impl TargetArgs {
     /// Settings as the target's process takes them on its command line.
     #[must_use]
     pub fn broker_settings(&self) -> Vec<String> {
-        let dashes = match self.target {
-            Target::Broker => "--",
-            Target::Kafka => "",
-        };
-        let settings = self.broker_config.iter();
-        settings.map(|(k, v)| format!("{dashes}{k}={v}")).collect()
+        self.target.arguments(&self.broker_config)
     }
 
     /// The same flags again, for a command that repeats a run.

@@ -8,9 +8,10 @@ use super::RuntimeName;
 use super::SubVia;
 use super::Target;
 use super::Workload;
-use super::run_args::{MIN_ISR, NemesisList, RunArgs};
 use super::sim_args::SimArgs;
+use super::{NemesisList, RunArgs};
 use harness_cluster::runtime::disks;
+use harness_run::MIN_ISR;
 
 impl RunArgs {
     /// What cannot be asked of Apache Kafka.
@@ -197,8 +198,7 @@ impl RunArgs {
         }
         self.validate_external()?;
         self.validate_clients()?;
-        let with_us = [RuntimeName::Namespaces, RuntimeName::Local];
-        if self.keep && with_us.contains(&self.runtime()) {
+        if self.keep && self.runtime().kind().is_some_and(|kind| !kind.can_keep()) {
             return Err(
                 "--keep needs Docker: namespaces, and local links, end with the harness".to_owned(),
             );

@@ -11,14 +11,14 @@ use tokio::time::Instant;
 
 use super::args::BenchArgs;
 use super::plan::Case;
-use crate::args::{ClientArgs, DurabilityName, Target};
-use crate::run::site::{Site, UP_WITHIN, kafka_durability};
-use crate::run::{Own, journal_dir};
+use crate::args::{DurabilityName, Target};
 use harness_base::folder::Folder;
 use harness_cluster::runtime::ClusterSpec;
 use harness_kafka::kafka::{CreateTopic, RequestError, newest};
 use harness_kafka::secure::claim::{Claim, Names};
 use harness_kafka::secure::concealed;
+use harness_run::testbed::{Testbed, UP_WITHIN, durability_args};
+use harness_run::{ClientConfig, ManagedRuntime, journal_dir};
 use harness_workload::clients::{ClientSettings, Library, Manners, Who};
 
 const WITHIN: Duration = Duration::from_secs(10);
@@ -29,7 +29,7 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A cluster to measure, and where results go.
 pub struct Bed {
-    pub site: Site,
+    pub testbed: Testbed,
     pub folder: Folder,
     /// In words.
     pub named: String,
@@ -38,35 +38,32 @@ pub struct Bed {
     spec: Option<ClusterSpec>,
     replicas: i16,
     min_isr: i32,
-    clients: ClientArgs,
+    clients: ClientConfig,
 }
 
 impl Bed {
     pub async fn up(
         args: &BenchArgs,
-        own: Option<&Own>,
+        own: Option<&ManagedRuntime>,
         target: Target,
         durability: Option<DurabilityName>,
     ) -> anyhow::Result<Self> {
         let flags = args.target_args(target);
+        let clients = args.clients.resolve();
         let out = args.out.join("bench");
         let folder = Folder::create(&out, 0)
             .with_context(|| format!("no folder can be made in {}", out.display()))?;
-        let (site, journal, named, spec) = match (own, &args.bootstrap) {
+        let (testbed, journal, named, spec) = match (own, &args.bootstrap) {
             (Some(own), _) => {
                 let journal = Arc::new(open_journal(own, &args.out, &folder)?);
                 let durability = durability.unwrap_or(DurabilityName::Fsync);
-                let word = match durability {
-                    DurabilityName::Replicated => "replicated",
-                    DurabilityName::Fsync => "fsync",
+                let word = durability.name();
+                let brand = if target == Target::Kafka {
+                    "Apache Kafka "
+                } else {
+                    ""
                 };
-                let (brand, mut broker_args) = match target {
-                    Target::Broker => ("", vec![format!("--durability={word}")]),
-                    Target::Kafka => {
-                        let properties = kafka_durability(durability).map(str::to_owned);
-                        ("Apache Kafka ", properties.into_iter().collect())
-                    }
-                };
+                let mut broker_args = durability_args(target, durability);
                 broker_args.extend(flags.broker_settings());
                 let spec = ClusterSpec {
                     run_id: format!("bench-{}", folder.name().to_lowercase()),
@@ -83,36 +80,36 @@ impl Bed {
                     connector: None,
                     private: None,
                 };
-                let site = Site::start(own.kind, &own.artifacts, &spec, &args.clients).await?;
+                let testbed = Testbed::start(own, &spec, &clients).await?;
                 let named = format!(
                     "{} {brand}brokers in {}, {word}",
                     args.brokers,
                     own.kind.name()
                 );
-                (site, Some(journal), named, Some(spec))
+                (testbed, Some(journal), named, Some(spec))
             }
             (None, Some(bootstrap)) => {
-                let site = Site::external(bootstrap, &args.clients, &args.out).await?;
-                (site, None, format!("the cluster at {bootstrap}"), None)
+                let testbed = Testbed::external(bootstrap, &clients, &args.out).await?;
+                (testbed, None, format!("the cluster at {bootstrap}"), None)
             }
             (None, None) => anyhow::bail!("neither a runtime nor --bootstrap"),
         };
-        let named = match &site.entrance.access.connector {
+        let named = match &testbed.client_access.access.connector {
             Some(connector) => format!("{named} ({connector}, through the harness's proxy)"),
             None => named,
         };
-        let brokers = site.brokers.ids().len();
+        let brokers = testbed.brokers.ids().len();
         let bed = Self {
-            site,
+            testbed,
             folder,
             named,
             journal,
             spec,
             replicas: i16::try_from(brokers.min(3)).unwrap_or(3),
             min_isr: i32::try_from(brokers.min(2)).unwrap_or(2),
-            clients: args.clients.clone(),
+            clients,
         };
-        if let Err(error) = bed.site.ready(UP_WITHIN).await {
+        if let Err(error) = bed.testbed.ready(UP_WITHIN).await {
             bed.down().await?;
             return Err(error.into());
         }
@@ -121,13 +118,13 @@ impl Bed {
 
     /// Puts an empty cluster in the place of our own: at full speed each case leaves gigabytes on
     /// the disks, and none is to pay for what others wrote.
-    pub async fn renew(&mut self, own: Option<&Own>) -> anyhow::Result<()> {
+    pub async fn renew(&mut self, own: Option<&ManagedRuntime>) -> anyhow::Result<()> {
         let (Some(own), Some(spec)) = (own, &self.spec) else {
             return Ok(());
         };
-        self.site.down().await?;
-        self.site = Site::start(own.kind, &own.artifacts, spec, &self.clients).await?;
-        Ok(self.site.ready(UP_WITHIN).await?)
+        self.testbed.down().await?;
+        self.testbed = Testbed::start(own, spec, &self.clients).await?;
+        Ok(self.testbed.ready(UP_WITHIN).await?)
     }
 
     /// The replicas that its topics are created with.
@@ -137,7 +134,7 @@ impl Bed {
 
     /// Writes down what is about to be made, where the cluster is somebody else's.
     pub fn claim(&self, topics: Vec<String>, groups: Vec<String>) -> anyhow::Result<()> {
-        self.site
+        self.testbed
             .claim
             .as_ref()
             .map_or(Ok(()), |claim| claim.add(&Names { topics, groups }))
@@ -145,7 +142,7 @@ impl Bed {
 
     /// Creates a topic, waits until all its replicas are in sync, and gives its name.
     pub async fn topic(&self, partitions: i32) -> anyhow::Result<String> {
-        let stem = self.site.claim.as_ref().map_or("", Claim::stem);
+        let stem = self.testbed.claim.as_ref().map_or("", Claim::stem);
         let name = &format!("{stem}bench-{}", uuid::Uuid::new_v4().simple());
         self.claim(vec![name.clone()], Vec::new())?;
         let topic = CreateTopic {
@@ -155,7 +152,7 @@ impl Bed {
             min_insync_replicas: Some(self.min_isr),
             settings: &[],
         };
-        let created = self.site.brokers.create_topic(&topic, WITHIN * 3).await;
+        let created = self.testbed.brokers.create_topic(&topic, WITHIN * 3).await;
         match created {
             Ok(()) | Err(RequestError::Unsupported { .. }) => {}
             Err(error) => return Err(error).context(format!("topic {name} cannot be created")),
@@ -167,13 +164,13 @@ impl Bed {
     pub async fn whole(&self, topic: &str, partitions: i32) -> anyhow::Result<()> {
         let deadline = Instant::now() + WHOLE_WITHIN;
         loop {
-            let views = self.site.brokers.views(Some(topic), WITHIN).await;
+            let views = self.testbed.brokers.views(Some(topic), WITHIN).await;
             let newest = newest(&views);
             let whole = newest.len() == usize::try_from(partitions).unwrap_or(0)
                 && newest
                     .values()
                     .all(|p| p.leader.is_some() && p.isr.len() == p.replicas.len());
-            if whole && views.len() == self.site.brokers.ids().len() {
+            if whole && views.len() == self.testbed.brokers.ids().len() {
                 return Ok(());
             }
             if Instant::now() > deadline {
@@ -187,11 +184,11 @@ impl Bed {
     pub fn settings(&self, case: &Case) -> ClientSettings {
         let acks = case.acks();
         ClientSettings {
-            bootstrap: self.site.bootstrap.clone(),
+            bootstrap: self.testbed.bootstrap.clone(),
             acks,
             idempotence: acks == harness_workload::clients::Acks::All,
             delivery_timeout: DELIVERY_TIMEOUT,
-            tuning: self.site.entrance.access.for_librdkafka(),
+            tuning: self.testbed.client_access.access.for_librdkafka(),
             library: Library::Librdkafka,
             manners: Manners::default(),
             who: Who::default(),
@@ -200,13 +197,13 @@ impl Bed {
 
     /// Takes the cluster down; of somebody else's, only the topics and groups that were made.
     pub async fn down(&self) -> anyhow::Result<()> {
-        if let Some(claim) = &self.site.claim
-            && let Err(left) = claim.remove(&self.site.brokers).await
+        if let Some(claim) = &self.testbed.claim
+            && let Err(left) = claim.remove(&self.testbed.brokers).await
         {
             to_stderr!("{left:#}");
         }
         concealed::wipe_logs(self.folder.path());
-        self.site.down().await?;
+        self.testbed.down().await?;
         if let Some(journal) = &self.journal {
             // Nothing is left of the cluster: the journal has nothing more to tell.
             std::fs::remove_file(journal.path()).context("the journal cannot be removed")?;
@@ -215,7 +212,7 @@ impl Bed {
     }
 }
 
-fn open_journal(own: &Own, out: &Path, folder: &Folder) -> anyhow::Result<Journal> {
+fn open_journal(own: &ManagedRuntime, out: &Path, folder: &Folder) -> anyhow::Result<Journal> {
     let owner = Owner {
         run: format!("bench-{}", folder.name().to_lowercase()),
         runtime: own.kind.name().to_owned(),

@@ -64,12 +64,12 @@ pub async fn all(bed: &Bed, deaths: u32) -> anyhow::Result<Vec<Failover>> {
 
 async fn one(bed: &Bed, controller_too: bool) -> anyhow::Result<Failover> {
     let runtime = bed
-        .site
+        .testbed
         .runtime
         .clone()
         .context("only our own are killed")?;
     let topic = bed.topic(PARTITIONS).await?;
-    let roles = MetadataRoles::new(bed.site.brokers.clone(), Arc::from(topic.as_str()));
+    let roles = MetadataRoles::new(bed.testbed.brokers.clone(), Arc::from(topic.as_str()));
     let (partition, node) = chosen(&roles, controller_too).await?;
     let case = Case {
         name: "failover".to_owned(),

@@ -48,7 +48,8 @@ pub async fn run(bed: &Bed, case: GroupCase, seconds: Duration) -> anyhow::Resul
     let mut all = Vec::new();
     let deadline = Instant::now() + DONE_WITHIN;
     for (_, group) in (0..clients).zip(groups.iter().cycle()) {
-        let mut coordinator = Coordinator::new(&bed.site.bootstrap, group, &topic, ANSWER_WITHIN);
+        let mut coordinator =
+            Coordinator::new(&bed.testbed.bootstrap, group, &topic, ANSWER_WITHIN);
         while let Err(error) = coordinator.committed(&[0]).await {
             anyhow::ensure!(
                 !error.is_unsupported() && Instant::now() < deadline,

@@ -172,9 +172,9 @@ pub async fn run(bed: &Bed, case: &Case, seconds: Duration) -> anyhow::Result<Me
         .window
         .get_or_init(|| nanos(from)..nanos(from + seconds));
     tokio::time::sleep(WARM_UP).await;
-    let before = usage::now(&bed.site).await;
+    let before = usage::now(&bed.testbed).await;
     tokio::time::sleep((from + seconds).saturating_sub(epoch.elapsed())).await;
-    let after = usage::now(&bed.site).await;
+    let after = usage::now(&bed.testbed).await;
     meter.stop.store(true, Ordering::Relaxed);
     let mut latencies = latencies();
     let joined = on_thread("join", move || {

@@ -23,6 +23,7 @@ use crate::args::{DurabilityName, Target};
 use bed::Bed;
 use harness_base::exit::Exit;
 use harness_kafka::secure::{claim, concealed};
+use harness_run::ManagedRuntime;
 use plan::{Case, Load};
 
 pub use args::BenchArgs;
@@ -55,7 +56,10 @@ fn prepared(args: &BenchArgs) -> anyhow::Result<()> {
     // Before anything asynchronous: namespaces are entered with one thread.
     let own = match &args.bootstrap {
         Some(_) => None,
-        None => Some(crate::run::own_runtime(&args.as_run_args()?)?),
+        None => Some(ManagedRuntime::select(
+            &args.as_run_args()?.resolve(0),
+            &[],
+        )?),
     };
     if let Some(own) = own
         .as_ref()
@@ -141,13 +145,13 @@ fn targets(args: &BenchArgs) -> Vec<Target> {
 
 async fn on_one_cluster(
     args: &BenchArgs,
-    own: Option<&crate::run::Own>,
+    own: Option<&ManagedRuntime>,
     target: Target,
     durability: Option<DurabilityName>,
 ) -> anyhow::Result<Results> {
     let mut bed = Bed::up(args, own, target, durability).await?;
     to_stderr!("{} is up; results in {}", bed.named, bed.folder.shown(""));
-    bed.site.entrance.access.tell();
+    bed.testbed.client_access.access.tell();
     let measured = measure(args, &mut bed, own, target, durability).await;
     // Down in any case: what failed is told after it.
     let down = bed.down().await;
@@ -170,7 +174,7 @@ async fn on_one_cluster(
 async fn measure(
     args: &BenchArgs,
     bed: &mut Bed,
-    own: Option<&crate::run::Own>,
+    own: Option<&ManagedRuntime>,
     target: Target,
     durability: Option<DurabilityName>,
 ) -> anyhow::Result<Results> {
@@ -213,7 +217,7 @@ async fn measure(
     if used && args.deaths > 0 {
         bed.renew(own).await?;
     }
-    let failovers = match bed.site.runtime {
+    let failovers = match bed.testbed.runtime {
         Some(_) => failover::all(bed, args.deaths).await?,
         None => Vec::new(),
     };
@@ -225,7 +229,7 @@ async fn measure(
         broker: own
             .filter(|_| target == Target::Broker)
             .map(|own| own.artifacts.describe()),
-        machine: crate::run::machine(),
+        machine: harness_run::environment::describe(),
         cases,
         groups,
         failovers,

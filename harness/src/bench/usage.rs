@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::run::site::Site;
 use harness_kafka::metrics;
+use harness_run::testbed::Testbed;
 
 const WITHIN: Duration = Duration::from_secs(5);
 
@@ -19,10 +19,10 @@ pub struct Usage {
 }
 
 /// Asks everybody.
-pub async fn now(site: &Site) -> Usage {
-    let mut brokers_cpu = (!site.admin.is_empty()).then_some(0.0);
+pub async fn now(testbed: &Testbed) -> Usage {
+    let mut brokers_cpu = (!testbed.admin.is_empty()).then_some(0.0);
     let mut memory_max = None::<f64>;
-    for (_, address) in &site.admin {
+    for (_, address) in &testbed.admin {
         let samples = metrics::scrape(address, WITHIN).await.unwrap_or_default();
         let cpu = samples.get("process_cpu_seconds_total").copied();
         brokers_cpu = brokers_cpu.zip(cpu).map(|(sum, cpu)| sum + cpu);

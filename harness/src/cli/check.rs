@@ -58,7 +58,7 @@ fn print(verdict: &Verdict, json: bool) {
         for (name, total) in &verdict.totals {
             to_stdout!("  {name}: {total}");
         }
-        crate::run::tell_not_checked(verdict);
+        crate::run::print_not_checked(verdict);
     }
 }
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use broker::chaos::seeded_bug::SeededBug;
-use clap::{Args, ValueEnum as _};
+use clap::Args;
 
 use super::gross::{self, CASES, Case};
 use crate::args::{BUGS, ODDITIES, OddList, RuntimeName};
@@ -96,10 +96,9 @@ impl MatrixArgs {
     /// The command that measures the same.
     #[must_use]
     pub fn command(&self) -> String {
-        let runtime = self.runtime.to_possible_value().expect("none is hidden");
         let mut command = format!(
             "cargo run --release -p harness -- matrix --runtime {} --seeds {} --seed {}",
-            runtime.get_name(),
+            self.runtime.name(),
             self.seeds,
             self.seed
         );

@@ -15,15 +15,14 @@ mod table;
 mod trial;
 mod wilson;
 
-use std::path::{Path, PathBuf};
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::path::Path;
 
 use anyhow::Context as _;
 use broker::chaos::catalogue::{self, Entry};
 use clap::ValueEnum as _;
 
-use crate::args::RuntimeName;
+use crate::args::{RunArgs, RuntimeName, schedule_of};
+use crate::run::seeds::{Job, Runner};
 use harness_base::exit::Exit;
 use plan::Experiment;
 use table::{Matrix, Row};
@@ -46,7 +45,6 @@ pub fn main(args: &MatrixArgs) -> Exit {
 fn made(args: &MatrixArgs) -> anyhow::Result<Exit> {
     let dir = args.out.join("matrix");
     std::fs::create_dir_all(&dir).with_context(|| format!("{} cannot be made", dir.display()))?;
-    let runtime = args.runtime.to_possible_value().expect("none is hidden");
     let started = jiff::Timestamp::now().to_string();
     let (experiments, skipped) = planned(args);
     let controls = match args.no_controls {
@@ -62,10 +60,10 @@ fn made(args: &MatrixArgs) -> anyhow::Result<Exit> {
     rows.sort_by(|a, b| a.id.cmp(&b.id));
     let gross = gross::run_all(&args.gross(), args.seed, &dir.join("gross"))?;
     let matrix = Matrix {
-        runtime: runtime.get_name().to_owned(),
+        runtime: args.runtime.name().to_owned(),
         command: args.command(),
         started,
-        machine: crate::run::machine(),
+        machine: harness_run::environment::describe(),
         bugs: rows,
         controls,
         odd,
@@ -113,56 +111,45 @@ fn planned(args: &MatrixArgs) -> (Vec<Experiment>, Vec<Row>) {
 /// Runs all seeds of all experiments, `--jobs` at a time, and tells each experiment's outcome as
 /// it is complete.
 fn run_all(args: &MatrixArgs, all: &[Experiment]) -> anyhow::Result<Vec<Row>> {
-    let seeds: Vec<u64> = (args.seed..).take(args.seeds).collect();
-    let next = AtomicUsize::new(0);
-    let done: Mutex<Vec<Vec<(u64, Trial)>>> = Mutex::new(vec![Vec::new(); all.len()]);
-    let work = || -> anyhow::Result<()> {
-        loop {
-            let task = next.fetch_add(1, Ordering::Relaxed);
-            let Some(one) = all.get(task / seeds.len()) else {
-                return Ok(());
-            };
-            let seed = seeds[task % seeds.len()];
-            let dir = args.out.join("matrix").join("runs");
-            let trial = trial::run(one, args.runtime, seed, &dir)?.without(&one.truths());
-            let mut done = done
-                .lock()
-                .unwrap_or_else(std::sync::PoisonError::into_inner);
-            let trials = &mut done[task / seeds.len()];
-            trials.push((seed, trial));
-            if trials.len() == seeds.len() {
-                to_stderr!("{}", table::line(&row(one, trials)));
-            }
+    let flags = all.iter().map(|one| {
+        let mut flags = one.run_args(args.runtime, args.seed)?.sized();
+        flags.out = args.out.join("matrix").join("runs");
+        Ok::<_, String>(flags)
+    });
+    let flags: Vec<RunArgs> = flags
+        .collect::<Result<_, _>>()
+        .map_err(anyhow::Error::msg)?;
+    let jobs = flags.iter().flat_map(|flags| {
+        (args.seed..).take(args.seeds).map(move |seed| {
+            let (args, schedule) = (flags, schedule_of(flags, seed)?);
+            Ok(Job { args, schedule })
+        })
+    });
+    let mut rows: Vec<Row> = all.iter().map(empty_row).collect();
+    let runner = Runner::new(args.jobs(), true);
+    runner.run_all(jobs, |index, finished| {
+        let (one, row) = (&all[index / args.seeds], &mut rows[index / args.seeds]);
+        let trial = Trial::of(&finished).without(&one.truths());
+        row.tally.add(finished.schedule.seed, &trial);
+        if (index + 1).is_multiple_of(args.seeds) {
+            to_stderr!("{}", table::line(row));
         }
-    };
-    std::thread::scope(|scope| {
-        let workers: Vec<_> = (0..args.jobs()).map(|_| scope.spawn(work)).collect();
-        workers
-            .into_iter()
-            .try_for_each(|worker| worker.join().expect("a worker does not panic"))
+        Ok(true)
     })?;
-    let mut done = done
-        .into_inner()
-        .unwrap_or_else(std::sync::PoisonError::into_inner);
-    Ok(all
-        .iter()
-        .zip(&mut done)
-        .map(|(one, trials)| row(one, trials))
-        .collect())
+    anyhow::ensure!(
+        !runner.is_interrupted(),
+        "interrupted; the table is unchanged"
+    );
+    Ok(rows)
 }
 
-fn row(one: &Experiment, trials: &mut [(u64, Trial)]) -> Row {
-    trials.sort_by_key(|(seed, _)| *seed);
-    let mut tally = Tally::default();
-    for (seed, trial) in trials.iter() {
-        tally.add(*seed, trial);
-    }
+fn empty_row(one: &Experiment) -> Row {
     let odd = (!one.odd.is_empty()).then(|| one.oddities());
     Row {
         id: one.bug.map(|bug| catalogue::entry(bug).id()).or(odd),
         flags: one.flags.join(" "),
         skipped: None,
-        tally,
+        tally: Tally::default(),
     }
 }
 
@@ -223,16 +210,12 @@ fn merged(before: Matrix, now: Matrix) -> Matrix {
 
 /// Everything that was ever measured here, simulations first.
 fn stored(dir: &Path) -> anyhow::Result<Vec<Matrix>> {
-    let order = [
-        RuntimeName::Sim,
-        RuntimeName::Docker,
-        RuntimeName::Namespaces,
-        RuntimeName::Local,
-    ];
+    let real = RuntimeName::value_variants()
+        .iter()
+        .filter(|it| it.kind().is_some());
     let mut all = Vec::new();
-    for runtime in order {
-        let value = runtime.to_possible_value().expect("none is hidden");
-        let path: PathBuf = dir.join(format!("{}.json", value.get_name()));
+    for runtime in [&RuntimeName::Sim].into_iter().chain(real) {
+        let path = dir.join(format!("{}.json", runtime.name()));
         let Ok(text) = std::fs::read(&path) else {
             continue;
         };

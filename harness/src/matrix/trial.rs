@@ -1,18 +1,10 @@
-//! One run of an experiment: in this process where time is simulated, else as a command of its
-//! own, so that a run that hangs or dies takes nothing with it.
+//! The result of one run of an experiment, and of all its runs together.
 
 use std::collections::BTreeMap;
-use std::path::Path;
-use std::process::{Command, Stdio};
-use std::time::Instant;
 
-use anyhow::{Context as _, anyhow};
-use checker::Verdict;
 use checker::verdict::Conclusion;
 
-use super::plan::Experiment;
-use crate::args::RuntimeName;
-use crate::run::simulated;
+use crate::run::seeds::Finished;
 
 /// What one run came to.
 #[derive(Clone, Debug)]
@@ -31,64 +23,20 @@ pub struct Trial {
     pub seconds: f64,
 }
 
-/// Does the run.
-///
-/// # Errors
-/// Where the run could not be made at all.
-pub fn run(one: &Experiment, runtime: RuntimeName, seed: u64, dir: &Path) -> anyhow::Result<Trial> {
-    match runtime {
-        RuntimeName::Sim => in_simulation(one, seed),
-        _ => as_command(one, runtime, seed, dir),
-    }
-}
-
-fn in_simulation(one: &Experiment, seed: u64) -> anyhow::Result<Trial> {
-    let args = one.run_args(RuntimeName::Sim, seed);
-    let args = args.map_err(anyhow::Error::msg)?.for_simulation();
-    let (simulated, verdict) = simulated::of_seed(&args, seed)?;
-    let mut trial = Trial::of(&verdict, simulated.simulated.as_secs_f64());
-    if !simulated.panics.is_empty() {
-        trial.by.push("assertion".to_owned());
-    }
-    Ok(trial)
-}
-
-fn as_command(
-    one: &Experiment,
-    runtime: RuntimeName,
-    seed: u64,
-    dir: &Path,
-) -> anyhow::Result<Trial> {
-    let began = Instant::now();
-    let verdict = verdict_of(&one.arguments(runtime, seed), dir);
-    let verdict = verdict.with_context(|| format!("seed {seed}"))?;
-    Ok(Trial::of(&verdict, began.elapsed().as_secs_f64()))
-}
-
-/// Runs this program with those arguments, and no settings from files or the environment.
-pub(super) fn verdict_of(arguments: &[String], out: &Path) -> anyhow::Result<Verdict> {
-    let program = std::env::current_exe().context("this program has no path")?;
-    let output = Command::new(program)
-        .args(arguments)
-        .args(["--json", "--out"])
-        .arg(out)
-        .env(crate::args::settings::NONE, "1")
-        .stdin(Stdio::null())
-        .output()
-        .context("a run cannot be started")?;
-    serde_json::from_slice(&output.stdout).map_err(|_| {
-        let said = String::from_utf8_lossy(&output.stderr);
-        let last = said.lines().last().unwrap_or_default();
-        anyhow!("the run gave no verdict ({}): {last}", output.status)
-    })
-}
-
 impl Trial {
-    fn of(verdict: &Verdict, seconds: f64) -> Self {
+    pub fn of(Finished { outcome, start, .. }: &Finished) -> Self {
+        let verdict = &outcome.verdict;
+        let elapsed = match outcome.history {
+            Some(_) => outcome.summary.elapsed,
+            None => start.clock.elapsed(),
+        };
         let alarm = matches!(verdict.verdict, Conclusion::Invalid | Conclusion::Stalled);
         let mut by: Vec<String> = verdict.anomalies.keys().cloned().collect();
         if verdict.verdict == Conclusion::Stalled {
             by.push("stalled".to_owned());
+        }
+        if !outcome.summary.panics.is_empty() {
+            by.push("assertion".to_owned());
         }
         let broken = verdict.verdict == Conclusion::Infrastructure;
         Self {
@@ -97,12 +45,10 @@ impl Trial {
             rightly: Vec::new(),
             broken: broken.then(|| verdict.sentence.clone()),
             acknowledged: verdict.counts.acknowledged,
-            seconds,
+            seconds: elapsed.as_secs_f64(),
         }
     }
-}
 
-impl Trial {
     /// What is true is no accusation: an alarm is what is left.
     #[must_use]
     pub fn without(mut self, truths: &[&str]) -> Self {

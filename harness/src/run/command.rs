@@ -1,23 +1,19 @@
-//! `harness run` and `harness power-loss`: from their flags to an exit code.
+//! `harness run`: from its flags to an exit code.
 
 use std::sync::Arc;
 
-use anyhow::Context as _;
-use nemesis::Schedule;
+use harness_base::exit::{Exit, exit_of};
+use harness_base::folder::Folder;
+use harness_base::seed;
+use harness_cluster::runtime::{disks, namespaces};
+use harness_results::ci::Shard;
+use harness_run::{Config, footprint};
+use nemesis::{Platform, Schedule};
 use serde_json::json;
 
-use super::exclusive::Locks;
-use super::housekeeping::heal_others;
-use super::place::{Place, own_runtime};
-use super::power_loss_args::PowerLossArgs;
-use super::{driven, footprint, phases, publish, repeat, series, simulated, unstarted};
-use crate::args::{CiArgs, Form, RunArgs, RuntimeName, schedule_of};
-use harness_base::exit::Exit;
-use harness_base::folder;
-use harness_base::seed;
-use harness_cluster::runtime::driver::Driver;
-use harness_kafka::secure::concealed;
-use harness_results::ci::Shard;
+use super::console::{Console, print_not_checked};
+use super::{driven, publish, repeat, seeds, series, store};
+use crate::args::{Choice, CiArgs, Form, RunArgs, RuntimeName, schedule_of};
 
 /// `harness run`.
 #[must_use]
@@ -30,63 +26,97 @@ pub fn main(args: &RunArgs) -> Exit {
     carry_out(&args)
 }
 
-/// A run whose faults are known, if they are not drawn.
+/// Validates the flags, and carries out the run or the series. A schedule file has been read.
 pub(super) fn carry_out(args: &RunArgs) -> Exit {
-    let mut args = args.clone();
-    let read = args.validate().and_then(|()| args.read_secrets());
-    let args = &args;
-    let read = read.and_then(|()| match args.runtime() {
-        RuntimeName::Sim => simulated::settings::of_brokers(args).map(drop),
-        _ => Ok(()),
-    });
-    let shard = match read.and_then(|()| shard_of(args)) {
-        Ok(shard) => shard,
-        Err(why) => {
-            to_stderr!("error: {why}");
-            return Exit::Usage;
-        }
-    };
-    let seed = args.seed.unwrap_or_else(seed::fresh);
-    let first = shard.seeds(seed, args.seeds).next();
+    try_carry_out(args.clone()).unwrap_or_else(|(exit, why)| {
+        to_stderr!("error: {why}");
+        exit
+    })
+}
+
+fn try_carry_out(mut args: RunArgs) -> Result<Exit, (Exit, String)> {
+    let usage = |why| (Exit::Usage, why);
+    args.validate().map_err(usage)?;
+    args.read_secrets().map_err(usage)?;
+    args.resolve(0).check_broker_config().map_err(usage)?;
+    let shard = shard_of(&args).map_err(usage)?;
+    let base = args.seed.unwrap_or_else(seed::fresh);
+    let first = shard.seeds(base, args.seeds).next();
     if first.is_none() && args.seeds == 1 {
         to_stderr!("shard {shard} has no share of one seed");
-        return Exit::Valid;
+        return Ok(Exit::Valid);
     }
-    let mut locks = Locks::default();
-    let (args, driver) = match driven::read(args, &mut locks) {
-        Ok(read) => read,
+    let seed = first.unwrap_or(base);
+    let driver = match driven::open(&mut args) {
         Err((Exit::Infrastructure, why)) if args.dry_run.is_none() => {
-            return broke(args, first.unwrap_or(seed), &why);
+            return Ok(testbed_failed(&args, seed, None, &why));
         }
-        Err((exit, why)) => {
-            to_stderr!("error: {why}");
-            return exit;
-        }
+        opened => opened?,
     };
     let args = &args;
-    let schedule = match schedule_of(args, first.unwrap_or(seed)) {
-        Ok(schedule) => schedule,
-        Err(error) => {
-            to_stderr!("error: {error}");
-            return Exit::Usage;
-        }
-    };
+    let schedule = schedule_of(args, seed).map_err(|error| usage(error.to_string()))?;
+    let mut config = args.resolve(seed);
+    config.cluster.open_driver = driver;
+    config.folder = std::env::var_os(seeds::FOLDER).map(Into::into);
     if let Some(form) = args.dry_run {
         let form = if args.json { Form::Json } else { form };
         to_stdout_raw!("{}", shown(args, &schedule, form));
         args.clients.access.tell();
         if args.runtime() == RuntimeName::External {
-            // Standard output is the schedule alone.
-            to_stderr!("{}", footprint::described(args, driver.as_deref()));
+            // Standard output has only the schedule.
+            to_stderr!("{}", footprint::describe(&config));
         }
-        return Exit::Valid;
+        return Ok(Exit::Valid);
     }
-    let run = match args.runtime() {
-        RuntimeName::Sim => simulated::shard(args, seed, shard),
-        _ if args.seeds > 1 => series::main(args, seed, shard),
-        _ => prepare_and_run(args, seed, schedule, driver),
+    let console = Console::new(args, &schedule);
+    let exit = match config.is_simulated() || args.seeds > 1 {
+        true => series::run(args, base, shard),
+        false => run_one(args, &config, &schedule, console.clone()),
     };
-    run.unwrap_or_else(|error| broke(args, first.unwrap_or(seed), &format!("{error:#}")))
+    Ok(exit.unwrap_or_else(|error| {
+        testbed_failed(args, seed, console.finish(), &format!("{error:#}"))
+    }))
+}
+
+/// Carries out one real run, stores it, and prints its verdict.
+fn run_one(
+    args: &RunArgs,
+    config: &Config,
+    schedule: &Schedule,
+    console: Arc<Console>,
+) -> anyhow::Result<Exit> {
+    if args.nemesis().1 != Choice::Named
+        && matches!(args.platform(), Platform::Docker | Platform::Namespaces)
+        && !namespaces::inside()
+        && let Err(why) = disks::possible_on(args.platform())
+    {
+        to_stderr!("faults of disks are left out: {why}");
+    }
+    let start = store::Start::now();
+    let outcome = harness_run::run(config, schedule, Arc::new(move |event| console.show(event)))?;
+    let mut file = store::run_file(args, config.seed, &start, &outcome);
+    let stored = store::outcome(args, Some(schedule), &outcome, &mut file)?;
+    let (verdict, report) = (&outcome.verdict, stored.folder.shown("report.html"));
+    if args.json {
+        let mut object = json!(verdict);
+        object["replay"] = json!(stored.replay);
+        object["report"] = json!(report);
+        object["folder"] = json!(stored.folder.path());
+        object["power"] = json!(stored.confidence.map(|it| it.to_json()));
+        to_stdout!("{object}");
+    } else {
+        print_not_checked(verdict);
+        to_stdout!("{}", verdict.sentence);
+        if let Some(confidence) = stored.confidence {
+            to_stdout!("power: {}", confidence.sentence());
+        }
+        to_stdout!("replay: {}\nreport: {report}", stored.replay);
+    }
+    Ok(publish::one(
+        args,
+        stored.folder.path(),
+        exit_of(verdict.verdict),
+    ))
 }
 
 /// Which share of the seeds is this job's.
@@ -103,22 +133,14 @@ fn shard_of(args: &RunArgs) -> Result<Shard, String> {
         .map_err(|why| format!("--shard: {why}"))
 }
 
-/// The test bed failed before there was anything to check.
-fn broke(args: &RunArgs, seed: u64, why: &str) -> Exit {
+/// Reports and stores a failure of the test bed that left nothing to check.
+fn testbed_failed(args: &RunArgs, seed: u64, folder: Option<Folder>, why: &str) -> Exit {
     to_stderr!("error: {why}");
-    let store = || {
-        let folder = folder::Folder::create(&args.out, seed)?;
-        folder.make_latest()?;
-        if let Ok(schedule) = schedule_of(args, seed) {
-            repeat::store(&folder, args, &schedule)?;
-            folder.write_json("schedule.json", &json!({"generated": schedule}))?;
-        }
-        unstarted::store(folder.path(), args, seed, why).map(|verdict| (folder, verdict))
-    };
-    let stored = store();
+    let assigned = || Folder::open(std::env::var_os(seeds::FOLDER)?.as_ref()).ok();
+    let stored = store::failure(args, seed, folder.or_else(assigned).as_ref(), why);
     if args.json {
         let sentence = match &stored {
-            Ok((_, verdict)) => verdict.sentence.clone(),
+            Ok(outcome) => outcome.verdict.sentence.clone(),
             Err(_) => format!("Infrastructure: {why}"),
         };
         to_stdout!(
@@ -126,56 +148,17 @@ fn broke(args: &RunArgs, seed: u64, why: &str) -> Exit {
             json!({"verdict": "infrastructure", "sentence": sentence})
         );
     }
-    match stored.map(|(folder, _)| folder) {
-        // Not let off for a series: the runs that it had before are not looked at here.
-        Ok(folder) if args.seeds > 1 => {
-            let strict = RunArgs {
-                ci: CiArgs::default(),
-                ..args.clone()
-            };
-            publish::one(&strict, folder.path(), Exit::Infrastructure)
-        }
-        Ok(folder) => publish::one(args, folder.path(), Exit::Infrastructure),
-        Err(error) => {
-            to_stderr!("nothing can be stored in {}: {error:#}", args.out.display());
-            Exit::Infrastructure
-        }
+    let mut args = args.clone();
+    if args.seeds > 1 {
+        // `--fail-on` cannot excuse it, since the series' earlier runs are not considered here.
+        args.ci = CiArgs::default();
     }
-}
-
-/// `harness power-loss`.
-#[must_use]
-pub fn power_loss(args: &PowerLossArgs) -> Exit {
-    simulated::power_loss::main(args).unwrap_or_else(|error| {
-        to_stderr!("error: {error:#}");
-        Exit::Infrastructure
-    })
-}
-
-fn prepare_and_run(
-    args: &RunArgs,
-    seed: u64,
-    schedule: Schedule,
-    driver: Option<Arc<dyn Driver>>,
-) -> anyhow::Result<Exit> {
-    let place = match (driver, &args.bootstrap) {
-        (Some(driver), _) => {
-            heal_others(&args.out)?;
-            Place::Driven(driver)
-        }
-        (None, Some(bootstrap)) => Place::Theirs(bootstrap.clone()),
-        (None, None) => Place::Own(own_runtime(args)?),
-    };
-    concealed::wipe_command_line();
-    let tokio = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2)
-        .enable_all()
-        .build()
-        .context("no asynchronous runtime")?;
-    let exit = tokio.block_on(phases::run(args, seed, schedule, place));
-    // A question to a broker that never answers must not hold the process up.
-    tokio.shutdown_background();
-    exit
+    match stored.map(|outcome| outcome.folder) {
+        Ok(Some(folder)) => return publish::one(&args, folder.path(), Exit::Infrastructure),
+        Ok(None) => {}
+        Err(error) => to_stderr!("nothing can be stored in {}: {error:#}", args.out.display()),
+    }
+    Exit::Infrastructure
 }
 
 /// The schedule as `--dry-run` prints it.

@@ -1,26 +1,13 @@
 //! The machine before and after runs: what it can do, and what killed runs left on it.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use harness_base::exit::Exit;
 use harness_base::threads::block_on;
 use harness_cluster::runtime;
 use harness_cluster::runtime::doctor::Health;
 use harness_kafka::secure::claim;
-
-/// Where the journals of faults are.
-pub(crate) fn journal_dir(out: &Path) -> PathBuf {
-    out.join(".journal")
-}
-
-/// Takes back what killed harnesses left.
-pub(super) fn heal_others(out: &Path) -> anyhow::Result<()> {
-    let healed = block_on(runtime::heal(&journal_dir(out), false))??;
-    for line in &healed.removed {
-        to_stderr!("left by a killed run, removed: {line}");
-    }
-    Ok(())
-}
+use harness_run::journal_dir;
 
 /// `harness heal`.
 #[must_use]

@@ -10,10 +10,8 @@ use std::time::{Duration, Instant};
 use indicatif::{ProgressBar, ProgressStyle};
 use nemesis::{Fault, Schedule, Step, StepKind};
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 
 use super::tui::{self, FaultLine, PartitionLine, View};
-use harness_base::threads::on_thread;
 use harness_workload::sampler::Ends;
 use harness_workload::workload::{Clients, Stats};
 
@@ -24,8 +22,6 @@ const BAR_EVERY: Duration = Duration::from_millis(200);
 #[derive(Clone)]
 pub struct Board {
     inner: Arc<Mutex<Shown>>,
-    /// What leaders told.
-    pub ends: Ends,
     changed: Arc<watch::Sender<u64>>,
 }
 
@@ -40,6 +36,7 @@ struct Shown {
     /// Ids of those that are over.
     over: BTreeSet<u32>,
     clients: Option<Clients>,
+    high_watermarks: Ends,
     wanted: u64,
 }
 
@@ -49,26 +46,32 @@ const UPCOMING: usize = 2;
 impl Board {
     /// An empty board; `wanted` acknowledged messages fill the bar.
     #[must_use]
-    pub fn new(title: String, wanted: u64, schedule: &Schedule) -> Self {
+    pub fn new(wanted: u64, schedule: &Schedule) -> Self {
         let words = |fault: &Fault| {
             let (kind, what) = (fault.action.kind(), fault.action.describe());
             (fault.id, fault.at_ms, format!("{kind}: {what}"))
         };
         let shown = Shown {
-            title,
+            title: String::new(),
             began: Instant::now(),
             phase: "setup".to_owned(),
             faults: Vec::new(),
             scheduled: schedule.faults.iter().map(words).collect(),
             over: BTreeSet::new(),
             clients: None,
+            high_watermarks: Ends::default(),
             wanted,
         };
         Self {
             inner: Arc::new(Mutex::new(shown)),
-            ends: Ends::default(),
             changed: Arc::new(watch::channel(0).0),
         }
+    }
+
+    /// Starts the clock.
+    pub fn begin(&self, title: String) {
+        let mut shown = self.lock();
+        (shown.title, shown.began) = (title, Instant::now());
     }
 
     /// A phase begins.
@@ -80,8 +83,9 @@ impl Board {
     }
 
     /// The clients whose counters are shown.
-    pub fn counters(&self, clients: &Clients) {
-        self.lock().clients = Some(clients.clone());
+    pub fn watch(&self, clients: &Clients, high_watermarks: &Ends) {
+        let mut shown = self.lock();
+        (shown.clients, shown.high_watermarks) = (Some(clients.clone()), high_watermarks.clone());
     }
 
     /// A fault begins or ends.
@@ -111,9 +115,12 @@ impl Board {
     /// Everything, for the whole terminal.
     #[must_use]
     pub fn view(&self) -> View {
-        let ends = self.ends.lock().unwrap_or_else(PoisonError::into_inner);
-        let ends = ends.clone();
         let shown = self.lock();
+        let ends = shown
+            .high_watermarks
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
         let mut view = View {
             title: shown.title.clone(),
             seconds: shown.began.elapsed().as_secs_f64(),
@@ -195,29 +202,22 @@ impl Board {
 
     /// Shows the board until `stop` turns true; on the whole terminal if `whole` asks for it and
     /// there is one.
-    #[must_use]
-    pub fn show(&self, stop: watch::Receiver<bool>, whole: bool) -> JoinHandle<()> {
-        let board = self.clone();
+    pub async fn show(self, stop: watch::Receiver<bool>, whole: bool) {
         let terminal = std::io::stderr().is_terminal();
-        if whole && !terminal {
-            to_stderr!("--tui needs a terminal on standard error; progress is told in lines");
-        }
-        if whole && terminal {
-            tokio::spawn(async move {
-                let shown = on_thread("tui", {
-                    let (board, stop) = (board.clone(), stop.clone());
-                    move || tui::show(|| board.view(), &stop)
-                });
-                if let Err(error) = shown.await {
+        match (whole, terminal) {
+            (false, true) => return self.show_bar(stop).await,
+            (false, false) => {}
+            (true, true) => match tui::show(|| self.view(), &stop) {
+                Ok(()) => return,
+                Err(error) => {
                     to_stderr!("--tui is not possible here ({error}); progress is told in lines");
-                    board.show_lines(stop).await;
                 }
-            })
-        } else if terminal {
-            tokio::spawn(board.show_bar(stop))
-        } else {
-            tokio::spawn(board.show_lines(stop))
+            },
+            (true, false) => {
+                to_stderr!("--tui needs a terminal on standard error; progress is told in lines");
+            }
         }
+        self.show_lines(stop).await;
     }
 
     async fn show_bar(self, mut stop: watch::Receiver<bool>) {

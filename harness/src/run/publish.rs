@@ -11,7 +11,6 @@ use checker::verdict::Conclusion;
 use super::repeat;
 use crate::args::{RunArgs, RuntimeName, settings};
 use harness_base::exit::Exit;
-use harness_base::invocation::called;
 use harness_results::ci::Shard;
 use harness_results::ci::github::{self, Annotation};
 use harness_results::index;
@@ -75,19 +74,6 @@ fn chosen<'a>(args: &RunArgs, runs: impl IntoIterator<Item = &'a Digest>, usual:
     exit
 }
 
-/// The command that runs a seed, which needs no folder of a run.
-pub fn command(args: &RunArgs, seed: u64) -> String {
-    let Some(path) = &args.schedule else {
-        return repeat::replay_command(args, seed, "");
-    };
-    let words = repeat::flags(args, seed)
-        .into_iter()
-        .chain([format!("--schedule={}", path.display())]);
-    words.fold(called(), |line, word| {
-        format!("{line} {}", repeat::quoted(&word))
-    })
-}
-
 /// A series, or a shard of one, while it runs.
 pub struct Series<'a> {
     args: &'a RunArgs,
@@ -109,7 +95,11 @@ impl<'a> Series<'a> {
             first,
             seeds: args.seeds,
             shard,
-            command: format!("{} --seeds {}{going}", command(args, first), args.seeds),
+            command: format!(
+                "{} --seeds {}{going}",
+                repeat::command_of_seed(args, first),
+                args.seeds
+            ),
             flags: repeat::flags(args, first)
                 .into_iter()
                 .chain(schedule)

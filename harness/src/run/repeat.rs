@@ -3,13 +3,11 @@
 //! A run's folder holds its flags (`run.json`: `flags`), its schedule as drawn and as executed
 //! (`schedule.json`), and the same schedule as TOML (`schedule.toml`), which may be edited.
 
-use anyhow::Context as _;
 use nemesis::Schedule;
 
+use crate::args::RunArgs;
 use crate::args::settings::Given;
-use crate::args::{RunArgs, schedule_of};
 use crate::schedule_file;
-use harness_base::folder::Folder;
 use harness_base::invocation::called;
 
 /// Flags that are about this start of the run and not about the run.
@@ -115,15 +113,15 @@ fn as_toml(values: &[String]) -> toml::Value {
     }
 }
 
-/// Stores the schedule as it can be edited and given to `--schedule`.
-pub(super) fn store(folder: &Folder, args: &RunArgs, schedule: &Schedule) -> std::io::Result<()> {
-    std::fs::write(folder.file("schedule.toml"), to_toml(args, schedule))
-}
-
-/// For runs in simulated time, of which one seed after another is stored.
-pub(super) fn store_of_seed(folder: &Folder, args: &RunArgs, seed: u64) -> anyhow::Result<()> {
-    let schedule = schedule_of(args, seed)?;
-    store(folder, args, &schedule).context("schedule.toml cannot be written")
+/// The command that runs a seed, which needs no folder of a run.
+pub(super) fn command_of_seed(args: &RunArgs, seed: u64) -> String {
+    let Some(path) = &args.schedule else {
+        return replay_command(args, seed, "");
+    };
+    let words = flags(args, seed)
+        .into_iter()
+        .chain([format!("--schedule={}", path.display())]);
+    words.fold(called(), |line, word| format!("{line} {}", quoted(&word)))
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, bail};
 use clap::ValueEnum as _;
+use harness_results::stored::RunFile;
 use nemesis::executor::ExecutedFault;
 use nemesis::{Fault, Target};
 use serde_json::Value as Json;
@@ -29,13 +30,13 @@ pub fn replay(args: &ReplayArgs) -> Exit {
 
 /// The run that repeats the stored one.
 fn again(args: &ReplayArgs) -> anyhow::Result<RunArgs> {
-    let stored = read_json(&args.dir, "run.json")?;
+    let stored = RunFile::read(&args.dir).context("`harness replay` takes the folder of a run")?;
     let mut run = settings(args, &stored)?;
     let path = args.dir.join("schedule.toml");
     let file = ScheduleFile::read(&path)?;
     // A run that ended before its faults has none.
     let schedule = match args.dir.join("schedule.json").exists() {
-        true => read_json(&args.dir, "schedule.json")?,
+        true => read_json(&args.dir.join("schedule.json"))?,
         false => Json::Null,
     };
     let executed = schedule.get("executed").cloned().unwrap_or_default();
@@ -54,7 +55,7 @@ fn again(args: &ReplayArgs) -> anyhow::Result<RunArgs> {
     file.check(&run.limits())?;
     // The same name where it is the same: a simulated history is repeated byte by byte.
     let (platform, kinds) = (run.platform(), run.nemesis());
-    let same = stored["config"]["nemesis"] == kinds.to_string().as_str();
+    let same = stored.config["nemesis"] == kinds.to_string().as_str();
     let offered = kinds.0.iter().all(|kind| kind.fidelity(platform).is_some());
     if same && offered {
         run.faults = Some(faults);
@@ -65,27 +66,23 @@ fn again(args: &ReplayArgs) -> anyhow::Result<RunArgs> {
     Ok(run)
 }
 
-fn read_json(dir: &Path, name: &str) -> anyhow::Result<Json> {
-    let path = dir.join(name);
+fn read_json(path: &Path) -> anyhow::Result<Json> {
     let shown = path.display();
-    let text = std::fs::read_to_string(&path).with_context(|| {
-        format!("{shown} cannot be read; `harness replay` takes the folder of a run")
-    })?;
+    let text = std::fs::read_to_string(path).with_context(|| format!("{shown} cannot be read"))?;
     serde_json::from_str(&text).with_context(|| format!("{shown} is no JSON"))
 }
 
 /// The stored settings, with what the replay has otherwise.
-fn settings(args: &ReplayArgs, stored: &Json) -> anyhow::Result<RunArgs> {
+fn settings(args: &ReplayArgs, stored: &RunFile) -> anyhow::Result<RunArgs> {
     let dir = args.dir.display();
-    let words = stored.get("flags").and_then(Json::as_array);
-    let Some(words) = words else {
-        let command = stored.get("command").and_then(Json::as_str);
+    let Some(words) = &stored.flags else {
+        let command = stored.command.as_deref();
         bail!(
             "{dir} was made by a harness that did not store its flags; its command was: {}",
             command.unwrap_or("not stored either")
         );
     };
-    let config = &stored["config"];
+    let config = &stored.config;
     let there = config["runtime"].as_str().unwrap_or("auto");
     let there = RuntimeName::from_str(there, true);
     let there = there.map_err(|_| anyhow::anyhow!("{dir}: an unknown runtime is recorded"))?;
@@ -106,8 +103,8 @@ fn settings(args: &ReplayArgs, stored: &Json) -> anyhow::Result<RunArgs> {
         };
         !["runtime", "partitions", "members", "schedule"].contains(&flag) && !elsewhere
     };
-    let words = words.iter().filter_map(Json::as_str).filter(otherwise);
-    let directory = Path::new(stored["directory"].as_str().unwrap_or_default());
+    let words = words.iter().map(String::as_str).filter(otherwise);
+    let directory = Path::new(stored.directory.as_deref().unwrap_or_default());
     let mut words: Vec<String> = words.map(|word| located(word, directory)).collect();
     if let Some(file) = &args.client_config_file {
         words.push(format!("--client-config-file={}", file.display()));
@@ -122,8 +119,7 @@ fn settings(args: &ReplayArgs, stored: &Json) -> anyhow::Result<RunArgs> {
         config["members"].as_u64().unwrap_or(0)
     ));
     if runtime != RuntimeName::External {
-        let name = runtime.to_possible_value().expect("none is hidden");
-        words.push(format!("--runtime={}", name.get_name()));
+        words.push(format!("--runtime={}", runtime.name()));
     }
     let run = RunArgs::parsed(words);
     let run = run.map_err(|said| anyhow::anyhow!("{dir}: its flags are not understood: {said}"))?;

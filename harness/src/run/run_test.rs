@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::args::Workload;
-use crate::run::{config, main_phase, replay_command};
+use crate::run::replay_command;
 
 fn args(arguments: &[&str]) -> RunArgs {
     let words = arguments.iter().map(ToString::to_string);
@@ -120,15 +120,18 @@ fn a_schedule_with_its_settings_is_the_same_run_again() {
     assert_eq!(read.seed, Some(7));
     let again = schedule_of(&read, 7).expect("a schedule");
     assert_eq!(again.faults, schedule.faults);
-    let settings = |args: &RunArgs| config::config(args, 7, None, 0);
+    let settings = |args: &RunArgs| json!(args.resolve(7));
     assert_eq!(settings(&read), settings(&drawn));
 }
 
 #[test]
 fn what_is_sent_and_when_is_a_function_of_the_seed_in_every_workload() {
     let sent = |args: &RunArgs, seed: u64| {
-        let spec = main_phase::plan_spec(args, seed, args.partitions());
-        let writers = main_phase::writers(args, &spec).into_iter();
+        let writers = args
+            .resolve(seed)
+            .workload
+            .producer_plans(seed, args.partitions())
+            .into_iter();
         let three = writers.map(|(mut plan, pace)| {
             let batches: Vec<_> = (0..3).map(|n| (pace.due(n), plan.next_batch())).collect();
             batches
@@ -142,5 +145,13 @@ fn what_is_sent_and_when_is_a_function_of_the_seed_in_every_workload() {
         let args = RunArgs::parsed(words).expect("flags");
         assert_eq!(sent(&args, 5), sent(&args, 5), "{}", workload.name());
         assert_ne!(sent(&args, 5), sent(&args, 6), "{}", workload.name());
+    }
+}
+
+#[test]
+fn the_default_configuration_is_that_of_the_default_flags() {
+    let (resolved, default) = (json!(args(&[]).resolve(0)), json!(Config::default()));
+    for part in ["cluster", "topic", "workload"] {
+        assert_eq!(resolved[part], default[part]);
     }
 }

@@ -1,171 +1,251 @@
-//! `--seeds` where brokers are real: one run after the other, their seeds counted up.
+//! `--seeds`: consecutive seeds with the same flags. A single simulation is a series of one.
 //!
-//! Each is a process of its own, as it would be by itself: what hangs or dies takes no other run
-//! with it, and namespaces can be entered only once. (Where time is simulated, see
-//! [`super::simulated`].)
+//! Every real run has a folder. Of a simulated series only the seeds that fail have one, and the
+//! others are a line in the series' record.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
-use std::process::Stdio;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
-use tokio::process::Command;
-
-use super::interrupt::{Interrupts, Patience};
-use super::publish::Series;
-use super::{repeat, unstarted};
-use crate::args::{RunArgs, settings};
+use checker::report::digest::Digest;
 use harness_base::exit::Exit;
 use harness_base::folder::Folder;
-use harness_base::invocation::{CALLED, called};
-use harness_base::threads::block_on;
+use harness_cluster::artifacts::{Artifacts, Executable};
 use harness_kafka::secure::concealed;
 use harness_results::ci::Shard;
-use harness_results::stored::{Run, Sorts};
+use harness_results::power::bound;
+use harness_results::stored::{Run, Sort, Sorts};
+use harness_run::{IS_DETERMINISTIC, Outcome};
+use serde_json::{Value as Json, json};
 
-/// Carries out the runs. The first that fails ends them, unless they are to keep going; one that
-/// was vacuous is no failure.
-///
-/// # Errors
-/// Where a run cannot be started.
-pub fn main(args: &RunArgs, first: u64, shard: Shard) -> anyhow::Result<Exit> {
-    concealed::wipe_command_line();
-    block_on(all(args, first, shard))?
-}
+use super::console::print_not_checked;
+use super::publish::{self, Series};
+use super::seeds::{Finished, Job, Runner};
+use super::store::{self, Stored};
+use crate::args::{RunArgs, RuntimeName, schedule_of};
 
-async fn all(args: &RunArgs, first: u64, shard: Shard) -> anyhow::Result<Exit> {
-    let interrupts = Interrupts::listen().context("signals cannot be heard")?;
-    let mut ended: BTreeMap<u8, Vec<u64>> = BTreeMap::new();
-    let mut series = Series::begin(args, first, shard)?;
+/// Runs this shard's seeds from `first` on. The first failure ends the series, unless it is to keep
+/// going; a vacuous run is no failure.
+pub fn run(args: &RunArgs, first: u64, shard: Shard) -> anyhow::Result<Exit> {
+    let record = (args.seeds > 1).then(|| Series::begin(args, first, shard));
+    let (mut record, mut tally) = (record.transpose()?, Tally::new());
+    let simulated_broker = if args.runtime() == RuntimeName::Sim {
+        let harness = Executable::this().context("the harness does not find its own program")?;
+        let broker = Artifacts::of_itself(&harness, None);
+        to_stderr!("broker: {broker}");
+        Some(broker.describe())
+    } else {
+        concealed::wipe_command_line();
+        None
+    };
     let seeds = shard.seeds(first, args.seeds);
     let count = seeds.clone().count();
-    for (at, seed) in (1..).zip(seeds) {
-        to_stderr!("run {at} of {count}: seed {seed}");
-        let before = Folder::of_seed(&args.out, seed);
-        let exit = one(args, seed, &interrupts).await?;
-        let interrupted = interrupts.patience() != Patience::Whole;
-        // A signal may end a run before it has begun.
-        let Some(exit) = exit.or((!interrupted).then_some(Exit::Internal)) else {
-            break;
-        };
-        ended.entry(exit.code()).or_default().push(seed);
-        if !series.add(left(args, seed, exit, &before)?)? || interrupted {
-            break;
+    let jobs = (1..).zip(seeds).map(|(number, seed)| {
+        if simulated_broker.is_none() {
+            to_stderr!("run {number} of {count}: seed {seed}");
         }
+        let schedule = schedule_of(args, seed)?;
+        Ok(Job { args, schedule })
+    });
+    let mut last_folder = None;
+    Runner::new(1, false).run_all(jobs, |_, mut finished| {
+        let run = if simulated_broker.is_some() {
+            finished
+                .outcome
+                .summary
+                .broker
+                .clone_from(&simulated_broker);
+            tally.add_simulated(args, &finished)?
+        } else {
+            tally.add(finished.exit, finished.schedule.seed);
+            let folder = finished.outcome.folder.as_ref().map(Folder::path);
+            let run = folder.and_then(|dir| Run::read(dir, &mut Sorts::default()));
+            run.context("the folder of a run is gone")?
+        };
+        last_folder.clone_from(&run.folder);
+        record.as_mut().map_or(Ok(true), |record| record.add(run))
+    })?;
+    match (&simulated_broker, args.json) {
+        (None, _) => to_stderr!("{}", tally.by_verdict()),
+        (_, true) => to_stdout!("{}", tally.to_json()),
+        (_, false) => to_stdout!("{}", tally.sentence()),
     }
-    to_stderr!("{}", summary(&ended));
     // There may be more shards than seeds.
-    Ok(series.end(if count == 0 {
+    let usual = if count == 0 {
         Exit::Valid
     } else {
-        worst(&ended)
-    }))
+        tally.worst()
+    };
+    Ok(match (record, last_folder) {
+        (Some(record), _) => record.end(usual),
+        (None, Some(folder)) => publish::one(args, &folder, usual),
+        (None, None) => usual,
+    })
 }
 
-/// What a run left, in a folder that was not there `before`.
-fn left(args: &RunArgs, seed: u64, exit: Exit, before: &BTreeSet<PathBuf>) -> anyhow::Result<Run> {
-    let read = |dir: &PathBuf| Run::read(dir, &mut Sorts::default());
-    let now = Folder::of_seed(&args.out, seed);
-    let new: Vec<Run> = now.difference(before).filter_map(read).collect();
-    // Another series may be at the same seed in the same folder, with other flags.
-    let flags = serde_json::json!(repeat::flags(args, seed));
-    let is_own = |run: &&Run| {
-        let text = run
-            .folder
-            .as_ref()
-            .and_then(|dir| std::fs::read(dir.join("run.json")).ok());
-        let stored = text.and_then(|text| serde_json::from_slice::<serde_json::Value>(&text).ok());
-        run.digest.checked
-            && (new.len() == 1 || stored.is_some_and(|stored| stored["flags"] == flags))
-    };
-    if let Some(run) = new.iter().find(is_own) {
-        return Ok(run.clone());
-    }
-    let dir = match new.as_slice() {
-        [
-            Run {
-                folder: Some(dir), ..
-            },
-        ] => dir.clone(),
-        _ => Folder::create(&args.out, seed)?.path().to_owned(),
-    };
-    let why = format!("the run ended without a verdict ({})", exit.meaning());
-    unstarted::store(&dir, args, seed, &why)?;
-    read(&dir).with_context(|| format!("{} is gone", dir.display()))
+/// The results of a series so far.
+struct Tally {
+    began: Instant,
+    /// The seeds by their exit code.
+    seeds: BTreeMap<u8, Vec<u64>>,
+    /// Valid simulations that did enough to count towards a bound.
+    counted: u64,
+    /// Simulated seeds that failed, in order.
+    failed: Vec<u64>,
+    simulated: Duration,
+    /// What `--json` prints of each stored simulation.
+    stored: Vec<Json>,
 }
 
-/// One run, with everything that it prints; `None` if a signal ended it.
-async fn one(args: &RunArgs, seed: u64, interrupts: &Interrupts) -> anyhow::Result<Option<Exit>> {
-    let program = std::env::current_exe().context("this program has no path")?;
-    let mut command = Command::new(program);
-    command.args(repeat::flags(args, seed)).arg("--out");
-    command.arg(&args.out).env(settings::NONE, "1");
-    command.env(CALLED, called());
-    let settings = args.target.broker_config.iter().chain(&args.topic_config);
-    let secret = settings.filter(|(key, value)| concealed::value(key, value) != value);
-    command.envs(secret.map(|(key, value)| (concealed::variable(key), value)));
-    if args.json {
-        command.arg("--json");
-    }
-    let run = command.stdin(Stdio::null()).spawn();
-    let mut run = run.context("a run cannot be started")?;
-    let id = run.id().and_then(|id| i32::try_from(id).ok());
-    // Who signals the whole group has told it already; it takes both for one.
-    let pass_on = async {
-        for patience in [Patience::Little, Patience::None] {
-            interrupts.down_to(patience).await;
-            if let Some(id) = id {
-                let _ = kill(Pid::from_raw(id), Signal::SIGINT);
-            }
+impl Tally {
+    fn new() -> Self {
+        Self {
+            began: Instant::now(),
+            seeds: BTreeMap::new(),
+            counted: 0,
+            failed: Vec::new(),
+            simulated: Duration::ZERO,
+            stored: Vec::new(),
         }
-        std::future::pending::<()>().await;
-    };
-    let status = tokio::select! {
-        status = run.wait() => status,
-        () = pass_on => unreachable!("it never ends"),
-    };
-    let code = status.context("a run is lost")?.code();
-    let known = |exit: &&Exit| Some(i32::from(exit.code())) == code;
-    Ok(Exit::ALL.iter().find(known).copied())
-}
+    }
 
-/// How many runs ended how, and which were not valid.
-fn summary(ended: &BTreeMap<u8, Vec<u64>>) -> String {
-    let runs: usize = ended.values().map(Vec::len).sum();
-    let each = ended.iter().map(|(code, seeds)| {
-        let exit = Exit::ALL.iter().find(|exit| exit.code() == *code);
-        let meaning = exit.map_or("", |exit| exit.meaning());
-        let word = meaning.split(':').next().unwrap_or(meaning);
-        let which = match *code == Exit::Valid.code() {
-            true => String::new(),
-            false => format!(" (seeds {})", listed(seeds)),
+    fn add(&mut self, exit: Exit, seed: u64) {
+        self.seeds.entry(exit.code()).or_default().push(seed);
+    }
+
+    fn runs(&self) -> usize {
+        self.seeds.values().map(Vec::len).sum()
+    }
+
+    /// Counts a simulation, and stores and prints it if it failed or is the only one.
+    fn add_simulated(&mut self, args: &RunArgs, finished: &Finished) -> anyhow::Result<Run> {
+        let (outcome, seed) = (&finished.outcome, finished.schedule.seed);
+        let failed = !matches!(finished.exit, Exit::Valid | Exit::Vacuous);
+        let substantial = outcome.summary.is_substantial();
+        self.add(if failed { finished.exit } else { Exit::Valid }, seed);
+        self.failed.extend(failed.then_some(seed));
+        self.counted += u64::from(finished.exit == Exit::Valid && substantial);
+        self.simulated += outcome.summary.elapsed;
+
+        let mut file = store::run_file(args, seed, &finished.start, outcome);
+        let setup = Sort::new(file.setup.clone().unwrap_or_default());
+        // A folder that exists only because its seed failed is no sample by itself.
+        file.setup.take_if(|_| args.seeds > 1);
+        let mut folder = None;
+        if failed || args.seeds == 1 {
+            let stored = store::outcome(args, Some(&finished.schedule), outcome, &mut file)?;
+            self.print(args, seed, outcome, &stored);
+            folder = Some(stored.folder);
+        }
+        if self.runs().is_multiple_of(50) {
+            to_stderr!("{}", self.sentence());
+        }
+        let name = folder.as_ref().map(Folder::name).unwrap_or_default();
+        let history = outcome.history.as_ref().map(|it| &it.parsed);
+        Ok(Run {
+            digest: Digest::of(&name, &json!(file), Some(&outcome.verdict), history),
+            sort: setup,
+            sample: true,
+            slight: !substantial,
+            folder: folder.map(|folder| folder.path().to_owned()),
+        })
+    }
+
+    fn print(&mut self, args: &RunArgs, seed: u64, outcome: &Outcome, stored: &Stored) {
+        let (verdict, report) = (&outcome.verdict, stored.folder.shown("report.html"));
+        if args.json {
+            return self.stored.push(json!({
+                "seed": seed,
+                "verdict": verdict,
+                "replay": stored.replay,
+                "report": report,
+                "folder": stored.folder.path(),
+            }));
+        }
+        print_not_checked(verdict);
+        to_stdout!("seed {seed}: {}", verdict.sentence);
+        let summary = &outcome.summary;
+        for lines in [&summary.panics, &summary.testbed_failures, &summary.exits] {
+            lines.iter().for_each(|line| to_stdout!("  {line}"));
+        }
+        to_stdout!("replay: {}", stored.replay);
+        if !IS_DETERMINISTIC {
+            to_stdout!(
+                "  (this build repeats the faults of a seed, but not the order of tasks: \
+                 RUSTFLAGS=\"--cfg tokio_unstable\" makes one that does)"
+            );
+        }
+        to_stdout!("report: {report}");
+    }
+
+    /// The failures and the trials of the bound. A seed that failed counts in any case.
+    fn trials(&self) -> Option<(u64, u64)> {
+        let failed = self.failed.len() as u64;
+        Some((failed, self.counted + failed)).filter(|(_, trials)| *trials > 0)
+    }
+
+    fn to_json(&self) -> Json {
+        json!({
+            "seeds": self.runs(),
+            "repeats-exactly": IS_DETERMINISTIC,
+            "counted": self.counted,
+            "failed": self.failed,
+            "simulated-seconds": self.simulated.as_secs_f64(),
+            "seconds": self.began.elapsed().as_secs_f64(),
+            "failure-probability-below": self.trials().map(|(k, n)| bound::upper(k, n)),
+            "confidence": bound::CONFIDENCE,
+            "stored": self.stored,
+        })
+    }
+
+    fn sentence(&self) -> String {
+        let (runs, counted) = (self.runs(), self.counted);
+        let (simulated, took) = (
+            self.simulated.as_secs_f64(),
+            self.began.elapsed().as_secs_f64(),
+        );
+        let rate = simulated / took.max(1e-9);
+        let failed = match self.failed.as_slice() {
+            [] => "none failed".to_owned(),
+            some => format!("failed: {some:?}"),
         };
-        format!("{} {word}{which}", seeds.len())
-    });
-    format!("{runs} runs: {}", each.collect::<Vec<_>>().join(", "))
-}
+        let bound = |(failed, trials)| format!("; {}", bound::sentence("a seed", failed, trials));
+        format!(
+            "{runs} seeds, {counted} counted, {failed}; {simulated:.0} simulated seconds in \
+             {took:.1} s ({rate:.0} a second){}",
+            self.trials().map(bound).unwrap_or_default()
+        )
+    }
 
-fn listed(seeds: &[u64]) -> String {
-    let seeds: Vec<String> = seeds.iter().map(u64::to_string).collect();
-    seeds.join(", ")
-}
+    /// How many runs had each verdict, with the seeds of those that were not valid.
+    fn by_verdict(&self) -> String {
+        let each = Exit::ALL.iter().filter_map(|exit| {
+            let seeds = self.seeds.get(&exit.code())?;
+            let word = exit.meaning().split(':').next()?;
+            let listed = Vec::from_iter(seeds.iter().map(u64::to_string)).join(", ");
+            Some(match exit {
+                Exit::Valid => format!("{} {word}", seeds.len()),
+                _ => format!("{} {word} (seeds {listed})", seeds.len()),
+            })
+        });
+        format!("{} runs: {}", self.runs(), Vec::from_iter(each).join(", "))
+    }
 
-/// What the series ends with: the worst, in the order of verdicts.
-fn worst(ended: &BTreeMap<u8, Vec<u64>>) -> Exit {
-    const ORDER: [Exit; 6] = [
-        Exit::Invalid,
-        Exit::Infrastructure,
-        Exit::Stalled,
-        Exit::Vacuous,
-        Exit::Unknown,
-        Exit::Valid,
-    ];
-    let broken = Exit::ALL.iter().filter(|exit| !ORDER.contains(exit));
-    let mut worst = broken.chain(&ORDER).copied();
-    let worst = worst.find(|exit| ended.contains_key(&exit.code()));
-    worst.unwrap_or(Exit::Unknown)
+    /// The worst exit code: errors of the harness first, then in the order of verdicts.
+    fn worst(&self) -> Exit {
+        use Exit::{BadInput, Infrastructure, Internal, Invalid, Stalled, Unknown, Usage, Vacuous};
+        let errors = [Usage, BadInput, Internal].into_iter();
+        let mut all = errors.chain([
+            Invalid,
+            Infrastructure,
+            Stalled,
+            Vacuous,
+            Unknown,
+            Exit::Valid,
+        ]);
+        let worst = all.find(|exit| self.seeds.contains_key(&exit.code()));
+        worst.unwrap_or(Unknown)
+    }
 }
 
 #[cfg(test)]
@@ -173,20 +253,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_series_says_which_runs_were_not_valid_and_ends_as_the_worst() {
-        let mut ended = BTreeMap::from([(0, vec![1, 2, 4]), (3, vec![3])]);
-        assert_eq!(summary(&ended), "4 runs: 3 valid, 1 vacuous (seeds 3)");
-        assert_eq!(worst(&ended), Exit::Vacuous);
-        ended.insert(1, vec![5, 6]);
+    fn a_series_names_the_runs_that_were_not_valid_and_exits_as_the_worst() {
+        let of = |exits: &[Exit]| {
+            let mut tally = Tally::new();
+            (1..).zip(exits).for_each(|(seed, it)| tally.add(*it, seed));
+            (tally.by_verdict(), tally.worst())
+        };
+        let (text, worst) = of(&[Exit::Valid, Exit::Vacuous, Exit::Invalid, Exit::Invalid]);
         assert_eq!(
-            summary(&ended),
-            "6 runs: 3 valid, 2 invalid (seeds 5, 6), 1 vacuous (seeds 3)"
+            text,
+            "4 runs: 1 valid, 2 invalid (seeds 3, 4), 1 vacuous (seeds 2)"
         );
-        assert_eq!(worst(&ended), Exit::Invalid);
-        assert_eq!(worst(&BTreeMap::from([(0, vec![1])])), Exit::Valid);
-        assert_eq!(
-            worst(&BTreeMap::from([(2, vec![1]), (4, vec![2])])),
-            Exit::Stalled
-        );
+        assert_eq!(worst, Exit::Invalid);
+        assert_eq!(of(&[Exit::Valid]).1, Exit::Valid);
+        assert_eq!(of(&[Exit::Valid, Exit::Vacuous]).1, Exit::Vacuous);
+        assert_eq!(of(&[Exit::Unknown, Exit::Stalled]).1, Exit::Stalled);
     }
 }

@@ -2,12 +2,14 @@
 //! No history is read here.
 
 mod run;
+mod run_file;
 pub mod series;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 pub use run::{DRAWN, Run, Sort, Sorts, night};
+pub use run_file::RunFile;
 
 /// All that was found.
 #[derive(Default)]

@@ -11,6 +11,8 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value as Json, json};
 
+use super::RunFile;
+
 /// What follows from the seed, or is the same by definition; and the broker's program, which its
 /// checksum tells better.
 pub const DRAWN: [&str; 5] = ["seed", "faults", "clock-rates", "links", "broker-program"];
@@ -68,11 +70,6 @@ impl Sorts {
 }
 
 #[derive(Deserialize)]
-struct RunFile {
-    sort: Option<Json>,
-}
-
-#[derive(Deserialize)]
 struct VerdictFile {
     verdict: Conclusion,
 }
@@ -86,20 +83,20 @@ impl Run {
     /// without a verdict, never one that is overlooked.
     #[must_use]
     pub fn read(dir: &Path, sorts: &mut Sorts) -> Option<Self> {
-        let marks = ["run.json", "verdict.json", digest::FILE, "history.jsonl"];
+        let marks = [RunFile::NAME, "verdict.json", digest::FILE, "history.jsonl"];
         if !marks.iter().any(|file| dir.join(file).exists()) {
             return None;
         }
-        let whole = || parsed::<Json>(dir, "run.json").unwrap_or_default();
+        let file = RunFile::read(dir).unwrap_or_default();
         let name = dir.file_name().unwrap_or_default().to_string_lossy();
         let stored = parsed::<Digest>(dir, digest::FILE);
         let stored = stored.filter(|stored| stored.schema == digest::SCHEMA && stored.checked);
-        let sort = parsed::<RunFile>(dir, "run.json").and_then(|file| file.sort);
+        let sort = file.setup.clone();
         Some(Self {
-            digest: stored.unwrap_or_else(|| without_history(dir, &name, &whole())),
+            digest: stored.unwrap_or_else(|| without_history(dir, &name, &json!(file))),
             sample: sort.is_some(),
             sort: sorts.shared(sort.unwrap_or_else(|| {
-                let mut settings = whole()["config"].as_object().cloned().unwrap_or_default();
+                let mut settings = file.config.as_object().cloned().unwrap_or_default();
                 settings.retain(|name, _| !DRAWN.contains(&name.as_str()));
                 json!({"settings": settings})
             })),

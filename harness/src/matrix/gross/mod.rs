@@ -7,6 +7,7 @@ mod cases;
 use std::fmt::Write as _;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::Context as _;
@@ -15,8 +16,9 @@ use checker::verdict::Conclusion;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde::{Deserialize, Serialize};
 
-use super::trial;
+use crate::args::{RunArgs, schedule_of};
 use crate::run::quoted;
+use crate::run::seeds::{Job, Runner};
 pub(super) use cases::{CASES, Case};
 use harness_kafka::wire::Front;
 use harness_kafka::wire::gross::Gross;
@@ -66,8 +68,9 @@ pub(super) fn run_all(cases: &[&'static Case], seed: u64, out: &Path) -> anyhow:
     let tokio = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
+    let runner = &Arc::new(Runner::new(1, true));
     let rows = stream::iter(cases).map(|case| async move {
-        let row = run(case, seed, &out.join(case.name)).await;
+        let row = run(case, seed, &out.join(case.name), runner.clone()).await;
         let row = row.with_context(|| format!("gross failure {}", case.name))?;
         let mark = if row.as_expected {
             ""
@@ -81,7 +84,7 @@ pub(super) fn run_all(cases: &[&'static Case], seed: u64, out: &Path) -> anyhow:
     tokio.block_on(rows.buffered(AT_ONCE).try_collect())
 }
 
-async fn run(case: &Case, seed: u64, out: &Path) -> anyhow::Result<Row> {
+async fn run(case: &Case, seed: u64, out: &Path, runner: Arc<Runner>) -> anyhow::Result<Row> {
     let began = Instant::now();
     // The driver's directory is kept with the run: the brokers' logs are in it.
     let dir = out.join("cluster");
@@ -100,12 +103,19 @@ async fn run(case: &Case, seed: u64, out: &Path) -> anyhow::Result<Row> {
     )?;
     let mut arguments = vec![
         format!("--driver={}", driver.display()),
-        format!("--seed={seed}"),
+        format!("--out={}", out.display()),
     ];
     arguments.extend(FLAGS.iter().chain(case.flags).map(|&flag| flag.to_owned()));
-    let out = out.to_owned();
-    let verdict =
-        tokio::task::spawn_blocking(move || trial::verdict_of(&arguments, &out)).await??;
+    let run = move || {
+        anyhow::ensure!(!runner.is_interrupted(), "interrupted");
+        let args = &RunArgs::parsed(arguments).map_err(anyhow::Error::msg)?;
+        let schedule = schedule_of(args, seed)?;
+        let finished = runner.run(Job { args, schedule })?;
+        finished
+            .filter(|_| !runner.is_interrupted())
+            .context("interrupted")
+    };
+    let verdict = tokio::task::spawn_blocking(run).await??.outcome.verdict;
     for id in 1..=case.brokers {
         // A broker that never started has none.
         let _ = std::fs::remove_dir_all(dir.join(format!("data-{id}")));

@@ -23,7 +23,7 @@ pub enum OffsetReset {
 }
 
 /// The behaviour of our own clients; librdkafka's is its configuration's.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Manners {
     /// A producer's request without an answer for so long is given up, with its connection, and
     /// sent again (`socket.timeout.ms`).
@@ -38,6 +38,7 @@ pub struct Manners {
     /// How long a fetch may wait for records (`fetch.wait.max.ms`).
     pub fetch_wait: Duration,
     /// Where they say what broke the protocol.
+    #[serde(skip)]
     pub breaches: Breaches,
 }
 

@@ -1,0 +1,180 @@
+//! What the disks hold: the log of every broker, read after all of them were stopped.
+//!
+//! This tells a message that no replica has from one that is there and was not served, and finds
+//! replicas that differ where no reader has looked. Nothing is repaired: the logs are read as
+//! recovery would read them.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::path::Path;
+
+use anyhow::Context as _;
+use broker::log::dump::{Found, scan_log};
+use broker::types::Offset;
+use nemesis::NodeId;
+use serde_json::{Value as Json, json};
+use uuid::Uuid;
+
+use harness_base::history::{Event, Kind, Process, Recorder, Value};
+use harness_base::payload;
+use harness_base::threads::on_thread;
+use harness_cluster::runtime::Runtime;
+use harness_kafka::wire::odd;
+
+/// The topics of a run by their identity on disk.
+pub type Topics = BTreeMap<Uuid, String>;
+
+/// The value of one `audit` operation: each key with the records of this replica.
+pub async fn read_disk(
+    runtime: &dyn Runtime,
+    node: NodeId,
+    scratch: &Path,
+    topics: Topics,
+    run: u64,
+) -> anyhow::Result<String> {
+    let scan = move |dir: &Path| encode(node.0, &topics, run, |found| Ok(scan_log(dir, found)?));
+    if let Some(dir) = runtime.data_in_place(node).await {
+        return on_thread("audit", move || scan(&dir)).await;
+    }
+    let copy = scratch.join(format!(".data-{}", node.0));
+    let copied = runtime
+        .copy_data(node, &copy)
+        .await
+        .context("its data cannot be copied");
+    on_thread("audit", move || {
+        let read = copied.and_then(|()| scan(&copy));
+        if copy.exists() {
+            std::fs::remove_dir_all(&copy).context("the copy of its data cannot be removed")?;
+        }
+        read
+    })
+    .await
+}
+
+/// Records one `audit` operation, and passes its error on.
+pub fn record(recorder: &Recorder, read: anyhow::Result<String>) -> anyhow::Result<()> {
+    let event = |kind, value| Event::new(Process::Sampler, kind, "audit", value);
+    recorder.record(event(Kind::Invoke, Value::Json(Json::Null)));
+    let (done, failed) = match read {
+        Ok(text) => (event(Kind::Ok, Value::Text(text)), Ok(())),
+        Err(error) => {
+            let why = json!({"code": "AUDIT", "message": format!("{error:#}")});
+            let event = event(Kind::Fail, Value::Json(Json::Null));
+            (event.with_error(Some(why)), Err(error))
+        }
+    };
+    recorder.record(done);
+    failed
+}
+
+/// The value of one `audit` operation, of whatever `scan` tells.
+pub fn encode(
+    broker: u32,
+    topics: &Topics,
+    run: u64,
+    scan: impl FnOnce(&mut dyn FnMut(Found<'_>)) -> anyhow::Result<()>,
+) -> anyhow::Result<String> {
+    let mut text = String::from("{");
+    // The number of the partition that is being read, and the end of what was read of it; none
+    // where it is not ours.
+    let mut current = None;
+    let mut first_record = true;
+    scan(&mut |found| match found {
+        Found::Partition {
+            tp,
+            log_start,
+            log_end,
+            high_watermark,
+        } => {
+            close(&mut text, current.take());
+            let Some(name) = topics.get(&tp.topic.0) else {
+                return;
+            };
+            let comma = if text.len() > 1 { "," } else { "" };
+            // Writing to a string cannot fail.
+            let _ = write!(
+                text,
+                r#"{comma}"{name}-{}":{{"broker":{},"log-start":{log_start},"high-watermark":{high_watermark},"records":["#,
+                tp.partition, broker
+            );
+            current = Some((tp.partition, log_end));
+            first_record = true;
+        }
+        Found::Record {
+            offset,
+            epoch,
+            value,
+        } => {
+            let Some((partition, _)) = current else {
+                return;
+            };
+            let payload = value.unwrap_or_default();
+            if odd::is_filler(payload) {
+                return;
+            }
+            let comma = if first_record { "" } else { "," };
+            first_record = false;
+            let _ = match payload::decode(payload, run, partition) {
+                Ok(value) => write!(text, "{comma}[{offset},{epoch},{value}]"),
+                Err(why) => {
+                    let why = Json::from(why.to_string());
+                    write!(
+                        text,
+                        r#"{comma}[{offset},{epoch},null,{{"corrupt":{why}}}]"#
+                    )
+                }
+            };
+        }
+        Found::Damage { offset } => {
+            tracing::warn!(broker, %offset, "a log cannot be read from here on");
+            // What was not read is not missing.
+            if let Some((_, end)) = &mut current {
+                *end = offset.min(*end);
+            }
+        }
+    })?;
+    close(&mut text, current);
+    text.push('}');
+    Ok(text)
+}
+
+fn close(text: &mut String, current: Option<(i32, Offset)>) {
+    if let Some((_, end)) = current {
+        let _ = write!(text, r#"],"log-end":{end}}}"#);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use broker::types::{LeaderEpoch, TopicId, TopicPartition};
+
+    use super::*;
+
+    #[test]
+    fn an_audit_says_nothing_of_what_could_not_be_read() {
+        let topic = Uuid::from_u128(7);
+        let topics = Topics::from([(topic, "orders".to_owned())]);
+        let told = encode(2, &topics, 1, |found| {
+            found(Found::Partition {
+                tp: TopicPartition {
+                    topic: TopicId(topic),
+                    partition: 0,
+                },
+                log_start: Offset(0),
+                log_end: Offset(9),
+                high_watermark: Offset(9),
+            });
+            found(Found::Record {
+                offset: Offset(0),
+                epoch: LeaderEpoch(0),
+                value: None,
+            });
+            found(Found::Damage { offset: Offset(1) });
+            Ok(())
+        });
+        let told: Json = serde_json::from_str(&told.expect("it is told")).expect("JSON");
+        let log = &told["orders-0"];
+        assert_eq!((&log["log-start"], &log["log-end"]), (&json!(0), &json!(1)));
+        assert_eq!(log["records"].as_array().map(Vec::len), Some(1));
+    }
+}

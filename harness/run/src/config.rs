@@ -1,0 +1,228 @@
+//! The configuration of a run, with every default resolved. Unless a comment says otherwise, a
+//! field is the value of the flag of that name.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use broker::chaos::seeded_bug::SeededBug;
+use harness_cluster::runtime::RuntimeName;
+use harness_cluster::runtime::sim::Ambush;
+use harness_cluster::target::{DurabilityName, Setting, Target};
+use harness_kafka::secure::{Access, concealed};
+use harness_kafka::wire::odd::Oddity;
+use harness_workload::clients::{Acks, ClientSettings, Library, Manners, Who};
+use harness_workload::workloads::WorkloadSpec;
+use nemesis::FaultKind;
+use serde::{Deserialize, Serialize};
+
+use crate::source::OpenDriver;
+
+/// Kafka's name for `--min-insync-replicas`.
+pub const MIN_ISR: &str = "min.insync.replicas";
+
+/// Everything that decides a run, apart from its faults.
+///
+/// Its serialised form holds no secret. Like a stored run, it names the file of the clients'
+/// credentials, and takes the secrets of brokers and topics from the environment when it is read.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub struct Config {
+    pub seed: u64,
+    /// How the faults were chosen, for the history: `partition,kill`, `all` or `random`.
+    pub nemesis: String,
+    pub cluster: ClusterConfig,
+    pub topic: TopicConfig,
+    pub clients: ClientConfig,
+    pub workload: WorkloadSpec,
+    pub ambush: Option<Ambush>,
+    /// The simulation's flags as text, for the history.
+    pub simulation: String,
+    pub fail_fast: bool,
+    /// Which of `brokers`, `partitions`, `replication-factor` and `min-insync-replicas` the user
+    /// set. A default adapts to an external cluster, and an explicit value does not.
+    pub explicit: BTreeSet<String>,
+    pub keep: bool,
+    pub out: PathBuf,
+    /// The run's folder, if the caller has created it. Otherwise it is created in `out`.
+    pub folder: Option<PathBuf>,
+}
+
+/// The cluster under test.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub struct ClusterConfig {
+    pub runtime: RuntimeName,
+    pub brokers: u32,
+    pub target: Target,
+    pub image: Option<String>,
+    pub broker_binary: Option<PathBuf>,
+    #[serde(with = "masked")]
+    pub broker_config: Vec<Setting>,
+    pub durability: DurabilityName,
+    #[serde(with = "by_name")]
+    pub seeded_bug: Option<SeededBug>,
+    pub odd: Vec<Oddity>,
+    pub bootstrap: Option<String>,
+    pub driver: Option<PathBuf>,
+    pub compose: Option<PathBuf>,
+    /// The faults that the driver or the compose project offers.
+    pub driver_faults: Option<Vec<FaultKind>>,
+    /// The driver, if the caller has opened it already.
+    #[serde(skip)]
+    pub open_driver: Option<OpenDriver>,
+}
+
+/// The run's topics.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub struct TopicConfig {
+    pub partitions: i32,
+    pub replication_factor: i16,
+    pub min_insync_replicas: i32,
+    /// `--topic-config`.
+    #[serde(with = "masked")]
+    pub settings: Vec<Setting>,
+}
+
+/// How clients connect to the cluster.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub struct ClientConfig {
+    /// What `--client-config-file` and `--client-config` resolve to.
+    pub access: Access,
+    pub secure: bool,
+    pub prefix: String,
+    /// The options of the simulation's client.
+    pub options: Manners,
+}
+
+impl Default for ClusterConfig {
+    fn default() -> Self {
+        Self {
+            runtime: RuntimeName::Auto,
+            brokers: 3,
+            target: Target::Broker,
+            image: None,
+            broker_binary: None,
+            broker_config: Vec::new(),
+            durability: DurabilityName::Fsync,
+            seeded_bug: None,
+            odd: Vec::new(),
+            bootstrap: None,
+            driver: None,
+            compose: None,
+            driver_faults: None,
+            open_driver: None,
+        }
+    }
+}
+
+impl Default for TopicConfig {
+    fn default() -> Self {
+        Self {
+            partitions: 6,
+            replication_factor: 3,
+            min_insync_replicas: 2,
+            settings: Vec::new(),
+        }
+    }
+}
+
+impl Config {
+    /// Whether the cluster and its clients run in simulated time.
+    #[must_use]
+    pub fn is_simulated(&self) -> bool {
+        self.cluster.runtime == RuntimeName::Sim
+    }
+
+    pub(crate) fn is_external(&self) -> bool {
+        self.cluster.runtime == RuntimeName::External
+    }
+
+    pub(crate) fn is_reference_broker(&self) -> bool {
+        self.cluster.target == Target::Broker && !self.is_external()
+    }
+
+    /// Checks the settings of simulated brokers. Real brokers check theirs when they start.
+    ///
+    /// # Errors
+    /// Names a setting that is unknown or invalid, or that the simulation sets itself.
+    pub fn check_broker_config(&self) -> Result<(), String> {
+        match self.is_simulated() {
+            true => crate::simulated::settings::of_brokers(self).map(drop),
+            false => Ok(()),
+        }
+    }
+
+    /// The settings of the workload's clients.
+    #[must_use]
+    pub fn client_settings(&self, bootstrap: &str, access: &Access) -> ClientSettings {
+        ClientSettings {
+            bootstrap: bootstrap.to_owned(),
+            acks: self.workload.acks,
+            idempotence: self.workload.idempotence,
+            delivery_timeout: self.workload.delivery_timeout,
+            tuning: access.for_librdkafka(),
+            library: match self.is_simulated() {
+                true => Library::Own,
+                false => Library::Librdkafka,
+            },
+            manners: self.clients.options.clone(),
+            who: Who::default(),
+        }
+    }
+
+    /// The checker's profile: the guarantees that these settings give.
+    pub(crate) fn profile(&self) -> &'static str {
+        // A sole replica that syncs cannot lose a write to another leader.
+        let sole_replica = self.topic.replication_factor == 1
+            && self.cluster.durability == DurabilityName::Fsync
+            && !self.is_external();
+        match self.workload.acks {
+            _ if self.workload.transactions => "txn",
+            Acks::Zero => "at-most-once",
+            Acks::One if !sole_replica => "acks1",
+            Acks::One | Acks::All => "safe",
+        }
+    }
+}
+
+/// Settings without their secrets.
+mod masked {
+    use serde::{Deserialize as _, Deserializer, Serializer, de::Error as _};
+
+    use super::{Setting, concealed};
+
+    pub fn serialize<S: Serializer>(all: &[Setting], to: S) -> Result<S::Ok, S::Error> {
+        to.collect_seq(all.iter().map(|(k, v)| (k, concealed::value(k, v))))
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Setting>, D::Error> {
+        let mut all = Vec::deserialize(from)?;
+        concealed::recover(&mut all).map_err(D::Error::custom)?;
+        Ok(all)
+    }
+}
+
+/// A seeded bug as its name.
+mod by_name {
+    use serde::{Deserialize as _, Deserializer, Serialize as _, Serializer, de::Error as _};
+
+    use super::SeededBug;
+
+    pub fn serialize<S: Serializer>(bug: &Option<SeededBug>, to: S) -> Result<S::Ok, S::Error> {
+        bug.map(SeededBug::name).serialize(to)
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<SeededBug>, D::Error> {
+        let find = |name: String| {
+            let unknown = || D::Error::custom(format!("unknown seeded bug `{name}`"));
+            SeededBug::by_name(&name).ok_or_else(unknown)
+        };
+        Option::deserialize(from)?.map(find).transpose()
+    }
+}

@@ -1,0 +1,98 @@
+//! What a run makes on a cluster: the names, and the same in words for `--dry-run`.
+
+use nemesis::FaultKind;
+
+use harness_kafka::secure::claim::{self, Names};
+use harness_workload::workloads::{Workload, activities};
+
+use crate::config::Config;
+
+/// The topics of the workload; `name` makes the first part of one from its sort.
+pub(crate) fn main_topics(config: &Config, name: impl Fn(&str) -> String) -> Vec<String> {
+    let (word, count) = match config.workload.workload {
+        Workload::LargeBatch => ("large", config.workload.repeat),
+        _ => ("batch", 1),
+    };
+    (0..count)
+        .map(|number| format!("{}.{number}", name(word)))
+        .collect()
+}
+
+/// Everything that may be made, with those topics.
+pub(crate) fn names(config: &Config, main: &[String]) -> Names {
+    let mut all = Names {
+        topics: main.to_vec(),
+        groups: Vec::new(),
+    };
+    for activity in activities(&config.workload) {
+        let Names { topics, groups } = activity.may_create(&main[0]);
+        all.topics.extend(topics);
+        all.groups.extend(groups);
+    }
+    all
+}
+
+/// What will be done to somebody else's cluster.
+#[must_use]
+pub fn describe(config: &Config) -> String {
+    let driver = config.cluster.open_driver.as_ref().map(|it| &it.driver);
+    let stem = claim::pattern(&config.clients.prefix);
+    let main = main_topics(config, |word| format!("{stem}{word}"));
+    let Names { topics, groups } = names(config, &main);
+    let first = &main[0];
+    let more = match topics.len() - 1 {
+        0 => String::new(),
+        more => format!(", and up to {more} more, to {}", topics[more]),
+    };
+    let mut steps = vec![
+        format!(
+            "create topic {first} ({} partitions, up to {} replicas){more}",
+            config.topic.partitions, config.topic.replication_factor
+        ),
+        format!(
+            "write and read at least {} messages of {} to {} bytes",
+            config.workload.messages,
+            config.workload.size.start(),
+            config.workload.size.end()
+        ),
+    ];
+    steps.extend(
+        groups
+            .iter()
+            .map(|group| format!("join group {group}, and commit its offsets")),
+    );
+    if config.workload.transactions {
+        steps.push(format!(
+            "use the transactional ids {first}-txn-N, which cannot be removed, and expire"
+        ));
+    }
+    if let Some(driver) = driver {
+        steps.push("start brokers that are down, and stop those again at the end".to_owned());
+        steps.push(format!(
+            "do the faults of the schedule ({})",
+            config.nemesis
+        ));
+        if driver.offers(FaultKind::Kill) {
+            steps.push("KILL ALL BROKERS at once, and start them again".to_owned());
+        }
+    }
+    steps.push(match config.keep {
+        true => "leave its topics and groups there (--keep)".to_owned(),
+        false => "remove its topics and groups".to_owned(),
+    });
+    steps.push(format!(
+        "remove those that killed runs in {} left there, and touch no others",
+        config.out.display()
+    ));
+    let cluster = match driver {
+        Some(driver) => format!("of {}", driver.name()),
+        None => format!(
+            "at {}",
+            config.cluster.bootstrap.as_deref().unwrap_or_default()
+        ),
+    };
+    format!(
+        "On the cluster {cluster} a run will\n  {}",
+        steps.join("\n  ")
+    )
+}

@@ -1,0 +1,61 @@
+//! One run as a function: a [`Config`] and a schedule of faults go in, [`Event`]s and an
+//! [`Outcome`] come out. This crate parses no command line and prints nothing.
+//!
+//! * `phases`: the run loop, for real and simulated clusters alike. **Start here**
+//! * `backend`: what differs between the two; `real` and `simulated` implement it
+//! * `source`, `testbed`: which cluster is under test, and the connections to it
+//! * `recovery`, `audit`: whether the cluster has recovered, and what its disks hold
+//! * `settings`, `setup`: the history's `config` event, and which runs are comparable
+
+#[macro_use]
+extern crate harness_base;
+
+mod audit;
+mod backend;
+mod config;
+pub mod environment;
+mod event;
+pub mod footprint;
+mod locks;
+mod outcome;
+mod phases;
+mod real;
+mod recovery;
+pub mod roles;
+mod settings;
+mod setup;
+mod shutdown;
+mod simulated;
+mod source;
+pub mod testbed;
+
+use harness_base::notice::{self, Scope};
+use nemesis::Schedule;
+
+pub use config::{ClientConfig, ClusterConfig, Config, MIN_ISR, TopicConfig};
+pub use event::{Event, Observer};
+pub use outcome::{MemoryHistory, Outcome, Summary};
+pub use setup::setup;
+pub use shutdown::{Shutdown, ShutdownSignal};
+pub use simulated::IS_DETERMINISTIC;
+pub use source::{ManagedRuntime, OpenDriver, journal_dir};
+
+/// Runs the workload under the schedule's faults, checks the history, and cleans up.
+///
+/// A simulation runs on the calling thread, and any number may run at once. A real run handles the
+/// process's signals, and the `namespaces` runtime executes the program again inside its
+/// namespaces, so give each real run a process of its own.
+///
+/// # Errors
+/// The test bed failed before there was a history. [`Outcome::failed`] records that.
+pub fn run(config: &Config, schedule: &Schedule, observer: Observer) -> anyhow::Result<Outcome> {
+    let forward = observer.clone();
+    let notices = std::sync::Arc::new(move |text: &str| forward(Event::Notice(text)));
+    if config.is_simulated() {
+        let _redirection = notice::redirect(Scope::Thread, notices);
+        simulated::run(config, schedule, observer)
+    } else {
+        let _redirection = notice::redirect(Scope::Process, notices);
+        real::run(config, schedule, observer)
+    }
+}

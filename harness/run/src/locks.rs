@@ -1,0 +1,67 @@
+//! One run at a time on a cluster whose brokers are worked by a driver: a second run would take the
+//! faults of the first for crashes.
+//!
+//! The lock is an abstract Unix socket. It ends with its process, however that ends, and belongs to
+//! the network namespace, as a loopback address does.
+
+use std::io::ErrorKind;
+use std::net::ToSocketAddrs as _;
+use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::net::{SocketAddr, UnixListener};
+use std::path::Path;
+
+/// Held until it is dropped.
+#[derive(Default)]
+pub struct Locks(Vec<UnixListener>);
+
+impl Locks {
+    /// Locks the broker at this address, by whichever name it goes.
+    pub fn broker(&mut self, address: &str) -> Result<(), String> {
+        let resolved = address.to_socket_addrs().into_iter().flatten();
+        let resolved = resolved.filter(std::net::SocketAddr::is_ipv4).min();
+        let name = resolved.map_or(address.to_owned(), |at| at.to_string());
+        self.take(name.as_bytes(), &format!("the broker at {address}"))
+    }
+
+    /// Locks a compose project, whose brokers cannot be found while another run has killed them.
+    pub fn project(&mut self, file: &Path) -> Result<(), String> {
+        let path = file.canonicalize().unwrap_or_else(|_| file.to_owned());
+        self.take(
+            path.as_os_str().as_encoded_bytes(),
+            &file.display().to_string(),
+        )
+    }
+
+    fn take(&mut self, name: &[u8], what: &str) -> Result<(), String> {
+        let name = format!("kafka-harness/{:08x}-{}", crc32c::crc32c(name), name.len());
+        let bound =
+            SocketAddr::from_abstract_name(name).and_then(|at| UnixListener::bind_addr(&at));
+        match bound {
+            Ok(lock) => self.0.push(lock),
+            Err(error) if error.kind() == ErrorKind::AddrInUse => {
+                return Err(format!(
+                    "another run is using {what}, and each would take the other's faults for \
+                     crashes; wait for it to end"
+                ));
+            }
+            // A sandbox without such sockets is no reason not to run.
+            Err(error) => tracing::debug!("{what} cannot be locked: {error}"),
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_broker_is_locked_under_any_of_its_names() {
+        let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = port.local_addr().unwrap().port();
+        let (mut first, mut second) = (Locks::default(), Locks::default());
+        first.broker(&format!("127.0.0.1:{port}")).unwrap();
+        let why = second.broker(&format!("localhost:{port}")).unwrap_err();
+        assert!(why.contains("another run"), "{why}");
+    }
+}

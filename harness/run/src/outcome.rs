@@ -1,0 +1,139 @@
+//! The result of a run.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use checker::{History, Options, Verdict};
+use harness_base::folder::Folder;
+use harness_base::history;
+use harness_workload::clients::Breach;
+use nemesis::executor::ExecutedFault;
+use serde_json::{Map, Value as Json, json};
+
+use crate::config::Config;
+use crate::settings;
+
+/// The checker's verdict on a run, and where its history is.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Outcome {
+    pub verdict: Verdict,
+    /// The folder with `history.jsonl` and the brokers' logs. A simulation writes no file.
+    pub folder: Option<Folder>,
+    /// The history of a simulation.
+    pub history: Option<MemoryHistory>,
+    pub summary: Summary,
+}
+
+/// A history that was recorded in memory.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct MemoryHistory {
+    /// The contents of `history.jsonl`.
+    pub lines: Vec<u8>,
+    pub parsed: History,
+}
+
+/// Facts about a run for reports and statistics. The verdict depends on none of them.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Summary {
+    /// The history's `config` event.
+    pub settings: Json,
+    /// What the run shares with runs that differ only in their seed; see [`crate::setup`].
+    pub setup: Option<Json>,
+    /// The program of the reference broker, if that was under test.
+    pub broker: Option<Json>,
+    /// The faults as they were executed; `None` if the run ended before the nemesis started.
+    pub executed: Option<Vec<ExecutedFault>>,
+    pub testbed_failures: Vec<String>,
+    /// Brokers that exited although no fault stopped them.
+    pub exits: Vec<String>,
+    /// Assertions that failed in simulated brokers.
+    pub panics: Vec<String>,
+    /// Protocol violations and failed recoveries, which no client operation shows.
+    pub violations: Vec<Breach>,
+    /// The topics that the run created.
+    pub topics: Vec<String>,
+    /// The number of acknowledged messages in the first topic.
+    pub acknowledged: u64,
+    /// The number of leader elections. Only simulations count them.
+    pub elections: u64,
+    /// The run's duration by its own clock, real or simulated.
+    pub elapsed: Duration,
+    pub interrupted: bool,
+    /// Measurements of each phase, for `run.json`.
+    pub notes: Map<String, Json>,
+}
+
+impl Summary {
+    pub(crate) fn note(&mut self, name: &str, value: Json) {
+        self.notes.insert(name.to_owned(), value);
+    }
+
+    pub(crate) fn violated(&mut self, name: &'static str, what: String) {
+        self.violations.push(Breach { name, what });
+    }
+
+    /// Whether a simulated run did enough for a valid verdict to count towards a bound.
+    #[must_use]
+    pub fn is_substantial(&self) -> bool {
+        self.acknowledged >= 1000 && self.elections >= 1 && self.elapsed.as_secs() >= 30
+    }
+}
+
+impl Outcome {
+    pub(crate) fn in_folder(verdict: Verdict, folder: Folder, summary: Summary) -> Self {
+        let (folder, history) = (Some(folder), None);
+        Self {
+            verdict,
+            folder,
+            history,
+            summary,
+        }
+    }
+
+    /// Records that the test bed failed, or that the run died without a verdict. Without such a
+    /// folder a build server would find no `junit.xml`, and an index would count one run less.
+    pub fn failed(config: &Config, why: &str) -> anyhow::Result<Self> {
+        let folder = config.open_folder()?;
+        let mut settings = settings::planned(config, None, 0);
+        settings["runtime"] = json!(config.cluster.runtime.name());
+        let path = folder.file("history.jsonl");
+        history::append_failure(&path, &settings, why)?;
+        let summary = Summary {
+            settings,
+            testbed_failures: vec![why.to_owned()],
+            ..Summary::default()
+        };
+        Ok(Self::in_folder(check(&path)?, folder, summary))
+    }
+
+    /// The verdict that another process stored in `folder`, with an empty summary.
+    #[must_use]
+    pub fn load(folder: &Folder) -> Option<Self> {
+        let verdict = serde_json::from_slice(&std::fs::read(folder.file("verdict.json")).ok()?);
+        let summary = Summary::default();
+        Some(Self::in_folder(verdict.ok()?, folder.clone(), summary))
+    }
+}
+
+impl Config {
+    /// Opens or creates the run's folder, and points `latest` at it.
+    pub fn open_folder(&self) -> anyhow::Result<Folder> {
+        let folder = match &self.folder {
+            Some(path) => Folder::open(path),
+            None => Folder::create(&self.out, self.seed),
+        };
+        let out = self.out.display();
+        let folder = folder.with_context(|| format!("no folder can be made in {out}"))?;
+        folder.make_latest()?;
+        Ok(folder)
+    }
+}
+
+/// Checks a history file, as `harness check` and `checker check` do.
+pub(crate) fn check(history: &Path) -> anyhow::Result<Verdict> {
+    checker::check_path(history, &Options::default()).context("our own history is bad")
+}

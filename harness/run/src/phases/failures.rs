@@ -1,0 +1,103 @@
+//! Failures that no client operation shows: those of the test bed, and brokers that exited or did
+//! not come back. Each is recorded as an observation, from which the checker concludes.
+//!
+//! On a real cluster an exit goes unnoticed if a fault restarts the broker before the loop looks.
+
+use std::time::Duration;
+
+use checker::history::observation::{BROKER_EXIT, BROKER_UNAVAILABLE, NOTE, TESTBED_FAILURE};
+use nemesis::{NodeId, NodeState};
+use serde_json::json;
+
+use super::Run;
+use crate::event::Event;
+
+/// The name of a failed recovery among the summary's violations.
+pub(super) const NOT_RECOVERED: &str = "not-whole";
+const RESPONSE_WITHIN: Duration = Duration::from_secs(5);
+
+impl Run<'_> {
+    pub(super) fn testbed_failed(&mut self, why: String) {
+        self.session.config_event.recorded();
+        if !self.is_explained_by_a_crash(&why) {
+            self.session.recorder.observe(TESTBED_FAILURE, &why);
+            self.summary.testbed_failures.push(why);
+        }
+    }
+
+    /// What fails after a broker has crashed is no failure of the test bed, and is only noted.
+    pub(super) fn is_explained_by_a_crash(&mut self, why: &str) -> bool {
+        self.record_crashes();
+        if !self.crashes.is_empty() {
+            self.session.recorder.observe(NOTE, why);
+        }
+        !self.crashes.is_empty()
+    }
+
+    /// Records the crashes that the backend has seen since the last call.
+    pub(super) fn record_crashes(&mut self) {
+        for crash in self.backend.crashes() {
+            if self.crashes.contains(&crash) {
+                continue;
+            }
+            let (node, why) = (crash.node.0, &crash.why);
+            let (how, list) = match crash.panicked {
+                true => ("failed an assertion", &mut self.summary.panics),
+                false => ("ended by itself", &mut self.summary.exits),
+            };
+            list.push(format!("broker {node}: {why}"));
+            let what = format!("broker {node} {how}: {why}");
+            self.emit(Event::BrokerFailed(&what));
+            let details = json!({"broker": node, "assertion": crash.panicked});
+            let recorder = &self.session.recorder;
+            recorder.observe_with(BROKER_EXIT, what, details);
+            self.crashes.push(crash);
+        }
+    }
+
+    /// Records that a broker did not come back, and reports the end of its log if a driver has it.
+    pub(super) async fn broker_unavailable(&mut self, broker: Option<u32>, what: String) {
+        self.emit(Event::BrokerFailed(&what));
+        if let (Some(driven), Some(id)) = (&self.testbed.driven, broker) {
+            notice!("broker {id}: {}", driven.last_words(NodeId(id)).await);
+        }
+        let recorder = &self.session.recorder;
+        recorder.observe_with(BROKER_UNAVAILABLE, what, json!({"broker": broker}));
+        self.unavailable = true;
+        let views = self.testbed.brokers.views(None, RESPONSE_WITHIN).await;
+        self.nothing_to_read |= views.is_empty();
+    }
+
+    /// Records brokers that are down when all should run, and starts them again, so that the run
+    /// still shows whether they lost anything. Returns whether there were any.
+    pub(super) async fn restart_exited(&mut self) -> bool {
+        self.record_crashes();
+        // After a failure, a broker may be down because a fault could not be healed.
+        let must_run = self.summary.testbed_failures.is_empty() && !self.unavailable;
+        let Some(cluster) = self.backend.cluster().filter(|_| must_run) else {
+            return false;
+        };
+        let mut any = false;
+        for node in cluster.nodes() {
+            // The wait for recovery finds a broker whose state cannot be read.
+            let Ok(NodeState::Stopped { code }) = cluster.state(node).await else {
+                continue;
+            };
+            any = true;
+            if self.crashes.iter().all(|crash| crash.node != node) {
+                let how = code.map_or(String::new(), |code| format!(" (exit code {code})"));
+                let what =
+                    format!("broker {node} ended by itself{how}, while no fault was at work");
+                self.emit(Event::BrokerFailed(&format!("{what}; it is started again")));
+                let recorder = &self.session.recorder;
+                recorder.observe_with(BROKER_EXIT, &what, json!({"broker": node.0}));
+                self.summary.exits.push(what);
+            }
+            if let Err(error) = cluster.start(node).await {
+                let what = format!("broker {node} cannot be started again: {error}");
+                self.emit(Event::BrokerFailed(&what));
+            }
+        }
+        any
+    }
+}

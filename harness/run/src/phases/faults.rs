@@ -1,0 +1,144 @@
+//! Runs the nemesis beside the clients, records its steps, and attributes its failures.
+
+use std::sync::Arc;
+
+use checker::history::observation::{GOES_ON_AFTER_FAILED_SYNC, NOTE};
+use harness_base::history::{self, Kind, Process, Recorder, Value};
+use harness_cluster::runtime::Untouched;
+use harness_workload::workload::Clients;
+use nemesis::executor::ExecutedFault;
+use nemesis::{Clientele, Execution, Executor, FaultKind, Journal, NemesisError, Step};
+use serde_json::json;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
+
+use super::Run;
+use crate::event::{Event, Observer};
+use crate::roles::MetadataRoles;
+
+/// Records each step of a fault as it happens.
+struct StepRecorder(Recorder, Observer);
+
+impl nemesis::Observer for StepRecorder {
+    fn step(&self, step: &Step) {
+        let name = step.fault.action.kind().name();
+        let value = Value::Json(step.value.clone());
+        let event = history::Event::new(Process::Nemesis, Kind::Info, name, value);
+        self.0.record(event);
+        self.1(Event::Fault(step));
+    }
+}
+
+/// A running nemesis.
+pub(super) struct Nemesis {
+    executor: JoinHandle<Execution>,
+    ambush: Option<JoinHandle<()>>,
+    stop: watch::Sender<bool>,
+}
+
+impl Nemesis {
+    /// Whether the schedule has ended.
+    pub fn is_over(&self) -> bool {
+        self.executor.is_finished()
+    }
+}
+
+impl Run<'_> {
+    /// Starts the schedule, whose times count from `start`.
+    pub(super) fn start_nemesis(&self, clients: &Clients, start: Instant) -> Nemesis {
+        let (session, testbed, backend) = (self.session, self.testbed, self.backend);
+        let roles = MetadataRoles::new(testbed.direct.clone(), clients.topic.clone());
+        let steps = StepRecorder(session.recorder.clone(), session.observer.clone());
+        let executor = Executor {
+            cluster: backend.cluster().unwrap_or_else(|| Arc::new(Untouched)),
+            roles: Arc::new(roles.driven(testbed.driven.clone())),
+            clients: clients.places.clone().map(|it| it as Arc<dyn Clientele>),
+            observer: Arc::new(steps),
+            // Faults of clients and simulations end with this process.
+            journal: (backend.journal()).unwrap_or_else(|| Arc::new(Journal::unwritten())),
+        };
+        let (stop, stopped) = watch::channel(false);
+        let (schedule, stopping) = (session.schedule.clone(), stopped.clone());
+        Nemesis {
+            executor: tokio::spawn(async move { executor.run(&schedule, start, stopping).await }),
+            ambush: backend.spawn_ambush(clients, start, stopped),
+            stop,
+        }
+    }
+
+    /// Heals what is in effect, and records why the nemesis gave up, if it did.
+    pub(super) async fn end_nemesis(&mut self, nemesis: Nemesis) {
+        // In a run that ends normally, an ambush finishes its round.
+        if !nemesis.is_over() || self.is_interrupted() {
+            nemesis.stop.send_replace(true);
+        }
+        let mut execution = nemesis.executor.await;
+        if let Some(ambush) = nemesis.ambush {
+            execution = ambush.await.and(execution);
+        }
+        let Execution { faults, error, .. } = match execution {
+            Ok(execution) => execution,
+            Err(error) => return self.testbed_failed(format!("the nemesis panicked: {error}")),
+        };
+        if let Some(error) = error {
+            self.attribute(&error, &faults).await;
+        }
+        self.emit(Event::FaultsEnded(&faults));
+        self.summary.executed = Some(faults);
+        self.restart_exited().await;
+    }
+
+    /// Records a failure of the nemesis as the broker's or the test bed's.
+    async fn attribute(&mut self, error: &NemesisError, faults: &[ExecutedFault]) {
+        // A driver cannot distinguish an exit from a link that is still cut, or from a command that
+        // kills, unless it found the broker down before its command.
+        let found_down = self.testbed.driven.iter().any(|it| it.found_down());
+        let is_managed = !self.config.is_external();
+        let an_exit_explains_it = match error {
+            NemesisError::NotHealed { id, fault, why } => {
+                let failed = faults.iter().find(|one| one.fault.id == *id);
+                if let Some(node) = failed.and_then(ExecutedFault::unavailable) {
+                    let node = node.0;
+                    let what = format!(
+                        "broker {node} did not come back after fault {id} ({fault}): {why}"
+                    );
+                    // The nemesis has its own timeout. A broker is not blamed before the user's.
+                    let limit = self.config.workload.recovery_limit;
+                    return match self.testbed.ready(limit).await {
+                        Ok(()) => self.nemesis_failed(format!("{what}; it did come back later")),
+                        Err(_) => self.broker_unavailable(Some(node), what).await,
+                    };
+                }
+                is_managed
+            }
+            // Only the reference broker promises to exit after a failed fsync.
+            NemesisError::NoEffect { fault, why, .. }
+                if self.config.is_reference_broker() && fault == FaultKind::SyncError.name() =>
+            {
+                return self.violations.note(GOES_ON_AFTER_FAILED_SYNC, why.clone());
+            }
+            NemesisError::NoEffect { .. } => is_managed,
+            NemesisError::Cluster { fault, .. } => is_managed && fault == FaultKind::Pause.name(),
+            _ => false,
+        };
+        // A fault cannot be applied to a broker that has exited, and the test bed is not to blame.
+        if (an_exit_explains_it || found_down) && self.restart_exited().await {
+            self.session.recorder.observe(NOTE, error);
+        } else {
+            self.nemesis_failed(error.to_string());
+        }
+    }
+
+    fn nemesis_failed(&mut self, why: String) {
+        if self.is_explained_by_a_crash(&why) {
+            return;
+        }
+        let value = json!({"fault": "nemesis", "id": 0, "step": "failed", "targets": []});
+        let event =
+            history::Event::new(Process::Nemesis, Kind::Fail, "nemesis", Value::Json(value));
+        let error = json!({"code": "NEMESIS", "message": why});
+        self.session.recorder.record(event.with_error(Some(error)));
+        self.summary.testbed_failures.push(why);
+    }
+}

@@ -1,0 +1,210 @@
+//! The phases after the faults: recovery, a final read of every topic, a restart of all brokers, a
+//! second final read, and the audit of the disks.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use harness_workload::clients::Library;
+use harness_workload::workload::drain::{Waits, drain};
+use harness_workload::workloads::{Context, Stage};
+use serde_json::json;
+use tokio::time::Instant;
+
+use super::Run;
+use super::failures::NOT_RECOVERED;
+use crate::audit::{self, Topics};
+use crate::event::Event;
+use crate::recovery;
+use crate::testbed::NotReady;
+
+/// A consumer that receives nothing new for this long gives up.
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(15);
+/// The same during a graceful shutdown.
+const SHORT_TIMEOUT: Duration = Duration::from_secs(4);
+/// Brokers report their high watermarks within this time, or consumers find the ends themselves.
+const OFFSETS_WITHIN: Duration = Duration::from_secs(10);
+/// Acknowledged messages must be readable this long after a final read began. Nothing is written
+/// meanwhile, so all topics share this time.
+const READABLE_WITHIN: Duration = Duration::from_secs(10);
+/// The least of that time that each topic gets.
+const READABLE_AT_LEAST: Duration = Duration::from_secs(2);
+const METADATA_WITHIN: Duration = Duration::from_secs(2);
+const STOP_WITHIN: Duration = Duration::from_secs(10);
+
+impl Run<'_> {
+    pub(super) async fn final_reads(&mut self, workload: &Context) -> anyhow::Result<()> {
+        if self.is_aborted() || self.nothing_to_read {
+            return Ok(());
+        }
+        self.drain("drain", workload).await?;
+        if self.backend.can_restart() && self.is_healthy() {
+            self.restart().await?;
+            if !self.nothing_to_read {
+                self.drain("drain-again", workload).await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn is_healthy(&self) -> bool {
+        !self.is_interrupted() && !self.unavailable && !self.nothing_to_read
+    }
+
+    /// Waits until a topic has leaders and full ISRs and accepts writes. Returns whether it does.
+    pub(super) async fn recover(&mut self, topic: usize) -> bool {
+        // The recovery limit has passed already.
+        if self.unavailable {
+            return false;
+        }
+        let full = self.config.workload.recovery_limit;
+        let time = match self.is_interrupted() {
+            true => full.min(SHORT_TIMEOUT * 2),
+            false => full,
+        };
+        let is_full = time == full;
+        let mut clients = self.topics[topic].clone();
+        if self.config.is_reference_broker() {
+            // A new librdkafka producer waits half a second before it requests its producer id.
+            clients.settings.library = Library::Own;
+        }
+        let (probes, shutdown) = (&mut self.probes[topic], &self.session.shutdown);
+        let limit = recovery::Limit { time, is_full };
+        let found = recovery::wait(&clients, self.testbed, probes, limit, shutdown).await;
+        let is_gone = i32::try_from(found.unknown.len()) == Ok(clients.partitions);
+        self.nothing_to_read |= is_gone && self.topics.len() == 1;
+        if !found.whole {
+            self.emit(Event::NotRecovered(&found.missing));
+            let what = format!("{time:?} after the last fault {}", found.missing);
+            self.summary.violated(NOT_RECOVERED, what);
+        }
+        let seconds = found.after.as_secs_f64();
+        let note = json!({"whole": found.whole, "seconds": seconds, "missing": found.missing});
+        let list = self.summary.notes.entry("recoveries").or_insert(json!([]));
+        if let Some(list) = list.as_array_mut() {
+            list.push(note);
+        }
+        found.whole
+    }
+
+    /// Reads every topic from its beginning with new consumers.
+    async fn drain(&mut self, phase: &str, workload: &Context) -> anyhow::Result<()> {
+        self.enter(phase)?;
+        let began = Instant::now();
+        let named = match self.is_interrupted() {
+            true => SHORT_TIMEOUT,
+            false => READ_TIMEOUT,
+        };
+        let (mut records, mut bytes) = (0, 0);
+        for topic in 0..self.topics.len() {
+            let (sampler, clients) = (self.sampler(topic), self.topics[topic].group());
+            let ranges = sampler.ranges(OFFSETS_WITHIN).await;
+            self.emit(Event::Clients(&clients, &self.high_watermarks));
+            let left = READABLE_WITHIN.saturating_sub(began.elapsed());
+            let acknowledged = left.max(READABLE_AT_LEAST).min(named);
+            let waits = Waits {
+                named,
+                acknowledged,
+            };
+            let drained = drain(&clients, &ranges, workload.spec.consumers, waits).await;
+            // A tail that is still missing from the high watermarks now is lost, not late.
+            sampler.ranges(OFFSETS_WITHIN).await;
+            (records, bytes) = (records + drained.records, bytes + drained.bytes);
+            if !drained.short.is_empty() {
+                let short = Vec::from_iter(drained.short.keys());
+                let what = format!("{phase}: partitions {short:?} could not be read to their ends");
+                self.emit(Event::Irregular(&what));
+                if !self.is_interrupted()
+                    && recovery::lacks_partitions(&clients, self.testbed).await
+                {
+                    self.recover(topic).await;
+                }
+            }
+            if self.is_aborted() {
+                break;
+            }
+        }
+        self.session.recorder.flush()?;
+        let seconds = began.elapsed().as_secs_f64();
+        let note = json!({"records": records, "bytes": bytes, "seconds": seconds});
+        self.summary.note(phase, note);
+        if self.is_healthy() {
+            self.reach(Stage::ReadBack, workload).await?;
+        }
+        self.restart_exited().await;
+        Ok(())
+    }
+
+    /// Kills and starts every broker: the first final read may have been served from memory.
+    async fn restart(&mut self) -> anyhow::Result<()> {
+        self.enter("restart")?;
+        let (began, spec) = (Instant::now(), &self.config.workload);
+        self.backend.restart_all().await?;
+        let to_start = self.backend.cluster().map(|it| it.healing_limit());
+        let limit = (spec.recovery_limit * 4).max(to_start.unwrap_or_default());
+        match recovery::started(self.testbed, &self.topics[0], spec.has_group(), limit).await {
+            Ok(()) => {}
+            Err(NotReady::Denied(error)) => return Err(error.into()),
+            Err(NotReady::Late { silent, what }) => {
+                let what = format!("after the restart, {what}");
+                self.broker_unavailable(silent, what).await;
+                self.nothing_to_read = true;
+                return Ok(());
+            }
+        }
+        for topic in 0..self.topics.len() {
+            self.recover(topic).await;
+        }
+        let seconds = began.elapsed().as_secs_f64();
+        self.summary.note("restart-seconds", json!(seconds));
+        Ok(())
+    }
+
+    /// Requests the ids under which the topics are on disk; `None` if there is to be no audit.
+    pub(super) async fn topics_to_audit(&mut self) -> Option<Topics> {
+        if self.is_interrupted() || self.backend.cluster().is_none() {
+            return None;
+        }
+        if !self.backend.can_audit() {
+            let why = "the logs are not the reference broker's, or out of reach";
+            self.summary.note("audit", json!({"skipped": why}));
+            return None;
+        }
+        let (mut topics, brokers) = (Topics::new(), &self.testbed.direct);
+        for clients in &self.topics {
+            let views = brokers.views(Some(&clients.topic), METADATA_WITHIN).await;
+            let id = views.values().find_map(|view| view.topic_id);
+            topics.extend(id.map(|id| (id, clients.topic.to_string())));
+        }
+        Some(topics)
+    }
+
+    /// Stops every broker, and records what its disk holds.
+    pub(super) async fn audit(&mut self, topics: &Topics) -> anyhow::Result<()> {
+        let Some(cluster) = self.backend.cluster() else {
+            return Ok(());
+        };
+        self.enter("audit")?;
+        let (began, nodes) = (Instant::now(), cluster.nodes());
+        let stops = join_all(nodes.iter().map(|node| cluster.stop(*node, STOP_WITHIN))).await;
+        let failed = |error| format!("a broker could not be stopped: {error}");
+        let mut failures = Vec::from_iter(stops.into_iter().filter_map(Result::err).map(failed));
+        let reads = nodes.iter().map(|it| self.backend.read_log(*it, topics));
+        for (node, read) in nodes.iter().zip(join_all(reads).await) {
+            if let Err(error) = audit::record(&self.session.recorder, read) {
+                failures.push(format!(
+                    "the log of broker {node} could not be audited: {error:#}"
+                ));
+            }
+        }
+        for failure in &failures {
+            self.emit(Event::Irregular(failure));
+            // A real disk can be out of reach for reasons of its own. A simulated one cannot.
+            if self.config.is_simulated() {
+                self.testbed_failed(failure.clone());
+            }
+        }
+        let note = json!({"failures": failures, "seconds": began.elapsed().as_secs_f64()});
+        self.summary.note("audit", note);
+        Ok(())
+    }
+}

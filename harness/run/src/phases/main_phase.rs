@@ -1,0 +1,195 @@
+//! The main phase, in which clients and nemesis run, and the recovery after it.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use harness_base::threads::on_thread;
+use harness_workload::clients::{Places, finished};
+use harness_workload::workload::plan::{Plan, PlanSpec};
+use harness_workload::workload::{Clients, large_batch};
+use harness_workload::workloads::{Context, Stage, Workers};
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use super::faults::Nemesis;
+use super::final_reads::READ_TIMEOUT;
+use super::{Run, TICK};
+use crate::event::Event;
+use crate::shutdown::Shutdown;
+
+/// The main phase ends this long after its time, however few messages were acknowledged.
+const OVERTIME: Duration = Duration::from_secs(60);
+/// A healthy cluster acknowledges a batch of every producer within this time.
+const FIRST_ACKS_WITHIN: Duration = Duration::from_secs(60);
+/// A run ends early when nothing was acknowledged for this long, and each producer has failed
+/// [`FAILED_ROUNDS`] times on average.
+const REFUSED_FOR: Duration = Duration::from_secs(5);
+const FAILED_ROUNDS: u32 = 3;
+
+fn count(counter: &AtomicU64) -> u64 {
+    counter.load(Ordering::Relaxed)
+}
+
+impl Run<'_> {
+    pub(super) async fn main_phase(&mut self, workload: &Context) -> anyhow::Result<()> {
+        let clients = &workload.clients;
+        self.emit(Event::Clients(clients, &self.high_watermarks));
+        self.enter("main")?;
+        let producers = workload.start_producers()?;
+        let consumers = workload.start_consumers()?;
+        // A fault proves nothing before the first acknowledgement. Simulated clients have no
+        // start-up time, so their clock starts at once.
+        if !self.config.is_simulated() && !self.await_first_acks(clients).await {
+            self.nothing_to_read = true;
+            workload.producers.abandon();
+            workload.consumers.stop();
+            self.join(producers, &workload.producers).await;
+            self.join(consumers, &workload.consumers).await;
+            return Ok(());
+        }
+        let start = Instant::now();
+        self.reach(Stage::Start, workload).await?;
+        let nemesis = self.start_nemesis(clients, start);
+        self.await_end_of_main(clients, &nemesis, start).await;
+        workload.producers.stop();
+        self.end_nemesis(nemesis).await;
+        self.enter("healed")?;
+        self.join(producers, &workload.producers).await;
+        self.reach(Stage::Stop, workload).await?;
+        if self.recover(0).await {
+            self.reach(Stage::Recovered, workload).await?;
+        }
+        workload.consumers.stop();
+        self.join(consumers, &workload.consumers).await;
+        let stats = &clients.stats;
+        let note = json!({
+            "seconds": start.elapsed().as_secs_f64(),
+            "invoked": count(&stats.invoked),
+            "acknowledged": count(&stats.acknowledged),
+            "polled": count(&stats.polled),
+            "unknown": count(&stats.unknown),
+            "failed": count(&stats.failed),
+            "corrupt": count(&stats.corrupt),
+            "commits": count(&stats.commits),
+        });
+        self.summary.note("main", note);
+        Ok(())
+    }
+
+    /// Clients that the nemesis is to kill or pause run in child processes of this program.
+    pub(super) fn client_slots(&self) -> Option<Arc<Places>> {
+        let needed = self.session.schedule.needs_clients();
+        needed.then(|| Arc::new(Places::new("/proc/self/exe")))
+    }
+
+    /// Whether no message was acknowledged, so that faults and final reads could prove nothing.
+    fn is_fruitless(&self) -> bool {
+        let none = |clients: &Clients| count(&clients.stats.acknowledged) == 0;
+        self.topics.iter().all(none) && !self.is_interrupted()
+    }
+
+    /// Waits until every producer has had an acknowledgement. Returns false if none had any.
+    async fn await_first_acks(&self, clients: &Clients) -> bool {
+        let (began, spec) = (Instant::now(), &self.config.workload);
+        let all = spec.producers + spec.trickles;
+        let begun = || clients.stats.begun.load(Ordering::Relaxed);
+        while begun() < all && !self.is_interrupted() {
+            let refused = clients.failed_sends.load(Ordering::Relaxed) >= FAILED_ROUNDS * all
+                && began.elapsed() >= REFUSED_FOR
+                && self.is_fruitless();
+            if refused || began.elapsed() >= FIRST_ACKS_WITHIN {
+                let begun = begun();
+                let what = format!("only {begun} of {all} producers had an acknowledgement so far");
+                self.emit(Event::Irregular(&what));
+                break;
+            }
+            sleep(TICK / 2).await;
+        }
+        !self.is_fruitless()
+    }
+
+    /// Waits until the faults are over, the time is up and enough messages are acknowledged, or
+    /// until there is no hope of that.
+    async fn await_end_of_main(&self, clients: &Clients, nemesis: &Nemesis, start: Instant) {
+        let spec = &self.config.workload;
+        // Without this allowance a broker that is slow to start would never see the last faults.
+        let per_fault = self.backend.cluster().map(|it| it.healing_limit());
+        let faults = u32::try_from(self.session.schedule.faults.len()).unwrap_or(u32::MAX);
+        let healing = per_fault.unwrap_or_default().saturating_mul(faults);
+        let (mut known, mut silent_since) = (0, Instant::now());
+        loop {
+            let (acknowledged, healed) = (count(&clients.stats.acknowledged), nemesis.is_over());
+            if acknowledged > known || !healed {
+                (known, silent_since) = (acknowledged, Instant::now());
+            }
+            let is_due = start.elapsed() >= spec.time;
+            // With no send outstanding, silence only means that the rate is low.
+            let outstanding = count(&clients.stats.invoked) > acknowledged;
+            if is_due && outstanding && silent_since.elapsed() >= spec.recovery_limit {
+                let seconds = spec.recovery_limit.as_secs();
+                let what = format!("nothing was acknowledged for {seconds} s; the main phase ends");
+                return self.emit(Event::Irregular(&what));
+            }
+            let latest = spec.time + OVERTIME + if healed { Duration::ZERO } else { healing };
+            if is_due && healed && acknowledged >= spec.messages
+                || start.elapsed() >= latest
+                || self.is_interrupted()
+                || self.session.recorder.failure().is_some()
+            {
+                return;
+            }
+            sleep(TICK).await;
+        }
+    }
+
+    /// Waits for stopped clients. A shutdown abandons their outstanding operations.
+    async fn join(&mut self, workers: Workers, clients: &Clients) {
+        let abandon = async {
+            self.session.shutdown.reached(Shutdown::Graceful).await;
+            clients.abandon();
+            std::future::pending().await
+        };
+        let panics = tokio::select! {
+            biased;
+            panics = workers.join() => panics,
+            never = abandon => never,
+        };
+        if panics > 0 {
+            self.testbed_failed(format!("{panics} client threads panicked"));
+        }
+    }
+
+    /// The main phase of `large-batch`: one batch into each topic, read at once.
+    pub(super) async fn large_batches(&mut self, workload: &Context) -> anyhow::Result<()> {
+        self.enter("main")?;
+        let nemesis = self.start_nemesis(&workload.clients, Instant::now());
+        let without_faults = self.session.schedule.faults.is_empty();
+        let mut results = Vec::new();
+        for (number, clients) in self.topics.iter().cloned().enumerate() {
+            if self.is_interrupted() || number > 0 && without_faults && self.is_fruitless() {
+                break;
+            }
+            self.emit(Event::Clients(&clients, &self.high_watermarks));
+            let spec = PlanSpec {
+                batch: usize::try_from(workload.spec.messages).unwrap_or(usize::MAX),
+                ..self.plan_spec(number, clients.partitions)
+            };
+            let result = on_thread("large-batch", move || {
+                let plan = &mut Plan::new(&spec, 0);
+                finished(large_batch::run_once(&clients, plan, READ_TIMEOUT))
+            });
+            let result = result.await;
+            self.emit(Event::LargeBatch(&result));
+            results.push(result);
+        }
+        self.summary.note("large-batch", json!(results));
+        self.end_nemesis(nemesis).await;
+        self.nothing_to_read |= without_faults && self.is_fruitless();
+        if !self.nothing_to_read {
+            self.enter("healed")?;
+            self.recover(0).await;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,256 @@
+//! The run loop. Its phases are setup, main, healed, drain, restart, drain-again and audit.
+//!
+//! In a simulation, the order in which this code spawns tasks and sends requests decides what every
+//! seed's history is. Prefer `biased` selects, which draw no random number.
+
+mod failures;
+mod faults;
+mod final_reads;
+mod main_phase;
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use checker::history::observation::NOTE;
+use harness_base::history::Recorder;
+use harness_workload::clients::Breaches;
+use harness_workload::sampler::{Ends, Sampler};
+use harness_workload::workload::Clients;
+use harness_workload::workload::plan::{Plan, PlanSpec};
+use harness_workload::workloads::{self, Activity, Context, Stage, Workload};
+use nemesis::Schedule;
+use serde_json::json;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+use crate::backend::Backend;
+use crate::config::Config;
+use crate::event::{Event, Observer};
+use crate::outcome::Summary;
+use crate::settings::ConfigEvent;
+use crate::shutdown::{Shutdown, ShutdownSignal};
+use crate::testbed::{Testbed, UP_WITHIN};
+
+/// How often the loop polls a condition.
+pub(crate) const TICK: Duration = Duration::from_millis(100);
+
+/// What a run has before it has a cluster.
+pub(crate) struct Session<'a> {
+    pub config: &'a Config,
+    pub schedule: &'a Schedule,
+    pub observer: Observer,
+    pub recorder: Recorder,
+    pub config_event: ConfigEvent,
+    pub shutdown: ShutdownSignal,
+}
+
+impl Session<'_> {
+    /// Awaits `work`. Meanwhile it shuts the run down at the first `violation` if `fail_fast` is
+    /// set, and records a shutdown, so that the checker blames no broker for what was left undone.
+    pub async fn supervise<T>(
+        &self,
+        work: impl Future<Output = T>,
+        violation: impl Fn() -> Option<String>,
+    ) -> T {
+        let watch = async {
+            while self.config.fail_fast && !self.shutdown.is_requested() {
+                sleep(TICK).await;
+                if let Some(violation) = violation() {
+                    (self.observer)(Event::FailFast(&violation));
+                    self.shutdown.request(Shutdown::Graceful);
+                }
+            }
+            self.shutdown.reached(Shutdown::Graceful).await;
+            self.config_event.recorded();
+            self.recorder.enter("interrupted");
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            never = watch => never,
+            result = work => result,
+        }
+    }
+
+    /// Runs all phases on a cluster that began to start at `began`. Failures are recorded.
+    pub async fn run(&self, testbed: &Testbed, backend: &dyn Backend, began: Instant) -> Summary {
+        let mut run = Run {
+            session: self,
+            config: self.config,
+            testbed,
+            backend,
+            topics: Vec::new(),
+            probes: Vec::new(),
+            activities: workloads::activities(&self.config.workload),
+            high_watermarks: Ends::default(),
+            violations: Breaches::recorded_by(self.recorder.clone()),
+            summary: Summary::default(),
+            crashes: Vec::new(),
+            unavailable: false,
+            nothing_to_read: false,
+        };
+        backend.add_activities(&mut run.activities);
+        if let Err(error) = run.phases(began).await {
+            run.testbed_failed(format!("{error:#}"));
+        }
+        run.record_crashes();
+        let mut summary = run.summary;
+        summary.violations.extend(run.violations.take());
+        let topics = run.topics.iter().map(|clients| clients.topic.to_string());
+        let created = run.activities.iter().flat_map(|it| it.created());
+        summary.topics = topics.chain(created).collect();
+        if let Some(clients) = run.topics.first() {
+            summary.acknowledged = clients.stats.acknowledged.load(Ordering::Relaxed);
+        }
+        summary
+    }
+}
+
+/// The state that the phases share.
+struct Run<'a> {
+    session: &'a Session<'a>,
+    config: &'a Config,
+    testbed: &'a Testbed,
+    backend: &'a dyn Backend,
+    /// The clients of each topic. Only `large-batch` has more than one.
+    topics: Vec<Clients>,
+    /// For each topic, the writes that test whether it has recovered.
+    probes: Vec<Plan>,
+    activities: Vec<Box<dyn Activity>>,
+    high_watermarks: Ends,
+    violations: Breaches,
+    summary: Summary,
+    /// The backend's crashes that are in the history already.
+    crashes: Vec<harness_cluster::runtime::sim::Ended>,
+    /// A broker did not come back after a fault or the restart.
+    unavailable: bool,
+    /// Final reads are pointless: no message was acknowledged, or no broker serves them.
+    nothing_to_read: bool,
+}
+
+impl Run<'_> {
+    async fn phases(&mut self, began: Instant) -> anyhow::Result<()> {
+        self.testbed.ready(UP_WITHIN).await?;
+        // Refusals so far came from brokers that were still starting, or from ports only tried.
+        let access = &self.testbed.client_access.access;
+        access.take_refusals();
+        let seconds = began.elapsed().as_secs_f64();
+        self.summary.note("ready-seconds", json!(seconds));
+        let workload = self.create_topics().await?;
+
+        let (stop, stopped) = watch::channel(false);
+        let recorder = &self.session.recorder;
+        let background = self.backend.spawn_background(recorder, stopped.clone());
+        let sampler = self.sampler(0).spawn(stopped);
+        let result = self.test(&workload).await;
+        stop.send_replace(true);
+        sampler.await?;
+        background.await?;
+        // What clients could not see while they were locked out says nothing about the cluster.
+        for why in access.take_refusals() {
+            self.testbed_failed(format!("clients were locked out during the run: {why}"));
+        }
+        match result? {
+            Some(topics) => self.audit(&topics).await,
+            None => Ok(()),
+        }
+    }
+
+    /// The phases in which clients run. Returns the topics to audit, if there is to be an audit.
+    async fn test(&mut self, workload: &Context) -> anyhow::Result<Option<crate::audit::Topics>> {
+        self.reach(Stage::Setup, workload).await?;
+        match self.config.workload.workload {
+            Workload::LargeBatch => self.large_batches(workload).await?,
+            _ => self.main_phase(workload).await?,
+        }
+        self.reach(Stage::Finish, workload).await?;
+        self.final_reads(workload).await?;
+        let topics = self.topics_to_audit().await;
+        self.reach(Stage::Teardown, workload).await?;
+        Ok(topics)
+    }
+
+    /// Creates the topics, and begins the history with the settings in force.
+    async fn create_topics(&mut self) -> anyhow::Result<Context> {
+        let (config, session) = (self.config, self.session);
+        for name in self.backend.claim_topics()? {
+            let topic = self.testbed.create_topic(&name, config).await?;
+            let spec = self.plan_spec(self.topics.len(), topic.partitions);
+            self.probes.push(Plan::new(&spec, spec.writers - 1));
+            if let Some(first) = self.topics.first() {
+                self.topics.push(first.on_topic(topic.name));
+                continue;
+            }
+            let mut settings = session.config_event.planned.clone();
+            let notes = self.backend.query_settings(&mut settings, &topic).await;
+            session.config_event.record(settings);
+            for note in notes {
+                notice!("note: {note}");
+                session.recorder.observe(NOTE, note);
+            }
+            let access = &self.testbed.client_access.access;
+            let mut settings = config.client_settings(&self.testbed.bootstrap, access);
+            settings.manners.breaches = self.violations.clone();
+            let (recorder, identity) = (session.recorder.clone(), self.backend.identity());
+            let clients = Clients::new(recorder, settings, topic.name, topic.partitions, identity);
+            self.topics.push(clients);
+        }
+        let clients = self.topics[0].clone().apart(self.client_slots());
+        let (brokers, shutdown) = (self.testbed.brokers.clone(), session.shutdown.clone());
+        let interrupted = move || shutdown.is_requested();
+        let spec = &config.workload;
+        Ok(Context::new(
+            spec,
+            config.seed,
+            clients,
+            brokers,
+            interrupted,
+        ))
+    }
+
+    /// Calls every activity.
+    async fn reach(&mut self, stage: Stage, workload: &Context) -> anyhow::Result<()> {
+        for index in 0..self.activities.len() {
+            let missing = self.activities[index].at(stage, workload).await?;
+            if let Some(missing) = missing.filter(|_| !self.is_interrupted()) {
+                self.session.recorder.not_recovered(&missing);
+                self.summary.violated(failures::NOT_RECOVERED, missing);
+            }
+        }
+        Ok(())
+    }
+
+    fn enter(&self, phase: &str) -> anyhow::Result<()> {
+        self.session.recorder.enter(phase);
+        self.emit(Event::Phase(phase));
+        Ok(self.session.recorder.flush()?)
+    }
+
+    fn emit(&self, event: Event<'_>) {
+        (self.session.observer)(event);
+    }
+
+    fn is_interrupted(&self) -> bool {
+        self.session.shutdown.is_requested()
+    }
+
+    fn is_aborted(&self) -> bool {
+        self.session.shutdown.get() == Shutdown::Abort
+    }
+
+    fn plan_spec(&self, topic: usize, partitions: i32) -> PlanSpec {
+        let seed = self.config.seed.wrapping_add((topic as u64) << 48);
+        self.config.workload.plan_spec(seed, partitions)
+    }
+
+    fn sampler(&self, topic: usize) -> Sampler {
+        let clients = &self.topics[topic];
+        Sampler {
+            brokers: self.testbed.brokers.clone(),
+            recorder: clients.recorder.clone(),
+            topic: clients.topic.clone(),
+            partitions: clients.partitions,
+            ends: self.high_watermarks.clone(),
+        }
+    }
+}

@@ -1,0 +1,325 @@
+//! A run against processes or containers: its folder, its journal of faults, and the start and end
+//! of its cluster.
+//!
+//! Invariant: once the cluster is up, it is always taken down again (unless it is to be kept), and
+//! the history is always finished and checked.
+
+use std::sync::Arc;
+
+use anyhow::{Context as _, bail};
+use async_trait::async_trait;
+use checker::history::observation::TESTBED_FAILURE;
+use harness_base::folder::Folder;
+use harness_base::history::{self, FINAL_PHASE, Recorder};
+use harness_base::seed::{self, Use};
+use harness_base::threads::on_thread;
+use harness_cluster::artifacts::Artifacts;
+use harness_cluster::runtime::{ClusterSpec, RuntimeError};
+use harness_cluster::target::Target;
+use harness_kafka::secure::claim::Claim;
+use harness_kafka::secure::concealed;
+use harness_kafka::wire::odd::Odd;
+use harness_workload::sampler;
+use nemesis::journal::Owner;
+use nemesis::{Cluster, Journal, NodeId, Schedule};
+use serde_json::{Value as Json, json};
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
+
+use crate::audit::{self, Topics};
+use crate::backend::{Backend, Stop};
+use crate::config::Config;
+use crate::event::{Event, Observer};
+use crate::outcome::{self, Outcome, Summary};
+use crate::phases::Session;
+use crate::settings::{self, ConfigEvent};
+use crate::shutdown::ShutdownSignal;
+use crate::source::{ClusterSource, journal_dir};
+use crate::testbed::{self, Testbed, Topic};
+use crate::{footprint, setup};
+
+pub fn run(config: &Config, schedule: &Schedule, observer: Observer) -> anyhow::Result<Outcome> {
+    let source = ClusterSource::of(config, &schedule.spec.kinds)?;
+    concealed::wipe_command_line();
+    let mut tokio = tokio::runtime::Builder::new_multi_thread();
+    let tokio = tokio.worker_threads(2).enable_all().build();
+    let tokio = tokio.context("no asynchronous runtime")?;
+    let outcome = tokio.block_on(record(config, schedule, &source, observer));
+    // A request to a broker that never responds must not keep the process alive.
+    tokio.shutdown_background();
+    outcome
+}
+
+async fn record(
+    config: &Config,
+    schedule: &Schedule,
+    source: &ClusterSource,
+    observer: Observer,
+) -> anyhow::Result<Outcome> {
+    let shutdown = ShutdownSignal::listen(observer.clone()).context("signals cannot be handled")?;
+    let (folder, began) = (config.open_folder()?, Instant::now());
+    let reason = match source {
+        ClusterSource::Managed(managed) => Some(managed.why.clone()),
+        ClusterSource::Driver(open) => Some(format!("by {}", open.driver.name())),
+        ClusterSource::Bootstrap(_) => None,
+    };
+    observer(Event::Started {
+        folder: &folder,
+        runtime: source.runtime_name(),
+        reason: reason.as_deref(),
+        broker: source.broker(),
+    });
+    let path = folder.file("history.jsonl");
+    let (recorder, writer, violation) =
+        history::start_watched(&path, settings::online_checker(config))?;
+    let planned = settings::planned(config, Some(source), schedule.faults.len());
+    // The checksums take a while, so they are computed during the run.
+    let setup = tokio::task::spawn_blocking({
+        let (config, schedule) = (config.clone(), schedule.clone());
+        let broker = source.broker().map(|it| it.broker.path().to_owned());
+        move || setup::setup(&config, &schedule, &Json::Null, broker.as_deref())
+    });
+    let session = Session {
+        config,
+        schedule,
+        observer,
+        config_event: ConfigEvent::new(recorder.clone(), planned),
+        recorder,
+        shutdown,
+    };
+    let (mut summary, mut cluster) = (Summary::default(), None);
+    let work = async {
+        let started = cluster.insert(RealCluster::start(config, schedule, source, &folder).await?);
+        summary = session.run(&started.testbed, started, began).await;
+        started.tidy_up(&mut summary).await;
+        anyhow::Ok(())
+    };
+    let result = session.supervise(work, || violation.borrow().clone()).await;
+    summary.settings = session.config_event.recorded().clone();
+    if let Err(error) = result {
+        let why = format!("{error:#}");
+        session.recorder.observe(TESTBED_FAILURE, &why);
+        summary.testbed_failures.push(why);
+    }
+    session.recorder.enter(FINAL_PHASE);
+    let mut written = Ok(());
+    if let Err(error) = writer.finish() {
+        written = history::append_failure(&path, &summary.settings, &error.to_string());
+        summary.testbed_failures.push(error.to_string());
+    }
+    (session.observer)(Event::Checking(&summary.testbed_failures));
+    let leave = futures_util::future::OptionFuture::from(cluster.map(RealCluster::leave));
+    let (verdict, left) = tokio::join!(on_thread("check", move || outcome::check(&path)), leave);
+    // The history has ended, so a failure to clean up is only a warning.
+    if let Some(Err(error)) = left {
+        notice!("warning: {error:#}");
+        summary.note("warnings", json!([format!("{error:#}")]));
+    }
+    written.context("the history is incomplete")?;
+    concealed::wipe_logs(folder.path());
+    let mut setup = setup.await?;
+    setup["settings"] = setup::compared(config, schedule, &summary.settings);
+    summary.setup = Some(setup);
+    summary.broker = source.broker().map(Artifacts::describe);
+    summary.interrupted = session.shutdown.is_requested();
+    summary.elapsed = began.elapsed();
+    Ok(Outcome::in_folder(verdict?, folder, summary))
+}
+
+struct RealCluster<'a> {
+    config: &'a Config,
+    folder: Folder,
+    testbed: Testbed,
+    journal: Option<Arc<Journal>>,
+    identity: u64,
+}
+
+impl<'a> RealCluster<'a> {
+    /// Starts a managed cluster, or joins an external one.
+    async fn start(
+        config: &'a Config,
+        schedule: &Schedule,
+        source: &ClusterSource,
+        folder: &Folder,
+    ) -> anyhow::Result<Self> {
+        // Runs of one seed and one second in two folders must not share container names.
+        let hash = crc32c::crc32c(folder.path().as_os_str().as_encoded_bytes()) & 0xFFFF;
+        let run_id = format!("{}-{hash:04x}", folder.name().to_lowercase());
+        let owner = Owner {
+            run: run_id.clone(),
+            runtime: source.runtime_name().to_owned(),
+            dir: std::path::absolute(folder.path())?,
+            pid: std::process::id(),
+        };
+        // The journal comes first: its lock shows other runs that this one is alive.
+        let open_journal = || {
+            let journal = Journal::open(&journal_dir(&config.out), &owner);
+            journal.context("the journal of faults cannot be written")
+        };
+        let (testbed, journal) = match source {
+            ClusterSource::Managed(managed) => {
+                let (journal, cluster) = (open_journal()?, &config.cluster);
+                let spec = ClusterSpec {
+                    run_id,
+                    nodes: cluster.brokers,
+                    dir: folder.path().to_owned(),
+                    journal: journal.path().to_owned(),
+                    program: cluster.target.program(),
+                    image: cluster.image.clone(),
+                    disks: schedule.needs_disks(),
+                    clocks: schedule.needs_clocks(),
+                    wire: schedule.needs_wire() || !cluster.odd.is_empty(),
+                    odd: Odd::new(&cluster.odd, config.seed),
+                    broker_args: testbed::broker_args(config),
+                    connector: None,
+                    private: None,
+                };
+                let testbed = Testbed::start(managed, &spec, &config.clients).await;
+                (testbed, Some(journal))
+            }
+            ClusterSource::Driver(open) => {
+                let (journal, driver) = (open_journal()?, open.driver.clone());
+                let testbed = Testbed::driven(driver, run_id, folder, &journal, config).await;
+                (testbed, Some(journal))
+            }
+            ClusterSource::Bootstrap(at) => {
+                let testbed = Testbed::external(at, &config.clients, &config.out).await;
+                (testbed, None)
+            }
+        };
+        let journal = journal.map(Arc::new);
+        let testbed = match testbed {
+            Ok(testbed) => testbed,
+            // The journal stays if something is left for the next run to remove.
+            Err(error) => {
+                let is_left = matches!(error.downcast_ref(), Some(RuntimeError::Left { .. }));
+                if let Err(error) = close(journal.filter(|_| !is_left)) {
+                    notice!("warning: {error:#}");
+                }
+                return Err(error);
+            }
+        };
+        testbed.client_access.access.tell();
+        // Not from the seed alone: a replay on a kept cluster must not accept old messages.
+        let drawn: u64 = rand::Rng::random(&mut seed::stream(config.seed, Use::Identity, 0));
+        Ok(Self {
+            config,
+            folder: folder.clone(),
+            testbed,
+            journal,
+            identity: drawn ^ jiff::Timestamp::now().as_nanosecond() as u64,
+        })
+    }
+
+    /// On an external cluster, stores the brokers' logs and removes the run's topics and groups.
+    async fn tidy_up(&self, summary: &mut Summary) {
+        let Some(claim) = &self.testbed.claim else {
+            return;
+        };
+        if let Some(driven) = &self.testbed.driven {
+            for failure in driven.gather_logs().await {
+                notice!("{failure}");
+            }
+        }
+        if self.config.keep {
+            if let Err(error) = claim.give_up() {
+                notice!("warning: {error:#}");
+            }
+            return;
+        }
+        let note = match claim.remove(&self.testbed.brokers).await {
+            Ok(_) => json!({"removed": summary.topics}),
+            Err(error) => {
+                notice!("{error:#}");
+                json!({"left": summary.topics, "why": error.to_string()})
+            }
+        };
+        summary.note("topics", note);
+    }
+
+    /// Takes the cluster down, or leaves it running for the user.
+    async fn leave(self) -> anyhow::Result<()> {
+        let testbed = &self.testbed;
+        if !self.config.keep {
+            if let Err(error) = testbed.down().await {
+                bail!("the cluster could not be taken down: {error:#}; `harness heal` tries again");
+            }
+            return close(self.journal);
+        }
+        let closed = close(self.journal);
+        let kept = testbed.keep().await;
+        kept.context("the cluster could not be kept")?;
+        match testbed.claim.as_ref().map(Claim::bootstrap) {
+            Some(at) => notice!("the run's topics are left on the cluster at {at}"),
+            None => {
+                let at = &testbed.bootstrap;
+                notice!("the cluster is left running at {at}; `harness heal` removes it");
+            }
+        }
+        closed
+    }
+}
+
+fn close(journal: Option<Arc<Journal>>) -> anyhow::Result<()> {
+    let journal = journal.and_then(Arc::into_inner);
+    let closed = journal.map_or(Ok(()), Journal::close);
+    closed.context("the journal of faults cannot be removed")
+}
+
+#[async_trait(?Send)]
+impl Backend for RealCluster<'_> {
+    fn cluster(&self) -> Option<Arc<dyn Cluster>> {
+        Some(self.testbed.runtime.clone()?)
+    }
+
+    fn journal(&self) -> Option<Arc<Journal>> {
+        self.journal.clone()
+    }
+
+    fn identity(&self) -> u64 {
+        self.identity
+    }
+
+    fn claim_topics(&self) -> anyhow::Result<Vec<String>> {
+        let claim = self.testbed.claim.as_ref();
+        let names = footprint::main_topics(self.config, |word| match claim {
+            Some(claim) => format!("{}{word}", claim.stem()),
+            None => format!("{word}-{:06x}", self.identity & 0xFF_FFFF),
+        });
+        if let Some(claim) = claim {
+            claim.add(&footprint::names(self.config, &names))?;
+        }
+        Ok(names)
+    }
+
+    async fn query_settings(&self, settings: &mut Json, topic: &Topic) -> Vec<String> {
+        let mut notes = settings::query(settings, self.config, &self.testbed, topic).await;
+        notes.extend(self.testbed.driven.iter().flat_map(|it| it.notes()));
+        notes
+    }
+
+    fn spawn_background(&self, recorder: &Recorder, stop: Stop) -> JoinHandle<()> {
+        let (admin, path) = (&self.testbed.admin, self.folder.file("metrics.jsonl"));
+        sampler::spawn_metrics(admin.clone(), recorder.clone(), &path, stop)
+    }
+
+    fn can_restart(&self) -> bool {
+        self.testbed.runtime.iter().any(|it| it.restarts())
+    }
+
+    async fn restart_all(&self) -> anyhow::Result<()> {
+        let runtime = self.testbed.runtime.as_ref().context("no runtime")?;
+        Ok(runtime.restart_all().await?)
+    }
+
+    fn can_audit(&self) -> bool {
+        let is_readable = self.config.cluster.target == Target::Broker;
+        is_readable && self.testbed.runtime.iter().any(|it| it.copies_data())
+    }
+
+    async fn read_log(&self, node: NodeId, topics: &Topics) -> anyhow::Result<String> {
+        let runtime = self.testbed.runtime.as_deref().context("no runtime")?;
+        let scratch = self.folder.path();
+        audit::read_disk(runtime, node, scratch, topics.clone(), self.identity).await
+    }
+}

@@ -1,0 +1,317 @@
+//! The settings of a run as its history states them. What the cluster decides is asked of the
+//! cluster, and is `null` or `"unknown"` where it does not say.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use checker::analysis::retention::UNKNOWN;
+use serde_json::{Value as Json, json};
+
+use harness_base::history::{FINAL_PHASE, Recorder, Sentry};
+use harness_cluster::target::Setting;
+use harness_kafka::secure::concealed;
+use harness_workload::workloads::{SLOW_CONSUMERS, Workload};
+
+use crate::config::{Config, MIN_ISR};
+use crate::source::ClusterSource;
+use crate::testbed::{Testbed, Topic};
+
+/// The settings of a topic that let a broker delete records.
+pub const RETENTION: [&str; 3] = ["retention.ms", "retention.bytes", "cleanup.policy"];
+const RESPONSE_WITHIN: Duration = Duration::from_secs(5);
+
+/// The settings that are known before there is a cluster.
+pub fn planned(config: &Config, source: Option<&ClusterSource>, faults: usize) -> Json {
+    let (cluster, topic, spec) = (&config.cluster, &config.topic, &config.workload);
+    let simulated = config.is_simulated();
+    let runtime = if simulated { "sim" } else { "external" };
+    let mut all = json!({
+        "profile": config.profile(),
+        "final-phase": FINAL_PHASE,
+        "workload": spec.workload.name(),
+        "nemesis": config.nemesis,
+        // The checker calls a run vacuous that falls short of these two.
+        "faults": faults,
+        "passes": if simulated || source.is_some_and(ClusterSource::can_restart) { 2 } else { 1 },
+        "runtime": source.map_or(runtime, ClusterSource::runtime_name),
+        "seed": config.seed,
+        "acks": spec.acks.to_string(),
+        "idempotence": spec.idempotence,
+        "isolation": "read_committed",
+        "min-isr": topic.min_insync_replicas,
+        "replication-factor": topic.replication_factor,
+        "sub-via": spec.sub_via.name(),
+        "brokers": cluster.brokers,
+        "partitions": topic.partitions,
+        "producers": spec.producers,
+        "trickles": spec.trickles,
+        "consumers": spec.consumers,
+        "transactions": spec.transactions,
+        "slow-consumers": spec.flags.number(&SLOW_CONSUMERS),
+        "hot": spec.hot,
+        "batch": spec.batch,
+        "messages": spec.messages,
+        "rate": spec.rate,
+        "time-seconds": spec.time.as_secs_f64(),
+        "size": [spec.size.start(), spec.size.end()],
+        "durability": cluster.durability.name(),
+        "target": cluster.target.name(),
+        "broker-config": masked(&cluster.broker_config),
+        "topic-config": masked(&topic.settings),
+        "simulation": config.simulation,
+        "seeded-bug": cluster.seeded_bug.map(|bug| bug.name()),
+        // Only recorded operations commit offsets.
+        "auto-commit": false,
+        "recovery-limit-seconds": spec.recovery_limit.as_secs_f64(),
+    });
+    if config.is_external() {
+        for name in ["min-isr", "replication-factor", "brokers", "durability"] {
+            all[name] = Json::Null;
+        }
+        all["target"] = json!("external");
+        let declared = std::mem::replace(&mut all["broker-config"], json!({}));
+        if !cluster.broker_config.is_empty() {
+            all["declared-broker-config"] = declared;
+        }
+    }
+    let clients = &config.clients.access.source;
+    let file = clients.file.as_ref().map(|file| file.to_string_lossy());
+    let program = source
+        .and_then(ClusterSource::broker)
+        .map(ToString::to_string);
+    let optional = [
+        ("members", spec.members > 0, json!(spec.members)),
+        ("secure", config.clients.secure, json!(true)),
+        ("client-config-file", file.is_some(), json!(file)),
+        (
+            "client-config",
+            !clients.settings.is_empty(),
+            masked(&clients.settings),
+        ),
+    ];
+    for (name, _, value) in optional.into_iter().filter(|(_, is_set, _)| *is_set) {
+        all[name] = value;
+    }
+    for (name, value) in &spec.flags.0 {
+        all[name] = value.clone();
+    }
+    if !cluster.odd.is_empty() {
+        all["odd"] = cluster.odd.iter().map(|odd| odd.name()).collect();
+    }
+    if let Some(program) = program {
+        all["broker-program"] = json!(program);
+    }
+    if spec.workload == Workload::LargeBatch {
+        for name in ["trickles", "slow-consumers", "rate"] {
+            all[name] = json!(0);
+        }
+        (all["producers"], all["batch"]) = (json!(1), json!(spec.messages));
+    }
+    all
+}
+
+/// The checker that looks at events as they are recorded, with the profile of the verdict.
+pub fn online_checker(config: &Config) -> Sentry {
+    let options = checker::Options {
+        profile: config.profile().to_owned(),
+        ..checker::Options::default()
+    };
+    Sentry::new(
+        options,
+        usize::try_from(config.topic.partitions).unwrap_or(1),
+    )
+}
+
+/// What was asked for by name, the later one where a name is there twice.
+fn masked(settings: &[Setting]) -> Json {
+    let named = settings
+        .iter()
+        .map(|(k, v)| (k.clone(), json!(concealed::value(k, v))));
+    Json::Object(named.collect())
+}
+
+/// Replaces the settings that the cluster decides by what it reports for `topic`. Returns a
+/// sentence for each flag that the cluster accepted and did not apply.
+pub async fn query(
+    settings: &mut Json,
+    config: &Config,
+    testbed: &Testbed,
+    topic: &Topic,
+) -> Vec<String> {
+    let given = config.topic.settings.iter().map(|(name, _)| name.as_str());
+    let names: Vec<&str> = given.chain(RETENTION).chain([MIN_ISR]).collect();
+    let reported = testbed
+        .direct
+        .topic_settings(&topic.name, &names, RESPONSE_WITHIN);
+    let reported = reported.await;
+    settings["brokers"] = json!(testbed.brokers.ids().len());
+    in_force(settings, config, topic, reported)
+}
+
+fn in_force(
+    settings: &mut Json,
+    config: &Config,
+    topic: &Topic,
+    mut reported: BTreeMap<String, String>,
+) -> Vec<String> {
+    let min_isr = reported.get(MIN_ISR).and_then(|it| it.parse::<i64>().ok());
+    settings["partitions"] = json!(topic.partitions);
+    settings["replication-factor"] = json!(topic.replicas);
+    settings["min-isr"] = json!(min_isr);
+    let mut ignored = Vec::new();
+    let mut compare = |flag: String, asked: &str, actual: Option<String>| match actual {
+        Some(actual) if actual != asked => {
+            ignored.push(format!(
+                "{flag}{asked} was not applied: the cluster reports {actual}."
+            ));
+        }
+        None if topic.auto_created => {
+            ignored.push(format!(
+                "{flag}{asked} was not applied: the cluster has no CreateTopics."
+            ));
+        }
+        _ => {}
+    };
+    let (wanted, partitions) = (&config.topic, Some(topic.partitions.into()));
+    let numbers: [(_, i32, _); 3] = [
+        ("partitions", wanted.partitions, partitions),
+        (
+            "replication-factor",
+            wanted.replication_factor.into(),
+            topic.replicas,
+        ),
+        ("min-insync-replicas", wanted.min_insync_replicas, min_isr),
+    ];
+    for (flag, asked, actual) in numbers {
+        if config.explicit.contains(flag) {
+            let actual = actual.map(|number| number.to_string());
+            compare(format!("--{flag} "), &asked.to_string(), actual);
+        }
+    }
+    let mut all = BTreeMap::new();
+    for (name, asked) in BTreeMap::from_iter(config.topic.settings.iter().cloned()) {
+        let actual = reported.remove(&name);
+        let shown = |value: &str| concealed::value(&name, value).to_owned();
+        compare(
+            format!("--topic-config {name}="),
+            &shown(&asked),
+            actual.as_deref().map(shown),
+        );
+        // A setting that CreateTopics accepted is taken to hold, unless another is reported.
+        let value = actual.or((!topic.auto_created).then_some(asked));
+        all.extend(value.map(|value| (name, value)));
+    }
+    let declared = match config.is_external() {
+        true => BTreeMap::from_iter(config.cluster.broker_config.iter().cloned()),
+        false => BTreeMap::new(),
+    };
+    if !declared.is_empty() {
+        ignored.push(
+            "--broker-config does not change an external cluster. It only declares the \
+             log.retention.ms, log.retention.bytes and log.cleanup.policy that the cluster does \
+             not report."
+                .to_owned(),
+        );
+    }
+    for name in RETENTION {
+        let value = reported.remove(name);
+        let value = value.or_else(|| declared.get(&format!("log.{name}")).cloned());
+        let value = value.unwrap_or_else(|| UNKNOWN.to_owned());
+        all.entry(name.to_owned()).or_insert(value);
+    }
+    settings["topic-config"] = masked(&Vec::from_iter(all));
+    ignored
+}
+
+/// The `config` event of a real run. It is the first event, but is complete only when the run's
+/// topic exists: whoever has something to record before then calls [`ConfigEvent::recorded`] first.
+#[derive(Clone)]
+pub struct ConfigEvent {
+    recorder: Recorder,
+    pub planned: Json,
+    recorded: Arc<OnceLock<Json>>,
+}
+
+impl ConfigEvent {
+    pub fn new(recorder: Recorder, planned: Json) -> Self {
+        Self {
+            recorder,
+            planned,
+            recorded: Arc::default(),
+        }
+    }
+
+    /// Records these settings, unless some were recorded already. Returns those of the history.
+    pub fn record(&self, config: Json) -> &Json {
+        self.recorded.get_or_init(|| {
+            self.recorder.begin(config.clone());
+            config
+        })
+    }
+
+    /// The settings of the history; the planned ones are recorded now if there are none yet.
+    pub fn recorded(&self) -> &Json {
+        self.record(self.planned.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Settings as (name, value), from `name=value name=value`.
+    fn pairs(text: &str) -> impl Iterator<Item = Setting> {
+        let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));
+        pairs.map(|(name, value)| (name.to_owned(), value.to_owned()))
+    }
+
+    fn recorded(config: &mut Config, auto_created: bool, reported: &str) -> (Json, Vec<String>) {
+        config.cluster.runtime = harness_cluster::runtime::RuntimeName::External;
+        let topic = Topic {
+            name: "t".into(),
+            partitions: 4,
+            replicas: Some(1),
+            auto_created,
+        };
+        let mut settings = planned(config, None, 0);
+        let notes = in_force(&mut settings, config, &topic, pairs(reported).collect());
+        (settings, notes)
+    }
+
+    #[test]
+    fn inherited_settings_are_recorded_and_the_unreported_are_unknown() {
+        let (config, ignored) = recorded(&mut Config::default(), false, "retention.bytes=2000000");
+        assert_eq!(config["topic-config"]["retention.bytes"], "2000000");
+        assert_eq!(config["topic-config"]["retention.ms"], UNKNOWN);
+        assert_eq!(config["replication-factor"], 1);
+        assert!(config["min-isr"].is_null() && config["durability"].is_null());
+        assert_eq!(ignored, [""; 0]);
+    }
+
+    #[test]
+    fn declared_settings_of_brokers_stand_in_only_for_the_unreported() {
+        let mut given = Config::default();
+        given.cluster.broker_config = pairs("log.retention.ms=5 log.retention.bytes=6").collect();
+        let (config, notes) = recorded(&mut given, false, "retention.ms=7");
+        assert_eq!(config["topic-config"]["retention.ms"], "7");
+        assert_eq!(config["topic-config"]["retention.bytes"], "6");
+        assert_eq!(config["broker-config"], json!({}));
+        assert!(notes[0].contains("does not change an external cluster"));
+    }
+
+    #[test]
+    fn a_flag_that_the_cluster_did_not_apply_is_named_and_not_recorded() {
+        let mut given = Config::default();
+        given.topic.settings = pairs("retention.ms=5").collect();
+        given.explicit.insert("replication-factor".to_owned());
+        let (config, ignored) = recorded(&mut given, true, "");
+        assert_eq!(config["topic-config"]["retention.ms"], UNKNOWN);
+        assert!(ignored[0].starts_with("--replication-factor 3 was not applied"));
+        assert!(ignored[1].starts_with("--topic-config retention.ms=5 was not applied"));
+        given.explicit.clear();
+        let (config, ignored) = recorded(&mut given, false, "");
+        assert_eq!(config["topic-config"]["retention.ms"], "5");
+        assert_eq!(ignored, [""; 0]);
+    }
+}

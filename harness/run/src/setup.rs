@@ -1,0 +1,62 @@
+//! The setup of a run: everything but its seed that could make it find what another run cannot.
+//! Only runs of one setup share a confidence bound.
+
+use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
+
+use harness_cluster::artifacts::Executable;
+use harness_results::stored::DRAWN;
+use nemesis::Schedule;
+use serde_json::{Value as Json, json};
+
+use crate::config::Config;
+
+/// The setup, as `run.json` stores it under `sort`. `settings` is the history's `config` event, and
+/// `broker` the program of the reference broker. It reads whole programs for their checksums.
+#[must_use]
+pub fn setup(config: &Config, schedule: &Schedule, settings: &Json, broker: Option<&Path>) -> Json {
+    static HARNESS: LazyLock<Option<String>> =
+        LazyLock::new(|| build(&std::env::current_exe().ok()?));
+    // A schedule that equals the one drawn from the seed is no different setup.
+    let drawn = Schedule::generate(schedule.seed, &schedule.spec);
+    let is_written = !drawn.is_ok_and(|drawn| drawn.faults == schedule.faults);
+    let faults = || checksum(&serde_json::to_vec(&schedule.faults).unwrap_or_default());
+    json!({
+        "settings": compared(config, schedule, settings),
+        "faults": is_written.then(faults),
+        "builds": {"harness": *HARNESS, "broker": broker.and_then(build)},
+    })
+}
+
+/// The history's settings, and those that the history does not record.
+pub(crate) fn compared(config: &Config, schedule: &Schedule, settings: &Json) -> Json {
+    let mut all = settings.as_object().cloned().unwrap_or_default();
+    all.retain(|name, _| !DRAWN.contains(&name.as_str()));
+    let (cluster, access) = (&config.cluster, &config.clients.access);
+    let content = |path: &PathBuf| std::fs::read(path).ok().map(|bytes| checksum(&bytes));
+    let unrecorded = json!({
+        "overlap": schedule.spec.overlap,
+        "cut-clients": schedule.spec.clients,
+        "image": cluster.image,
+        "delivery-timeout-seconds": config.workload.delivery_timeout.as_secs_f64(),
+        "fail-fast": config.fail_fast,
+        "repeat": config.workload.repeat,
+        "bootstrap": cluster.bootstrap,
+        "driver": cluster.driver.as_ref().or(cluster.compose.as_ref()).and_then(content),
+        "driver-faults": cluster.driver_faults,
+        "client-settings": access.tuning,
+        "client-security": access.connector.as_ref().map(ToString::to_string),
+    });
+    all.extend(unrecorded.as_object().cloned().unwrap_or_default());
+    Json::Object(all)
+}
+
+fn checksum(bytes: &[u8]) -> String {
+    format!("{:08x}", crc32c::crc32c(bytes))
+}
+
+/// Identifies a build of a program by its checksum and length.
+fn build(program: &Path) -> Option<String> {
+    let bytes = Executable::open(program).ok()?.mapped().ok()?;
+    Some(format!("{}-{}", checksum(&bytes), bytes.len()))
+}

@@ -1,0 +1,68 @@
+//! Where nothing is wrong, consumers have what was acknowledged before long.
+//!
+//! A broker that forgets to wake a fetch loses nothing, and no anomaly tells of it: the records
+//! come with the next ones. So it is looked at while it happens, in runs without a fault.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use broker::sim::Links;
+use harness_workload::workloads::{Activity, Context, Stage};
+use tokio::time::{Instant, sleep};
+
+use harness_workload::workload::Clients;
+
+const LOOK: Duration = Duration::from_millis(10);
+
+/// How late is too late: a few times what these links cost, each segment lost once.
+pub fn bound(links: &Links) -> Duration {
+    match links.loss == 0.0 && links.latency.1 <= Duration::from_millis(2) {
+        true => Duration::from_millis(150),
+        false => Duration::from_millis(2_500),
+    }
+}
+
+/// Checks that consumers receive every acknowledged record within this time.
+pub struct Lateness(pub Duration);
+
+#[async_trait]
+impl Activity for Lateness {
+    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<String>> {
+        if stage == Stage::Start {
+            tokio::spawn(watch(context.consumers.clone(), self.0));
+        }
+        Ok(None)
+    }
+}
+
+/// Notes a breach when an acknowledged record is unread for long, until the consumers stop.
+async fn watch(clients: Clients, within: Duration) {
+    let mut waiting: Vec<Option<(i64, Instant)>> = vec![None; clients.seen_to().len()];
+    while !clients.stopping() {
+        let ends = clients.acknowledged_to().into_iter().zip(clients.seen_to());
+        for ((partition, slot), (acknowledged, seen)) in (0..).zip(&mut waiting).zip(ends) {
+            if acknowledged <= seen {
+                *slot = None;
+                continue;
+            }
+            match slot {
+                Some((since, _)) if *since != seen => *slot = Some((seen, Instant::now())),
+                None => *slot = Some((seen, Instant::now())),
+                Some((_, began)) if began.elapsed() > within => {
+                    let what = format!(
+                        "partition {partition}: offset {seen} was acknowledged, and for {within:?} \
+                         no consumer had it, though nothing was wrong"
+                    );
+                    clients
+                        .settings
+                        .manners
+                        .breaches
+                        .note("late-delivery", what);
+                    return;
+                }
+                Some(_) => {}
+            }
+        }
+        sleep(LOOK).await;
+    }
+}

@@ -1,0 +1,92 @@
+//! The settings of simulated brokers, and the `config` event that states them.
+
+use std::time::Duration;
+
+use broker::chaos::seeded_bug::BugSet;
+use broker::config::{self, BrokerConfig, topic};
+use broker::types::Durability;
+use serde_json::{Value as Json, json};
+
+use crate::config::Config;
+use crate::settings::{RETENTION, planned};
+use crate::testbed::LAG_MAX_MS;
+use harness_cluster::target::DurabilityName;
+
+/// Small WAL files, so that they roll in every run.
+const WAL_ROLL_BYTES: u64 = 256 << 10;
+/// Checkpoints are often, too, and old records are looked for often.
+const CHECKPOINT_BYTES: u64 = 512 << 10;
+const RETENTION_CHECK: Duration = Duration::from_millis(500);
+
+/// What all brokers have in common: the defaults, as in the containers, and `--broker-config`.
+///
+/// # Errors
+/// Names a setting that is unknown or wrong, or that a simulation decides itself.
+pub fn of_brokers(run: &Config) -> Result<BrokerConfig, String> {
+    let mut usual = BrokerConfig::default();
+    usual.groups.initial_rebalance_delay = Duration::ZERO;
+    let mut brokers = BrokerConfig {
+        wal_roll_bytes: WAL_ROLL_BYTES,
+        log_checkpoint_bytes: CHECKPOINT_BYTES,
+        log_verify_bytes: 0,
+        log_scrub_bytes_per_second: 0,
+        log_retention_check_interval: RETENTION_CHECK,
+        replica_lag_time_max: Duration::from_millis(LAG_MAX_MS),
+        durability: match run.cluster.durability {
+            DurabilityName::Fsync => Durability::Fsync,
+            DurabilityName::Replicated => Durability::Replicated,
+        },
+        min_insync_replicas: run.topic.min_insync_replicas,
+        bugs: run
+            .cluster
+            .seeded_bug
+            .map_or(BugSet::NONE, |bug| BugSet::NONE.with(bug)),
+        ..usual
+    };
+    for (name, value) in &run.cluster.broker_config {
+        let wrong = |why: String| format!("--broker-config {name}: {why}");
+        let setting = config::settings::find(name).ok_or_else(|| {
+            let near = config::settings::nearest(name);
+            wrong(format!(
+                "simulated brokers have no such setting; did you mean `{near}`?"
+            ))
+        })?;
+        if is_decided_by_the_simulation(setting.name) {
+            return Err(wrong(
+                "--runtime sim sets it itself; leave it out".to_owned(),
+            ));
+        }
+        (setting.set)(&mut brokers, value).map_err(wrong)?;
+    }
+    if !run.cluster.broker_config.is_empty() {
+        let is_given = |name: &str| run.cluster.broker_config.iter().any(|(it, _)| it == name);
+        if let Some(problem) = config::check::problems(&brokers, &is_given).first() {
+            return Err(format!("--broker-config: {problem}"));
+        }
+    }
+    Ok(brokers)
+}
+
+/// Identities, addresses, files and randomness.
+fn is_decided_by_the_simulation(name: &str) -> bool {
+    ["id", "voters", "data-dir", "seed"].contains(&name)
+        || ["-listen", "-advertised"]
+            .iter()
+            .any(|end| name.ends_with(end))
+        || ["tls-", "sasl-"]
+            .iter()
+            .any(|start| name.starts_with(start))
+}
+
+/// The settings in force. They are read from the brokers' configuration, because a request for them
+/// would change what every seed stands for.
+pub(super) fn in_force(run: &Config, brokers: &BrokerConfig, faults: usize) -> Json {
+    let mut config = planned(run, None, faults);
+    for name in RETENTION {
+        let inherited = topic::find(topic::TOPIC_SETTINGS, name).map(|it| it.default(brokers));
+        if let (Json::Null, Ok(value)) = (&config["topic-config"][name], inherited) {
+            config["topic-config"][name] = json!(value);
+        }
+    }
+    config
+}

@@ -1,0 +1,105 @@
+//! What it takes to be a client of the cluster under test, for as long as that is up.
+
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use harness_security::secrets;
+
+use harness_cluster::runtime::{ClusterSpec, Program};
+use harness_kafka::secure::private::PrivateDir;
+use harness_kafka::secure::{Access, Keys};
+use harness_kafka::wire::Addresses;
+
+use crate::config::ClientConfig;
+
+/// Nothing, by default.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct ClientAccess {
+    /// The clients' settings.
+    pub access: Access,
+    /// Speaks TLS and SASL to somebody else's brokers; a runtime of ours has fronts of its own.
+    _proxy: Option<Arc<Addresses>>,
+    /// The secrets of our own brokers.
+    _private: Option<PrivateDir>,
+}
+
+impl ClientAccess {
+    /// To a cluster of ours, which is secured if that is asked for, and whose arguments lose their
+    /// secrets to files.
+    pub(super) fn to_managed(
+        spec: &mut ClusterSpec,
+        clients: &ClientConfig,
+    ) -> anyhow::Result<Self> {
+        let mut access = clients.access.clone();
+        let kafka = spec.program == Program::Kafka;
+        let is_secret = |line: &str| {
+            kafka
+                && line
+                    .split_once('=')
+                    .is_some_and(|(key, value)| secrets::remember_setting(key, value))
+        };
+        if !clients.secure && !spec.broker_args.iter().any(|line| is_secret(line)) {
+            return Ok(Self {
+                access,
+                ..Self::default()
+            });
+        }
+        let dir = PrivateDir::new().context("no private directory can be made in $TMPDIR")?;
+        let unwritable = || format!("{} cannot be written", dir.path().display());
+        for (number, line) in spec
+            .broker_args
+            .iter_mut()
+            .filter(|line| is_secret(line))
+            .enumerate()
+        {
+            let file = dir.write(&format!("{number}.properties"), &format!("{line}\n"));
+            *line = format!("@{}", file.with_context(unwritable)?);
+        }
+        if clients.secure {
+            let keys = Keys::new()?;
+            let arguments = if kafka {
+                keys.for_kafka(&dir)
+            } else {
+                keys.for_reference(&dir)
+            };
+            spec.broker_args
+                .splice(..0, arguments.with_context(unwritable)?);
+            access.connector = Some(Arc::new(keys.connector()));
+            spec.connector.clone_from(&access.connector);
+            spec.wire = true;
+        }
+        spec.private = Some(dir.path().to_owned());
+        Ok(Self {
+            access,
+            _proxy: None,
+            _private: Some(dir),
+        })
+    }
+
+    /// To somebody else's cluster, with the addresses that clients are to begin with.
+    pub(super) async fn to_external(
+        bootstrap: &str,
+        access: &Access,
+    ) -> anyhow::Result<(Self, String)> {
+        let proxy = access
+            .connector
+            .is_some()
+            .then(|| Addresses::secured(access.connector.clone()));
+        let bootstrap = match &proxy {
+            Some(proxy) => proxy
+                .begin(bootstrap)
+                .await
+                .context("no proxy for TLS and SASL")?,
+            None => bootstrap.to_owned(),
+        };
+        Ok((
+            Self {
+                access: access.clone(),
+                _proxy: proxy,
+                _private: None,
+            },
+            bootstrap,
+        ))
+    }
+}

@@ -1,0 +1,46 @@
+//! The command lines of the brokers that the harness starts.
+
+use harness_cluster::target::{DurabilityName, Target};
+
+use crate::config::Config;
+
+/// WAL files are small, so that every run rolls them and reads from disk.
+const WAL_ROLL_BYTES: u64 = 8 << 20;
+/// A follower that is cut off leaves the ISR during the fault, so that acknowledgements then rest
+/// on the fewest replicas that the settings allow.
+pub const LAG_MAX_MS: u64 = 2_000;
+
+/// The arguments that all brokers of a run share.
+pub fn broker_args(config: &Config) -> Vec<String> {
+    let (cluster, min_isr) = (&config.cluster, config.topic.min_insync_replicas);
+    let mut arguments = durability_args(cluster.target, cluster.durability);
+    if cluster.target == Target::Kafka {
+        arguments.push(format!("min.insync.replicas={min_isr}"));
+    } else {
+        arguments.extend([
+            format!("--wal-roll-bytes={WAL_ROLL_BYTES}"),
+            format!("--min-insync-replicas={min_isr}"),
+            format!("--replica-lag-time-max-ms={LAG_MAX_MS}"),
+            format!("--seed={}", config.seed),
+        ]);
+        // Members should consume and commit before the first fault.
+        let delay = "group-initial-rebalance-delay-ms";
+        let is_set = cluster.broker_config.iter().any(|(name, _)| name == delay);
+        if config.workload.has_group() && !is_set {
+            arguments.push(format!("--{delay}=0"));
+        }
+        arguments.extend((cluster.seeded_bug).map(|bug| format!("--seeded-bug={}", bug.name())));
+    }
+    arguments.extend(cluster.target.arguments(&cluster.broker_config));
+    arguments
+}
+
+/// The arguments that select a durability mode. Kafka leaves syncing to the kernel by default.
+#[must_use]
+pub fn durability_args(target: Target, durability: DurabilityName) -> Vec<String> {
+    match (target, durability) {
+        (Target::Broker, mode) => vec![format!("--durability={}", mode.name())],
+        (Target::Kafka, DurabilityName::Fsync) => vec!["log.flush.interval.messages=1".to_owned()],
+        (Target::Kafka, DurabilityName::Replicated) => Vec::new(),
+    }
+}

@@ -1,0 +1,389 @@
+//! The cluster under test: one of our own in some runtime, or somebody else's.
+
+mod access;
+mod broker_args;
+mod topic;
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, bail};
+use nemesis::{Journal, NodeId, NodeState};
+use tokio::time::Instant;
+
+use harness_base::folder::Folder;
+use harness_cluster::runtime::driver::{self, Driven, Driver};
+use harness_cluster::runtime::{self, ClusterSpec, Program, Runtime};
+use harness_kafka::kafka::{Brokers, ClusterView, RequestError};
+use harness_kafka::secure::admission;
+use harness_kafka::secure::claim::Claim;
+
+use crate::config::{ClientConfig, Config};
+use crate::source::{ManagedRuntime, journal_dir};
+pub use access::ClientAccess;
+pub use broker_args::durability_args;
+pub(crate) use broker_args::{LAG_MAX_MS, broker_args};
+pub(crate) use topic::Topic;
+
+/// The cluster comes up within this time, or never.
+pub const UP_WITHIN: Duration = Duration::from_secs(120);
+/// A broker that is coming up knows its users by then.
+const ADMITS_WITHIN: Duration = Duration::from_secs(10);
+/// A broker that is listed in Metadata can be reached at its advertised address within this time.
+const ADVERTISED_WITHIN: Duration = Duration::from_secs(5);
+/// An external cluster that names no controller for so long has none that it would name.
+const CONTROLLER_WITHIN: Duration = Duration::from_secs(10);
+const WITHIN: Duration = Duration::from_secs(2);
+const AGAIN: Duration = Duration::from_millis(100);
+/// Why a cluster is not ready.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum NotReady {
+    #[error(transparent)]
+    Denied(#[from] RequestError),
+    #[error("the cluster did not come up: {what}; the brokers' logs are in the run's folder")]
+    Late {
+        /// The first broker that did not respond.
+        silent: Option<u32>,
+        what: String,
+    },
+}
+
+/// A cluster that is up.
+#[non_exhaustive]
+pub struct Testbed {
+    /// Who can kill and cut; nobody in somebody else's cluster.
+    pub runtime: Option<Arc<dyn Runtime>>,
+    /// Each broker, to ask it as its clients do.
+    pub brokers: Arc<Brokers>,
+    /// The same, past whoever makes them odd: the nemesis has to hit.
+    pub direct: Arc<Brokers>,
+    /// `bootstrap.servers`: those of the proxy, where the cluster is secured.
+    pub bootstrap: String,
+    /// Where each broker's `/metrics` are.
+    pub admin: Vec<(i32, String)>,
+    /// Who works the processes, where they are somebody else's.
+    pub driven: Option<Arc<Driven>>,
+    /// How clients get in.
+    pub client_access: ClientAccess,
+    /// What is made there, where the cluster is somebody else's.
+    pub claim: Option<Claim>,
+}
+
+impl Testbed {
+    /// A cluster of which only the brokers' addresses are known.
+    pub(crate) fn at(brokers: Brokers) -> Self {
+        let brokers = Arc::new(brokers);
+        Self {
+            runtime: None,
+            bootstrap: Vec::from_iter(brokers.addresses().map(|(_, at)| at)).join(","),
+            direct: brokers.clone(),
+            brokers,
+            admin: Vec::new(),
+            driven: None,
+            client_access: ClientAccess::default(),
+            claim: None,
+        }
+    }
+
+    /// Starts a managed cluster. On an error nothing of it is left.
+    pub async fn start(
+        managed: &ManagedRuntime,
+        spec: &ClusterSpec,
+        clients: &ClientConfig,
+    ) -> anyhow::Result<Self> {
+        let spec = &mut spec.clone();
+        let client_access = ClientAccess::to_managed(spec, clients)?;
+        let runtime = runtime::up(managed.kind, spec, &managed.artifacts).await?;
+        let testbed = Self::around(runtime.clone(), spec.program, client_access);
+        let testbed = testbed.and_then(|testbed| match spec.odd {
+            Some(_) => testbed.through_proxies(runtime.as_ref()),
+            None => Ok(testbed),
+        });
+        if testbed.is_err() {
+            runtime.down().await?;
+        }
+        testbed
+    }
+
+    fn around(
+        runtime: Arc<dyn Runtime>,
+        program: Program,
+        client_access: ClientAccess,
+    ) -> anyhow::Result<Self> {
+        let mut addresses = Vec::new();
+        let mut admin = Vec::new();
+        for node in runtime.nodes() {
+            let id = i32::try_from(node.0).context("more nodes than broker ids")?;
+            addresses.push((id, runtime.direct_address(node)?.to_string()));
+            // Only the reference broker has such a listener.
+            if program == Program::Broker {
+                admin.push((id, runtime.admin_address(node)?.to_string()));
+            }
+        }
+        let brokers = Brokers::new(addresses).secured(client_access.access.connector.clone());
+        Ok(Self {
+            bootstrap: runtime.bootstrap(),
+            admin,
+            runtime: Some(runtime),
+            client_access,
+            ..Self::at(brokers)
+        })
+    }
+
+    /// Brokers that are odd are so to everybody.
+    fn through_proxies(self, runtime: &dyn Runtime) -> anyhow::Result<Self> {
+        let address = |id: i32| {
+            let node = NodeId(u32::try_from(id).context("a broker without a node")?);
+            anyhow::Ok((id, runtime.client_address(node)?.to_string()))
+        };
+        let addresses: anyhow::Result<Vec<_>> =
+            self.brokers.ids().into_iter().map(address).collect();
+        Ok(Self {
+            brokers: Arc::new(Brokers::new(addresses?)),
+            ..self
+        })
+    }
+
+    /// Takes hold of somebody else's cluster, and of its processes.
+    ///
+    /// # Errors
+    /// Where a broker does not answer, or is not the one that the driver says.
+    pub(crate) async fn driven(
+        driver: Arc<dyn Driver>,
+        run_id: String,
+        folder: &Folder,
+        journal: &Journal,
+        config: &Config,
+    ) -> anyhow::Result<Self> {
+        let access = &config.clients.access;
+        let nodes = driver.nodes().await.map_err(anyhow::Error::msg)?;
+        let addresses: Vec<&str> = nodes.iter().map(|node| node.address.as_str()).collect();
+        admission::check(&addresses, access.connector.as_deref()).await?;
+        let driven = driver::up_secured(driver, run_id, folder.path(), journal, access).await?;
+        driven.allow_for_a_start(config.workload.recovery_limit);
+        let entering = async {
+            let named = driven.bootstrap();
+            let (client_access, bootstrap) = ClientAccess::to_external(&named, access).await?;
+            let mut testbed = Self {
+                driven: Some(driven.clone()),
+                bootstrap,
+                ..Self::around(driven.clone(), Program::Kafka, client_access)?
+            };
+            if access.connector.is_some() {
+                // By their names, which are in their certificates.
+                let by_name = testbed
+                    .brokers
+                    .ids()
+                    .into_iter()
+                    .zip(named.split(',').map(str::to_owned));
+                testbed.brokers = Arc::new(Brokers::new(by_name).secured(access.connector.clone()));
+                testbed.direct = testbed.brokers.clone();
+            }
+            testbed.check_ids(&named).await?;
+            testbed.claimed(&named, &config.clients, &config.out).await
+        };
+        let testbed = entering.await;
+        if testbed.is_err() {
+            driven.down().await?;
+        }
+        testbed
+    }
+
+    /// From that time on, a broker that turns our clients away is not waited for.
+    async fn admitted_by(&self, time: Instant) -> Result<(), RequestError> {
+        if Instant::now() >= time {
+            let addresses: Vec<&str> = self.direct.addresses().map(|(_, at)| at).collect();
+            admission::check(&addresses, self.client_access.access.connector.as_deref()).await?;
+        }
+        Ok(())
+    }
+
+    /// Removes what killed runs left on this cluster, and begins the list of what this one makes.
+    async fn claimed(
+        mut self,
+        named: &str,
+        clients: &ClientConfig,
+        out: &Path,
+    ) -> anyhow::Result<Self> {
+        let dir = journal_dir(out);
+        let mut abandoned = Claim::abandoned(&dir);
+        abandoned.retain(|claim| claim.bootstrap() == named);
+        for claim in abandoned {
+            match claim.remove(&self.brokers).await {
+                Ok(what) => notice!("left by a killed run, removed: {what}"),
+                Err(left) => notice!("{left:#}"),
+            }
+        }
+        let claim = Claim::open(&dir, &clients.prefix, named, clients.access.source.clone());
+        self.claim = Some(claim.with_context(|| format!("{} cannot be written", dir.display()))?);
+        Ok(self)
+    }
+
+    /// That brokers are where the driver says, by what they themselves say: a fault must not hit
+    /// another one than it is told to.
+    async fn check_ids(&self, named: &str) -> anyhow::Result<()> {
+        let deadline = Instant::now() + UP_WITHIN;
+        let ids: BTreeSet<i32> = self.brokers.ids().into_iter().collect();
+        loop {
+            let views = self.brokers.views(None, WITHIN).await;
+            let known: BTreeSet<i32> = views
+                .values()
+                .flat_map(|view| &view.brokers)
+                .map(|broker| broker.id)
+                .collect();
+            if known == ids {
+                break;
+            }
+            self.admitted_by(deadline - UP_WITHIN + ADMITS_WITHIN)
+                .await?;
+            if !known.is_subset(&ids) || Instant::now() > deadline {
+                bail!(
+                    "the driver names brokers {ids:?}, and the cluster has {known:?}; ids in a \
+                     driver are those of Kafka's protocol"
+                );
+            }
+            tokio::time::sleep(self.pause()).await;
+        }
+        let views = self.brokers.views(None, WITHIN).await;
+        let told = views.values().flat_map(|view| &view.brokers);
+        let ours: Vec<(&str, i32)> = named.split(',').zip(self.brokers.ids()).collect();
+        for broker in told {
+            let named = ours.iter().find(|(at, _)| *at == broker.address);
+            if let Some((at, id)) = named.filter(|(_, id)| *id != broker.id) {
+                let is = broker.id;
+                bail!("the driver says that broker {id} is at {at}, where broker {is} is");
+            }
+        }
+        // Clients go where brokers say that they are, which a certificate has to fit as well.
+        let told = views.values().take(1).flat_map(|view| &view.brokers);
+        let told = Vec::from_iter(told.map(|broker| (broker.id, broker.address.as_str())));
+        self.check_advertised(&told).await
+    }
+
+    /// Checks that clients can reach and enter each broker at the address that it advertises.
+    async fn check_advertised(&self, advertised: &[(i32, &str)]) -> anyhow::Result<()> {
+        let addresses: Vec<&str> = advertised.iter().map(|(_, at)| *at).collect();
+        admission::check(&addresses, self.client_access.access.connector.as_deref()).await?;
+        let deadline = Instant::now() + ADVERTISED_WITHIN;
+        let reached = advertised.iter().map(|(id, address)| async move {
+            loop {
+                match self.brokers.open(address, WITHIN).await {
+                    Err(RequestError::Unreachable { why, .. }) if Instant::now() >= deadline => {
+                        bail!(
+                            "broker {id} advertises {address}, which cannot be reached from here: \
+                         {why}; set its advertised.listeners to an address that clients can reach"
+                        )
+                    }
+                    Err(RequestError::Unreachable { .. }) => tokio::time::sleep(AGAIN).await,
+                    Ok(_) | Err(_) => return Ok(()),
+                }
+            }
+        });
+        futures_util::future::try_join_all(reached).await.map(drop)
+    }
+
+    /// Between two looks at a cluster that is not ready. Only processes of the reference broker,
+    /// the ones with an admin port, are ready so soon that looking more often saves time.
+    #[must_use]
+    pub fn pause(&self) -> Duration {
+        if self.admin.is_empty() {
+            AGAIN
+        } else {
+            AGAIN / 5
+        }
+    }
+
+    /// Finds somebody else's cluster.
+    ///
+    /// # Errors
+    /// Where none of the addresses answers.
+    pub async fn external(named: &str, clients: &ClientConfig, out: &Path) -> anyhow::Result<Self> {
+        let connector = &clients.access.connector;
+        admission::check(&named.split(',').collect::<Vec<_>>(), connector.as_deref()).await?;
+        let brokers = Brokers::discover_secured(named, connector.clone(), WITHIN)
+            .await
+            .with_context(|| format!("no cluster at --bootstrap {named}"))?;
+        let (client_access, bootstrap) = ClientAccess::to_external(named, &clients.access).await?;
+        let testbed = Self {
+            bootstrap,
+            client_access,
+            ..Self::at(brokers)
+        };
+        testbed
+            .check_advertised(&Vec::from_iter(testbed.brokers.addresses()))
+            .await?;
+        testbed.claimed(named, clients, out).await
+    }
+
+    /// Waits until every broker answers, knows all the others and a controller.
+    ///
+    /// # Errors
+    /// Where that takes too long; the message says what was seen last.
+    pub async fn ready(&self, limit: Duration) -> Result<(), NotReady> {
+        let all: BTreeSet<i32> = self.brokers.ids().into_iter().collect();
+        let began = Instant::now();
+        loop {
+            let views = self.brokers.views(None, WITHIN).await;
+            let known = |view: &ClusterView| BTreeSet::from_iter(view.brokers.iter().map(|b| b.id));
+            let optional = self.claim.is_some() && began.elapsed() >= CONTROLLER_WITHIN;
+            let lacking = views
+                .iter()
+                .find(|(_, view)| known(view) != all || (view.controller.is_none() && !optional));
+            let silent = self
+                .brokers
+                .addresses()
+                .find(|(id, _)| !views.contains_key(id));
+            let seconds = limit.as_secs();
+            let what = match (silent, lacking) {
+                (None, None) => return Ok(()),
+                (Some((id, at)), _) => {
+                    format!("broker {id} did not respond at {at} within {seconds} s")
+                }
+                (None, Some((id, view))) if known(view) == all => {
+                    format!("broker {id} knew no controller within {seconds} s")
+                }
+                (None, Some((id, view))) => format!(
+                    "broker {id} listed only brokers {:?} of {all:?} for {seconds} s",
+                    known(view)
+                ),
+            };
+            self.admitted_by(began + ADMITS_WITHIN).await?;
+            if began.elapsed() > limit {
+                let silent = silent.and_then(|(id, _)| u32::try_from(id).ok());
+                return Err(NotReady::Late { silent, what });
+            }
+            tokio::time::sleep(self.pause()).await;
+        }
+    }
+
+    /// Starts whichever brokers are stopped, and leaves the cluster to the user.
+    ///
+    /// # Errors
+    /// Where a broker does not come up, or the mark that keeps it cannot be written.
+    pub(crate) async fn keep(&self) -> anyhow::Result<()> {
+        let Some(runtime) = &self.runtime else {
+            return Ok(());
+        };
+        runtime.keep()?;
+        for node in runtime.nodes() {
+            if matches!(runtime.state(node).await?, NodeState::Stopped { .. }) {
+                runtime.start(node).await?;
+            }
+        }
+        Ok(self.ready(UP_WITHIN).await?)
+    }
+
+    /// Takes the cluster down, if it is ours.
+    ///
+    /// # Errors
+    /// Where something is left.
+    pub async fn down(&self) -> anyhow::Result<()> {
+        if let Some(runtime) = &self.runtime {
+            runtime.down().await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,43 @@
+//! The list of flags that are declared beside their code, as a [`Flag`]. `RunArgs` is a released
+//! struct with public fields, so a new flag goes here; see `docs/dev/add-a-workload.md`.
+
+use clap::{Arg, ArgAction, value_parser};
+use harness_base::flag::{Flag, Flags};
+use harness_workload::workloads;
+
+use super::settings::Given;
+
+#[rustfmt::skip]
+const FLAGS: &[Flag] = &[
+    workloads::CHANGE_TOPICS,
+    workloads::SLOW_CONSUMERS,
+];
+
+/// The flags as arguments of the command line.
+pub(super) fn arguments() -> impl Iterator<Item = Arg> {
+    FLAGS.iter().map(|flag| {
+        let arg = Arg::new(flag.name).long(flag.name).help(flag.help);
+        let arg = arg.help_heading(None);
+        let Some((default, max)) = flag.number else {
+            return arg.action(ArgAction::SetTrue);
+        };
+        // Clap keeps a default for the life of the program.
+        let default: &str = default.to_string().leak();
+        let range = value_parser!(u32).range(0..=i64::from(max));
+        let arg = arg.value_name("N").default_value(default);
+        arg.value_parser(range)
+    })
+}
+
+/// The values of those that were given.
+pub(super) fn values(given: &[Given]) -> Flags {
+    let mut flags = Flags::default();
+    for flag in FLAGS {
+        let values = given.iter().find(|(name, _)| name == flag.name);
+        if let Some(value) = values.and_then(|(_, values)| values.last()) {
+            // Clap has checked the numbers, and a switch is `true`.
+            flags.set(flag, value.parse().unwrap_or(1));
+        }
+    }
+    flags
+}

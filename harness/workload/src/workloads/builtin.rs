@@ -1,0 +1,96 @@
+//! Activities that any workload can have: a group's committed offsets, and topic changes.
+
+use async_trait::async_trait;
+use harness_base::flag::Flag;
+use harness_kafka::secure::claim::Names;
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
+
+use super::{Activity, Context, Stage, WorkloadSpec};
+use crate::workload::{committed, topics};
+
+/// `--change-topics`.
+pub const CHANGE_TOPICS: Flag = Flag::switch(
+    "change-topics",
+    "Further topics are made, changed and deleted during the faults; every broker must know that \
+     afterwards, and after its restart",
+);
+
+/// The activities of a workload.
+#[must_use]
+pub fn activities(spec: &WorkloadSpec) -> Vec<Box<dyn Activity>> {
+    let mut all: Vec<Box<dyn Activity>> = Vec::new();
+    if spec.has_group() {
+        all.push(Box::new(GroupOffsets));
+    }
+    if spec.flags.is_on(&CHANGE_TOPICS) {
+        all.push(Box::<TopicChanges>::default());
+    }
+    all.extend(spec.workload.definition().activity.map(|new| new()));
+    all
+}
+
+struct GroupOffsets;
+
+#[async_trait]
+impl Activity for GroupOffsets {
+    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<String>> {
+        let clients = &context.clients;
+        let deadline = Instant::now() + context.spec.recovery_limit;
+        let give_up = || context.is_interrupted() || Instant::now() >= deadline;
+        match stage {
+            Stage::Setup => match committed::begin(clients, &|| context.is_interrupted()).await {
+                Err(why) if !context.is_interrupted() => anyhow::bail!(why),
+                _ => Ok(None),
+            },
+            Stage::ReadBack => Ok(committed::read_back(clients, &give_up).await.err()),
+            _ => Ok(None),
+        }
+    }
+
+    fn may_create(&self, topic: &str) -> Names {
+        let (topics, groups) = (Vec::new(), vec![committed::group_of(topic)]);
+        Names { topics, groups }
+    }
+}
+
+#[derive(Default)]
+struct TopicChanges {
+    task: Option<JoinHandle<topics::Changed>>,
+    changed: topics::Changed,
+}
+
+#[async_trait]
+impl Activity for TopicChanges {
+    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<String>> {
+        let (clients, brokers) = (context.producers.clone(), context.brokers.clone());
+        match stage {
+            Stage::Start => {
+                let time = context.spec.time;
+                let change = async move { topics::change(&clients, &brokers, time).await };
+                self.task = Some(tokio::spawn(change));
+            }
+            Stage::Stop => {
+                if let Some(task) = self.task.take() {
+                    self.changed = task.await?;
+                }
+            }
+            Stage::ReadBack => {
+                return Ok(topics::inspect(&clients, &brokers, &self.changed)
+                    .await
+                    .err());
+            }
+            _ => {}
+        }
+        Ok(None)
+    }
+
+    fn may_create(&self, topic: &str) -> Names {
+        let (topics, groups) = (topics::names(topic).collect(), Vec::new());
+        Names { topics, groups }
+    }
+
+    fn created(&self) -> Vec<String> {
+        self.changed.keys().cloned().collect()
+    }
+}

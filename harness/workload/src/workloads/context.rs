@@ -1,0 +1,127 @@
+//! A workload on a running cluster: its clients, and how they are started.
+
+use std::io;
+use std::sync::Arc;
+
+use harness_base::seed::{self, Use};
+use harness_base::threads::on_thread;
+use harness_kafka::kafka::Brokers;
+use tokio::time::Instant;
+
+use super::{SLOW_CONSUMERS, SubVia, WorkloadSpec};
+use crate::clients::Library;
+use crate::workload::{Clients, consumers, members, producers, transactions};
+
+/// What the clients and activities of one topic share.
+#[non_exhaustive]
+pub struct Context {
+    pub spec: WorkloadSpec,
+    pub seed: u64,
+    /// Clients that are never stopped.
+    pub clients: Clients,
+    /// The same clients, stopped when the main phase ends.
+    pub producers: Clients,
+    /// The same clients, stopped when the cluster has recovered.
+    pub consumers: Clients,
+    /// Connections to each broker.
+    pub brokers: Arc<Brokers>,
+    interrupted: Box<dyn Fn() -> bool + Send + Sync>,
+}
+
+/// Running clients: threads for librdkafka, which blocks, and tasks for the simulation's client.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct Workers {
+    threads: Vec<std::thread::JoinHandle<()>>,
+    tasks: Vec<tokio::task::JoinHandle<()>>,
+}
+
+impl Workers {
+    /// Waits until all have ended, and returns how many panicked.
+    pub async fn join(self) -> usize {
+        let mut panics = 0;
+        for task in self.tasks {
+            panics += usize::from(task.await.is_err());
+        }
+        if !self.threads.is_empty() {
+            let ends = self.threads.into_iter().map(std::thread::JoinHandle::join);
+            panics += on_thread("join", || ends.filter(Result::is_err).count()).await;
+        }
+        panics
+    }
+}
+
+impl Context {
+    /// `interrupted` says whether the run is shutting down early.
+    pub fn new(
+        spec: &WorkloadSpec,
+        seed: u64,
+        clients: Clients,
+        brokers: Arc<Brokers>,
+        interrupted: impl Fn() -> bool + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            spec: spec.clone(),
+            seed,
+            producers: clients.group(),
+            consumers: clients.group(),
+            clients,
+            brokers,
+            interrupted: Box::new(interrupted),
+        }
+    }
+
+    /// Whether the run is shutting down early, so that long waits should end.
+    #[must_use]
+    pub fn is_interrupted(&self) -> bool {
+        (self.interrupted)()
+    }
+
+    /// Starts the producers. They send until [`Context::producers`] is stopped.
+    pub fn start_producers(&self) -> io::Result<Workers> {
+        let (mut started, start) = (Workers::default(), Instant::now());
+        let plans = self.spec.producer_plans(self.seed, self.clients.partitions);
+        for (number, (plan, pace)) in (0..).zip(plans) {
+            let clients = self.producers.clone();
+            if clients.settings.library == Library::Own {
+                let task = async move { producers::run(&clients, plan, pace, start).await };
+                started.tasks.push(tokio::spawn(task));
+                continue;
+            }
+            started.threads.push(if self.spec.transactions {
+                let writer = transactions::Writer::new(self.seed, number, plan, pace);
+                transactions::spawn(&clients, writer, start)?
+            } else {
+                producers::spawn(&clients, number, plan, pace, start)?
+            });
+        }
+        Ok(started)
+    }
+
+    /// Starts the consumers. They poll until [`Context::consumers`] is stopped.
+    pub fn start_consumers(&self) -> io::Result<Workers> {
+        let (mut started, spec) = (Workers::default(), &self.spec);
+        let Workers { threads, tasks } = &mut started;
+        for number in 0..spec.consumers + spec.members {
+            let clients = self.consumers.clone();
+            let pause = consumers::pause(number, spec.flags.number(&SLOW_CONSUMERS));
+            let share = consumers::share(clients.partitions, spec.consumers, number);
+            let is_member = spec.sub_via == SubVia::Subscribe || number >= spec.consumers;
+            match (is_member, clients.settings.library) {
+                (true, Library::Own) => {
+                    let churn = members::Whims::new(seed::stream(self.seed, Use::Whims, number));
+                    let task = async move { members::run(&clients, pause, Some(churn)).await };
+                    tasks.push(tokio::spawn(task));
+                }
+                (true, _) => threads.push(members::spawn(&clients, number, pause)?),
+                (false, _) if share.is_empty() => {}
+                (false, Library::Own) => {
+                    let task = async move { consumers::run(&clients, &share, pause).await };
+                    tasks.push(tokio::spawn(task));
+                }
+                (false, _) => threads.push(consumers::spawn(&clients, number, share, pause)?),
+            }
+        }
+        Ok(started)
+    }
+}

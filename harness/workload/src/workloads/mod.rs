@@ -1,0 +1,98 @@
+//! The workloads of `--workload`, and the list that registers them.
+//!
+//! Every workload has the producers and consumers of a [`WorkloadSpec`]. A [`Definition`] changes
+//! their defaults, and may add an [`Activity`]. See `docs/dev/add-a-workload.md`.
+
+mod activity;
+mod builtin;
+mod context;
+mod spec;
+
+use clap::ValueEnum;
+use clap::builder::PossibleValue;
+use serde::{Deserialize, Serialize};
+
+pub use activity::{Activity, Stage};
+pub use builtin::{CHANGE_TOPICS, activities};
+pub use context::{Context, Workers};
+pub use spec::{SLOW_CONSUMERS, SubVia, WorkloadSpec};
+
+/// Everything that the harness knows about a workload.
+struct Definition {
+    name: &'static str,
+    /// The text in `--help`.
+    help: &'static str,
+    /// The text in `harness list workloads`.
+    about: &'static str,
+    /// Flags and values that apply unless the user sets them.
+    defaults: &'static [(&'static str, &'static str)],
+    activity: Option<fn() -> Box<dyn Activity>>,
+}
+
+macro_rules! workloads {
+    ($(mod $module:ident { $($variant:ident = $definition:ident),+ $(,)? })+) => {
+        $(mod $module;)+
+
+        /// A workload, by name.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+        #[serde(rename_all = "kebab-case")]
+        pub enum Workload { $($($variant,)+)+ }
+
+        impl Workload {
+            const ALL: &[Self] = &[$($(Self::$variant,)+)+];
+
+            fn definition(self) -> &'static Definition {
+                match self { $($(Self::$variant => &$module::$definition,)+)+ }
+            }
+        }
+    };
+}
+
+workloads! {
+    mod presets {
+        Batch = BATCH,
+        LargeBatch = LARGE_BATCH,
+        HotPartition = HOT_PARTITION,
+        SlowConsumers = SLOW_CONSUMERS,
+        LargeMessages = LARGE_MESSAGES,
+        ManyPartitions = MANY_PARTITIONS,
+        Group = GROUP,
+        Transactions = TRANSACTIONS,
+        ClosedLoop = CLOSED_LOOP,
+    }
+}
+
+impl Workload {
+    /// The name on the command line.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        self.definition().name
+    }
+
+    /// A one-line description.
+    #[must_use]
+    pub fn about(self) -> &'static str {
+        self.definition().about
+    }
+
+    /// Flags and values that apply unless the user sets them.
+    #[must_use]
+    pub fn defaults(self) -> &'static [(&'static str, &'static str)] {
+        self.definition().defaults
+    }
+
+    /// All workloads, in the order of the list.
+    pub fn every() -> impl Iterator<Item = Self> {
+        Self::ALL.iter().copied()
+    }
+}
+
+impl ValueEnum for Workload {
+    fn value_variants<'a>() -> &'a [Self] {
+        Self::ALL
+    }
+
+    fn to_possible_value(&self) -> Option<PossibleValue> {
+        Some(PossibleValue::new(self.name()).help(self.definition().help))
+    }
+}

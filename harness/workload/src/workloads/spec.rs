@@ -1,0 +1,146 @@
+//! The resolved settings of a workload, and the plans of its producers.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use clap::ValueEnum;
+use harness_base::flag::{Flag, Flags};
+use serde::{Deserialize, Serialize};
+
+use super::Workload;
+use crate::clients::Acks;
+use crate::workload::pace::Pace;
+use crate::workload::plan::{Plan, PlanSpec};
+
+/// The size of a trickle producer's batches, and the time between two of them.
+const TRICKLE_BATCH: usize = 20;
+const TRICKLE_PERIOD: Duration = Duration::from_millis(100);
+
+/// `--slow-consumers`.
+pub const SLOW_CONSUMERS: Flag = Flag::number(
+    "slow-consumers",
+    0,
+    256,
+    "How many of the consumers pause for half a second after each poll",
+);
+
+/// How consumers get their partitions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum SubVia {
+    /// Each consumer has its share.
+    Assign,
+    /// The group decides.
+    Subscribe,
+}
+
+impl SubVia {
+    /// The name on the command line and in histories.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Assign => "assign",
+            Self::Subscribe => "subscribe",
+        }
+    }
+}
+
+/// What the clients of a run do. Each field is the resolved value of the flag of that name.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub struct WorkloadSpec {
+    pub workload: Workload,
+    pub messages: u64,
+    pub batch: u32,
+    pub time: Duration,
+    pub rate: f64,
+    pub size: RangeInclusive<usize>,
+    pub hot: f64,
+    pub acks: Acks,
+    pub idempotence: bool,
+    pub transactions: bool,
+    pub producers: u32,
+    pub trickles: u32,
+    pub zombies: bool,
+    pub consumers: u32,
+    pub members: u32,
+    pub sub_via: SubVia,
+    pub repeat: u32,
+    pub delivery_timeout: Duration,
+    pub recovery_limit: Duration,
+    /// The flags that are declared as a [`Flag`].
+    pub flags: Flags,
+}
+
+impl Default for WorkloadSpec {
+    fn default() -> Self {
+        Self {
+            workload: Workload::Batch,
+            messages: 100_000,
+            batch: 5000,
+            time: Duration::from_secs(36),
+            rate: 125_000.0 / 36.0,
+            size: 100..=10_240,
+            hot: 0.0,
+            acks: Acks::All,
+            idempotence: true,
+            transactions: false,
+            producers: 4,
+            trickles: 6,
+            zombies: false,
+            consumers: 2,
+            members: 2,
+            sub_via: SubVia::Assign,
+            repeat: 1,
+            delivery_timeout: Duration::from_secs(30),
+            recovery_limit: Duration::from_secs(30),
+            flags: Flags::default(),
+        }
+    }
+}
+
+impl WorkloadSpec {
+    /// Whether any consumer is a member of a group.
+    #[must_use]
+    pub fn has_group(&self) -> bool {
+        self.sub_via == SubVia::Subscribe || self.members > 0
+    }
+
+    /// What the writers of one topic have in common. The last writer sends the recovery probes, and
+    /// the one before it is the zombie producer, if there is one.
+    #[must_use]
+    pub fn plan_spec(&self, seed: u64, partitions: i32) -> PlanSpec {
+        PlanSpec {
+            seed,
+            writers: self.producers + self.trickles + u32::from(self.zombies) + 1,
+            partitions,
+            batch: self.batch as usize,
+            bytes: self.size.clone(),
+            hot: self.hot,
+        }
+    }
+
+    /// The messages and the pace of each producer of the main phase.
+    #[must_use]
+    pub fn producer_plans(&self, seed: u64, partitions: i32) -> Vec<(Plan, Pace)> {
+        let large = self.plan_spec(seed, partitions);
+        let small = PlanSpec {
+            batch: TRICKLE_BATCH,
+            hot: 0.0,
+            ..large.clone()
+        };
+        let plan = |number: u32| match number.checked_sub(self.producers) {
+            None => {
+                let pace = Pace::new(self.rate, large.batch, self.producers, number);
+                (Plan::new(&large, number), pace)
+            }
+            // One partition each, so that an unavailable partition blocks no other.
+            Some(trickle) => {
+                let plan = Plan::new(&small, number).bound_to(trickle.cast_signed() % partitions);
+                (plan, Pace::every(TRICKLE_PERIOD))
+            }
+        };
+        (0..self.producers + self.trickles).map(plan).collect()
+    }
+}
