@@ -13,12 +13,10 @@ use broker_wire::header::{Head, RequestError, RequestHead};
 use broker_wire::{header, shape};
 use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
-use kafka_protocol::protocol::Decodable;
 use tokio::time::Instant;
 
-use crate::group::{admin, members, offsets};
 use crate::metrics::RequestMetrics;
-use crate::{Context, Pending, Reply};
+use crate::{Context, Reply, route};
 
 /// Serves the requests of one listener.
 pub struct Dispatcher {
@@ -66,135 +64,13 @@ impl Dispatcher {
             error,
         })?;
         let begun = Instant::now();
-        let pending = self.route(key, version, frame, client)?;
+        let pending = route(&self.context, self.listener, &head, frame, client)?;
         let metrics = self.metrics.clone();
         Ok(Box::pin(async move {
             let reply = pending.await;
             metrics.answered(key, begun.elapsed());
             finish(&head, reply)
         }))
-    }
-
-    /// From an API to its handler.
-    fn route(
-        &self,
-        key: ApiKey,
-        version: i16,
-        body: Bytes,
-        client: impl FnOnce() -> Client,
-    ) -> Result<Pending, RequestError> {
-        let ctx = &self.context;
-        Ok(match key {
-            ApiKey::Produce => crate::produce::handle(ctx, version, decode(key, version, body)?),
-            ApiKey::Fetch => {
-                let request = decode(key, version, body)?;
-                match self.listener {
-                    ListenerKind::Client => crate::fetch::handle(ctx, version, request),
-                    ListenerKind::Replication => {
-                        crate::replica_fetch::handle(ctx, version, request)
-                    }
-                }
-            }
-            ApiKey::ListOffsets => {
-                crate::list_offsets::handle(ctx, version, decode(key, version, body)?)
-            }
-            ApiKey::OffsetForLeaderEpoch => {
-                crate::offset_for_leader_epoch::handle(ctx, version, decode(key, version, body)?)
-            }
-            ApiKey::Metadata => crate::metadata::handle(ctx, version, decode(key, version, body)?),
-            ApiKey::ApiVersions => {
-                let request = decode(key, version, body)?;
-                crate::api_versions::handle(ctx, self.listener, version, request)
-            }
-            ApiKey::FindCoordinator => {
-                crate::find_coordinator::handle(ctx, version, decode(key, version, body)?)
-            }
-            ApiKey::OffsetCommit => offsets::commit(ctx, version, decode(key, version, body)?),
-            ApiKey::OffsetFetch => offsets::fetch(ctx, version, decode(key, version, body)?),
-            ApiKey::JoinGroup => members::join(ctx, client(), version, decode(key, version, body)?),
-            ApiKey::Heartbeat => members::heartbeat(ctx, version, decode(key, version, body)?),
-            ApiKey::LeaveGroup => members::leave(ctx, version, decode(key, version, body)?),
-            ApiKey::SyncGroup => members::sync(ctx, version, decode(key, version, body)?),
-            ApiKey::DescribeGroups => admin::describe(ctx, version, decode(key, version, body)?),
-            ApiKey::ListGroups => admin::list(ctx, version, decode(key, version, body)?),
-            ApiKey::DeleteGroups => admin::delete(ctx, version, decode(key, version, body)?),
-            ApiKey::OffsetDelete => offsets::delete(ctx, version, decode(key, version, body)?),
-            ApiKey::ConsumerGroupHeartbeat => {
-                members::consumer_heartbeat(ctx, client(), version, decode(key, version, body)?)
-            }
-            ApiKey::ConsumerGroupDescribe => {
-                admin::describe_consumer(ctx, version, decode(key, version, body)?)
-            }
-            ApiKey::CreateTopics => {
-                crate::create_topics::handle(ctx, version, decode(key, version, body)?)
-            }
-            ApiKey::DeleteRecords => {
-                crate::delete_records::handle(ctx, version, decode(key, version, body)?)
-            }
-            ApiKey::InitProducerId => {
-                crate::init_producer_id::handle(ctx, version, decode(key, version, body)?)
-            }
-            ApiKey::DescribeConfigs => {
-                crate::describe_configs::handle(ctx, version, decode(key, version, body)?)
-            }
-            ApiKey::DescribeCluster => {
-                crate::describe_cluster::handle(ctx, version, decode(key, version, body)?)
-            }
-            ApiKey::DeleteTopics => {
-                crate::delete_topics::handle(ctx, version, decode(key, version, body)?)
-            }
-            ApiKey::AlterConfigs => {
-                crate::alter_configs::handle(ctx, version, decode(key, version, body)?)
-            }
-            ApiKey::AlterReplicaLogDirs => {
-                crate::alter_replica_log_dirs::handle(ctx, version, decode(key, version, body)?)
-            }
-            ApiKey::DescribeLogDirs => {
-                crate::describe_log_dirs::handle(ctx, version, decode(key, version, body)?)
-            }
-            ApiKey::CreatePartitions => {
-                crate::create_partitions::handle(ctx, version, decode(key, version, body)?)
-            }
-            ApiKey::ElectLeaders => {
-                crate::elect_leaders::handle(ctx, version, decode(key, version, body)?)
-            }
-            ApiKey::IncrementalAlterConfigs => {
-                crate::alter_configs::handle_incremental(ctx, version, decode(key, version, body)?)
-            }
-            ApiKey::AlterPartitionReassignments => crate::alter_partition_reassignments::handle(
-                ctx,
-                version,
-                decode(key, version, body)?,
-            ),
-            ApiKey::ListPartitionReassignments => crate::list_partition_reassignments::handle(
-                ctx,
-                version,
-                decode(key, version, body)?,
-            ),
-            ApiKey::DescribeQuorum => {
-                crate::describe_quorum::handle(ctx, version, decode(key, version, body)?)
-            }
-            ApiKey::ListConfigResources => {
-                crate::list_config_resources::handle(ctx, version, decode(key, version, body)?)
-            }
-            ApiKey::DescribeTopicPartitions => {
-                crate::describe_topic_partitions::handle(ctx, version, decode(key, version, body)?)
-            }
-            ApiKey::SaslHandshake => crate::sasl::handshake_out_of_turn(version),
-            ApiKey::SaslAuthenticate => crate::sasl::authenticate_out_of_turn(version),
-            ApiKey::DescribeUserScramCredentials => crate::describe_user_scram_credentials::handle(
-                ctx,
-                version,
-                decode(key, version, body)?,
-            ),
-            ApiKey::AlterUserScramCredentials => crate::alter_user_scram_credentials::handle(
-                ctx,
-                version,
-                decode(key, version, body)?,
-            ),
-            ApiKey::DescribeClientQuotas => crate::describe_client_quotas::handle(version),
-            _ => unreachable!("{key:?} is in the table of versions but has no handler"),
-        })
     }
 }
 
@@ -230,18 +106,6 @@ fn is_produce(frame: &[u8]) -> bool {
 
 fn at_once(answer: Answer) -> PendingAnswer {
     Box::pin(std::future::ready(answer))
-}
-
-pub(crate) fn decode<R: Decodable>(
-    key: ApiKey,
-    version: i16,
-    mut body: Bytes,
-) -> Result<R, RequestError> {
-    R::decode(&mut body, version).map_err(|error| RequestError::Body {
-        key,
-        version,
-        what: error.to_string(),
-    })
 }
 
 /// Puts the header before the body.

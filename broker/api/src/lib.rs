@@ -51,25 +51,133 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use broker_base::types::ListenerKind;
 use broker_config::BrokerConfig;
 use broker_controller::image::MetadataImage;
 use broker_coordinator::router::Router;
+use broker_group::Client;
 use broker_meta::handle::MetadataHandle;
 use broker_net::budget::AnswerBudget;
 use broker_replica::manager::ReplicaManager;
 use broker_runtime::locks::{Lock, Mutex};
+use broker_wire::header::{RequestError, RequestHead};
+use broker_wire::shape::Api;
 use bytes::Bytes;
-use kafka_protocol::protocol::Encodable;
+use kafka_protocol::messages::ApiKey;
+use kafka_protocol::protocol::{Decodable, Encodable};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{RngCore, SeedableRng};
 use uuid::Uuid;
 
 use crate::body::Body;
+use crate::group::{admin, members, offsets};
 use crate::producer_ids::ProducerIds;
 pub use crate::recently_live::RecentlyLive;
 
 /// Records in unwritten answers, over all consumers, and again over all followers.
 const ANSWER_BYTES: usize = 256 << 20;
+
+/// Decodes a request and starts its handler. The match has no wildcard arm, so that an API without
+/// a handler does not compile.
+fn route(
+    ctx: &Arc<Context>,
+    listener: ListenerKind,
+    head: &RequestHead,
+    body: Bytes,
+    client: impl FnOnce() -> Client,
+) -> Result<Pending, RequestError> {
+    let RequestHead { key, version, .. } = *head;
+    let api = Api::from_key(key).ok_or(RequestError::UnknownApi {
+        key: key as i16,
+        listener,
+    })?;
+    Ok(match api {
+        Api::Produce => produce::handle(ctx, version, decode(key, version, body)?),
+        Api::Fetch => {
+            let request = decode(key, version, body)?;
+            match listener {
+                ListenerKind::Client => fetch::handle(ctx, version, request),
+                ListenerKind::Replication => replica_fetch::handle(ctx, version, request),
+            }
+        }
+        Api::ListOffsets => list_offsets::handle(ctx, version, decode(key, version, body)?),
+        Api::OffsetForLeaderEpoch => {
+            offset_for_leader_epoch::handle(ctx, version, decode(key, version, body)?)
+        }
+        Api::Metadata => metadata::handle(ctx, version, decode(key, version, body)?),
+        Api::ApiVersions => {
+            let request = decode(key, version, body)?;
+            api_versions::handle(ctx, listener, version, request)
+        }
+        Api::FindCoordinator => find_coordinator::handle(ctx, version, decode(key, version, body)?),
+        Api::OffsetCommit => offsets::commit(ctx, version, decode(key, version, body)?),
+        Api::OffsetFetch => offsets::fetch(ctx, version, decode(key, version, body)?),
+        Api::JoinGroup => members::join(ctx, client(), version, decode(key, version, body)?),
+        Api::Heartbeat => members::heartbeat(ctx, version, decode(key, version, body)?),
+        Api::LeaveGroup => members::leave(ctx, version, decode(key, version, body)?),
+        Api::SyncGroup => members::sync(ctx, version, decode(key, version, body)?),
+        Api::DescribeGroups => admin::describe(ctx, version, decode(key, version, body)?),
+        Api::ListGroups => admin::list(ctx, version, decode(key, version, body)?),
+        Api::DeleteGroups => admin::delete(ctx, version, decode(key, version, body)?),
+        Api::OffsetDelete => offsets::delete(ctx, version, decode(key, version, body)?),
+        Api::ConsumerGroupHeartbeat => {
+            members::consumer_heartbeat(ctx, client(), version, decode(key, version, body)?)
+        }
+        Api::ConsumerGroupDescribe => {
+            admin::describe_consumer(ctx, version, decode(key, version, body)?)
+        }
+        Api::CreateTopics => create_topics::handle(ctx, version, decode(key, version, body)?),
+        Api::DeleteRecords => delete_records::handle(ctx, version, decode(key, version, body)?),
+        Api::InitProducerId => init_producer_id::handle(ctx, version, decode(key, version, body)?),
+        Api::DescribeConfigs => describe_configs::handle(ctx, version, decode(key, version, body)?),
+        Api::DescribeCluster => describe_cluster::handle(ctx, version, decode(key, version, body)?),
+        Api::DeleteTopics => delete_topics::handle(ctx, version, decode(key, version, body)?),
+        Api::AlterConfigs => alter_configs::handle(ctx, version, decode(key, version, body)?),
+        Api::AlterReplicaLogDirs => {
+            alter_replica_log_dirs::handle(ctx, version, decode(key, version, body)?)
+        }
+        Api::DescribeLogDirs => {
+            describe_log_dirs::handle(ctx, version, decode(key, version, body)?)
+        }
+        Api::CreatePartitions => {
+            create_partitions::handle(ctx, version, decode(key, version, body)?)
+        }
+        Api::ElectLeaders => elect_leaders::handle(ctx, version, decode(key, version, body)?),
+        Api::IncrementalAlterConfigs => {
+            alter_configs::handle_incremental(ctx, version, decode(key, version, body)?)
+        }
+        Api::AlterPartitionReassignments => {
+            alter_partition_reassignments::handle(ctx, version, decode(key, version, body)?)
+        }
+        Api::ListPartitionReassignments => {
+            list_partition_reassignments::handle(ctx, version, decode(key, version, body)?)
+        }
+        Api::DescribeQuorum => describe_quorum::handle(ctx, version, decode(key, version, body)?),
+        Api::ListConfigResources => {
+            list_config_resources::handle(ctx, version, decode(key, version, body)?)
+        }
+        Api::DescribeTopicPartitions => {
+            describe_topic_partitions::handle(ctx, version, decode(key, version, body)?)
+        }
+        Api::SaslHandshake => sasl::handshake_out_of_turn(version),
+        Api::SaslAuthenticate => sasl::authenticate_out_of_turn(version),
+        Api::DescribeUserScramCredentials => {
+            describe_user_scram_credentials::handle(ctx, version, decode(key, version, body)?)
+        }
+        Api::AlterUserScramCredentials => {
+            alter_user_scram_credentials::handle(ctx, version, decode(key, version, body)?)
+        }
+        Api::DescribeClientQuotas => describe_client_quotas::handle(version),
+    })
+}
+
+fn decode<R: Decodable>(key: ApiKey, version: i16, mut body: Bytes) -> Result<R, RequestError> {
+    R::decode(&mut body, version).map_err(|error| RequestError::Body {
+        key,
+        version,
+        what: error.to_string(),
+    })
+}
 
 /// What every handler sees.
 pub struct Context {

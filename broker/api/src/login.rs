@@ -26,7 +26,8 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::Decodable;
 use tokio::io::AsyncWriteExt;
 
-use crate::dispatch::{Dispatcher, decode, finish};
+use crate::decode;
+use crate::dispatch::{Dispatcher, finish};
 use crate::{Context, encode};
 
 /// Largest frame of somebody who has not logged in.

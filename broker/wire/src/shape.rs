@@ -275,51 +275,89 @@ const DESCRIBE_CLUSTER: Shape = Shape {
     rows: &[always(INT8), since(1, INT8), since(2, INT8)],
 };
 
-const fn shape(key: ApiKey) -> Option<&'static Shape> {
-    Some(match key {
-        ApiKey::Produce => &PRODUCE,
-        ApiKey::Fetch => &FETCH,
-        ApiKey::ListOffsets => &LIST_OFFSETS,
-        ApiKey::Metadata => &METADATA,
-        ApiKey::FindCoordinator => &FIND_COORDINATOR,
-        ApiKey::ApiVersions => &API_VERSIONS,
-        ApiKey::CreateTopics => &CREATE_TOPICS,
-        ApiKey::DeleteTopics => &admin::DELETE_TOPICS,
-        ApiKey::AlterConfigs => &admin::ALTER_CONFIGS,
-        ApiKey::AlterReplicaLogDirs => &admin::ALTER_REPLICA_LOG_DIRS,
-        ApiKey::DescribeLogDirs => &admin::DESCRIBE_LOG_DIRS,
-        ApiKey::CreatePartitions => &admin::CREATE_PARTITIONS,
-        ApiKey::ElectLeaders => &admin::ELECT_LEADERS,
-        ApiKey::IncrementalAlterConfigs => &admin::INCREMENTAL_ALTER_CONFIGS,
-        ApiKey::AlterPartitionReassignments => &admin::ALTER_PARTITION_REASSIGNMENTS,
-        ApiKey::ListPartitionReassignments => &admin::LIST_PARTITION_REASSIGNMENTS,
-        ApiKey::DescribeQuorum => &admin::DESCRIBE_QUORUM,
-        ApiKey::ListConfigResources => &admin::LIST_CONFIG_RESOURCES,
-        ApiKey::DescribeTopicPartitions => &admin::DESCRIBE_TOPIC_PARTITIONS,
-        ApiKey::SaslHandshake => &admin::SASL_HANDSHAKE,
-        ApiKey::SaslAuthenticate => &admin::SASL_AUTHENTICATE,
-        ApiKey::DescribeUserScramCredentials => &admin::DESCRIBE_USER_SCRAM_CREDENTIALS,
-        ApiKey::AlterUserScramCredentials => &admin::ALTER_USER_SCRAM_CREDENTIALS,
-        ApiKey::DescribeClientQuotas => &admin::DESCRIBE_CLIENT_QUOTAS,
-        ApiKey::DeleteRecords => &DELETE_RECORDS,
-        ApiKey::InitProducerId => &INIT_PRODUCER_ID,
-        ApiKey::OffsetForLeaderEpoch => &OFFSET_FOR_LEADER_EPOCH,
-        ApiKey::DescribeConfigs => &DESCRIBE_CONFIGS,
-        ApiKey::DescribeCluster => &DESCRIBE_CLUSTER,
-        ApiKey::OffsetCommit => &groups::OFFSET_COMMIT,
-        ApiKey::OffsetFetch => &groups::OFFSET_FETCH,
-        ApiKey::JoinGroup => &groups::JOIN_GROUP,
-        ApiKey::Heartbeat => &groups::HEARTBEAT,
-        ApiKey::LeaveGroup => &groups::LEAVE_GROUP,
-        ApiKey::SyncGroup => &groups::SYNC_GROUP,
-        ApiKey::DescribeGroups => &groups::DESCRIBE_GROUPS,
-        ApiKey::ListGroups => &groups::LIST_GROUPS,
-        ApiKey::DeleteGroups => &groups::DELETE_GROUPS,
-        ApiKey::OffsetDelete => &groups::OFFSET_DELETE,
-        ApiKey::ConsumerGroupHeartbeat => &groups::CONSUMER_GROUP_HEARTBEAT,
-        ApiKey::ConsumerGroupDescribe => &groups::CONSUMER_GROUP_DESCRIBE,
-        _ => return None,
-    })
+macro_rules! apis {
+    ($($name:ident: $min:literal..=$max:literal, $shape:expr;)*) => {
+        /// An API that the broker serves. `broker-api` matches on it exhaustively, so an API
+        /// without a handler does not compile. It gains variants, and is not a stable interface.
+        #[doc(hidden)]
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Api {
+            $($name,)*
+        }
+
+        impl Api {
+            /// Every API with its lowest and highest version, in the order of the variants.
+            pub(crate) const ALL: &[(Self, i16, i16)] = &[$((Self::$name, $min, $max),)*];
+
+            /// Returns `None` if the broker does not serve `key`.
+            #[must_use]
+            pub const fn from_key(key: ApiKey) -> Option<Self> {
+                match key {
+                    $(ApiKey::$name => Some(Self::$name),)*
+                    _ => None,
+                }
+            }
+
+            pub(crate) const fn key(self) -> ApiKey {
+                match self {
+                    $(Self::$name => ApiKey::$name,)*
+                }
+            }
+        }
+
+        const fn shape(key: ApiKey) -> Option<&'static Shape> {
+            match key {
+                $(ApiKey::$name => Some(&$shape),)*
+                _ => None,
+            }
+        }
+    };
+}
+
+// The table of APIs: key, versions served to clients, and request shape. ApiVersions lists them in
+// this order.
+apis! {
+    Produce: 3..=11, PRODUCE;
+    Fetch: 4..=12, FETCH;
+    ListOffsets: 1..=10, LIST_OFFSETS;
+    Metadata: 0..=12, METADATA;
+    FindCoordinator: 0..=4, FIND_COORDINATOR;
+    OffsetCommit: 2..=9, groups::OFFSET_COMMIT;
+    OffsetFetch: 1..=9, groups::OFFSET_FETCH;
+    JoinGroup: 0..=9, groups::JOIN_GROUP;
+    Heartbeat: 0..=4, groups::HEARTBEAT;
+    LeaveGroup: 0..=5, groups::LEAVE_GROUP;
+    SyncGroup: 0..=5, groups::SYNC_GROUP;
+    DescribeGroups: 0..=6, groups::DESCRIBE_GROUPS;
+    ListGroups: 0..=5, groups::LIST_GROUPS;
+    DeleteGroups: 0..=2, groups::DELETE_GROUPS;
+    OffsetDelete: 0..=0, groups::OFFSET_DELETE;
+    ConsumerGroupHeartbeat: 0..=1, groups::CONSUMER_GROUP_HEARTBEAT;
+    ConsumerGroupDescribe: 0..=1, groups::CONSUMER_GROUP_DESCRIBE;
+    ApiVersions: 0..=3, API_VERSIONS;
+    CreateTopics: 2..=7, CREATE_TOPICS;
+    DeleteRecords: 0..=2, DELETE_RECORDS;
+    InitProducerId: 0..=4, INIT_PRODUCER_ID;
+    OffsetForLeaderEpoch: 2..=4, OFFSET_FOR_LEADER_EPOCH;
+    DescribeConfigs: 1..=4, DESCRIBE_CONFIGS;
+    DescribeCluster: 0..=2, DESCRIBE_CLUSTER;
+    DeleteTopics: 1..=6, admin::DELETE_TOPICS;
+    AlterConfigs: 0..=2, admin::ALTER_CONFIGS;
+    AlterReplicaLogDirs: 1..=2, admin::ALTER_REPLICA_LOG_DIRS;
+    DescribeLogDirs: 1..=4, admin::DESCRIBE_LOG_DIRS;
+    CreatePartitions: 0..=3, admin::CREATE_PARTITIONS;
+    ElectLeaders: 0..=2, admin::ELECT_LEADERS;
+    IncrementalAlterConfigs: 0..=1, admin::INCREMENTAL_ALTER_CONFIGS;
+    AlterPartitionReassignments: 0..=1, admin::ALTER_PARTITION_REASSIGNMENTS;
+    ListPartitionReassignments: 0..=0, admin::LIST_PARTITION_REASSIGNMENTS;
+    DescribeQuorum: 0..=2, admin::DESCRIBE_QUORUM;
+    ListConfigResources: 0..=1, admin::LIST_CONFIG_RESOURCES;
+    DescribeTopicPartitions: 0..=0, admin::DESCRIBE_TOPIC_PARTITIONS;
+    SaslHandshake: 0..=1, admin::SASL_HANDSHAKE;
+    SaslAuthenticate: 0..=2, admin::SASL_AUTHENTICATE;
+    DescribeUserScramCredentials: 0..=0, admin::DESCRIBE_USER_SCRAM_CREDENTIALS;
+    AlterUserScramCredentials: 0..=0, admin::ALTER_USER_SCRAM_CREDENTIALS;
+    DescribeClientQuotas: 0..=1, admin::DESCRIBE_CLIENT_QUOTAS;
 }
 
 /// Whether a shape is known: every API in the table of versions has one.

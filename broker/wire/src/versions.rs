@@ -6,6 +6,8 @@
 use broker_base::types::ListenerKind;
 use kafka_protocol::messages::ApiKey;
 
+use crate::shape::Api;
+
 /// One row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ApiVersionRange {
@@ -19,9 +21,9 @@ pub struct ApiVersionRange {
     pub max: i16,
 }
 
-const fn api(key: ApiKey, min: i16, max: i16) -> ApiVersionRange {
+const fn api(api: Api, min: i16, max: i16) -> ApiVersionRange {
     ApiVersionRange {
-        key,
+        key: api.key(),
         advertised_min: min,
         served_min: min,
         max,
@@ -29,61 +31,23 @@ const fn api(key: ApiKey, min: i16, max: i16) -> ApiVersionRange {
 }
 
 /// What clients may ask for.
-pub const CLIENT: &[ApiVersionRange] = &[
-    ApiVersionRange {
-        key: ApiKey::Produce,
-        // KAFKA-18659: librdkafka up to 2.8 takes a lowest version above 2 for "no compression".
-        // Nobody who reads ApiVersions sends 0-2, whose message format we do not store.
-        advertised_min: 0,
-        served_min: 3,
-        max: 11,
-    },
-    api(ApiKey::Fetch, 4, 12),
-    api(ApiKey::ListOffsets, 1, 10),
-    api(ApiKey::Metadata, 0, 12),
-    api(ApiKey::FindCoordinator, 0, 4),
-    api(ApiKey::OffsetCommit, 2, 9),
-    api(ApiKey::OffsetFetch, 1, 9),
-    api(ApiKey::JoinGroup, 0, 9),
-    api(ApiKey::Heartbeat, 0, 4),
-    api(ApiKey::LeaveGroup, 0, 5),
-    api(ApiKey::SyncGroup, 0, 5),
-    api(ApiKey::DescribeGroups, 0, 6),
-    api(ApiKey::ListGroups, 0, 5),
-    api(ApiKey::DeleteGroups, 0, 2),
-    api(ApiKey::OffsetDelete, 0, 0),
-    api(ApiKey::ConsumerGroupHeartbeat, 0, 1),
-    api(ApiKey::ConsumerGroupDescribe, 0, 1),
-    api(ApiKey::ApiVersions, 0, 3),
-    api(ApiKey::CreateTopics, 2, 7),
-    api(ApiKey::DeleteRecords, 0, 2),
-    api(ApiKey::InitProducerId, 0, 4),
-    api(ApiKey::OffsetForLeaderEpoch, 2, 4),
-    api(ApiKey::DescribeConfigs, 1, 4),
-    api(ApiKey::DescribeCluster, 0, 2),
-    api(ApiKey::DeleteTopics, 1, 6),
-    api(ApiKey::AlterConfigs, 0, 2),
-    api(ApiKey::AlterReplicaLogDirs, 1, 2),
-    api(ApiKey::DescribeLogDirs, 1, 4),
-    api(ApiKey::CreatePartitions, 0, 3),
-    api(ApiKey::ElectLeaders, 0, 2),
-    api(ApiKey::IncrementalAlterConfigs, 0, 1),
-    api(ApiKey::AlterPartitionReassignments, 0, 1),
-    api(ApiKey::ListPartitionReassignments, 0, 0),
-    api(ApiKey::DescribeQuorum, 0, 2),
-    api(ApiKey::ListConfigResources, 0, 1),
-    api(ApiKey::DescribeTopicPartitions, 0, 0),
-    api(ApiKey::SaslHandshake, 0, 1),
-    api(ApiKey::SaslAuthenticate, 0, 2),
-    api(ApiKey::DescribeUserScramCredentials, 0, 0),
-    api(ApiKey::AlterUserScramCredentials, 0, 0),
-    api(ApiKey::DescribeClientQuotas, 0, 1),
-];
+pub const CLIENT: &[ApiVersionRange] = &{
+    let mut rows = [api(Api::Produce, 0, 0); Api::ALL.len()];
+    let mut at = 0;
+    while at < rows.len() {
+        let (served, min, max) = Api::ALL[at];
+        rows[at] = api(served, min, max);
+        at += 1;
+    }
+    // KAFKA-18659: librdkafka up to 2.8 disables compression if the lowest version is above 2.
+    // No client that reads ApiVersions sends 0-2, whose message format we do not store.
+    rows[Api::Produce as usize].advertised_min = 0;
+    rows
+};
 
 /// What followers may ask for: Fetch by topic id (13+), with the replica's epoch (15+) and the
 /// watermark that it knows of (18).
-pub const REPLICATION: &[ApiVersionRange] =
-    &[api(ApiKey::Fetch, 15, 18), api(ApiKey::ApiVersions, 0, 3)];
+pub const REPLICATION: &[ApiVersionRange] = &[api(Api::Fetch, 15, 18), api(Api::ApiVersions, 0, 3)];
 
 /// The table of a listener.
 #[must_use]
