@@ -9,9 +9,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::BoxError;
+use axum::body::{Body, to_bytes};
 use axum::extract::{Path, State};
-use axum::http::StatusCode;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use axum::http::{Request, StatusCode, header};
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
 
 use super::Shared;
 use crate::meta::command::{Applied, Command};
@@ -33,7 +36,7 @@ pub struct Order {
 /// For the decision, wherever the controller is.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// An answer is a few lines.
-const MAX_ANSWER: u64 = 64 << 10;
+const MAX_ANSWER: usize = 64 << 10;
 
 pub(super) async fn handle(
     State(shared): State<Arc<Shared>>,
@@ -91,34 +94,36 @@ fn lost(order: &Order) -> String {
 /// # Errors
 /// What went wrong, in words.
 pub async fn send(admin: &Endpoint, order: &Order) -> Result<String, String> {
-    let exchange = async {
-        let stream = net::connect(admin, PATIENCE).await;
-        let mut stream = stream.map_err(|error| error.to_string())?;
-        let Order {
-            topic,
-            partition,
-            leader,
-        } = order;
-        let request = format!(
-            "POST /elect-unclean/{topic}/{partition}/{leader} HTTP/1.1\r\n\
-             host: {}\r\nconnection: close\r\ncontent-length: 0\r\n\r\n",
-            admin.host
-        );
-        let sent = stream.write_all(request.as_bytes()).await;
-        sent.map_err(|error| error.to_string())?;
-        let mut answer = String::new();
-        let read = stream.take(MAX_ANSWER).read_to_string(&mut answer).await;
-        read.map_err(|error| error.to_string())?;
-        let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((&answer, ""));
-        match head.split(' ').nth(1) {
-            Some("200") => Ok(body.to_owned()),
-            _ => Err(format!("{}{body}", head.lines().next().unwrap_or(""))),
-        }
-    };
-    match tokio::time::timeout(PATIENCE * 2, exchange).await {
-        Ok(answer) => answer,
+    match tokio::time::timeout(PATIENCE * 2, post(admin, order)).await {
+        Ok(answer) => answer.map_err(|error| error.to_string()),
         Err(_) => Err(format!("no answer within {:?}", PATIENCE * 2)),
     }
+}
+
+async fn post(admin: &Endpoint, order: &Order) -> Result<String, BoxError> {
+    let Order {
+        topic,
+        partition,
+        leader,
+    } = order;
+    let stream = net::connect(admin, PATIENCE).await?;
+    let request = Request::post(format!("/elect-unclean/{topic}/{partition}/{leader}"))
+        .header(header::HOST, &admin.host)
+        .header(header::CONNECTION, "close")
+        .header(header::CONTENT_LENGTH, 0)
+        .body(Body::empty())?;
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+    let exchange = async move {
+        let (head, body) = sender.send_request(request).await?.into_parts();
+        let body = to_bytes(Body::new(body), MAX_ANSWER).await?;
+        let body = String::from_utf8(body.into())?;
+        match head.status {
+            StatusCode::OK => Ok(body),
+            status => Err(format!("{:?} {status}{body}", head.version).into()),
+        }
+    };
+    // The connection needs no task: it ends with `sender`, which also reports its errors.
+    tokio::join!(exchange, connection).0
 }
 
 /// A topic's name as it may stand in a request without quoting.
