@@ -81,6 +81,12 @@ jobs:
           name: ${{ inputs.name }}.program
           path: ${{ runner.temp }}
       - run: sudo install "$RUNNER_TEMP/harness" /usr/local/bin/
+      - name: Allow namespaces and disks
+        run: |
+          sudo apt-get update -q
+          sudo apt-get install -q -y fuse3
+          sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+          echo user_allow_other | sudo tee -a /etc/fuse.conf
       - name: Set the broker up
         env:
           SETUP: ${{ inputs.setup }}

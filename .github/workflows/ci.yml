@@ -16,5 +16,11 @@ jobs:
             ~/.cargo/registry
             target
           key: ${{ runner.os }}-${{ hashFiles('Cargo.lock') }}
+      - name: Allow namespaces and disks
+        run: |
+          sudo apt-get update -q
+          sudo apt-get install -q -y fuse3
+          sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+          echo user_allow_other | sudo tee -a /etc/fuse.conf
       # Runs that tests make fail on purpose, and are no annotations of this job.
       - run: env -u GITHUB_ACTIONS bash .ci/run

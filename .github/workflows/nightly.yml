@@ -42,6 +42,13 @@ jobs:
       - name: Install
         run: |
           sudo tar -xzf harness-*.tar.gz -C /usr/local --strip-components 1
+      # Otherwise `all` and `random` omit the disk faults.
+      - name: Allow namespaces and disks
+        run: |
+          sudo apt-get update -q
+          sudo apt-get install -q -y fuse3
+          sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+          echo user_allow_other | sudo tee -a /etc/fuse.conf
       - name: Run
         env:
           NEMESIS: ${{ matrix.nemesis }}
@@ -166,7 +173,7 @@ jobs:
           sudo apt-get install -q -y podman slirp4netns uidmap fuse3
           sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
           echo user_allow_other | sudo tee -a /etc/fuse.conf
-      - run: ci/nightly faults
+      - run: REQUIRE_NAMESPACES=1 REQUIRE_FUSE=1 ci/nightly faults
       - run: ci/rootless podman docker containers
   odd:
     # Brokers that are odd and keep every promise: whoever accuses them is wrong.
@@ -209,6 +216,12 @@ jobs:
           sudo apt-get update -q
           sudo apt-get install -q -y --no-install-recommends maven mmdebstrap debian-archive-keyring
           sudo targets/kafka/build-image.sh
+      - name: Allow namespaces and disks
+        run: |
+          sudo apt-get update -q
+          sudo apt-get install -q -y fuse3
+          sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+          echo user_allow_other | sudo tee -a /etc/fuse.conf
       - name: Its tests
         run: |
           export REQUIRE_KAFKA=1

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::hex::hex;
 use crate::requests::{create_topic, fetch, is_served, one_record, produce, produce_error};
-use crate::running::{Running, wait_until};
+use crate::running::{Running, can_mount_small_disk, wait_until};
 
 const STORAGE_ERROR: i16 = 56;
 const DISK: u64 = 64 << 20;
@@ -26,6 +26,9 @@ fn code(answer: &[u8], at: usize) -> i16 {
 
 #[test]
 fn a_full_disk_refuses_what_is_new_serves_what_is_there_and_is_no_end() {
+    if !can_mount_small_disk() {
+        return;
+    }
     let dir = tempfile::tempdir().expect("a directory");
     let mut running = Running::start_on_small_disk(dir.path(), DISK, &[]);
     running.topic("t");

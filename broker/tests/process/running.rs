@@ -81,22 +81,8 @@ impl Running {
     /// [`Self::disk`] see. It is gone with the process.
     pub fn start_on_small_disk(dir: &Path, bytes: u64, more: &[&str]) -> Self {
         let any = SocketAddr::from(([127, 0, 0, 1], 0));
-        let at = CString::new(dir.as_os_str().as_bytes()).expect("a path");
-        let size = CString::new(format!("size={bytes}")).expect("a number");
-        // SAFETY: a question.
-        let (user, group) = unsafe { (libc::geteuid(), libc::getegid()) };
-        let maps = [
-            (c"/proc/self/setgroups", "deny".to_owned()),
-            (c"/proc/self/uid_map", format!("0 {user} 1")),
-            (c"/proc/self/gid_map", format!("0 {group} 1")),
-        ];
         Self::launch(dir, (any, any), more, |command| {
-            let mount = move || match user {
-                0 => own_disk(libc::CLONE_NEWNS, &[], &at, &size),
-                _ => own_disk(libc::CLONE_NEWNS | libc::CLONE_NEWUSER, &maps, &at, &size),
-            };
-            // SAFETY: between fork and exec there are system calls and no allocations.
-            unsafe { command.pre_exec(mount) };
+            mount_before_exec(command, dir, bytes);
         })
     }
 
@@ -275,6 +261,25 @@ fn field(line: &str, name: &str) -> SocketAddr {
     value.parse().expect("an address")
 }
 
+/// Gives the process of `command` a private tmpfs of `bytes` at `dir`.
+fn mount_before_exec(command: &mut Command, dir: &Path, bytes: u64) {
+    let at = CString::new(dir.as_os_str().as_bytes()).expect("a path");
+    let size = CString::new(format!("size={bytes}")).expect("a number");
+    // SAFETY: these calls take no arguments and cannot fail.
+    let (user, group) = unsafe { (libc::geteuid(), libc::getegid()) };
+    let maps = [
+        (c"/proc/self/setgroups", "deny".to_owned()),
+        (c"/proc/self/uid_map", format!("0 {user} 1")),
+        (c"/proc/self/gid_map", format!("0 {group} 1")),
+    ];
+    let mount = move || match user {
+        0 => own_disk(libc::CLONE_NEWNS, &[], &at, &size),
+        _ => own_disk(libc::CLONE_NEWNS | libc::CLONE_NEWUSER, &maps, &at, &size),
+    };
+    // SAFETY: between fork and exec there are system calls and no allocations.
+    unsafe { command.pre_exec(mount) };
+}
+
 /// In a new process: its own mounts, and a tmpfs among them.
 fn own_disk(
     namespaces: libc::c_int,
@@ -322,20 +327,38 @@ pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     }
 }
 
-/// Says aloud when it is missing.
+/// Whether kcat is installed. If not, reports a skipped test.
 pub fn has_kcat() -> bool {
-    if Command::new("kcat").arg("-V").output().is_err() {
-        assert_ne!(
-            std::env::var("REQUIRE_CLIENTS").as_deref(),
-            Ok("1"),
-            "no kcat"
-        );
-        // Past the capture of a test's output.
-        let _ = writeln!(
-            std::io::stderr(),
-            "SKIPPED: no kcat (Debian: apt install kcat)"
-        );
-        return false;
+    let found = Command::new("kcat").arg("-V").output().is_ok();
+    if !found {
+        skip("REQUIRE_CLIENTS", "no kcat (Debian: apt install kcat)");
     }
-    true
+    found
+}
+
+/// Whether [`Running::start_on_small_disk`] works here. If not, reports a skipped test.
+///
+/// This tries the mount itself: on Ubuntu 24.04 an ordinary user can create a user namespace, but
+/// AppArmor denies every capability inside it.
+pub fn can_mount_small_disk() -> bool {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut probe = Command::new("true");
+    mount_before_exec(&mut probe, dir.path(), 1 << 20);
+    let Err(error) = probe.status() else {
+        return true;
+    };
+    let why = format!(
+        "cannot mount a tmpfs in a private namespace: {error} \
+         (Ubuntu: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0)"
+    );
+    skip("REQUIRE_NAMESPACES", &why);
+    false
+}
+
+/// Reports a skipped test, or fails it if the environment variable `required_by` is 1.
+fn skip(required_by: &str, why: &str) {
+    let required = std::env::var(required_by).is_ok_and(|value| value == "1");
+    assert!(!required, "{required_by}=1, but {why}");
+    // Unlike `eprintln!`, this bypasses the test runner's output capture.
+    let _ = writeln!(std::io::stderr(), "SKIPPED: {why}");
 }
