@@ -1,5 +1,5 @@
-//! What this broker was built from: `broker --version` says it. It stands as a text in every
-//! program that holds this broker, so a file can be asked without being run.
+//! The build's identity, which `broker --version` prints. Every program that contains the broker
+//! embeds it as a string, so a binary can be identified without running it.
 
 macro_rules! built {
     ($how:literal) => {
@@ -13,18 +13,18 @@ macro_rules! built {
     };
 }
 
-/// Of a program from these very sources that has switches of seeded bugs.
+/// The identity of a build of these sources with seeded bugs.
 pub const WITH_SEEDED_BUGS: &str = built!("with");
-/// Of one that has none.
+/// The identity of a build of these sources without seeded bugs.
 pub const WITHOUT_SEEDED_BUGS: &str = built!("without");
 
-/// The version, and all that is known of this program's build.
+/// The version and the build's identity.
 pub const VERSION: &str = if cfg!(feature = "seeded-bugs") {
     concat!(env!("CARGO_PKG_VERSION"), "\n", built!("with"))
 } else {
     concat!(env!("CARGO_PKG_VERSION"), "\n", built!("without"))
 };
-/// Of this program.
+/// The identity of this build.
 pub const THIS: &str = if cfg!(feature = "seeded-bugs") {
     WITH_SEEDED_BUGS
 } else {

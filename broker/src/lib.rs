@@ -1,7 +1,7 @@
-//! A reference Kafka-compatible broker whose job is to lose nothing that it acknowledged.
+//! A reference Kafka-compatible broker that never loses an acknowledged write.
 //!
-//! Each floor is a crate in a folder beside `src` (ARCHITECTURE.md has the map). This one puts them
-//! together as a [`node`] and a [`process`], and offers them to other programs under one name.
+//! Each layer is a crate in a folder beside `src` (ARCHITECTURE.md has the map). This crate
+//! assembles them into a [`node`] and a [`process`], and re-exports them under one name.
 
 pub mod admin;
 pub mod build;
@@ -63,7 +63,7 @@ pub mod replica {
     pub use broker_replication::*;
 }
 
-/// From a frame to its handler.
+/// Request framing, parsing and dispatch.
 pub mod wire {
     pub use broker_api::dispatch;
     pub use broker_net::frame;

@@ -1,8 +1,8 @@
-//! The broker's log lines, and the filter of `--log`.
+//! Logging setup, and the `--log` filter.
 
 use tracing_subscriber::EnvFilter;
 
-/// Filters name modules as this crate offers them; lines carry the crate that they come from.
+/// Maps the module paths that this crate exports, which filters use, to the crates' log targets.
 const TARGETS: &[(&str, &str)] = &[
     ("broker::api", "broker_api"),
     ("broker::group", "broker_coordinator"),

@@ -1,10 +1,11 @@
-//! One broker: wires its parts together, starts them in order, stops them in order.
+//! One broker: wires its components together, and orders their startup and shutdown.
 //!
-//! Start: log (replay), listeners bound (a taken port is found out before anything is promised),
-//! metadata, replicas, admin; the listeners answer once the broker knows the cluster: until then
-//! its answers would be about an empty one. Stop: leaderships move away while requests are still
-//! answered, listeners drain, logs are closed, the metadata actor leaves the clean-shutdown
-//! marker.
+//! Startup: recover the log, bind the listeners (so a port conflict fails early), then start
+//! metadata, replicas and admin. The listeners serve only once the broker has the cluster's
+//! metadata; before that, responses would describe an empty cluster.
+//!
+//! Shutdown: move leaderships away while still serving, drain the listeners, close the logs, and
+//! let the metadata actor write the clean-shutdown marker.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -36,30 +37,29 @@ use crate::replica::manager::ReplicaManager;
 use crate::storage::Storage;
 use crate::wire::dispatch::Dispatcher;
 
-/// Until the first request of a connection.
+/// Timeout for a connection's first request.
 const FIRST_REQUEST: Duration = Duration::from_secs(60);
-/// For a peer that does not read its answers.
+/// Timeout for a write to a peer that does not read.
 const WRITE_STALL: Duration = Duration::from_secs(60);
-/// For answers to a peer that has ended its side of the connection.
+/// Timeout for pending responses after a peer has half-closed.
 const AFTER_END: Duration = Duration::from_secs(5);
-/// For leaderships to move away.
+/// Timeout for moving leaderships away.
 const HAND_OVER: Duration = Duration::from_secs(3);
-/// For replicas to give their logs back.
+/// Timeout for replicas to release their logs.
 const REPLICAS_STOP: Duration = Duration::from_secs(3);
-/// Connections that other brokers may have; they need one or two each.
+/// Maximum connections from other brokers, which need one or two each.
 const REPLICATION_CONNECTIONS: usize = 256;
-/// Memory for their requests, apart from that of clients: followers ask for much, but in few
-/// bytes.
+/// Memory for their requests, separate from the clients' budget. Fetch requests are small.
 const REPLICATION_REQUEST_BYTES: usize = 64 << 20;
 
-/// Open files that are not connections of clients or followers: the log's, the metadata store's,
-/// the controllers' connections, the admin listener's, what the runtime needs.
+/// File descriptors reserved for the log, the metadata store, controller connections, the admin
+/// listener and the runtime.
 const OTHER_FILES: usize = 256;
-/// Connections that clients have even where files are few.
+/// Client connections that are allowed however low the file descriptor limit is.
 const CONNECTIONS_MIN: usize = 16;
 
-/// Lowers the number of connections to what `open_files` allows, so that it is never the log that
-/// finds no file left. Returns a warning when it had to.
+/// Lowers the connection limit to fit `open_files`, so that the log never runs out of file
+/// descriptors. Returns a warning if it did.
 pub fn fit_connections(config: &mut BrokerConfig, open_files: usize) -> Option<String> {
     let others = REPLICATION_CONNECTIONS + OTHER_FILES;
     let room = open_files.saturating_sub(others).max(CONNECTIONS_MIN);
@@ -74,24 +74,24 @@ pub fn fit_connections(config: &mut BrokerConfig, open_files: usize) -> Option<S
     ))
 }
 
-/// Why a broker did not start, or stopped by itself.
+/// Why a broker failed to start, or stopped unexpectedly.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
     /// The log cannot be opened.
     #[error(transparent)]
     Log(#[from] OpenError),
-    /// An address cannot be listened on.
+    /// A listener cannot be bound.
     #[error("{setting}: cannot listen on {error}; choose another address, or stop who has it")]
     Listen {
         /// The setting that names it.
         setting: &'static str,
-        /// The address, and what the system said.
+        /// The OS error, with the address.
         error: std::io::Error,
     },
-    /// The metadata actor cannot go on.
+    /// The metadata actor failed.
     #[error(transparent)]
     Meta(#[from] MetaError),
-    /// A certificate, a key or the file of users cannot be used.
+    /// A certificate, a key or the users file is unusable.
     #[error("{0}")]
     Security(String),
 }
@@ -110,15 +110,15 @@ impl NodeError {
     }
 }
 
-/// What [`Node::start_here`] runs on.
+/// The disk and process identity that the caller supplies to [`Node::start_here`].
 pub struct Ground {
     /// The disk.
     pub storage: Arc<dyn Storage>,
-    /// Of this process: never used before.
+    /// A fresh id for this process.
     pub incarnation: Uuid,
-    /// Called when nothing can be written to the log any more: the process has to end.
+    /// Called on a fatal log write error, after which the process must exit.
     pub on_fatal: Box<dyn Fn(&str) + Send + Sync>,
-    /// How long the disk takes to sync the next group of records.
+    /// Returns how long the next group commit takes to sync.
     pub sync_time: Box<dyn FnMut() -> Duration + Send>,
     /// The metadata log is compacted after this many entries.
     pub snapshot_every: u64,
@@ -144,7 +144,7 @@ struct Sockets {
     admin: TcpListener,
 }
 
-/// What the files of TLS and SASL hold.
+/// The contents of the TLS and SASL files.
 struct Secrets {
     tls: Option<Tls>,
     first_users: Passwords,
@@ -164,14 +164,13 @@ impl Secrets {
 }
 
 impl Node {
-    /// Starts a broker. A port of 0 becomes one that is free, in the listeners' addresses and in
-    /// what is advertised.
+    /// Starts a broker. Port 0 is replaced by a free port, in both listen and advertised addresses.
     ///
     /// # Errors
     /// [`NodeError`]; nothing is left running then.
     pub async fn start(mut config: BrokerConfig) -> Result<Self, NodeError> {
         let secrets = Secrets::read(&config)?;
-        // From the operating system's entropy: a log that is begun now is told from all others.
+        // The id of a new log comes from OS entropy, so that it differs from all others.
         let store = LogStore::open(log_config(&config, Uuid::new_v4()))?;
         let sockets = listen(&mut config, &store).await?;
         let config = Arc::new(config);
@@ -183,8 +182,8 @@ impl Node {
         Ok(Self::assemble(config, store, meta, sockets, secrets))
     }
 
-    /// Starts a broker without a thread of its own, on a disk that is handed to it: everything
-    /// is a task of the current runtime.
+    /// Starts a broker on the given disk without spawning threads: everything is a task of the
+    /// current runtime.
     ///
     /// # Errors
     /// [`NodeError`].
@@ -303,13 +302,13 @@ impl Node {
         }
     }
 
-    /// Settings, with the ports that were found.
+    /// Returns the configuration, with the bound ports.
     #[must_use]
     pub fn config(&self) -> &Arc<BrokerConfig> {
         &self.config
     }
 
-    /// What the log counts.
+    /// Returns the log's metrics.
     #[must_use]
     pub fn log_metrics(&self) -> &LogMetrics {
         self.store.metrics()
@@ -321,7 +320,7 @@ impl Node {
         self.meta.handle()
     }
 
-    /// Waits until the broker cannot go on; for ever when all is well.
+    /// Waits for a fatal error. Never completes while the broker is healthy.
     pub async fn failed(&self) -> NodeError {
         let mut ended = self.meta.ended();
         let error = match ended.wait_for(Option::is_some).await {
@@ -333,7 +332,7 @@ impl Node {
         }))
     }
 
-    /// Stops in order, within seconds. Returns whether everything was closed cleanly.
+    /// Shuts down gracefully, within seconds. Returns whether everything was closed cleanly.
     pub async fn stop(self) -> bool {
         tracing::info!("stopping: handing over leaderships");
         self.meta.controlled_shutdown(HAND_OVER).await;
@@ -354,7 +353,7 @@ impl Node {
     }
 }
 
-/// Closes the log; without a registration there is nothing that a marker could be about.
+/// Closes the log. An unregistered broker has no epoch to record, so its shutdown is not clean.
 fn close(store: &LogStore, meta: &MetadataHandle) -> bool {
     let Some(epoch) = meta.broker_epoch() else {
         return false;
@@ -397,7 +396,7 @@ fn limits(config: &BrokerConfig, budget: Budget) -> Limits {
     }
 }
 
-/// Binds the listeners, and says what was found and where.
+/// Binds the listeners, and logs their addresses and any torn tail.
 async fn listen(config: &mut BrokerConfig, store: &LogStore) -> Result<Sockets, NodeError> {
     if let Some(torn) = store.torn_tail() {
         tracing::info!(?torn, "cut off a torn tail: this broker died while writing");
@@ -413,8 +412,7 @@ async fn listen(config: &mut BrokerConfig, store: &LogStore) -> Result<Sockets, 
     Ok(sockets)
 }
 
-/// Binds every listener but the controller's, and writes the ports that were found into
-/// `config`.
+/// Binds every listener but the controller's, and writes the bound ports into `config`.
 async fn bind(config: &mut BrokerConfig) -> Result<Sockets, NodeError> {
     async fn one(
         setting: &'static str,
@@ -441,8 +439,8 @@ async fn bind(config: &mut BrokerConfig) -> Result<Sockets, NodeError> {
     })
 }
 
-/// A port that asks for a login opens once the first users are there: a client that is told that
-/// its password is wrong gives up.
+/// Waits until a listener may serve. With SASL the initial users must exist first, because a client
+/// gives up after an authentication failure.
 async fn may_serve(context: Arc<Context>, users: Option<Passwords>) {
     let Context { config, meta, .. } = &*context;
     is_in_cluster(config.clone(), meta.clone()).await;
@@ -463,8 +461,8 @@ async fn may_serve(context: Arc<Context>, users: Option<Passwords>) {
     }
 }
 
-/// Ends when this process is registered and was unfenced, which the controller does when it has
-/// caught up; never when the metadata actor is gone.
+/// Completes when this process is registered and unfenced, which the controller does once it has
+/// caught up. Never completes if the metadata actor is gone.
 async fn is_in_cluster(config: Arc<BrokerConfig>, meta: MetadataHandle) {
     let mut epochs = meta.watch_broker_epoch();
     let mut images = meta.watch_image();

@@ -1,6 +1,6 @@
-//! The broker as a process: reads settings, starts a [`Node`], waits for a signal or a failure, and
-//! ends with an exit code that says which it was. `broker` is nothing else, and the harness is it,
-//! too, in its nodes.
+//! The broker as a process: reads the configuration, starts a [`Node`], waits for a signal or a
+//! failure, and exits with the matching code. Both the `broker` binary and the harness's nodes run
+//! this.
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -19,17 +19,17 @@ use crate::meta::image::Endpoint;
 use crate::net::contain;
 use crate::node::{self, Node, NodeError};
 
-/// What the shell would report of a process that this signal ended.
+/// The exit code that a shell reports for SIGTERM.
 const EXIT_SECOND_SIGNAL: u8 = 128 + 15;
-/// Signals within this time are one.
+/// Signals within this interval count as one.
 const ONE_WISH: Duration = Duration::from_millis(300);
-/// What a broker that is told to stop while it starts gets to finish that.
+/// How long startup may continue after a stop signal.
 const START_PATIENCE: Duration = Duration::from_secs(1);
 
-/// Does what the arguments say, the program's name first.
+/// Runs the command line, whose first argument is the program's name.
 #[must_use]
 pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
-    // A variable that is no text is no setting either.
+    // A variable that is not UTF-8 cannot be a setting.
     let text = |(name, value): (OsString, OsString)| {
         Some((name.into_string().ok()?, value.into_string().ok()?))
     };
@@ -38,7 +38,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Ok(Invocation::DumpLog { dir, records }) => dump_log(&dir, DumpOptions { records }),
         Ok(Invocation::ElectUnclean { admin, order }) => elect_unclean(&admin, &order),
         Ok(Invocation::Print(text)) => {
-            // Whoever closed the pipe has read enough.
+            // A closed pipe is not an error.
             let _ = std::io::stdout().write_all(text.as_bytes());
             ExitCode::SUCCESS
         }
@@ -55,7 +55,7 @@ fn dump_log(dir: &Path, options: DumpOptions) -> ExitCode {
     let mut out = std::io::BufWriter::new(std::io::stdout().lock());
     match dump::dump_log(dir, options, &mut out) {
         Ok(()) => ExitCode::SUCCESS,
-        // Whoever reads the dump has had enough of it.
+        // A closed pipe is not an error.
         Err(DumpError::Write(error)) if error.kind() == std::io::ErrorKind::BrokenPipe => {
             ExitCode::SUCCESS
         }
@@ -73,7 +73,7 @@ fn elect_unclean(admin: &Endpoint, order: &Order) -> ExitCode {
     };
     match sent {
         Ok(answer) => {
-            // Whoever closed the pipe has read enough.
+            // A closed pipe is not an error.
             let _ = std::io::stdout().write_all(answer.as_bytes());
             ExitCode::SUCCESS
         }
@@ -92,8 +92,8 @@ fn serve(mut settings: Serve) -> ExitCode {
     for warning in settings.warnings.iter().chain(&fitted).chain(&open) {
         tracing::warn!("{warning}");
     }
-    // Two workers: the data path is not made faster by more on the machines that this is for,
-    // and the log and the metadata quorum have threads of their own.
+    // More than two workers do not speed up the data path on the target machines, and the log and
+    // the metadata quorum have their own threads.
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .thread_name("data")
@@ -108,8 +108,8 @@ fn serve(mut settings: Serve) -> ExitCode {
     code
 }
 
-/// As many open files as the system lets us have: a limit of 1024, usual in a shell, is less than
-/// the connections that are served. Returns the limit in force, if it can be told.
+/// Raises the open files limit to its hard limit, because a shell's usual 1024 is too low for the
+/// connection limit. Returns the effective limit, if known.
 fn raise_open_files_limit() -> Option<usize> {
     let mut limit = libc::rlimit {
         rlim_cur: 0,
@@ -155,7 +155,7 @@ async fn run(settings: Serve) -> ExitCode {
         }
     }
     let second = async {
-        // Some senders signal a process and then its group: that is one wish, not two.
+        // Some senders signal a process and then its group. That is one request to stop.
         tokio::time::sleep(ONE_WISH).await;
         let _ = either(&mut terminate, &mut interrupt).now_or_never();
         either(&mut terminate, &mut interrupt).await;
@@ -173,8 +173,8 @@ async fn run(settings: Serve) -> ExitCode {
     }
 }
 
-/// The broker, and whether it was told to stop while it started: most are as good as started then,
-/// and stop in order; one may wait for room on its disk.
+/// Starts the broker, and returns whether a stop signal arrived meanwhile. After a signal, startup
+/// usually completes and the broker shuts down gracefully; but it may be waiting for disk space.
 async fn start(
     config: BrokerConfig,
     terminate: &mut Signal,

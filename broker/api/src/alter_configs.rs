@@ -1,6 +1,6 @@
-//! IncrementalAlterConfigs (44) changes some settings of a resource; AlterConfigs (33) replaces
-//! all. Each resource is altered as a whole or not at all, and the change is in force on the broker
-//! that answers when it does.
+//! IncrementalAlterConfigs (44) changes some configs of a resource; AlterConfigs (33) replaces all.
+//! Each resource is altered atomically, and the responding broker has applied the change before it
+//! responds.
 //!
 //! Version notes: v1 of the first and v2 of the second are flexible.
 
@@ -28,17 +28,17 @@ const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 
-/// These requests name no time of their own.
+/// These requests have no timeout field.
 const TIMEOUT_MS: i32 = 25_000;
 
-/// What becomes of the settings that a request does not name.
+/// Whether configs that the request omits are kept or deleted.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Others {
     Kept,
     Deleted,
 }
 
-/// Answers IncrementalAlterConfigs.
+/// Handles IncrementalAlterConfigs.
 #[must_use]
 pub fn handle_incremental(
     ctx: &Arc<Context>,
@@ -53,7 +53,7 @@ pub fn handle_incremental(
     })
 }
 
-/// Answers AlterConfigs.
+/// Handles AlterConfigs.
 #[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: AlterConfigsRequest) -> Pending {
     let resources = request.resources.into_iter().map(|resource| {

@@ -1,5 +1,5 @@
-//! AlterPartitionReassignments (45): puts a partition's replicas into another order, which chooses
-//! its preferred leader. To move replicas to other brokers is refused.
+//! AlterPartitionReassignments (45): reorders a partition's replicas, which sets its preferred
+//! leader. Moving replicas to other brokers is rejected.
 //!
 //! Version notes: v1 can forbid a change of the replication factor.
 
@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use crate::deciding::{Refusal, refuse};
 use crate::{Context, Pending, deciding, encode};
 
-/// Reorders what is asked for.
+/// Handles AlterPartitionReassignments.
 #[must_use]
 pub fn handle(
     ctx: &Arc<Context>,

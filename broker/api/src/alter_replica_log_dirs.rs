@@ -1,5 +1,5 @@
-//! AlterReplicaLogDirs (34): a broker has one directory, so a replica is either where it is wanted
-//! already, or the directory is not found.
+//! AlterReplicaLogDirs (34): a broker has one log directory, so either the replica is already in
+//! the requested directory, or that directory is not found.
 //!
 //! Version notes: v2 is flexible.
 
@@ -16,7 +16,7 @@ use kafka_protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsRe
 use crate::describe_log_dirs::log_dir;
 use crate::{Context, Pending, encode, in_turn};
 
-/// Says of each replica whether it is in the directory that is named.
+/// Reports for each replica whether it is in the requested directory.
 #[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: AlterReplicaLogDirsRequest) -> Pending {
     let ctx = Arc::clone(ctx);

@@ -1,5 +1,5 @@
-//! AlterUserScramCredentials (51): users are made, changed and deleted (KIP-554). All changes of
-//! one user take effect together, or none.
+//! AlterUserScramCredentials (51): creates, updates and deletes users (KIP-554). The changes to one
+//! user are atomic.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,10 +21,10 @@ use crate::{Context, Pending, encode};
 
 const MAX_SALT_BYTES: usize = 256;
 
-/// A mechanism's number, and what it is to be; `None` deletes it.
+/// A mechanism's id and its new credential; `None` deletes it.
 type Change = (i8, Option<ScramCredentialUpsertion>);
 
-/// Answers once for each user.
+/// Returns one result per user.
 #[must_use]
 pub fn handle(
     ctx: &Arc<Context>,
@@ -91,7 +91,7 @@ async fn alter(
             ));
         }
     }
-    // The user may have been made through another broker a moment ago.
+    // The user may have just been created through another broker.
     deciding::catch_up(ctx, deadline).await?;
     loop {
         let mut user = ctx

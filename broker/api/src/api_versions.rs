@@ -1,9 +1,8 @@
-//! ApiVersions (18): what this listener serves.
+//! ApiVersions (18): the APIs and versions that this listener serves.
 //!
 //! Version notes: the response header is v0 in every version; v3 is flexible and carries the
-//! client's software name and version. A request of an unknown version never gets here: it is
-//! answered with [`unsupported`], v0 with error 35 and the full list, so that the client can ask
-//! again (KIP-511).
+//! client's software name and version. A request of an unknown version gets [`unsupported`]
+//! instead: v0 with error 35 and the full list, so that the client can retry (KIP-511).
 
 use std::sync::Arc;
 
@@ -15,7 +14,7 @@ use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
 use crate::{Context, Pending, Reply, encode, ready};
 
-/// Answers with the listener's table.
+/// Responds with the listener's table of versions.
 #[must_use]
 pub fn handle(
     _: &Arc<Context>,
@@ -34,7 +33,7 @@ pub fn handle(
     ready(encode(&response(listener, error), version))
 }
 
-/// The answer to a version that is not known here.
+/// The response to an unsupported version of ApiVersions.
 #[must_use]
 pub fn unsupported(listener: ListenerKind) -> Reply {
     let code = ResponseError::UnsupportedVersion.code();

@@ -1,15 +1,15 @@
-//! The bytes of a response as a chain of pieces, so that record batches go from the log to the
-//! socket without being copied on the way.
+//! A response body as a chain of buffers, so that record batches go from the log to the socket
+//! without being copied.
 
 use bytes::buf::UninitSlice;
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::protocol::Encodable;
 use kafka_protocol::protocol::buf::ByteBufMut;
 
-/// Pieces shorter than this are copied: a piece of its own costs more than it saves.
+/// Shorter slices are copied: a separate buffer would cost more than it saves.
 const SHARE_FROM: usize = 1024;
 
-/// An encoded response body, in pieces that follow one another.
+/// An encoded response body, as a sequence of buffers.
 #[derive(Clone, Debug, Default)]
 pub struct Body {
     parts: Vec<Bytes>,
@@ -17,25 +17,25 @@ pub struct Body {
 }
 
 impl Body {
-    /// Length of all pieces, in bytes.
+    /// Total length in bytes.
     #[must_use]
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether there are no bytes.
+    /// Whether the body is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// The pieces, in order.
+    /// Returns the buffers in order.
     #[must_use]
     pub fn into_parts(self) -> Vec<Bytes> {
         self.parts
     }
 
-    /// One piece; copies when there are several. For tests and small answers.
+    /// Returns one buffer, copying if there are several. For tests and small responses.
     #[must_use]
     pub fn into_bytes(mut self) -> Bytes {
         if self.parts.len() == 1 {
@@ -60,8 +60,7 @@ impl From<Bytes> for Body {
     }
 }
 
-/// Encodes `message` such that the bytes of `shared` (fields of it) become pieces of the body
-/// instead of being copied into it.
+/// Encodes `message` without copying the fields in `shared`, which become buffers of the body.
 ///
 /// # Errors
 /// When `message` cannot be expressed in `version`.
@@ -83,8 +82,7 @@ pub fn encode_sharing<M: Encodable>(
     Ok(body)
 }
 
-/// What a message is encoded into: bytes that lie within one of `shared` are taken over as they
-/// are (another handle on the same memory), everything else is copied.
+/// An encoding target that references slices lying within one of `shared`, and copies the rest.
 struct SharingBuffer<'a> {
     shared: &'a [Bytes],
     body: Body,
@@ -103,8 +101,8 @@ impl SharingBuffer<'_> {
     }
 }
 
-// SAFETY of the contract of `BufMut`: everything is delegated to `BytesMut`, which upholds it;
-// what is moved to `body` was initialised there.
+// SAFETY: everything is delegated to `BytesMut`, which upholds the contract of `BufMut` and has
+// initialised all bytes that move to `body`.
 unsafe impl BufMut for SharingBuffer<'_> {
     fn remaining_mut(&self) -> usize {
         self.tail.remaining_mut()

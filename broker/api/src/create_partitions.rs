@@ -1,4 +1,4 @@
-//! CreatePartitions (37): a topic gets more partitions, with as many replicas as its others.
+//! CreatePartitions (37): adds partitions to a topic, with its existing replication factor.
 //!
 //! Version notes: v2 is flexible.
 
@@ -12,7 +12,7 @@ use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse
 use crate::deciding::Refusal;
 use crate::{Context, Pending, deciding, encode};
 
-/// Adds what is asked for.
+/// Handles CreatePartitions.
 #[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: CreatePartitionsRequest) -> Pending {
     let ctx = Arc::clone(ctx);
@@ -42,13 +42,13 @@ fn command(ctx: &Context, asked: &CreatePartitionsTopic) -> Result<Command, Refu
     deciding::not_internal(&asked.name)?;
     let image = ctx.meta.image();
     let topic = deciding::topic(&image, &asked.name)?;
-    // The controller cannot tell this from a copy of a command that it has carried out.
+    // The controller cannot distinguish this from a retry of a command that it has applied.
     if usize::try_from(asked.count) == Ok(topic.partitions.len()) {
         return Err(deciding::translate(Rejected::HasPartitions(
             topic.partitions.len(),
         )));
     }
-    // Some clients send an empty list for none.
+    // Some clients send an empty list instead of null.
     let placed = asked
         .assignments
         .as_ref()

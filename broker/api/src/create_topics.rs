@@ -1,11 +1,11 @@
-//! CreateTopics (19): topics come into being by a command in the metadata log.
+//! CreateTopics (19): each topic is created by a command in the metadata log.
 //!
-//! Version notes: v4 allows -1 for the brokers' default of partitions and replicas, v5 answers
-//! with the numbers and settings in force and is flexible, v7 with the topic's id.
+//! Version notes: v4 allows -1 for the default partition count and replication factor; v5 is
+//! flexible and returns both numbers and the effective configs; v7 returns the topic id.
 //!
-//! A topic is answered when it exists, with a leader for each partition. If the time is up before
-//! the controller has decided, the answer is REQUEST_TIMED_OUT, and the topic may yet come into
-//! being. On a full disk nothing is proposed: KAFKA_STORAGE_ERROR.
+//! The response is sent once the topic exists, with a leader for each partition. If the timeout
+//! expires before the controller decides, the error is REQUEST_TIMED_OUT, and the topic may still
+//! be created. On a full disk nothing is proposed: KAFKA_STORAGE_ERROR.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,14 +30,14 @@ use uuid::Uuid;
 use crate::deciding::{Refusal, refuse};
 use crate::{Context, Pending, deciding, encode};
 
-/// For learning whether a name is still taken.
+/// Timeout for refreshing metadata, to check whether a name is still taken.
 const CATCH_UP: Duration = Duration::from_secs(1);
-/// Largest number of partitions of one topic, and of all topics of one request (as Kafka).
+/// Maximum partitions per topic, and per request (as in Kafka).
 const PARTITIONS_MAX: i32 = 10_000;
 /// Longest topic name, in characters, as in Kafka.
 const NAME_MAX: usize = 249;
 
-/// A topic's name and what is to become of it.
+/// A topic's name, and its plan or validation error.
 type Planned = (TopicName, Result<Plan, Refusal>);
 
 /// A topic that passed every check that can be made before the controller decides.
@@ -71,7 +71,7 @@ impl Plan {
     }
 }
 
-/// Makes what is asked for.
+/// Handles CreateTopics.
 #[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: CreateTopicsRequest) -> Pending {
     let ctx = ctx.clone();
@@ -80,7 +80,7 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: CreateTopicsRequest) ->
         let image = ctx.meta.image();
         let taken = |topic: &CreatableTopic| image.topic_by_name(&topic.name).is_some();
         if image.all_upgraded() && request.topics.iter().any(taken) {
-            // Another broker may have just deleted it. Without a controller, what is known stands.
+            // Another broker may have just deleted it. Without a controller, use local metadata.
             let _ = deciding::catch_up(&ctx, deadline.min(Instant::now() + CATCH_UP)).await;
         }
         let mut plans = Vec::new();
@@ -112,8 +112,8 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: CreateTopicsRequest) ->
     })
 }
 
-/// Makes topics with the brokers' defaults because somebody asked for them; what cannot be made
-/// is left out, and the answer to who asked shows it.
+/// Auto-creates topics with the broker's defaults. Topics that cannot be created are skipped, and
+/// the caller's response shows them as missing.
 pub async fn create_with_defaults(ctx: &Arc<Context>, mut names: Vec<String>, patience: Duration) {
     let deadline = Instant::now() + patience;
     names.truncate(usize::try_from(PARTITIONS_MAX / ctx.config.num_partitions.max(1)).unwrap_or(0));
@@ -133,10 +133,10 @@ pub async fn create_with_defaults(ctx: &Arc<Context>, mut names: Vec<String>, pa
     deciding::few_at_a_time(names.into_iter().map(one).collect()).await;
 }
 
-/// Kafka's rules for topic names.
+/// Checks Kafka's rules for topic names.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The reason why the name is invalid.
 pub fn check_name(name: &str) -> Result<(), String> {
     let legal = |c: char| c.is_ascii_alphanumeric() || c == '.' || c == '_' || c == '-';
     match name {
@@ -155,7 +155,7 @@ pub fn check_name(name: &str) -> Result<(), String> {
     }
 }
 
-/// A request that would make more partitions than one may makes none.
+/// Rejects every topic if the request exceeds the partition limit in total.
 fn refuse_excess(mut plans: Vec<Planned>) -> Vec<Planned> {
     let planned = plans.iter().filter_map(|(_, plan)| plan.as_ref().ok());
     let all: i64 = planned.map(|plan| i64::from(plan.partitions)).sum();
@@ -168,7 +168,7 @@ fn refuse_excess(mut plans: Vec<Planned>) -> Vec<Planned> {
     plans
 }
 
-/// The replicas of each partition, where the client has placed them.
+/// Returns the manual replica assignment, if the client gave one.
 fn placed(topic: &CreatableTopic) -> Result<Option<Vec<Vec<BrokerId>>>, Refusal> {
     if topic.assignments.is_empty() {
         return Ok(None);
@@ -203,7 +203,7 @@ fn plan(ctx: &Context, version: i16, topic: CreatableTopic) -> Result<Plan, Refu
     check_collision(&image, &name)?;
     let placed = placed(&topic)?;
     let config = &ctx.config;
-    // Before v4 a number had to be given; -1 is accepted there too, as nothing else makes sense.
+    // -1 is defined only from v4, but has no other sensible meaning in earlier versions.
     let partitions = match topic.num_partitions {
         -1 => config.num_partitions,
         given if (1..=PARTITIONS_MAX).contains(&given) => given,
@@ -254,8 +254,7 @@ fn plan(ctx: &Context, version: i16, topic: CreatableTopic) -> Result<Plan, Refu
     })
 }
 
-/// '.' and '_' are one character in names of metrics, so Kafka allows no two topics that differ
-/// in nothing else.
+/// '.' and '_' collide in metric names, so Kafka forbids topics that differ only in them.
 fn check_collision(image: &MetadataImage, name: &str) -> Result<(), Refusal> {
     if image.topic_ids.contains_key(name) {
         let text = format!("topic {name} exists already");
@@ -275,10 +274,10 @@ fn check_collision(image: &MetadataImage, name: &str) -> Result<(), Refusal> {
     }
 }
 
-/// Proposes and waits for the decision.
+/// Proposes the topic and waits for the controller's decision.
 async fn make(ctx: &Context, plan: Plan, deadline: Instant) -> Result<(Plan, Uuid), Refusal> {
     if ctx.replicas.disk_is_full() {
-        // Nothing could be decided, or held, before there is room again: better now than in time.
+        // Nothing can be committed until space is freed, so fail now instead of timing out.
         let text = format!(
             "the disk of broker {} is full: free some space, then ask again",
             ctx.config.id
@@ -290,7 +289,7 @@ async fn make(ctx: &Context, plan: Plan, deadline: Instant) -> Result<(Plan, Uui
     Ok((plan, id))
 }
 
-/// `validate_only`. Only the controller's rules know whether replicas can be where they are wanted.
+/// Handles `validate_only`. Only the controller's rules can validate a manual assignment.
 async fn rehearse(ctx: &Context, plan: Plan) -> Result<(Plan, Uuid), Refusal> {
     if plan.placed.is_some() {
         deciding::rehearse(ctx, plan.command(Uuid::nil())).await?;

@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 
 use super::*;
 
-/// A broker that knows `image` and whose controller is gone.
+/// A broker with the metadata `image` and no reachable controller.
 fn context(image: MetadataImage) -> Arc<Context> {
     let (proposals, _) = mpsc::channel(1);
     let (_, image) = latest::channel(Arc::new(image));

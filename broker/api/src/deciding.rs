@@ -1,5 +1,5 @@
-//! What the APIs that change metadata have in common: having the controller decide within a
-//! client's patience, and saying a refusal in Kafka's codes. Any broker takes such requests.
+//! Shared by the APIs that change metadata: proposes commands to the controller within the
+//! request's timeout, and maps rejections to Kafka error codes. Any broker accepts these requests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,19 +17,19 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::Context;
 
-/// No client waits longer than this, whatever it asks for.
+/// Upper limit on a request's timeout.
 const PATIENCE_MAX: Duration = Duration::from_secs(60);
-/// For a request that names no time. Clients send 0 by default, and expect the thing to be done.
+/// Used when a request has no timeout. Clients send 0 by default, and expect completion.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Why something is not done: the code and the sentence of the answer.
+/// The error code and message of a failed operation.
 pub(super) type Refusal = (ResponseError, String);
 
 pub(super) fn refuse(error: ResponseError, message: impl Into<String>) -> Refusal {
     (error, message.into())
 }
 
-/// Error code and message of an answer.
+/// Returns the error code and message for a response.
 pub(super) fn code_and_message(outcome: Result<(), Refusal>) -> (i16, Option<StrBytes>) {
     match outcome {
         Ok(()) => (0, None),
@@ -37,7 +37,7 @@ pub(super) fn code_and_message(outcome: Result<(), Refusal>) -> (i16, Option<Str
     }
 }
 
-/// When a request that came now has to be answered.
+/// Returns the deadline of a request that arrives now.
 pub(super) fn deadline(timeout_ms: i32) -> Instant {
     Instant::now()
         + match u64::try_from(timeout_ms) {
@@ -46,7 +46,7 @@ pub(super) fn deadline(timeout_ms: i32) -> Instant {
         }
 }
 
-/// The first item of each key; with a refusal where the key comes again.
+/// Keeps the first item of each key, paired with an error if the key is duplicated.
 pub(super) fn once_each<T, K: Ord>(
     items: Vec<T>,
     key: impl Fn(&T) -> K,
@@ -68,8 +68,8 @@ pub(super) fn once_each<T, K: Ord>(
     firsts
 }
 
-/// The outcomes of `decisions`, in order. Hundreds at once would each wait so long for the
-/// controller that they are proposed again, and be in the way of changes of leaders.
+/// Runs `decisions` with limited concurrency and returns the results in order. Hundreds at once
+/// would time out at the controller, be proposed again, and delay leader elections.
 pub(super) async fn few_at_a_time<F: Future>(decisions: Vec<F>) -> Vec<F::Output> {
     const AT_A_TIME: usize = 8;
     stream::iter(decisions).buffered(AT_A_TIME).collect().await
@@ -111,12 +111,12 @@ pub(super) fn not_internal(name: &str) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Waits until this broker knows all that any broker has acknowledged so far.
+/// Waits until this broker has applied every metadata change that any broker has acknowledged.
 pub(super) async fn catch_up(ctx: &Context, deadline: Instant) -> Result<(), Refusal> {
     decide(ctx, Command::Barrier, deadline).await
 }
 
-/// Has `command` decided, and waits until this broker's partitions act on it.
+/// Proposes `command`, and waits until this broker's partitions have applied it.
 pub(super) async fn decide(
     ctx: &Context,
     command: Command,
@@ -125,7 +125,7 @@ pub(super) async fn decide(
     decision(ctx, command, deadline).await?.map_err(translate)
 }
 
-/// As [`decide`], for a caller that has an answer to some of the controller's refusals.
+/// Like [`decide`], but returns the controller's rejection for the caller to handle.
 pub(super) async fn decision(
     ctx: &Context,
     command: Command,
@@ -135,7 +135,8 @@ pub(super) async fn decision(
         let text = "the request's time was up before it was its turn";
         return Err(refuse(ResponseError::RequestTimedOut, text));
     }
-    // One proposal gives up after a few seconds; the client may have more. Copies are harmless.
+    // A proposal times out after a few seconds; the request may have longer. Duplicates are
+    // harmless.
     let proposed = async {
         loop {
             match ctx.meta.propose(command.clone()).await {
@@ -146,7 +147,7 @@ pub(super) async fn decision(
     };
     match timeout_at(deadline, proposed).await {
         Ok(Ok(_)) => {
-            // It is decided, also if the partitions take longer.
+            // The command is committed, even if the partitions apply it after the deadline.
             let _ = timeout_at(deadline, ctx.replicas.has_applied(ctx.meta.image().index)).await;
             Ok(Ok(()))
         }
@@ -161,9 +162,9 @@ pub(super) async fn decision(
     }
 }
 
-/// What the controller would say to `command` now (`validate_only`).
+/// Applies `command` to a copy of the current metadata (`validate_only`).
 pub(super) async fn rehearse(ctx: &Context, command: Command) -> Result<(), Refusal> {
-    // It copies the image, and a request may ask for thousands.
+    // This copies the image, and one request may contain thousands of commands.
     tokio::task::consume_budget().await;
     command.check_size().map_err(translate)?;
     let image = ctx.meta.image();

@@ -1,10 +1,10 @@
-//! DeleteRecords (21): a partition's log begins later. Versions 0 to 2; 2 is flexible.
+//! DeleteRecords (21): advances a partition's log start offset. Versions 0 to 2; 2 is flexible.
 //!
-//! The offset before which records go may be at most the high watermark; -1 means that. The leader
-//! moves its log's start at once; the answer comes when every live replica has moved its own, and
-//! tells the lowest of them (the low watermark), from which on nothing of what went can come back
-//! with another leader. A replica that is fenced is not waited for, unless it may be elected (the
-//! ELR, KIP-966): it follows when it is back.
+//! The offset may be at most the high watermark, for which -1 stands. The leader advances its log
+//! start offset at once, and responds when every live replica has done so, with the lowest of them
+//! (the low watermark). From then on, no leader change can bring the deleted records back. A fenced
+//! replica is not waited for unless it is electable (in the ELR, KIP-966); it catches up when it
+//! returns.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,19 +25,19 @@ use tokio::time::Instant;
 
 use crate::{Context, Pending, deciding, encode};
 
-/// How often it is looked whether the replicas have moved.
+/// Interval for polling the replicas' log start offsets.
 const POLL: Duration = Duration::from_millis(5);
-/// All that is committed.
+/// The offset that requests deletion of all committed records.
 const HIGH_WATERMARK: i64 = -1;
 
 /// The low watermark, or why the records were not deleted everywhere.
 type Outcome = Result<Offset, ResponseError>;
 
-/// Deletes, and waits for the replicas.
+/// Deletes the records and waits for the replicas.
 #[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: DeleteRecordsRequest) -> Pending {
     let deadline = deciding::deadline(request.timeout_ms);
-    // What a request costs is bound by the partitions that there are: the last word counts.
+    // Deduplicate, so that the number of partitions bounds the cost. The last entry wins.
     let mut asked: BTreeMap<(TopicName, i32), i64> = BTreeMap::new();
     for topic in request.topics {
         for partition in topic.partitions {
@@ -108,7 +108,7 @@ async fn delete(ctx: &Context, topic: &str, index: i32, offset: i64, deadline: I
     }
 }
 
-/// Such a topic promises the newest record of each key.
+/// A compact-only topic promises to keep the latest record of each key.
 fn is_only_compacted(ctx: &Context, topic: &str) -> bool {
     let image = ctx.meta.image();
     image.topic_by_name(topic).is_some_and(|topic| {
@@ -117,8 +117,8 @@ fn is_only_compacted(ctx: &Context, topic: &str) -> bool {
     })
 }
 
-/// Where the log starts at the replica that keeps most, of those that live or may lead, as far as
-/// that is held: a crash brings nothing back. `None` while one has not said.
+/// Returns the lowest durable log start offset among live or electable replicas, so a crash cannot
+/// lower it. `None` until each has reported one.
 fn low_watermark(ctx: &Context, partition: &Partition, view: &PartitionView) -> Option<Offset> {
     let image = ctx.meta.image();
     let known = image.partition(partition.tp())?;

@@ -1,7 +1,7 @@
-//! DeleteTopics (20): a topic is gone with one entry of the metadata log. Each broker gives its
-//! records up when it applies that entry, one that was away when it is back.
+//! DeleteTopics (20): one entry in the metadata log deletes a topic. Each broker drops the records
+//! when it applies that entry; an offline broker does so when it returns.
 //!
-//! Version notes: v4 is flexible, v5 has error messages, v6 deletes by id, too.
+//! Version notes: v4 is flexible, v5 has error messages, v6 also deletes by id.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use crate::deciding::{Refusal, refuse};
 use crate::{Context, Pending, deciding, encode};
 
-/// Deletes what is asked for.
+/// Handles DeleteTopics.
 #[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: DeleteTopicsRequest) -> Pending {
     let ctx = Arc::clone(ctx);
@@ -48,7 +48,7 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: DeleteTopicsRequest) ->
     })
 }
 
-/// Fills in whichever of name and id was not `asked` by.
+/// Deletes one topic, and fills in whichever of name and id the request omitted.
 async fn delete(
     ctx: &Context,
     asked: &mut DeleteTopicState,

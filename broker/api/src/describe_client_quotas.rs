@@ -1,11 +1,11 @@
-//! DescribeClientQuotas (48): this broker has no quotas. `kafka-configs` asks before it lists
-//! users.
+//! DescribeClientQuotas (48): this broker has no quotas. `kafka-configs` sends this request before
+//! it lists users.
 
 use kafka_protocol::messages::DescribeClientQuotasResponse;
 
 use crate::{Pending, encode, ready};
 
-/// No filter finds any.
+/// Responds with an empty list, whatever the filter.
 #[must_use]
 pub fn handle(version: i16) -> Pending {
     let none = DescribeClientQuotasResponse::default().with_error_message(None);

@@ -1,8 +1,7 @@
-//! DescribeCluster (60): the brokers that are alive and who the active controller is.
+//! DescribeCluster (60): the live brokers and the active controller.
 //!
-//! Version notes: v1 asks for brokers or for controllers; the controllers are the brokers here
-//! but listen elsewhere, in a protocol of their own, so that only brokers can be asked for. v2
-//! can ask for fenced brokers, too.
+//! Version notes: v1 selects broker or controller endpoints. Only brokers are supported, because
+//! controllers here listen on another port with their own protocol. v2 can include fenced brokers.
 
 use std::sync::Arc;
 
@@ -15,7 +14,7 @@ use crate::{Context, Pending, encode, live_controller, operations, ready};
 
 const BROKERS: i8 = 1;
 
-/// Answers from the newest image.
+/// Responds from the latest metadata image.
 #[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: DescribeClusterRequest) -> Pending {
     let image = ctx.meta.image();

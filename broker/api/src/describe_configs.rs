@@ -1,7 +1,7 @@
-//! DescribeConfigs (32): the settings in force of a topic, a group or this broker, and where each
-//! comes from. Shown is what acts, from the same tables that read it.
+//! DescribeConfigs (32): the effective configs of a topic, a group or this broker, and the source
+//! of each. They come from the same tables that the broker reads its configs from.
 //!
-//! Each resource is answered once, however often it is asked for.
+//! A resource that is requested several times appears once in the response.
 //!
 //! Version notes: v1 sources and synonyms, v3 types and documentation, v4 flexible.
 
@@ -26,26 +26,26 @@ use kafka_protocol::protocol::StrBytes;
 use crate::deciding::{Refusal, refuse};
 use crate::{Context, Pending, encode, in_turn, resource};
 
-/// Resources in one answer: some ten kilobytes each, with documentation.
+/// Maximum resources per response. Each takes tens of kilobytes with documentation.
 const RESOURCES_MAX: usize = 2_000;
 
-/// In Kafka these take their default from a setting in hours, so it is listed as no synonym.
+/// In Kafka these default to a config in hours, so their default is not listed as a synonym.
 const NO_DEFAULT: [&str; 3] = ["log.retention.ms", "log.roll.ms", "log.roll.jitter.ms"];
 
-/// One setting in force.
+/// One effective config.
 struct Shown {
     name: String,
     kind: Kind,
     help: &'static str,
-    /// The value in force, then those that would be without it.
+    /// The effective value, then the values that it overrides.
     layers: Vec<Layer>,
     read_only: bool,
-    /// Its value is not told.
+    /// Its value is withheld from the response.
     sensitive: bool,
 }
 
 impl Shown {
-    /// A broker's setting that was altered.
+    /// A dynamically set broker config.
     fn altered(name: &str, layers: Vec<Layer>) -> Self {
         match dynamic::of_brokers(name) {
             Some(setting) => Self::alterable(name, setting, layers),
@@ -72,7 +72,7 @@ impl Shown {
     }
 }
 
-/// How much of it is wanted.
+/// The optional fields that the request wants.
 #[derive(Clone, Copy)]
 struct Detail {
     version: i16,
@@ -80,7 +80,7 @@ struct Detail {
     documentation: bool,
 }
 
-/// Answers from the tables.
+/// Handles DescribeConfigs.
 #[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: DescribeConfigsRequest) -> Pending {
     let detail = Detail {
@@ -97,12 +97,12 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: DescribeConfigsRequest)
     })
 }
 
-/// Each resource once, where it is named first, with all the keys that are asked of it.
+/// Merges duplicate resources into the first occurrence, with the union of their keys.
 fn merged(asked: Vec<DescribeConfigsResource>) -> Vec<DescribeConfigsResource> {
     let mut places = BTreeMap::new();
     let mut merged: Vec<DescribeConfigsResource> = Vec::new();
     for mut resource in asked {
-        // No keys mean all, like null.
+        // An empty list means all keys, like null.
         resource.configuration_keys.take_if(|keys| keys.is_empty());
         let id = (resource.resource_type, resource.resource_name.clone());
         match places.entry(id) {
@@ -114,7 +114,7 @@ fn merged(asked: Vec<DescribeConfigsResource>) -> Vec<DescribeConfigsResource> {
                 let first = &mut merged[*place.get()].configuration_keys;
                 match (first.as_mut(), resource.configuration_keys) {
                     (Some(keys), Some(more)) => keys.extend(more),
-                    // One of them asks for all.
+                    // One of them requests all keys.
                     _ => *first = None,
                 }
             }
@@ -159,7 +159,7 @@ fn settings(ctx: &Context, asked: &DescribeConfigsResource) -> Result<Vec<Shown>
     })
 }
 
-/// Its flags, the defaults of topics, and whatever else was altered.
+/// Returns the broker's static configs, the topic defaults, and any other dynamic configs.
 fn broker_settings(config: &BrokerConfig, image: &MetadataImage, own: &Configs) -> Vec<Shown> {
     let none = Configs::new();
     let in_force = InForce::new(config, image, &none);
@@ -261,7 +261,7 @@ fn one(detail: Detail, shown: Shown) -> DescribeConfigsResourceResult {
         .with_documentation(documented.then(|| StrBytes::from_static_str(shown.help)))
 }
 
-/// The protocol's number of a type.
+/// Returns the protocol's id of a config type.
 const fn kind(kind: Kind) -> i8 {
     match kind {
         Kind::Boolean => 1,

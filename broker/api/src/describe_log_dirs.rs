@@ -1,6 +1,6 @@
-//! DescribeLogDirs (35): this broker's one data directory, and the bytes of each replica in it.
+//! DescribeLogDirs (35): this broker's only log directory, and the size of each replica in it.
 //!
-//! Version notes: v2 is flexible, v4 tells the size of the disk and what is free of it.
+//! Version notes: v2 is flexible, v4 adds the disk's total and usable bytes.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -15,7 +15,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::{Context, Pending, encode, in_turn};
 
-/// Answers from the partitions' views.
+/// Responds from the partitions' views.
 #[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: DescribeLogDirsRequest) -> Pending {
     let ctx = Arc::clone(ctx);
@@ -64,7 +64,7 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: DescribeLogDirsRequest)
     })
 }
 
-/// The directory as clients are told of it.
+/// Returns the directory's path as reported to clients.
 pub(super) fn log_dir(config: &BrokerConfig) -> PathBuf {
     std::path::absolute(&config.data_dir).unwrap_or_else(|_| config.data_dir.clone())
 }

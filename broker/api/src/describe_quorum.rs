@@ -1,5 +1,5 @@
-//! DescribeQuorum (55): who leads the metadata log, and how much of it each voter holds. Offsets
-//! are counted in entries; when a voter was last heard is not told.
+//! DescribeQuorum (55): the leader of the metadata log, and each voter's log end offset. Offsets
+//! count Raft entries. The time of a voter's last fetch is not reported.
 //!
 //! Version notes: v2 adds error messages and the voters' addresses.
 
@@ -18,7 +18,7 @@ use crate::{Context, Pending, encode};
 /// Kafka's name for the metadata log, which has one partition.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
-/// Asks the active controller.
+/// Queries the active controller.
 #[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: DescribeQuorumRequest) -> Pending {
     let ctx = Arc::clone(ctx);

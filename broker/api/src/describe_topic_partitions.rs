@@ -1,5 +1,5 @@
-//! DescribeTopicPartitions (75): topics in the order of their names, a page of partitions at a
-//! time, with their eligible leader replicas (KIP-966). An empty list of topics means all.
+//! DescribeTopicPartitions (75): topics sorted by name, with paginated partitions and their
+//! eligible leader replicas (KIP-966). An empty list of topics means all.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::{Context, Pending, encode, in_turn, metadata, operations};
 
-/// Partitions in one answer (`max.request.partition.size.limit`).
+/// Maximum partitions per response (`max.request.partition.size.limit`).
 const PAGE_MAX: usize = 2_000;
 
-/// Answers from the newest image.
+/// Responds from the latest metadata image.
 #[must_use]
 pub fn handle(
     ctx: &Arc<Context>,

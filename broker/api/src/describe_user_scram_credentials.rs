@@ -1,4 +1,4 @@
-//! DescribeUserScramCredentials (50): which mechanisms each user has (KIP-554).
+//! DescribeUserScramCredentials (50): lists each user's SCRAM mechanisms (KIP-554).
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
 use crate::deciding::{self, refuse};
 use crate::{Context, Pending, encode, in_turn};
 
-/// Without names, all users.
+/// Describes the requested users, or all if the list is empty.
 #[must_use]
 pub fn handle(
     ctx: &Arc<Context>,

@@ -1,7 +1,8 @@
-//! From a frame to its handler: header, table of versions, shape, decoding, one match.
+//! Dispatches a request frame: parses the header, checks the version and shape, calls the handler,
+//! and frames the response.
 //!
-//! What cannot be understood closes its connection with a line in the log that says why, as in
-//! Kafka: without a version that both sides speak there is no way to answer.
+//! As in Kafka, an unparsable request is logged and closes its connection: without a common version
+//! there is no way to respond.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -26,7 +27,7 @@ pub struct Dispatcher {
 }
 
 impl Dispatcher {
-    /// For the listener `listener`.
+    /// Creates the dispatcher for `listener`.
     #[must_use]
     pub fn new(
         context: Arc<Context>,
@@ -54,7 +55,7 @@ impl Dispatcher {
                 return Ok(at_once(finish(&head, reply)));
             }
         };
-        // It is a part of the frame, which is not to be kept for it.
+        // The client id is a slice of the frame, and would keep all of it in memory.
         let client_id = head.client_id.take().unwrap_or_default();
         let client = || Client::new(&client_id, peer.map(|peer| format!("/{peer}")));
         let RequestHead { key, version, .. } = head;
@@ -75,15 +76,15 @@ impl Dispatcher {
 }
 
 impl Service for Dispatcher {
-    /// Records have to have somewhere to go before they are taken in. Nothing else waits for
-    /// that: a broker whose disk is slow still answers who asks for what it has.
+    /// Backpressure: a Produce waits until there is room for its records. Other requests do not, so
+    /// a broker with a slow disk still serves reads.
     async fn admit(&self, frame: &Bytes) {
         if is_produce(frame) {
             self.context.replicas.wait_for_room().await;
         }
     }
 
-    /// Records are in the partitions' mailboxes once a Produce was begun, and counted there.
+    /// Once a Produce has started, its records are accounted for in the partitions' mailboxes.
     fn keeps(&self, frame: &Bytes) -> bool {
         !is_produce(frame)
     }
@@ -108,7 +109,7 @@ fn at_once(answer: Answer) -> PendingAnswer {
     Box::pin(std::future::ready(answer))
 }
 
-/// Puts the header before the body.
+/// Prepends the response header to the body.
 pub(crate) fn finish(head: &RequestHead, reply: Reply) -> Answer {
     match reply {
         Reply::Body(body) => {

@@ -1,7 +1,7 @@
-//! ElectLeaders (43): gives partitions to their preferred replica; or, as an operator's order that
-//! may lose records, one that nobody leads to its first replica that runs (KIP-460).
+//! ElectLeaders (43): elects a partition's preferred replica or, in an unclean election that may
+//! lose records, the first running replica of a leaderless partition (KIP-460).
 //!
-//! Without a list all partitions are meant, and those that need no election are not answered.
+//! A null list means all partitions; the response then omits those that need no election.
 //!
 //! Version notes: v1 adds unclean elections, v2 is flexible.
 
@@ -48,7 +48,7 @@ impl Election {
     }
 }
 
-/// Elects, and answers by what has become of each partition.
+/// Runs the elections, and derives each partition's result from the metadata afterwards.
 #[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: ElectLeadersRequest) -> Pending {
     let ctx = Arc::clone(ctx);

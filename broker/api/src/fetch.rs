@@ -1,13 +1,12 @@
 //! Fetch (key 1) for consumers: versions 4 to 12, by topic name.
 //!
-//! Version notes: 5 adds log start offsets, 7 sessions (KIP-227; the answer's session id 0 says
-//! that we keep none), 9 the leader epoch that the consumer knows, 12 its last fetched epoch and
-//! diverging epochs (KIP-320). By topic id (13 and higher) only followers fetch, at the
-//! replication listener: see `replica_fetch`. `isolation_level` 1 reads below the last stable
-//! offset.
+//! Version notes: 5 adds log start offsets, 7 fetch sessions (KIP-227; we keep none and respond
+//! with session id 0), 9 the consumer's current leader epoch, 12 its last fetched epoch and
+//! diverging epochs (KIP-320). Only followers fetch by topic id (13 and higher), on the replication
+//! listener: see `replica_fetch`. `isolation_level` 1 reads below the last stable offset.
 //!
-//! An offset between the high watermark and the log's end is answered with no records and no
-//! error: a watermark may be stale after a failover, the consumer's position is not wrong.
+//! An offset between the high watermark and the log end offset gets no records and no error: the
+//! high watermark may be stale after a failover, while the consumer's position is valid.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,30 +27,30 @@ use tokio::time::Instant;
 use crate::fetch_wait::{Answer, Ask, Asker, Limits};
 use crate::{Context, Pending, Reply, encode, encode_sharing, fetch_wait, ready};
 
-/// Bytes in one answer at most (`fetch.max.bytes` of a broker).
+/// Maximum bytes per response (the broker's `fetch.max.bytes`).
 const MAX_BYTES: usize = 55 << 20;
 
 /// The first version whose clients can read zstd (KIP-110).
 const ZSTD_SINCE: i16 = 10;
 
-/// No poll is longer than this, whatever is asked for.
+/// Upper limit on a request's `max_wait_ms`.
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// One partition of the request: what to ask, or why it cannot be asked.
+/// One partition of the request, with its error if the lookup failed.
 struct Part {
     topic: usize,
     index: i32,
     refused: Option<ResponseError>,
 }
 
-/// Answers a consumer's Fetch.
+/// Handles a consumer's Fetch.
 #[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: FetchRequest) -> Pending {
     if request.replica_id.0 >= 0 {
         return refuse(version, ResponseError::InvalidRequest);
     }
     if request.session_id != 0 {
-        // It was not from us, or from before a restart: the client goes on without.
+        // This process never issued a session id. The client falls back to full fetches.
         return refuse(version, ResponseError::FetchSessionIdNotFound);
     }
     let isolation = match request.isolation_level {
@@ -167,7 +166,7 @@ fn has_zstd(records: &[u8]) -> bool {
         .any(|header| header.compression() == Codec::Zstd as i16)
 }
 
-/// One partition's part of a response.
+/// Builds one partition's entry in the response.
 pub(super) fn partition_data(index: i32, version: i16, answer: Answer) -> PartitionData {
     let mut data = PartitionData::default()
         .with_partition_index(index)
@@ -199,7 +198,7 @@ fn is_leader_error(code: i16) -> bool {
     .any(|error| error.code() == code)
 }
 
-/// KIP-951: who leads now, so that the client need not ask.
+/// Returns the current leader, which saves the client a Metadata request (KIP-951).
 fn current_leader(ctx: &Context, topic: &str, index: i32) -> LeaderIdAndEpoch {
     let image = ctx.meta.image();
     let partition = usize::try_from(index)
@@ -213,10 +212,10 @@ fn current_leader(ctx: &Context, topic: &str, index: i32) -> LeaderIdAndEpoch {
     }
 }
 
-/// The whole request is refused.
+/// Fails the whole request.
 pub(super) fn refuse(version: i16, error: ResponseError) -> Pending {
     if version < 7 {
-        // There is no field for it.
+        // These versions have no top-level error code.
         return ready(Reply::Close(format!("Fetch refused: {error}")));
     }
     let response = FetchResponse::default().with_error_code(error.code());

@@ -1,5 +1,5 @@
-//! What fetches of consumers and of followers have in common: waiting until there is enough to
-//! read, and reading it within the limits, all from published views.
+//! Long polling for consumer and follower fetches (Kafka's `DelayedFetch`): waits until there is
+//! enough data, then reads it within the limits, all from published views.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,41 +15,41 @@ use kafka_protocol::error::ParseResponseErrorCode;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// How long a follower's poll goes on after its only news is a higher watermark: more records
-/// are likely to come in this time, and one answer carries both.
+/// How long a follower's fetch keeps waiting when only the high watermark has advanced. More
+/// records are likely to arrive in this time, and one response then carries both.
 const HW_LINGER: Duration = Duration::from_millis(3);
 
-/// What is asked of one partition.
+/// The fetch of one partition.
 pub(super) struct Ask {
-    /// Which.
+    /// The partition to read.
     pub partition: Arc<Partition>,
-    /// From where.
+    /// The fetch offset.
     pub offset: Offset,
-    /// Bytes at most, but for the first batch of the whole answer.
+    /// Maximum bytes. The first batch of the whole response may exceed it.
     pub max_bytes: usize,
-    /// Who asks.
+    /// The sender of the fetch.
     pub asker: Asker,
 }
 
-/// Who asks, and what it knows.
+/// The sender of a fetch, and the state that it reported.
 #[derive(Clone, Copy)]
 pub(super) enum Asker {
     /// A consumer.
     Consumer {
-        /// The leadership that it knows of; -1: none.
+        /// Its current leader epoch, or -1 if unknown.
         epoch: i32,
-        /// Epoch of the record before the offset, if it tells (KIP-320).
+        /// Epoch of the record before the offset, if it sent one (KIP-320).
         last_epoch: Option<LeaderEpoch>,
-        /// How far it may see.
+        /// Its isolation level.
         isolation: Isolation,
     },
-    /// A follower whose position the partition's writer has accepted.
+    /// A follower whose fetch position the partition's actor has accepted.
     Follower {
-        /// The leadership that accepted it.
+        /// The leader epoch in which it was accepted.
         epoch: LeaderEpoch,
-        /// The watermark that it knows of (KIP-1166).
+        /// The follower's high watermark (KIP-1166).
         hw: Offset,
-        /// Where its log starts.
+        /// The follower's log start offset.
         log_start: Offset,
     },
 }
@@ -63,36 +63,36 @@ impl Asker {
     }
 }
 
-/// What a partition answers.
+/// The result of fetching one partition.
 #[derive(Default)]
 pub(super) struct Answer {
     /// Set when nothing could be read.
     pub error: Option<ResponseError>,
-    /// Set when the asker's log has parted from this one.
+    /// Set when the fetcher's log has diverged from this one.
     pub diverging: Option<EpochEnd>,
-    /// The watermark as the asker sees it.
+    /// The high watermark to report.
     pub hw: Offset,
-    /// The last stable offset as the asker sees it.
+    /// The last stable offset to report.
     pub lso: Offset,
-    /// First offset that is kept.
+    /// The log start offset.
     pub log_start: Offset,
     /// Whole batches.
     pub records: Bytes,
 }
 
-/// When to answer.
+/// The wait and size limits of a fetch.
 pub(super) struct Limits {
-    /// As soon as there are this many bytes,
+    /// Respond as soon as this many bytes are available.
     pub min_bytes: usize,
-    /// or at this time.
+    /// Respond at this time at the latest.
     pub deadline: Instant,
-    /// Bytes of all partitions at most, but for the first batch.
+    /// Maximum bytes over all partitions. The first batch may exceed it.
     pub max_bytes: usize,
-    /// Where the memory for them comes from.
+    /// The memory budget that the records are charged to.
     pub budget: AnswerBudget,
 }
 
-/// Whether an ask can be served from a view.
+/// Checks that `view` can serve the fetch. Otherwise returns the result to send instead.
 fn judge(ask: &Ask, view: &PartitionView) -> Result<(), Answer> {
     let refuse = |error| Answer {
         error: Some(error),
@@ -138,13 +138,13 @@ fn empty(ask: &Ask, view: &PartitionView) -> Answer {
     }
 }
 
-/// What a look at all partitions shows.
+/// Whether a fetch can complete, over all its partitions.
 enum Survey {
-    /// Answer now.
+    /// Respond now.
     Enough,
-    /// The only news is a watermark that a follower does not know.
+    /// Only a follower's high watermark or log start offset is behind.
     Watermark,
-    /// Not yet.
+    /// Keep waiting.
     Wait,
 }
 
@@ -158,7 +158,7 @@ fn survey(asks: &[Ask], views: &[Arc<PartitionView>], min_bytes: usize) -> Surve
         let bound = view.bound(ask.asker.isolation());
         bytes += bound.available(ask.offset, min_bytes.saturating_sub(bytes));
         if let Asker::Follower { hw, log_start, .. } = ask.asker {
-            // It can take over no more than what it has.
+            // A follower cannot advance either offset beyond its own log end offset.
             watermark |= hw < view.hw.min(ask.offset);
             watermark |= log_start < view.log_start().min(ask.offset);
         }
@@ -176,7 +176,7 @@ fn views(asks: &[Ask]) -> Vec<Arc<PartitionView>> {
     asks.iter().map(|ask| ask.partition.view()).collect()
 }
 
-/// Waits until there is enough to say, or the deadline. Returns one answer for each ask.
+/// Waits for enough data or the deadline. Returns one result per partition.
 pub(super) async fn answers(asks: &[Ask], limits: &Limits) -> Vec<Answer> {
     let mut deadline = limits.deadline;
     let mut lingering = false;
@@ -194,17 +194,17 @@ pub(super) async fn answers(asks: &[Ask], limits: &Limits) -> Vec<Answer> {
             return collect(asks, &seen, limits);
         }
         broker_runtime::exec::between().await;
-        // What was registered in an earlier round dies with its `wake`.
+        // Dropping the previous round's `wake` cancels its registrations.
         let wake = Arc::new(Notify::new());
         if !register(asks, &seen, &wake) {
-            // Timed out or woken: either way, look again.
+            // Check again after a timeout as well as after a wake-up.
             let _ = tokio::time::timeout_at(deadline, wake.notified()).await;
         }
     }
 }
 
-/// Has `wake` woken by whatever is published after `seen`; whether something was already.
-/// Registered first, looked at then: a view published in between is not missed.
+/// Registers `wake` for changes after `seen`, and returns whether there already is one. Checking
+/// after registering ensures that a view published in between is not missed.
 fn register(asks: &[Ask], seen: &[Arc<PartitionView>], wake: &Arc<Notify>) -> bool {
     let mut news = false;
     for (ask, view) in asks.iter().zip(seen) {
@@ -215,8 +215,8 @@ fn register(asks: &[Ask], seen: &[Arc<PartitionView>], wake: &Arc<Notify>) -> bo
     news
 }
 
-/// Reads from the views in turn until the bytes, or the memory, are used up. The first batch of
-/// the first partition that has any comes even if it is larger than the limits.
+/// Reads the partitions in order until the byte limit or the memory budget is used up. The first
+/// batch of the first non-empty partition is returned even if it exceeds the limits.
 fn collect(asks: &[Ask], views: &[Arc<PartitionView>], limits: &Limits) -> Vec<Answer> {
     let mut room = limits.budget.reserve(limits.max_bytes);
     let mut left = limits.max_bytes.min(room.bytes());

@@ -1,11 +1,10 @@
 //! FindCoordinator (10): a group's coordinator is the leader of its partition of the offsets topic,
-//! which is made when it is first asked for.
+//! which the first such request creates.
 //!
-//! There are no transactions. Of the errors that could say so, only
-//! TRANSACTIONAL_ID_AUTHORIZATION_FAILED ends every client at once; after the others librdkafka
-//! asks again for ever.
+//! Transactions are not supported. TRANSACTIONAL_ID_AUTHORIZATION_FAILED is the only error that
+//! stops every client at once; librdkafka retries the others forever.
 //!
-//! Version notes: v1 adds the key type, v4 asks for several keys at once.
+//! Version notes: v1 adds the key type, v4 batches keys.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,12 +26,12 @@ use crate::{Context, Pending, deciding, encode};
 const NOBODY: i32 = -1;
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
-/// For the offsets topic to be made; clients ask again.
+/// Timeout for creating the offsets topic. Clients retry.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// Copies of the offsets topic, where there are so many brokers.
+/// Replication factor of the offsets topic, if there are enough brokers.
 const REPLICAS: i16 = 3;
 
-/// Names the coordinator of each key.
+/// Responds with the coordinator of each key.
 #[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: FindCoordinatorRequest) -> Pending {
     let ctx = ctx.clone();
@@ -95,7 +94,7 @@ async fn make_offsets_topic(ctx: &Context) -> Result<(), String> {
         return Err(format!("the disk of broker {} is full", ctx.config.id));
     }
     if !ctx.meta.image().all_upgraded() {
-        // An older broker would lead partitions of it, and coordinate nothing.
+        // An older broker would lead some of its partitions without running a coordinator.
         let upgraded = deciding::catch_up(ctx, tokio::time::Instant::now() + PATIENCE).await;
         upgraded.map_err(|(_, why)| why)?;
     }
@@ -107,7 +106,7 @@ async fn make_offsets_topic(ctx: &Context) -> Result<(), String> {
         replication_factor: replicas,
         configs: BTreeMap::from([
             ("cleanup.policy".to_owned(), "compact".to_owned()),
-            // A majority, whatever users' topics make do with: an offset outlives any one disk.
+            // A majority, whatever other topics use, so that offsets survive the loss of one disk.
             (
                 MIN_INSYNC_REPLICAS.to_owned(),
                 (replicas / 2 + 1).to_string(),

@@ -10,7 +10,7 @@ use broker_security::users_file::Passwords;
 
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Ends when the cluster has had each of them, or has refused it for good.
+/// Returns once every user exists, was deleted earlier, or is permanently rejected.
 pub async fn add(meta: MetadataHandle, users: Passwords) {
     for (name, password) in users {
         while !meta.image().users.contains_key(&name) {
@@ -22,7 +22,7 @@ pub async fn add(meta: MetadataHandle, users: Passwords) {
                 credentials: credentials.into(),
             };
             match meta.propose(command).await {
-                // Or another broker with the same file was first.
+                // `ConfigsChanged`: another broker with the same file added the user first.
                 Ok(_) | Err(ProposeError::Rejected(Rejected::ConfigsChanged)) => break,
                 Err(
                     error @ (ProposeError::Unknown(_)

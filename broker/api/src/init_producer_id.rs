@@ -1,10 +1,10 @@
-//! InitProducerId (22): a producer id for an idempotent producer. It is new each time and its
-//! epoch is 0; a producer that wants another epoch counts it up by itself (KIP-360).
+//! InitProducerId (22): a producer id for an idempotent producer. The id is always new, with epoch
+//! 0; a producer bumps its epoch locally (KIP-360).
 //!
-//! Version notes: v2 is flexible, v3 may name the producer's current id and epoch, which only
-//! matters with a transactional id. Transactions are refused.
+//! Version notes: v2 is flexible, v3 may carry the producer's current id and epoch, which only
+//! matter with a transactional id. Transactional producers are rejected.
 //!
-//! While this broker's disk is full the answer is KAFKA_STORAGE_ERROR, which clients retry.
+//! While this broker's disk is full the error is KAFKA_STORAGE_ERROR, which clients retry.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,10 +14,10 @@ use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 
 use crate::{Context, Pending, encode, ready};
 
-/// For a block of ids from the controller; clients retry.
+/// Timeout for getting a block of ids from the controller. Clients retry.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Answers with an id that nobody else has.
+/// Responds with a unique producer id.
 #[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: InitProducerIdRequest) -> Pending {
     if let Some(transactional_id) = request.transactional_id {

@@ -1,10 +1,11 @@
-//! One file per Kafka API, named as in the protocol's documentation; version notes on top of each.
+//! The Kafka request handlers: one file per API, named as in the protocol guide, with version notes
+//! at the top.
 //!
-//! A handler has two halves. The first runs at once, on the connection's task, in the order in
-//! which requests came: it does everything whose order matters (hands batches to the partitions).
-//! What it returns is the second half, a future that waits (for the high watermark, for more
-//! bytes) and ends in a [`Reply`]; the connection awaits these in order, so that answers leave in
-//! the order of their requests (invariant I25) while later requests are already being worked on.
+//! A handler has two phases. The first runs synchronously on the connection's task, in request
+//! order, and does everything order-sensitive, such as handing batches to the partitions. It
+//! returns the second phase: a future that waits (for the high watermark, for more bytes) and
+//! yields a [`Reply`]. The connection awaits these futures in order, so responses are sent in
+//! request order (invariant I25) while later requests are already in progress.
 
 pub mod alter_configs;
 pub mod alter_partition_reassignments;
@@ -74,7 +75,8 @@ use crate::group::{admin, members, offsets};
 use crate::producer_ids::ProducerIds;
 pub use crate::recently_live::RecentlyLive;
 
-/// Records in unwritten answers, over all consumers, and again over all followers.
+/// Memory for records in unsent responses: this much for all consumers, and again for all
+/// followers.
 const ANSWER_BYTES: usize = 256 << 20;
 
 /// Decodes a request and starts its handler. The match has no wildcard arm, so that an API without
@@ -179,31 +181,31 @@ fn decode<R: Decodable>(key: ApiKey, version: i16, mut body: Bytes) -> Result<R,
     })
 }
 
-/// What every handler sees.
+/// The broker state that all handlers share.
 pub struct Context {
-    /// Settings.
+    /// The broker's configuration.
     pub config: Arc<BrokerConfig>,
     /// Cluster metadata.
     pub meta: MetadataHandle,
     /// The partitions that this broker holds.
     pub replicas: Arc<ReplicaManager>,
-    /// The coordinators of groups.
+    /// The group coordinators.
     pub groups: Arc<Router>,
-    /// Brokers that clients are told of.
+    /// The brokers that Metadata responses list.
     pub named: Arc<RecentlyLive>,
     /// Ids for idempotent producers.
     pub producer_ids: ProducerIds,
-    /// Memory for records that consumers are sent.
+    /// Memory budget for records in responses to consumers.
     pub answers: AnswerBudget,
-    /// Memory for records that followers are sent: consumers that do not read are not in their
-    /// way.
+    /// Memory budget for records in responses to followers. It is separate, so that stalled
+    /// consumers cannot block replication.
     pub replica_answers: AnswerBudget,
-    /// Draws ids of topics and of members of groups. A lock: held for one draw.
+    /// Generates topic ids and member ids. The lock is held for one draw.
     random: Mutex<Option<ChaCha8Rng>>,
 }
 
 impl Context {
-    /// Ties together what handlers see.
+    /// Creates the context, with its group coordinators.
     #[must_use]
     pub fn new(
         config: Arc<BrokerConfig>,
@@ -224,8 +226,8 @@ impl Context {
         }
     }
 
-    /// A new identity. What is drawn depends on the seed and on this registration of the broker,
-    /// so that a restart with the same seed draws others.
+    /// Draws a new UUID. The sequence depends on the seed and the broker epoch, so a restart with
+    /// the same seed draws different ones.
     fn draw_uuid(&self) -> Uuid {
         let mut random = self.random.lock();
         let random = random.get_or_insert_with(|| {
@@ -242,49 +244,49 @@ impl Context {
     }
 }
 
-/// The active controller's number if it is alive, else -1.
+/// Returns the active controller's id if it is alive, else -1.
 fn live_controller(ctx: &Context, image: &MetadataImage) -> i32 {
     let controller = ctx.meta.controller();
     let alive = controller.filter(|id| image.live_broker(*id).is_some());
     alive.map_or(-1, |id| id.get())
 }
 
-/// How a request ends.
+/// The result of a handler.
 #[derive(Debug)]
 pub enum Reply {
     /// The encoded body of the response, without its header.
     Body(Body),
-    /// acks=0: nothing is written.
+    /// No response is sent (acks=0).
     NoAnswer,
-    /// The connection is closed; why goes to the log.
+    /// The connection is closed, and the reason is logged.
     Close(String),
 }
 
-/// The second half of a request.
+/// The second, asynchronous phase of a handler.
 pub type Pending = Pin<Box<dyn Future<Output = Reply> + Send>>;
 
-/// A request that is answered without waiting.
+/// Wraps a response that is already complete.
 #[must_use]
 pub fn ready(reply: Reply) -> Pending {
     Box::pin(std::future::ready(reply))
 }
 
-/// A request that is answered without waiting, by work that is done when its answer is next to be
-/// written: answers that nobody reads do not pile up.
+/// Defers `work` until its response is next to be written, so that responses do not pile up for a
+/// client that does not read.
 #[must_use]
 pub fn in_turn(work: impl FnOnce() -> Reply + Send + 'static) -> Pending {
     Box::pin(async move { work() })
 }
 
-/// Encodes a response of `version`. A response that cannot be encoded is our bug, not the
-/// client's: the connection is closed and the log says so.
+/// Encodes a response of `version`. A failure is a broker bug: it is logged and closes the
+/// connection.
 #[must_use]
 pub fn encode<R: Encodable>(response: &R, version: i16) -> Reply {
     encode_sharing(response, version, &[])
 }
 
-/// As [`encode`], for a response that carries record batches: those in `shared` (handles on the
-/// same memory as fields of `response`) are sent from where they are instead of being copied.
+/// Like [`encode`], but sends the record batches in `shared` without copying them. They must be
+/// handles on the same memory as fields of `response`.
 #[must_use]
 pub fn encode_sharing<R: Encodable>(response: &R, version: i16, shared: &[Bytes]) -> Reply {
     match body::encode_sharing(response, version, shared) {

@@ -1,7 +1,7 @@
-//! ListConfigResources (74): what has settings (KIP-1142).
+//! ListConfigResources (74): lists the resources that have configs (KIP-1142).
 //!
-//! Version notes: v0 lists subscriptions to client metrics, of which there are none; v1 names the
-//! types that it wants, and none for all.
+//! Version notes: v0 lists client metrics subscriptions, of which there are none; v1 filters by
+//! resource type, and an empty list means all.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use kafka_protocol::protocol::StrBytes;
 use crate::resource::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
 use crate::{Context, Pending, encode, in_turn};
 
-/// Answers from the newest image.
+/// Responds from the latest metadata image.
 #[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: ListConfigResourcesRequest) -> Pending {
     let ctx = Arc::clone(ctx);

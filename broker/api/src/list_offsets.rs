@@ -1,14 +1,14 @@
 //! ListOffsets (key 2): versions 1 to 10.
 //!
-//! Version notes: 2 adds the isolation level, 4 leader epochs in request and answer, 5 the error
-//! OFFSET_NOT_AVAILABLE, 7 the offset of the largest timestamp (KIP-734). Timestamps: -1 latest,
-//! -2 earliest, -3 largest timestamp, else the first record of that time (ms since 1970) or later.
-//! 8 adds -4, the earliest offset on this broker's disk, and 9 adds -5, the latest in tiered
-//! storage: all records are local, and none is tiered. 10 adds a timeout for that storage.
+//! Version notes: 2 adds the isolation level, 4 leader epochs in request and response, 5 the error
+//! OFFSET_NOT_AVAILABLE, 7 the offset of the largest timestamp (KIP-734). Timestamps: -1 latest, -2
+//! earliest, -3 largest timestamp, else the first record of that time (ms since 1970) or later. 8
+//! adds -4, the earliest local offset, and 9 adds -5, the latest in tiered storage: all records are
+//! local, and none is tiered. 10 adds a timeout for that storage.
 //!
-//! A new leader whose high watermark has not reached the start of its epoch does not know the
-//! latest offset: an earlier leader may have told a higher one. It says so (78; 5 before
-//! version 5), rather than let the latest offset go backwards.
+//! A new leader does not know the latest offset until its high watermark reaches the start of its
+//! epoch, because an earlier leader may have reported a higher one. It returns error 78 (5 before
+//! version 5) rather than let the latest offset go backwards.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 
-/// Answers a ListOffsets request.
+/// Handles ListOffsets.
 #[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: ListOffsetsRequest) -> Pending {
     let isolation = match request.isolation_level {
@@ -54,7 +54,7 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: ListOffsetsRequest) -> 
                 };
                 parts.push(respond(version, asked.partition_index, found));
                 if asked.timestamp != LATEST && asked.timestamp != EARLIEST {
-                    // It was a search: others have their turn before the next one.
+                    // This may have searched the log, so yield before the next lookup.
                     tokio::task::yield_now().await;
                 }
             }
@@ -65,8 +65,8 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: ListOffsetsRequest) -> 
     })
 }
 
-/// Partitions that occur more than once, which Kafka refuses: what a request costs is bound by
-/// the partitions that there are.
+/// Returns the duplicated partitions. Kafka rejects them too, and so the number of partitions
+/// bounds a request's cost.
 fn asked_twice(request: &ListOffsetsRequest) -> BTreeSet<(TopicName, i32)> {
     let mut seen = BTreeSet::new();
     let mut twice = BTreeSet::new();
@@ -80,7 +80,7 @@ fn asked_twice(request: &ListOffsetsRequest) -> BTreeSet<(TopicName, i32)> {
     twice
 }
 
-/// What was found: timestamp (-1: does not apply), offset and leader epoch (-1: unknown).
+/// A lookup's result: timestamp (-1 if not applicable), offset and leader epoch (-1 if unknown).
 struct FoundOffset {
     timestamp: i64,
     offset: Offset,

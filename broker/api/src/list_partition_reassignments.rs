@@ -1,5 +1,5 @@
-//! ListPartitionReassignments (46): the reassignments that are under way. One that is accepted here
-//! moves no records and is complete when it is answered, so there never are any.
+//! ListPartitionReassignments (46): always empty. A reassignment here moves no records, and is
+//! complete before its response is sent.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use kafka_protocol::messages::{
 
 use crate::{Context, Pending, encode, ready};
 
-/// Answers that none is under way.
+/// Responds with an empty list.
 #[must_use]
 pub fn handle(_: &Arc<Context>, version: i16, _: ListPartitionReassignmentsRequest) -> Pending {
     let response = ListPartitionReassignmentsResponse::default().with_error_message(None);

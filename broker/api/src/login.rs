@@ -1,7 +1,7 @@
-//! The gate of a secured client port: TLS, then SASL. Until it is passed, ApiVersions is the only
-//! request that reaches a handler.
+//! Authentication on a secured client listener: TLS, then SASL. Until it succeeds, ApiVersions is
+//! the only request that reaches a handler.
 //!
-//! After SaslHandshake v1 the mechanism's messages come in SaslAuthenticate; after v0, as bare
+//! After SaslHandshake v1, SASL messages are wrapped in SaslAuthenticate; after v0, they are raw
 //! frames.
 
 use std::sync::Arc;
@@ -30,12 +30,12 @@ use crate::decode;
 use crate::dispatch::{Dispatcher, finish};
 use crate::{Context, encode};
 
-/// Largest frame of somebody who has not logged in.
+/// Maximum frame size before authentication.
 const FRAME_BYTES: usize = 16 << 10;
-/// Slows down who guesses passwords, as Kafka's `connection.failed.authentication.delay.ms`.
+/// Slows down password guessing, like Kafka's `connection.failed.authentication.delay.ms`.
 const REFUSAL_DELAY: Duration = Duration::from_millis(100);
 
-/// The gate that the settings ask for, if any.
+/// Returns the authentication step, or `None` if neither TLS nor SASL is configured.
 #[must_use]
 pub fn gate(
     context: Arc<Context>,
@@ -64,7 +64,7 @@ impl Gate for Login {
             if let Some(tls) = &self.tls {
                 let accepted = tls.acceptor().accept(stream).await;
                 stream = Box::new(accepted.map_err(|error| {
-                    // Who only probes the port is not complained of.
+                    // A mere port probe is not logged as a failure.
                     match error.kind() == std::io::ErrorKind::InvalidData {
                         true => End::Refused(format!("the TLS handshake failed: {error}")),
                         false => End::Closed,

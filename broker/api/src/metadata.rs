@@ -1,12 +1,12 @@
-//! Metadata (3): which brokers are alive, which topics there are, who leads what.
+//! Metadata (3): the live brokers, the topics, and their partitions' leaders.
 //!
-//! Version notes: v0 an empty list of topics means all, v1+ null means all and an empty list
-//! none; v1 controller id and racks, v2 cluster id, v4 auto-creation can be declined, v5 offline
-//! replicas, v7 leader epochs, v9 flexible, v10 topic ids, v12 topics can be asked for by id.
+//! Version notes: v0 an empty list of topics means all, v1+ null means all and an empty list none;
+//! v1 controller id and racks, v2 cluster id, v4 auto-creation can be declined, v5 offline
+//! replicas, v7 leader epochs, v9 flexible, v10 topic ids, v12 lookup by topic id.
 //!
-//! Fenced brokers are not named for long, and a partition whose leader is fenced or unknown has
-//! none (LEADER_NOT_AVAILABLE). Each topic is answered once, however often it is asked for, so that
-//! the size of an answer is bound by the cluster, not by the request.
+//! A fenced broker stays listed only briefly. A partition whose leader is fenced or unknown gets
+//! LEADER_NOT_AVAILABLE. Duplicate topics appear once, so the response's size is bounded by the
+//! cluster, not by the request.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,10 +26,10 @@ use uuid::Uuid;
 
 use crate::{Context, Pending, create_topics, encode, live_controller, operations};
 
-/// For topics to come into being because somebody asked for them.
+/// Timeout for auto-creating topics.
 const AUTO_CREATE_PATIENCE: Duration = Duration::from_secs(5);
 
-/// What is asked for.
+/// The requested topics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Wanted {
     All,
@@ -43,7 +43,7 @@ enum Topic {
     Id(TopicId),
 }
 
-/// Answers from the newest image; first makes topics that are unknown, where that is allowed.
+/// Auto-creates unknown topics if allowed, then responds from the latest metadata image.
 #[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: MetadataRequest) -> Pending {
     let may_create =
@@ -84,7 +84,7 @@ fn wanted(version: i16, request: MetadataRequest) -> Wanted {
     }
     let mut seen = BTreeSet::new();
     let asked = topics.into_iter().map(|topic| match topic.name {
-        // Java's clients send an empty name beside an id.
+        // Java clients send an empty name with an id.
         Some(name) if !name.is_empty() || topic.topic_id.is_nil() => Topic::Name(name),
         Some(_) | None => Topic::Id(TopicId(topic.topic_id)),
     });
@@ -162,7 +162,7 @@ fn one_topic(image: &MetadataImage, version: i16, wanted: Topic) -> MetadataResp
         Topic::Id(id) => match image.topics.get(&id) {
             Some(topic) if version >= 12 => known_topic(image, version, topic),
             _ => {
-                // Null names exist from v12 on; the ids of v10 and v11 are not for asking.
+                // Null names exist from v12; v10 and v11 have ids but no lookup by id.
                 let name = (version < 12).then(TopicName::default);
                 let (error, id) = match version {
                     12.. => (ResponseError::UnknownTopicId, id.0),
@@ -177,7 +177,7 @@ fn one_topic(image: &MetadataImage, version: i16, wanted: Topic) -> MetadataResp
     }
 }
 
-/// What is said of a name that no topic has.
+/// Returns the error for a topic name that does not exist.
 pub(super) fn unknown(name: &str) -> ResponseError {
     match create_topics::check_name(name) {
         Ok(()) => ResponseError::UnknownTopicOrPartition,

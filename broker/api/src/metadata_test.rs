@@ -34,7 +34,8 @@ fn partition(leader: Option<i32>) -> Arc<PartitionImage> {
 
 const ID: TopicId = TopicId(Uuid::from_u128(42));
 
-/// Brokers 1 and 2 live, 3 fenced; topic "t": partition 0 led by 1, 1 by nobody, 2 by the fenced.
+/// Brokers 1 and 2 are live, 3 is fenced. Topic "t": broker 1 leads partition 0, partition 1 has no
+/// leader, and broker 3 leads partition 2.
 fn image() -> MetadataImage {
     let topic = TopicImage {
         id: ID,

@@ -1,4 +1,4 @@
-//! What the broker counts of its requests: plain atomics, turned into text in `admin`.
+//! Request metrics: plain atomics, which `admin` renders as text.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use broker_log::metrics::Histogram;
 use broker_wire::versions;
 use kafka_protocol::messages::ApiKey;
 
-/// Latency of one API's requests, from the last byte read to the answer handed to the socket.
+/// Latency of one API's requests, from the last byte read until the response goes to the socket.
 #[derive(Debug)]
 pub struct ApiMetrics {
     /// The API.
@@ -23,7 +23,7 @@ pub struct RequestMetrics {
 }
 
 impl RequestMetrics {
-    /// One entry for every API that the listener serves.
+    /// Creates an entry for every API that the listener serves.
     #[must_use]
     pub fn new(listener: ListenerKind) -> Self {
         let entry = |row: &versions::ApiVersionRange| ApiMetrics {
@@ -35,7 +35,7 @@ impl RequestMetrics {
         }
     }
 
-    /// A request was answered.
+    /// Records the latency of a completed request.
     pub fn answered(&self, key: ApiKey, latency: Duration) {
         if let Some(api) = self.by_api.iter().find(|api| api.key == key) {
             let micros = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
@@ -43,7 +43,7 @@ impl RequestMetrics {
         }
     }
 
-    /// By API.
+    /// Returns the metrics of each API.
     #[must_use]
     pub fn by_api(&self) -> &[ApiMetrics] {
         &self.by_api

@@ -1,7 +1,7 @@
-//! OffsetForLeaderEpoch (key 23): versions 2 to 4, for consumers that check their position after
-//! a change of leader (KIP-320). Followers learn of divergence by their fetches.
+//! OffsetForLeaderEpoch (key 23): versions 2 to 4, for consumers that validate their position after
+//! a leader change (KIP-320). Followers detect divergence from Fetch responses.
 //!
-//! Version notes: 3 adds the replica id (followers are refused here), 4 is flexible.
+//! Version notes: 3 adds the replica id (followers are rejected here), 4 is flexible.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use crate::{Context, Pending, Reply, encode, in_turn, ready};
 /// A consumer's replica id: "consumer" is -1, "debugging consumer" -2.
 const CONSUMERS: std::ops::RangeInclusive<i32> = -2..=-1;
 
-/// Answers an OffsetForLeaderEpoch request.
+/// Handles OffsetForLeaderEpoch.
 #[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: OffsetForLeaderEpochRequest) -> Pending {
     if version >= 3 && !CONSUMERS.contains(&request.replica_id.0) {
@@ -72,8 +72,8 @@ fn look_up(
     Ok(epoch_end(&view, LeaderEpoch(asked.leader_epoch)))
 }
 
-/// Kafka's `LeaderEpochFileCache.endOffsetFor`: undefined (`None`) for an epoch above every one
-/// that is known, the current one included although it may have no records yet.
+/// Like Kafka's `LeaderEpochFileCache.endOffsetFor`: `None` for an epoch above all known ones. The
+/// current epoch is known even if it has no records yet.
 fn epoch_end(view: &PartitionView, epoch: LeaderEpoch) -> Option<EpochEnd> {
     if epoch.get() < 0 || epoch > view.epoch {
         return None;

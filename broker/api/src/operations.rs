@@ -1,5 +1,5 @@
-//! Authorized operations (KIP-430). There are no ACLs, so everybody may do all that can be done to
-//! a kind of resource, as in Kafka without an authorizer.
+//! Authorized operations (KIP-430). There are no ACLs, so every operation on a resource type is
+//! allowed, as in Kafka without an authorizer.
 
 const READ: i32 = 1 << 3;
 const WRITE: i32 = 1 << 4;
@@ -14,14 +14,14 @@ const IDEMPOTENT_WRITE: i32 = 1 << 12;
 
 const ANY: i32 = DESCRIBE | DESCRIBE_CONFIGS | ALTER_CONFIGS;
 
-/// What can be done to a topic.
+/// All operations on a topic.
 pub const TOPIC: i32 = ANY | READ | WRITE | CREATE | DELETE | ALTER;
-/// What can be done to the cluster.
+/// All operations on the cluster.
 pub const CLUSTER: i32 = ANY | CREATE | ALTER | CLUSTER_ACTION | IDEMPOTENT_WRITE;
-/// What can be done to a group.
+/// All operations on a group.
 pub const GROUP: i32 = ANY | READ | DELETE;
 
-/// The field of an answer: `operations` if they were `asked` for.
+/// Returns the response field: `operations` if requested, else the value for "omitted".
 #[must_use]
 pub const fn if_asked(asked: bool, operations: i32) -> i32 {
     if asked { operations } else { i32::MIN }

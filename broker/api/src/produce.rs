@@ -1,14 +1,13 @@
 //! Produce (key 0): versions 3 to 11.
 //!
 //! Version notes: 0 to 2 carry message formats that are not stored; they are advertised (see
-//! `wire::versions`) and refused. 5 adds the log start offset to the answer, 8 an error message,
-//! 10 the current leader beside NOT_LEADER_OR_FOLLOWER (KIP-951). 12 (KIP-890) and 13 (topic ids)
-//! are not served yet.
+//! `wire::versions`) but rejected. 5 adds the log start offset to the response, 8 an error message,
+//! 10 the current leader with NOT_LEADER_OR_FOLLOWER (KIP-951). 12 (KIP-890) and 13 (topic ids) are
+//! not served yet.
 //!
-//! The first half hands every batch to its partition, in the order of the request; what it is
-//! worth is checked there (CRC, records) or by the partition's writer (epoch, ISR, sequences). The
-//! second half waits as `acks` says. acks=0 is never answered; what fails closes the connection,
-//! which is the only way to tell.
+//! The first phase validates each batch (CRC, records) and hands it to its partition's actor, in
+//! request order. The actor checks the epoch, ISR and sequences. The second phase waits as `acks`
+//! requires. acks=0 has no response, so a failure is signalled by closing the connection.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,18 +36,18 @@ use crate::{Context, Pending, Reply, deciding, encode, ready};
 
 /// The first version that may carry zstd (KIP-110).
 const ZSTD_SINCE: i16 = 7;
-/// For this broker's own log to hold what acks=0 and acks=1 ask for.
+/// Timeout for the local append with acks=0 and acks=1.
 const OWN_LOG_PATIENCE: Duration = Duration::from_secs(60);
-/// No client waits longer than this, whatever it asks for.
+/// Upper limit on a request's timeout.
 const PATIENCE_MAX: Duration = Duration::from_secs(300);
 
-/// One partition of the request, under way.
+/// One partition of an in-flight request.
 struct Part {
     index: i32,
     state: State,
-    /// The topic's records have the time of their append.
+    /// Whether the topic uses `LogAppendTime`.
     append_time: bool,
-    /// What is wrong with its records.
+    /// Why the topic's validation rejected the records.
     blamed: Option<Inadmissible>,
 }
 
@@ -73,7 +72,7 @@ struct Topic {
     parts: Vec<Part>,
 }
 
-/// Answers a Produce request.
+/// Handles Produce.
 #[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: ProduceRequest) -> Pending {
     let acks = match request.acks {
@@ -96,7 +95,7 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: ProduceRequest) -> Pend
             started.unwrap_or_else(|failure| Part::refused(data.index, failure))
         });
         let parts = parts.collect();
-        // A copy: the name in the request would keep all of the request's memory.
+        // Copy the name: a slice of the request would keep all of it in memory.
         let name = StrBytes::from_string(topic.name.to_string()).into();
         Topic { name, parts }
     };
@@ -111,8 +110,7 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: ProduceRequest) -> Pend
     })
 }
 
-/// A request's timeout is for what its followers take: acks=all only. Nobody waits longer than
-/// a while, whatever it asks for.
+/// The request's timeout covers replication, so it applies only to acks=all, and is capped.
 fn patience(acks: Acks, timeout_ms: i32) -> Duration {
     match acks {
         Acks::Zero | Acks::One => OWN_LOG_PATIENCE,
@@ -123,12 +121,12 @@ fn patience(acks: Acks, timeout_ms: i32) -> Duration {
     }
 }
 
-/// What the batches of one request share.
+/// State shared by the batches of one request.
 struct Intake {
     routing: Arc<Routing>,
     version: i16,
     acks: Acks,
-    /// Time of day.
+    /// Wall-clock time, in Unix milliseconds.
     now: i64,
     /// Bytes that may still be decompressed.
     room: usize,
@@ -153,7 +151,7 @@ impl Intake {
                 return Err(failure(ResponseError::UnknownTopicOrPartition, what));
             }
         };
-        // The size is judged with the rest of what the topic asks for.
+        // The size is checked below, with the topic's other limits.
         let batch = ProducedBatch::validate(records, usize::MAX).map_err(|error| {
             let code = error.code().err().unwrap_or(ResponseError::InvalidRecord);
             failure(code, &error.to_string())
@@ -318,7 +316,7 @@ fn partition_response(version: i16, part: &Part) -> PartitionProduceResponse {
     }
 }
 
-/// INVALID_REQUIRED_ACKS for every partition.
+/// Responds with INVALID_REQUIRED_ACKS for every partition.
 fn refuse_all(version: i16, request: &ProduceRequest, acks: i16) -> Pending {
     let refused = request.topic_data.iter().map(|topic| {
         let parts = topic.partition_data.iter().map(|data| {

@@ -1,9 +1,8 @@
-//! Producer ids: unique in the cluster for ever, handed out without a round trip while a block
-//! lasts.
+//! Allocates producer ids that are unique in the cluster forever, from a locally cached block.
 //!
-//! A block is reserved in the metadata log (KIP-730) before its first id is handed out, so two
-//! brokers, or two lives of one broker, never hand out the same id. What is left of a block when
-//! a broker stops is never used: ids are 63 bits wide and need not be dense.
+//! A block is reserved in the metadata log (KIP-730) before its first id is used, so two brokers,
+//! or two incarnations of one broker, never allocate the same id. The rest of a block is discarded
+//! when a broker stops: ids have 63 bits and need not be dense.
 
 use broker_base::types::{BrokerId, ProducerId};
 use broker_controller::command::{Applied, Command};
@@ -13,17 +12,17 @@ use broker_runtime::locks::{AsyncMutex, Lock};
 /// Ids reserved at a time, as in Kafka.
 pub const BLOCK_SIZE: i32 = 1000;
 
-/// This broker's supply of producer ids.
+/// This broker's producer id allocator.
 pub struct ProducerIds {
     broker: BrokerId,
     meta: MetadataHandle,
-    /// What is left of the block, as `next .. end`. Held over the reservation of a new block, so
-    /// that callers who find it empty together wait for one reservation instead of making many.
+    /// The unused ids, as `next .. end`. The lock is held while a new block is reserved, so that
+    /// concurrent callers share one reservation.
     block: AsyncMutex<std::ops::Range<i64>>,
 }
 
 impl ProducerIds {
-    /// A supply that reserves its first block when the first id is asked for.
+    /// Creates an allocator that reserves its first block on first use.
     #[must_use]
     pub fn new(broker: BrokerId, meta: MetadataHandle) -> Self {
         Self {
@@ -33,7 +32,7 @@ impl ProducerIds {
         }
     }
 
-    /// An id that nobody else has or will get.
+    /// Returns a unique id.
     ///
     /// # Errors
     /// When a new block is needed and the controller does not grant one; a later call may succeed.

@@ -1,10 +1,9 @@
-//! Brokers that are alive, or were a moment ago: those that clients are told the addresses of.
+//! The brokers that Metadata responses list: those that are alive, or were a moment ago.
 //!
-//! A client that finds out that a leader died asks who leads now, and is told that in an answer
-//! that may not name the dead broker any more. librdkafka then gives up what it has for that broker
-//! in the same moment in which it moves partitions away from it, and it often takes it another
-//! second to find the new leader. So a broker that was fenced is named for a little longer; it
-//! leads nothing.
+//! A client whose leader has died refreshes its metadata. If the response omits the dead broker,
+//! librdkafka tears down its state for that broker while it is moving partitions away from it, and
+//! often needs another second to find the new leader. So a fenced broker stays listed a little
+//! longer, without leading any partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,21 +15,21 @@ use broker_controller::image::{BrokerImage, MetadataImage};
 use broker_meta::handle::MetadataHandle;
 use tokio::time::Instant;
 
-/// For how long a fenced broker is named.
+/// How long a fenced broker stays listed.
 const STAY: Duration = Duration::from_secs(5);
 
-/// See the module. Read without a lock.
+/// The set of recently live brokers. Reads take no lock.
 #[derive(Default)]
 pub struct RecentlyLive(ArcSwap<BTreeSet<BrokerId>>);
 
 impl RecentlyLive {
-    /// Whether clients are told where this broker is.
+    /// Whether Metadata responses list `broker`.
     #[must_use]
     pub fn names(&self, broker: &BrokerImage) -> bool {
         !broker.fenced || self.0.load().contains(&broker.id)
     }
 
-    /// Follows the images until nobody sends any more.
+    /// Tracks metadata images until their channel closes.
     pub async fn follow(self: Arc<Self>, meta: MetadataHandle) {
         let mut images = meta.watch_image();
         let mut seen = BTreeMap::new();
@@ -57,8 +56,8 @@ impl RecentlyLive {
     }
 }
 
-/// Keeps in `seen` who is alive, and until when those are named who are not any more. Returns when
-/// the first of them is to go.
+/// Updates `seen` with the live brokers and the expiry times of the fenced ones. Returns the
+/// earliest expiry.
 fn note(
     seen: &mut BTreeMap<BrokerId, Option<Instant>>,
     image: &MetadataImage,

@@ -1,11 +1,11 @@
-//! Fetch (key 1) for followers: versions 15 to 18, by topic id, at the replication listener only.
+//! Fetch (key 1) for followers: versions 15 to 18, by topic id, on the replication listener only.
 //!
-//! Version notes: 15 moves the replica's id into a tagged field and adds its broker epoch
-//! (KIP-903), 18 adds the high watermark that the follower knows of (KIP-1166): the poll ends
-//! also when the leader's is higher, so that a follower's watermark is not late by a poll.
+//! Version notes: 15 moves the replica id into a tagged field and adds its broker epoch (KIP-903).
+//! 18 adds the follower's high watermark (KIP-1166): the long poll also ends when the leader's is
+//! higher, so that the follower's does not lag by one poll.
 //!
-//! The first half gives every position to its partition's writer, which judges and records it
-//! (rules R2 to R5); the second half reads from the views.
+//! The first phase sends each fetch position to its partition's actor, which validates and records
+//! it (rules R2 to R5). The second phase reads from the views.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,15 +32,15 @@ struct Part {
 }
 
 enum State {
-    /// The writer is asked.
+    /// Waiting for the partition's actor to validate the position.
     Judged(Arc<Partition>, oneshot::Receiver<FetchOutcome>),
-    /// The answer is known.
+    /// The result is known without reading.
     Ended(Box<Answer>),
-    /// Accepted: read.
+    /// The position is valid, and the log is read.
     Accepted,
 }
 
-/// Answers a follower's Fetch.
+/// Handles a follower's Fetch.
 #[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: FetchRequest) -> Pending {
     let replica = BrokerId(request.replica_state.replica_id.0);
@@ -72,7 +72,7 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: FetchRequest) -> Pendin
     Box::pin(respond(version, parts, limits))
 }
 
-/// Asks the partition's writer.
+/// Sends the fetch position to the partition's actor.
 fn start(
     routing: &Routing,
     topic: TopicId,
@@ -138,7 +138,7 @@ async fn respond(version: i16, mut parts: Vec<Part>, mut limits: Limits) -> crat
                     offset: Offset(part.fetch.fetch_offset),
                     max_bytes: usize::try_from(part.fetch.partition_max_bytes).unwrap_or(0),
                     asker: Asker::Follower {
-                        // As it was judged: this broker may have led again since.
+                        // The epoch that was validated: this broker may have been re-elected since.
                         epoch: LeaderEpoch(part.fetch.current_leader_epoch),
                         hw: Offset(part.fetch.high_watermark),
                         log_start: Offset(part.fetch.log_start_offset),

@@ -1,4 +1,4 @@
-//! How requests name what has settings: by a type and a name.
+//! Resolves a config resource from the type and name in a request.
 
 use broker_controller::image::{MetadataImage, Resource};
 use kafka_protocol::error::ResponseError;
@@ -13,7 +13,7 @@ pub(super) const BROKER_LOGGER: i8 = 8;
 pub(super) const CLIENT_METRICS: i8 = 16;
 pub(super) const GROUP: i8 = 32;
 
-/// Longest name of a group with settings of its own, in bytes: it is in every image.
+/// Maximum bytes in the name of a group with its own configs, because every image holds it.
 const GROUP_NAME_MAX: usize = 1024;
 
 pub(super) fn named(image: &MetadataImage, kind: i8, name: &str) -> Result<Resource, Refusal> {
@@ -25,7 +25,7 @@ pub(super) fn named(image: &MetadataImage, kind: i8, name: &str) -> Result<Resou
         }
         BROKER if name.is_empty() => Ok(Resource::Cluster),
         BROKER => {
-            // Written in one way only, so that no broker is named twice unnoticed.
+            // Accept only the canonical spelling, so that duplicate brokers are detected.
             let id = image.brokers.keys().find(|id| id.to_string() == name);
             let unknown = || invalid("name a broker by its number, or all by an empty name");
             Ok(Resource::Broker(*id.ok_or_else(unknown)?))

@@ -1,5 +1,6 @@
-//! SaslHandshake (17) and SaslAuthenticate (36) where no login is due: the port asks for none, or
-//! it is over. Sessions have no lifetime, so nobody logs in again (KIP-368). See [`crate::login`].
+//! SaslHandshake (17) and SaslAuthenticate (36) on a connection that needs no authentication or has
+//! completed it. Sessions do not expire, so clients never reauthenticate (KIP-368). See
+//! [`crate::login`].
 
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{SaslAuthenticateResponse, SaslHandshakeResponse};

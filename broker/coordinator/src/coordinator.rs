@@ -1,9 +1,8 @@
-//! The task that serves the groups of one partition of the offsets topic while this broker leads
-//! it.
+//! The group coordinator of one partition of the offsets topic, active while this broker leads it.
 //!
-//! It works in turns: decide all that waits, append the records, wait until they are committed,
-//! answer. When anything of that fails, it forgets its groups and every answer that it owes, and
-//! reads the log again: its memory is never ahead of the log for anybody to see.
+//! It works in turns: process all queued requests, append their records, wait for the commit, then
+//! respond. On any failure it drops its groups and pending responses and reloads the log, so that
+//! clients never observe uncommitted state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,42 +29,42 @@ use tracing::{error, info, warn};
 
 use crate::journal::Journal;
 
-/// How exact sessions and rebalance timeouts are.
+/// Resolution of session and rebalance timeouts.
 const TICK: Duration = Duration::from_millis(100);
-/// For records to be committed; Kafka's `offsets.commit.timeout.ms`.
+/// Timeout for committing records; Kafka's `offsets.commit.timeout.ms`.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Requests wait so long for a new leader's followers, before their clients are sent to ask again.
+/// How long requests wait for a new leader's followers to catch up, before clients must retry.
 const TAKE_OVER: Duration = Duration::from_secs(1);
-/// How often it is looked whether they have come.
+/// Polling interval during that wait.
 const TAKE_OVER_POLL: Duration = Duration::from_millis(10);
-/// After a log could not be read or written.
+/// Backoff after a failure to read or write the log.
 const BACK_OFF: Duration = Duration::from_secs(1);
 const JOBS_PER_TURN: usize = 1024;
-/// A record of more bytes is committed before the next request is decided.
+/// A larger record is committed before the next request is processed.
 const LARGE_RECORD: usize = 16 << 10;
-/// Read at a time; other tasks run in between.
+/// Bytes per read while loading. Other tasks run between reads.
 const READ_BYTES: usize = 1 << 20;
-/// The seeded bug serve-while-loading takes as long over its log as over a large one.
+/// The seeded bug serve-while-loading loads for this long, as if the log were large.
 const SLOW_LOAD: Duration = Duration::from_secs(3);
 
-/// Sends an answer.
+/// Sends a response.
 pub(super) type Reply = Box<dyn FnOnce() + Send>;
 type Decide<T> = Box<dyn FnOnce(&mut Groups, Ticket, &mut Turn) -> T + Send>;
 
-/// A request. One that cannot be served is dropped, which its sender notices.
+/// A request to the coordinator. One that cannot be served is dropped, which its sender notices.
 pub(super) enum Job {
-    /// Answered at the end of its turn.
+    /// Gets its response at the end of its turn.
     Direct(Decide<Reply>),
-    /// Answered when its ticket is.
+    /// Gets its response when its ticket completes, possibly in a later turn.
     Waiting(Decide<()>, oneshot::Sender<Answer>),
 }
 
-/// This broker's leadership of the partition, at one moment.
+/// A snapshot of this broker's leadership of the partition.
 struct Office {
     partition: Arc<Partition>,
     view: Arc<PartitionView>,
-    /// Of this very leadership: so every topic that an offset is committed for is known to all
-    /// later coordinators, which may take an unknown topic for a deleted one.
+    /// The metadata of this same leader epoch. Every topic with a committed offset is therefore
+    /// known to all later coordinators, which may treat an unknown topic as deleted.
     image: Arc<MetadataImage>,
 }
 
@@ -80,7 +79,7 @@ struct Loaded {
 
 pub(super) struct Coordinator {
     pub tp: TopicPartition,
-    /// Bytes that its groups may take.
+    /// Memory limit for its groups, in bytes.
     pub max_size: usize,
     pub config: Arc<BrokerConfig>,
     pub meta: MetadataHandle,
@@ -89,7 +88,7 @@ pub(super) struct Coordinator {
 }
 
 impl Coordinator {
-    /// Until nobody can send jobs any more.
+    /// Runs until the mailbox closes.
     pub async fn run(self, mut mailbox: mpsc::Receiver<Job>) {
         let partition = self.tp.partition;
         let mut loaded = None;
@@ -99,7 +98,7 @@ impl Coordinator {
             if timeout_at(next_tick, mailbox.recv_many(&mut jobs, JOBS_PER_TURN)).await == Ok(0) {
                 return;
             }
-            // Heartbeats that have waited for a slow commit are heard before sessions end.
+            // Process heartbeats queued behind a slow commit before expiring sessions.
             let tick = Instant::now() >= next_tick
                 && (mailbox.is_empty() || next_tick.elapsed() > COMMIT_TIMEOUT);
             if tick {
@@ -130,7 +129,7 @@ impl Coordinator {
         }
     }
 
-    /// The leadership, once all of its log is committed or known to `loaded`.
+    /// Returns the leadership once its whole log is committed, or already in `loaded`.
     async fn await_office(&self, loaded: Option<&Loaded>, asked: bool) -> Option<Office> {
         let deadline = Instant::now() + TAKE_OVER;
         loop {
@@ -165,7 +164,8 @@ impl Coordinator {
         }
     }
 
-    /// What is in memory is good while the log ends where it does, in whichever leader epoch.
+    /// Loads the groups from the log. The state in memory stays valid, across leader epochs, as
+    /// long as the log end offset matches it.
     async fn load(&self, before: Option<Loaded>, office: &Office) -> Result<Loaded, String> {
         let view = &office.view;
         let hasty = self.config.bugs.has(SeededBug::ServeWhileLoading)
@@ -246,7 +246,7 @@ impl Coordinator {
                     decide(&mut state.groups, ticket, &mut turn);
                 }
             }
-            // A large group is written whole for each change: such records must not pile up.
+            // Each change rewrites a large group in full, so do not let such records pile up.
             let last = turn
                 .effects
                 .records
@@ -277,8 +277,8 @@ impl Coordinator {
             .as_ref()
             .is_some_and(|led| led.followers.is_empty());
         if told_offsets && records.is_empty() && !alone {
-            // A deposed leader may not know it, but it can commit nothing: so a record that says
-            // nothing proves that no newer offset is committed elsewhere.
+            // A deposed leader may not know that it is one, but it cannot commit. Committing a
+            // no-op record thus proves that no newer offset was committed elsewhere.
             let subject = Subject::Offset(String::new(), -1);
             records.push((
                 Key {
@@ -292,7 +292,7 @@ impl Coordinator {
         replies.into_iter().for_each(|reply| reply());
         for (ticket, answer) in answers {
             if let Some(reply) = state.waiting.remove(&ticket) {
-                // Who has gone needs no answer.
+                // The client may have disconnected.
                 let _ = reply.send(answer);
             }
         }

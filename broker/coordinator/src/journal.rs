@@ -1,9 +1,9 @@
-//! A partition of the offsets topic as its coordinator knows it: the newest record of each key, and
-//! the compaction that leaves no others.
+//! The coordinator's copy of a partition of the offsets topic: the latest record of each key, and
+//! the compaction that removes the others.
 //!
-//! Compaction appends the live records again, a part in each turn, and then moves the log's start
-//! to where it began. Nothing is rewritten in place, so replication and recovery know nothing of
-//! it, and one that is cut short leaves only copies.
+//! Compaction appends the live records again, some in each turn, and then advances the log start
+//! offset to where it began. Nothing is rewritten in place, so replication and recovery are
+//! unaffected, and an interrupted compaction leaves only duplicates.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -16,16 +16,16 @@ use kafka_protocol::records::{
     self, Compression, RecordBatchDecoder, RecordBatchEncoder, RecordEncodeOptions, TimestampType,
 };
 
-/// The log may be twice what lives in it, and this much more.
+/// Compaction starts when the log exceeds twice its live bytes by this much.
 const SLACK_BYTES: usize = 256 << 10;
-/// A batch ends at the first place after this many bytes where it may.
+/// A batch is closed at the first allowed boundary after this many bytes.
 const BATCH_BYTES: usize = 512 << 10;
 
 struct Compaction {
-    /// The log's end when it began, and its bytes then.
+    /// The log end offset when compaction began; `superseded_bytes` is the log's size then.
     from: Offset,
     superseded_bytes: usize,
-    /// Which keys are still to be copied; `None`: none.
+    /// The next key to copy, or `None` when all are copied.
     next: Option<Bound<Key>>,
 }
 
@@ -42,7 +42,7 @@ fn size((key, value): &Record) -> usize {
 }
 
 impl Journal {
-    /// Of a log that begins at `start`.
+    /// Creates an empty journal for a log that starts at `start`.
     pub fn new(start: Offset) -> Self {
         Self {
             live: BTreeMap::new(),
@@ -57,12 +57,12 @@ impl Journal {
         &self.live
     }
 
-    /// The offset after all that it knows.
+    /// Returns the offset after the last known record.
     pub fn end(&self) -> Offset {
         self.end
     }
 
-    /// Takes in the next batches of the log. What is not understood is an error: compaction would
+    /// Applies the next batches of the log. An unknown record is an error, because compaction would
     /// delete it.
     pub fn replay(&mut self, mut batches: Bytes) -> Result<(), String> {
         for batch in
@@ -74,7 +74,7 @@ impl Journal {
                 let key = key.ok_or_else(|| {
                     format!("the record at offset {} is not of a group", record.offset)
                 })?;
-                // A copy: a part of what was read would keep all of it.
+                // Copy the value: a slice would keep the whole read buffer in memory.
                 self.note((key, record.value.as_deref().map(Bytes::copy_from_slice)));
                 self.end = Offset(record.offset + 1);
             }
@@ -95,8 +95,8 @@ impl Journal {
         }
     }
 
-    /// Takes in records that are about to be appended, and gives their batches, each with the
-    /// offset that it must get. What one request does to a group's members is never split.
+    /// Applies records that are about to be appended, and returns their batches, each with its
+    /// expected base offset. One request's changes to a group's members stay in one batch.
     pub fn write(
         &mut self,
         records: Vec<Record>,
@@ -124,8 +124,8 @@ impl Journal {
         batches
     }
 
-    /// The next live records to be written again, if a compaction is due or under way. They go
-    /// before whatever else is written.
+    /// Returns the next live records to rewrite, if a compaction is due or in progress. They must
+    /// be written before any other records.
     pub fn copies(&mut self) -> Vec<Record> {
         if self.compaction.is_none() && self.log_bytes > 2 * self.live_bytes + SLACK_BYTES {
             self.compaction = Some(Compaction {
@@ -151,7 +151,7 @@ impl Journal {
         copies
     }
 
-    /// Where the log may begin, if the last copies were among what is committed now.
+    /// Call after a commit. Returns the new log start offset if that commit completed a compaction.
     pub fn compacted(&mut self) -> Option<Offset> {
         let done = self
             .compaction
@@ -171,7 +171,7 @@ fn encode(records: &[Record], timestamp: i64) -> ProducedBatch {
         producer_epoch: records::NO_PRODUCER_EPOCH,
         timestamp_type: TimestampType::Creation,
         offset: at.into(),
-        // The encoder begins another batch unless sequences count along with offsets.
+        // The encoder starts a new batch unless sequences increase with offsets.
         sequence: records::NO_SEQUENCE + at,
         timestamp,
         key: Some(key.encode()),

@@ -1,6 +1,7 @@
-//! Runs the rules of `broker-group`. The [`router`] finds a group's partition of
-//! `__consumer_offsets`. Its [`coordinator`] appends the records, and lets no answer go before they
-//! are committed: whatever a client was told, the next coordinator finds in the log.
+//! The group coordinator, which runs the state machines of `broker-group`. The [`router`] finds a
+//! group's partition of `__consumer_offsets`. Its [`coordinator`] appends the records and responds
+//! only once they are committed, so the next coordinator finds every acknowledged change in the
+//! log.
 
 pub mod coordinator;
 mod journal;

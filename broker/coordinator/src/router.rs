@@ -1,5 +1,5 @@
-//! From a group's id to its coordinator: which partition of the offsets topic, and the way to that
-//! partition's task on this broker.
+//! Routes a group's requests to its partition of the offsets topic, and to that partition's
+//! coordinator task on this broker.
 
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -17,10 +17,10 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use crate::coordinator::{Coordinator, Job};
-/// Requests that may wait for one coordinator; more are told to come again.
+/// Maximum queued requests per coordinator. Further ones get a retriable error.
 const MAILBOX: usize = 16 << 10;
 
-/// The partition of a group, as Kafka finds it: by Java's hash of the id.
+/// Returns a group's partition as Kafka computes it, from Java's hash of the id.
 #[must_use]
 pub fn partition_of(group: &str, partitions: usize) -> usize {
     let hash = group.encode_utf16().fold(0_i32, |hash, unit| {
@@ -29,14 +29,15 @@ pub fn partition_of(group: &str, partitions: usize) -> usize {
     hash.checked_abs().unwrap_or(0).unsigned_abs() as usize % partitions.max(1)
 }
 
-/// Who coordinates a group, if anybody does.
+/// Returns the broker that coordinates a group, if there is one.
 #[must_use]
 pub fn coordinator_of(group: &str, image: &MetadataImage) -> Option<BrokerId> {
     let partitions = &image.topic_by_name(OFFSETS_TOPIC)?.partitions;
     partitions[partition_of(group, partitions.len())].leader
 }
 
-/// This broker's coordinators. They begin when the offsets topic is there, and end with this.
+/// This broker's coordinators. They start once the offsets topic exists, and stop when this is
+/// dropped.
 pub struct Router {
     config: Arc<BrokerConfig>,
     meta: MetadataHandle,
@@ -45,7 +46,7 @@ pub struct Router {
 }
 
 impl Router {
-    /// Starts nothing yet.
+    /// Creates the router without starting any coordinator.
     #[must_use]
     pub fn new(
         config: Arc<BrokerConfig>,
@@ -60,7 +61,8 @@ impl Router {
         })
     }
 
-    /// Starts the coordinators without a request, so that sessions end also where nobody asks.
+    /// Starts the coordinators as soon as the offsets topic exists, so that sessions expire even if
+    /// no request arrives.
     pub async fn start_when_needed(router: Weak<Self>) {
         let Some(mut images) = router.upgrade().map(|router| router.meta.watch_image()) else {
             return;
@@ -84,8 +86,7 @@ impl Router {
                     topic: topic.id,
                     partition,
                 },
-                // Everything is in memory twice: as state, and as the records that compaction
-                // copies.
+                // Everything is in memory twice: as state, and as records for compaction.
                 max_size: self.config.groups.max_bytes / 2 / topic.partitions.len(),
                 config: self.config.clone(),
                 meta: self.meta.clone(),
@@ -99,7 +100,7 @@ impl Router {
             .get_or_init(|| (0..).take(topic.partitions.len()).map(start).collect())
     }
 
-    /// The partition of a group; while the offsets topic is unknown here, one that there never is.
+    /// Returns a group's partition, or a nonexistent one while the offsets topic is unknown here.
     #[must_use]
     pub fn place(&self, group: &str) -> usize {
         match self.mailboxes().len() {
@@ -108,7 +109,7 @@ impl Router {
         }
     }
 
-    /// The partitions that this broker leads.
+    /// Returns the partitions that this broker leads.
     #[must_use]
     pub fn led(&self) -> Vec<usize> {
         (0..self.mailboxes().len())
@@ -116,8 +117,8 @@ impl Router {
             .collect()
     }
 
-    /// Has the coordinator of a partition decide something. It is handed over at once, so requests
-    /// of one connection keep their order. After an error it may yet take effect.
+    /// Runs `decide` on a partition's coordinator. It is enqueued before this returns, so requests
+    /// of one connection keep their order. After an error it may still take effect.
     pub fn ask<T, F>(&self, place: usize, decide: F) -> impl Future<Output = Outcome<T>> + use<T, F>
     where
         T: Send + 'static,
@@ -125,7 +126,7 @@ impl Router {
     {
         let (reply, answer) = oneshot::channel();
         let job = Job::Direct(Box::new(move |groups, _, turn| {
-            // Its client has given up, and may have sent something newer on another connection.
+            // The client has given up, and may have sent a newer request on another connection.
             if reply.is_closed() {
                 return Box::new(|| ());
             }
@@ -135,7 +136,7 @@ impl Router {
         self.send(place, job, answer)
     }
 
-    /// As [`Router::ask`], for a request that may have to wait for other members.
+    /// Like [`Router::submit`], for a request that may have to wait for other members.
     pub fn wait<F>(&self, place: usize, decide: F) -> impl Future<Output = Answer> + use<F>
     where
         F: FnOnce(&mut Groups, Ticket, &mut Turn) + Send + 'static,
@@ -180,7 +181,7 @@ mod tests {
 
     #[test]
     fn a_group_is_where_kafka_has_it() {
-        // Java's hashes are 99162322, -1880044555 and the one without an absolute value.
+        // Java's hashes are 99162322, -1880044555 and `Integer.MIN_VALUE`.
         for (group, partition) in [
             ("hello", 22),
             ("Hello, world!", 5),

@@ -1,11 +1,11 @@
-//! Memory for large requests ([`Budget`]) and for records on their way out ([`AnswerBudget`]),
-//! over all connections of a listener.
+//! Memory limits for large requests ([`Budget`]) and for records in responses ([`ResponseBudget`]),
+//! shared by all connections of a listener.
 //!
-//! What a request takes grows with what has arrived of it: a length alone costs nothing. Who
-//! finds the budget used up waits, and reads no more from its socket. Two rules keep the waiting
-//! short. One request at a time may go beyond the budget, so that requests which each hold a part
-//! never wait for one another; and while somebody waits, a request that holds memory and does not
-//! arrive at a fair pace ([`Scarcity`]) is given up.
+//! A request is charged for the bytes that have arrived, not for its announced length. When the
+//! budget is exhausted, a connection stops reading from its socket and waits. Two rules keep the
+//! wait short. One request at a time may exceed the budget, so partly received requests cannot
+//! deadlock. And while any request waits, one that holds memory and arrives below [`MinReadRate`]
+//! is aborted.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -16,15 +16,15 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Requests up to this size are not counted.
 const UNCOUNTED: usize = 64 << 10;
-/// The unit in which is counted.
+/// Granularity of the accounting, in bytes.
 const UNIT: usize = 1 << 10;
 
-/// The pace that a request has to keep while others wait for the memory that it holds.
+/// The minimum rate at which a request must arrive while others wait for its memory.
 #[derive(Clone, Copy, Debug)]
 pub struct Scarcity {
-    /// In each period of this length ...
+    /// The length of each measuring period.
     pub period: Duration,
-    /// ... this many bytes have to come.
+    /// The bytes that must arrive in each period.
     pub bytes: usize,
 }
 
@@ -37,11 +37,11 @@ impl Default for Scarcity {
     }
 }
 
-/// What all requests of a listener may take together, but for one request more.
+/// The memory that all requests of a listener share. One request at a time may exceed it.
 #[derive(Clone, Debug)]
 pub struct Budget {
     units: Arc<Semaphore>,
-    /// The one that may go beyond.
+    /// The single permit to exceed the budget.
     beyond: Arc<Semaphore>,
     waiting: Arc<AtomicUsize>,
     scarcity: Scarcity,
@@ -54,7 +54,7 @@ impl Budget {
         Self::with_scarcity(bytes, Scarcity::default())
     }
 
-    /// A budget of `bytes`, with this pace when it is used up.
+    /// A budget of `bytes` that enforces the given read rate when it is exhausted.
     #[must_use]
     pub fn with_scarcity(bytes: usize, scarcity: Scarcity) -> Self {
         let units = (bytes / UNIT).clamp(1, Semaphore::MAX_PERMITS);
@@ -66,7 +66,7 @@ impl Budget {
         }
     }
 
-    /// For a request of which nothing has arrived.
+    /// Returns an empty reservation for a new request.
     #[must_use]
     pub fn open(&self) -> Held {
         Held {
@@ -76,26 +76,26 @@ impl Budget {
         }
     }
 
-    /// Bytes that are free.
+    /// Returns the unreserved bytes.
     #[must_use]
     pub fn free_bytes(&self) -> usize {
         self.units.available_permits() * UNIT
     }
 
-    /// Whether a request goes beyond it.
+    /// Whether a request is exceeding the budget.
     #[must_use]
     pub fn is_exceeded(&self) -> bool {
         self.beyond.available_permits() == 0
     }
 
-    /// The pace that is asked for when the budget is used up.
+    /// Returns the read rate that is enforced when the budget is exhausted.
     #[must_use]
     pub const fn scarcity(&self) -> Scarcity {
         self.scarcity
     }
 }
 
-/// What one request holds; given back when it is dropped.
+/// The memory reserved for one request; released on drop.
 #[derive(Debug)]
 pub struct Held {
     budget: Budget,
@@ -104,7 +104,7 @@ pub struct Held {
 }
 
 impl Held {
-    /// Waits until `bytes` may be held in all. What is held already counts.
+    /// Waits until the reservation has grown to `bytes` in total.
     pub async fn grow(&mut self, bytes: usize) {
         if bytes <= UNCOUNTED || self.beyond.is_some() {
             return;
@@ -129,7 +129,7 @@ impl Held {
         }
     }
 
-    /// Whether somebody waits while this holds something.
+    /// Whether this holds memory while another request waits.
     #[must_use]
     pub fn is_wanted(&self) -> bool {
         let holds = self.units.is_some() || self.beyond.is_some();
@@ -144,7 +144,7 @@ impl Held {
     }
 }
 
-/// One who waits, as long as this lives.
+/// Counts as one waiting request until it is dropped.
 struct Waiting(Arc<AtomicUsize>);
 
 impl Waiting {
@@ -160,8 +160,8 @@ impl Drop for Waiting {
     }
 }
 
-/// What the records in all answers may take together until they are written. Nobody waits for
-/// it: who reads records takes no more than there is room for.
+/// The memory for records in all unsent responses. It never blocks: a fetch reads only as much as
+/// it could reserve.
 #[derive(Clone, Debug)]
 pub struct AnswerBudget {
     units: Arc<Semaphore>,
@@ -177,20 +177,20 @@ impl AnswerBudget {
         }
     }
 
-    /// Bytes that are free.
+    /// Returns the unreserved bytes.
     #[must_use]
     pub fn free_bytes(&self) -> usize {
         self.units.available_permits() * UNIT
     }
 
-    /// Room for `bytes`, or for as much as there is.
+    /// Reserves `bytes`, or as much as is available.
     #[must_use]
     pub fn reserve(&self, bytes: usize) -> Room {
         let mut wanted = bytes.div_ceil(UNIT);
         loop {
             wanted = wanted.min(self.units.available_permits());
             let units = u32::try_from(wanted).unwrap_or(u32::MAX);
-            // Somebody may have been faster: then there is less.
+            // A concurrent reservation may have won; retry with less.
             match self.units.clone().try_acquire_many_owned(units) {
                 Ok(units) => return Room { units },
                 Err(_) => wanted /= 2,
@@ -199,21 +199,21 @@ impl AnswerBudget {
     }
 }
 
-/// Room for records in one answer; given back when it is dropped.
+/// The memory reserved for the records of one response; released on drop.
 #[derive(Debug)]
 pub struct Room {
     units: OwnedSemaphorePermit,
 }
 
 impl Room {
-    /// How much is left of it.
+    /// Returns the unused bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.units.num_permits() * UNIT
     }
 
-    /// The same bytes, with the room that they take: it is free again when the last handle on
-    /// them is dropped. Bytes beyond the room (the one batch that always comes) take what is left.
+    /// Charges `bytes` to this reservation until the last handle on the result is dropped.
+    /// Oversized bytes (the first batch is always sent) take whatever is left.
     #[must_use]
     pub fn fill(&mut self, bytes: Bytes) -> Bytes {
         let units = bytes.len().div_ceil(UNIT).min(self.units.num_permits());
@@ -227,7 +227,7 @@ impl Room {
     }
 }
 
-/// Bytes and the room that they take.
+/// Bytes with the permits that they are charged to.
 struct Counted {
     bytes: Bytes,
     _units: OwnedSemaphorePermit,
@@ -269,7 +269,8 @@ mod tests {
             part.grow(MIB / 4).now_or_never().expect("there is room");
         }
         assert!(!parts[0].is_wanted());
-        // Nobody has what the others need: one goes beyond, the next waits for its end.
+        // No request can complete within the budget: one exceeds it, and the next waits for that
+        // one.
         while let Some(mut first) = parts.pop() {
             first.grow(MIB).now_or_never().expect("the one beyond");
             if let Some(next) = parts.last_mut() {

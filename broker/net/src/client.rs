@@ -1,5 +1,5 @@
-//! A connection from this broker to another one's Kafka listener: one request at a time, each
-//! with a deadline. After any error the connection is of no more use; make a new one.
+//! A client connection to another broker's Kafka listener: one request at a time, each with a
+//! timeout. After any error the connection is unusable, and the caller must reconnect.
 
 use std::time::Duration;
 
@@ -12,45 +12,45 @@ use tokio::io::{AsyncWriteExt, BufReader};
 use crate::frame::FrameError;
 use crate::{TcpStream, frame};
 
-/// Why a call has no answer. None of these tells whether the request was carried out.
+/// Why a call got no response. None of these says whether the request took effect.
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
-    /// No connection.
+    /// Connecting failed.
     #[error("cannot connect to {0}")]
     Connect(#[source] std::io::Error),
     /// The socket failed.
     #[error("cannot send to {peer}: {error}")]
     Send {
-        /// To whom.
+        /// The peer's address.
         peer: String,
-        /// What the system said.
+        /// The OS error.
         error: std::io::Error,
     },
-    /// The answer is no frame.
+    /// The response is not a valid frame.
     #[error("answer of {peer}: {error}")]
     Frame {
-        /// Whose.
+        /// The peer's address.
         peer: String,
-        /// What is wrong.
+        /// The framing error.
         error: FrameError,
     },
-    /// The peer closed the connection instead of answering.
+    /// The peer closed the connection without responding.
     #[error("{0} closed the connection instead of answering")]
     Closed(String),
-    /// Nothing came within the deadline.
+    /// No response arrived in time.
     #[error("no answer from {peer} within {timeout:?}")]
     TimedOut {
-        /// From whom.
+        /// The peer's address.
         peer: String,
-        /// The deadline.
+        /// The timeout that expired.
         timeout: Duration,
     },
-    /// A message that one side cannot express or understand: a bug on one of them.
+    /// A message cannot be encoded or decoded: a bug on one side.
     #[error("message to or from {peer}: {what}")]
     Format {
-        /// The other side.
+        /// The peer's address.
         peer: String,
-        /// What is wrong.
+        /// The codec's error message.
         what: String,
     },
 }
@@ -65,11 +65,11 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Connects to `endpoint`. `client_id` is what the other side's logs will say; an answer
-    /// larger than `max_response_bytes` is refused.
+    /// Connects to `endpoint`. `client_id` appears in the peer's logs. A response larger than
+    /// `max_response_bytes` is rejected.
     ///
     /// # Errors
-    /// [`CallError::Connect`], also when `timeout` passes.
+    /// [`CallError::Connect`], also when `timeout` expires.
     pub async fn open(
         endpoint: &Endpoint,
         client_id: &str,
@@ -88,7 +88,7 @@ impl Connection {
         })
     }
 
-    /// Sends `request` and waits for its answer.
+    /// Sends `request` and waits for its response.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -134,7 +134,7 @@ impl Connection {
     }
 }
 
-/// A request as it goes over the wire, length field included.
+/// Encodes a request frame, including the length field.
 ///
 /// # Errors
 /// When `request` has a field that `version` lacks.
@@ -159,10 +159,10 @@ pub fn encode_request<R: Request>(
     Ok(frame.freeze())
 }
 
-/// The answer in a frame (without its length field).
+/// Decodes a response frame (without its length field).
 ///
 /// # Errors
-/// When it is not the answer to `correlation_id`, or is malformed.
+/// When it is malformed, or has another correlation id.
 pub fn decode_response<R: Request>(
     mut frame: Bytes,
     version: i16,

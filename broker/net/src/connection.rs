@@ -1,13 +1,13 @@
-//! One connection: requests are read and begun in the order in which they come, and answered in
-//! that order (invariant I25), several being in progress at once.
+//! Serves one connection with pipelining: requests start in arrival order, several are in flight at
+//! once, and responses are sent in request order (invariant I25).
 //!
-//! The reader takes a frame, hands it to the [`Service`], whose call does at once everything
-//! whose order matters, and queues the rest, a future. The writer awaits these futures one after
-//! the other. Bounds: the queue's length, the size of a frame, the memory of large frames over
-//! all connections ([`Budget`]), and a deadline for everything that the peer may be slow at.
+//! The reader passes each frame to the [`Service`], which does the order-sensitive work at once and
+//! returns a future for the rest. The writer awaits these futures in order. There are limits on the
+//! queue length, the frame size and the memory of large frames over all connections ([`Budget`]),
+//! and a timeout for every wait on the peer.
 //!
-//! Whatever goes wrong ends this connection and nothing else: a malformed frame, a peer that
-//! stops reading, a panic in a handler.
+//! A failure closes only this connection, be it a malformed frame, a peer that stops reading, or a
+//! panic in a handler.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -34,105 +34,104 @@ use crate::budget::Held;
 use crate::frame::FrameError;
 use crate::{TcpStream, frame};
 
-/// What is buffered of small requests, so that one system call brings many.
+/// Read buffer size, so that one system call reads many small requests.
 const READ_BUFFER: usize = 16 << 10;
-/// A frame may take this long, and ...
+/// Base timeout for receiving a frame.
 const FRAME_PATIENCE: Duration = Duration::from_secs(10);
-/// ... in addition this many bytes a second have to come.
+/// The timeout grows by one second per this many bytes.
 const FRAME_BYTES_PER_SECOND: usize = 1 << 20;
-/// Answers that are ready together are written together, up to this many pieces ...
+/// Maximum buffers per write. Responses that are ready together are written together.
 const PIECES_PER_WRITE: usize = 64;
-/// ... and this many bytes: beyond that the next answer is not begun before these are written,
-/// so that who does not read costs one answer and not all that it asked for.
+/// Once this many bytes are buffered, they are written before the next response is built. A client
+/// that does not read thus costs one response, not all that it requested.
 const BYTES_PER_WRITE: usize = 1 << 20;
 
-/// What serves requests.
+/// Handles the requests of a listener.
 pub trait Service: Send + Sync + 'static {
-    /// Waits until there is room for the request in `frame`; meanwhile nothing more is read from
-    /// its connection.
+    /// Waits until the request in `frame` can be accepted. Meanwhile its connection is not read.
     fn admit(&self, frame: &Bytes) -> impl Future<Output = ()> + Send {
         let _ = frame;
         std::future::ready(())
     }
 
-    /// Whether the bytes of the request in `frame` are needed until it is answered. If not, its
-    /// memory is free for others as soon as it was begun.
+    /// Whether the request in `frame` needs its bytes until the response. If not, its memory is
+    /// released as soon as it has started.
     fn keeps(&self, frame: &Bytes) -> bool {
         let _ = frame;
         true
     }
 
-    /// Begins the request in `frame` (without its length field): what matters in order is done
-    /// when this returns, the future is the rest.
+    /// Starts the request in `frame` (without its length field). The order-sensitive work is done
+    /// when this returns; the future does the rest.
     fn call(&self, frame: Bytes) -> PendingAnswer;
 
-    /// [`Service::call`], for a service that cares where the request comes from.
+    /// Like [`Service::call`], with the peer's address.
     fn call_from(&self, frame: Bytes, peer: Option<IpAddr>) -> PendingAnswer {
         let _ = peer;
         self.call(frame)
     }
 }
 
-/// The rest of a request.
+/// The asynchronous part of a request, which yields its response.
 pub type PendingAnswer = Pin<Box<dyn Future<Output = Answer> + Send>>;
 
-/// What leaves the connection for one request.
+/// What the connection sends for one request.
 #[derive(Debug)]
 pub enum Answer {
-    /// These pieces, one after the other, length field included.
+    /// A frame as a sequence of buffers, including the length field.
     Frame(Vec<Bytes>),
-    /// Nothing (acks=0).
+    /// No response (acks=0).
     Silence,
-    /// The connection is closed; why.
+    /// Close the connection, for this reason.
     Close(String),
 }
 
-/// What one connection may take up.
+/// The resource limits and timeouts of one connection.
 #[derive(Clone)]
 pub struct Limits {
     /// Largest frame, in bytes.
     pub max_frame_bytes: usize,
-    /// Requests in progress at once.
+    /// Maximum in-flight requests.
     pub max_in_flight: usize,
-    /// Until the first request is here; keeps those out who only hold a place.
+    /// Timeout for the first request, so that silent peers do not hold connection slots.
     pub first_request: Duration,
-    /// Between two requests (`connections.max.idle.ms`).
+    /// Timeout between requests (`connections.max.idle.ms`).
     pub idle: Duration,
-    /// For which a peer may not read its answers.
+    /// Timeout for a write to a peer that does not read.
     pub write_stall: Duration,
-    /// For answers that are not ready when the peer has ended its side: it may have gone
-    /// altogether, which nothing tells before something is written.
+    /// Timeout for pending responses after the peer has half-closed. The peer may be gone entirely,
+    /// which only a write would reveal.
     pub after_end: Duration,
-    /// Shared by all connections.
+    /// Request memory, shared by all connections.
     pub budget: Budget,
-    /// Rules that are switched off.
+    /// The enabled seeded bugs.
     pub bugs: BugSet,
 }
 
-/// How a connection ended.
+/// Why a connection closed.
 #[derive(Debug, thiserror::Error)]
 pub enum End {
-    /// The peer closed it between requests, or was told to go because the broker stops.
+    /// The peer closed it between requests, or the broker is shutting down.
     #[error("closed")]
     Closed,
-    /// The peer was silent.
+    /// The idle timeout expired.
     #[error("no request for {0:?}")]
     Idle(Duration),
     /// A frame did not arrive in time.
     #[error("a request of {length} bytes did not arrive within {patience:?}")]
     SlowFrame {
-        /// Its length.
+        /// The frame's length.
         length: usize,
-        /// The deadline.
+        /// The timeout that expired.
         patience: Duration,
     },
-    /// A frame came so slowly that others, who waited for the memory it held, went first.
+    /// A frame arrived too slowly while other requests waited for its memory.
     #[error(
         "a request came too slowly while memory was short: {received} of {length} bytes are here; \
          send smaller batches, or give more max-queued-request-bytes"
     )]
     Displaced {
-        /// Bytes that came.
+        /// Bytes received.
         received: usize,
         /// Bytes announced.
         length: usize,
@@ -140,13 +139,13 @@ pub enum End {
     /// The peer does not read.
     #[error("the peer read nothing for {0:?}")]
     WriteStall(Duration),
-    /// Not a frame, or the socket failed.
+    /// An invalid frame, or a failed read.
     #[error(transparent)]
     Frame(#[from] FrameError),
-    /// The socket failed while an answer was written.
+    /// Writing a response failed.
     #[error("cannot write: {0}")]
     Write(#[source] io::Error),
-    /// A request that is not served.
+    /// A request was rejected.
     #[error("{0}")]
     Refused(String),
     /// A handler panicked.
@@ -155,7 +154,7 @@ pub enum End {
 }
 
 impl End {
-    /// Whether it is worth a line at a higher level than debug.
+    /// Whether it counts as faulty, and is logged above debug level.
     #[must_use]
     pub fn is_complaint(&self) -> bool {
         match self {
@@ -168,17 +167,17 @@ impl End {
     }
 }
 
-/// One request in progress.
+/// One in-flight request.
 struct Begun {
-    /// How many came before it on this connection.
+    /// Its sequence number on this connection.
     number: u64,
     answer: PendingAnswer,
-    /// Given back when the answer is written.
+    /// Released when the response is written.
     memory: Option<Held>,
 }
 
-/// Serves `stream` until either side ends it. `stop` turning true ends it after the requests that
-/// were begun have been answered.
+/// Serves `stream` until either side closes it. When `stop` turns true, in-flight requests get
+/// their responses and the connection closes.
 pub async fn serve<S: Service>(
     stream: TcpStream,
     service: Arc<S>,
@@ -214,8 +213,7 @@ pub(crate) async fn both_ways<S: Service>(
     loop {
         tokio::select! {
             biased;
-            // Ends when everything begun was answered or given up, or at once when it cannot go
-            // on.
+            // Ends when every in-flight request is completed or abandoned, or on the first error.
             written = &mut writer => {
                 return match (written, why_read_ended) {
                     (Ok(()), Some(end)) => end,
@@ -231,7 +229,7 @@ pub(crate) async fn both_ways<S: Service>(
     }
 }
 
-/// Reads until there is no more to read. What was begun is answered nevertheless, within
+/// Reads requests until the input ends. In-flight requests still get their responses, within
 /// [`Limits::after_end`].
 async fn read_requests<S: Service>(
     read_half: impl AsyncRead + Unpin,
@@ -245,7 +243,7 @@ async fn read_requests<S: Service>(
     let mut patience = limits.first_request;
     let mut number = 0;
     loop {
-        // A place in the queue first: while it is full nothing is read, and TCP holds the peer.
+        // Reserve a queue slot first: while the queue is full, TCP applies backpressure.
         let Ok(place) = begun.reserve().await else {
             return End::Closed;
         };
@@ -288,8 +286,8 @@ async fn next_frame(
     Ok(Some((frame, memory)))
 }
 
-/// Reads `length` bytes, taking memory for them as they come. Time spent waiting for memory is
-/// not the peer's.
+/// Reads `length` bytes, reserving memory as they arrive. Time spent waiting for memory does not
+/// count against the peer.
 async fn read_body(
     reader: &mut (impl AsyncRead + Unpin),
     length: usize,
@@ -331,8 +329,7 @@ async fn read_body(
     Ok(body.freeze())
 }
 
-/// Writes answers in the order of their requests until the reader has ended and all are written
-/// or given up.
+/// Writes responses in request order, until the reader has ended and all are written or abandoned.
 async fn write_answers<W: AsyncWrite + Unpin>(
     mut writer: W,
     mut in_progress: mpsc::Receiver<Begun>,
@@ -343,7 +340,7 @@ async fn write_answers<W: AsyncWrite + Unpin>(
         return write_as_ready(writer, in_progress, limits).await;
     }
     let mut pieces = VecDeque::new();
-    // Given back after the answers are written.
+    // Released after the responses are written.
     let mut memory = Vec::new();
     let mut turn = 0..;
     while let Some(mut next) = in_progress.recv().await {
@@ -365,7 +362,7 @@ async fn write_answers<W: AsyncWrite + Unpin>(
             if is_much(&pieces) {
                 break;
             }
-            // What is ready goes with it; what is not is waited for after the write.
+            // Batch the responses that are ready; wait for the others after the write.
             match in_progress.try_recv() {
                 Err(_) => break,
                 Ok(begun) => next = begun,
@@ -388,7 +385,7 @@ async fn write_answers<W: AsyncWrite + Unpin>(
     Ok(())
 }
 
-/// M46: writes answers as they are ready.
+/// Seeded bug M46: writes responses in completion order.
 async fn write_as_ready<W: AsyncWrite + Unpin>(
     mut writer: W,
     mut in_progress: mpsc::Receiver<Begun>,
@@ -427,7 +424,7 @@ async fn write_as_ready<W: AsyncWrite + Unpin>(
 /// When the read half ended, once it has.
 type ReadEnded = watch::Receiver<Option<Instant>>;
 
-/// The answer, unless it takes too long and nobody may be there to read it.
+/// Waits for a response. Returns `None` if [`Limits::after_end`] expires first.
 async fn wait_for(
     answer: &mut PendingAnswer,
     limits: &Limits,
@@ -436,7 +433,7 @@ async fn wait_for(
     let given_up = async {
         let ended = match read_ended.wait_for(Option::is_some).await {
             Ok(ended) => *ended,
-            // Only when this connection is dropped as a whole.
+            // Happens only when the whole connection is dropped.
             Err(_) => None,
         };
         match ended {
@@ -451,7 +448,7 @@ async fn wait_for(
     }
 }
 
-/// Whether it is time to write.
+/// Whether enough is buffered for a write.
 fn is_much(pieces: &VecDeque<Bytes>) -> bool {
     let bytes = || pieces.iter().map(Bytes::len).sum::<usize>();
     pieces.len() >= PIECES_PER_WRITE || bytes() >= BYTES_PER_WRITE
@@ -461,7 +458,7 @@ async fn poll_once(answer: &mut PendingAnswer) -> Poll<Answer> {
     std::future::poll_fn(|context| Poll::Ready(answer.as_mut().poll(context))).await
 }
 
-/// Writes all pieces without joining them first.
+/// Writes all buffers with vectored I/O.
 async fn write_pieces<W: AsyncWrite + Unpin>(
     writer: &mut W,
     pieces: &mut VecDeque<Bytes>,
@@ -483,14 +480,14 @@ async fn write_pieces<W: AsyncWrite + Unpin>(
         };
         advance(pieces, written);
     }
-    // TLS keeps what the socket did not take at once.
+    // TLS buffers whatever the socket did not accept at once.
     let flushed = timeout(stall, writer.flush()).await;
     flushed
         .map_err(|_| End::WriteStall(stall))?
         .map_err(End::Write)
 }
 
-/// Takes `written` bytes off the front.
+/// Removes `written` bytes from the front.
 fn advance(pieces: &mut VecDeque<Bytes>, mut written: usize) {
     while let Some(front) = pieces.front_mut() {
         if written < front.len() {

@@ -13,9 +13,9 @@ use crate::budget::Scarcity;
 
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Answers a request with its own bytes, framed; the first byte says how:
-/// `w`: when the test releases it, `p`: panics at once, `P`: panics later, `c`: closes,
-/// `s`: in silence, `k`: as `w`, without keeping the request, anything else: at once.
+/// Echoes each request as a frame. The first byte selects the behaviour: `w` waits until the test
+/// releases it, `p` panics at once, `P` panics later, `c` closes, `s` sends nothing, `k` is `w`
+/// without keeping the request, and anything else responds at once.
 #[derive(Default)]
 struct Echo {
     begun: Mutex<Vec<Bytes>>,
@@ -243,7 +243,7 @@ async fn silence_half_a_frame_and_an_unread_answer_end_in_time() {
     .await;
     let large = vec![b'x'; 1 << 20];
     let mut sent = 0;
-    // Until the kernel takes no more in either direction.
+    // Fill the kernel's buffers in both directions.
     while let Ok(Ok(())) = timeout(Duration::from_millis(200), async {
         stalled
             .client
@@ -284,7 +284,7 @@ async fn memory_for_large_requests_is_given_back_however_they_end() {
     served.send(&large).await;
     served.echo.begun(3).await;
     assert_eq!(budget.free_bytes(), all - 3 * (300 << 10));
-    // Of those that do not fit one goes beyond; the next waits until that is answered.
+    // One request exceeds the budget; the next waits for its response.
     served.send(&large).await;
     served.echo.begun(4).await;
     large[0] = b'x';
@@ -366,7 +366,7 @@ async fn who_holds_memory_that_others_wait_for_has_to_send() {
             .unwrap();
     }
     until(|| limits.budget.free_bytes() == 0 && limits.budget.is_exceeded()).await;
-    // Both are in the way of a third, and of nobody before that.
+    // Neither blocks another request until a third arrives.
     assert!(!one.end.is_finished() && !two.end.is_finished());
     good.send(&vec![b'x'; 900 << 10]).await;
     good.receive().await.unwrap();
@@ -433,7 +433,7 @@ async fn an_answer_is_not_made_before_the_large_ones_ahead_are_written() {
     });
     let mut answer = vec![0; BYTES_PER_WRITE];
     for number in 1..=8 {
-        // Some of it is here, so the writer is at work on this one; it has begun no other.
+        // The writer is in the middle of this response, and has started no other.
         read_half.read_exact(&mut answer[..10]).await.unwrap();
         assert_eq!(made.load(Ordering::Acquire), number);
         read_half.read_exact(&mut answer[10..]).await.unwrap();

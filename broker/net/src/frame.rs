@@ -1,7 +1,7 @@
 //! Length-prefixed frames: four bytes of length, big-endian, then that many bytes.
 //!
-//! A length beyond the limit ends the connection before anything is allocated; and what is
-//! allocated grows with what has arrived, so that a length alone costs nothing.
+//! A length above the limit closes the connection before anything is allocated. The buffer grows
+//! with the bytes received, so a length alone costs nothing.
 
 use std::io;
 
@@ -9,10 +9,10 @@ pub use broker_wire::header::length_field;
 use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-/// What is allocated for a frame before its first bytes are here.
+/// A frame's initial buffer size.
 const FIRST_ALLOCATION: usize = 64 << 10;
 
-/// Why there is no frame.
+/// Why a frame could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum FrameError {
     /// The length field is negative or larger than the limit.
@@ -20,13 +20,13 @@ pub enum FrameError {
     Length {
         /// As it was sent, signed as Kafka defines it.
         length: i32,
-        /// The limit in force.
+        /// The configured limit.
         limit: usize,
     },
-    /// The peer stopped in the middle.
+    /// The connection closed in the middle of a frame.
     #[error("connection ended after {received} of {length} bytes of a frame")]
     Truncated {
-        /// Bytes that came.
+        /// Bytes received.
         received: usize,
         /// Bytes announced.
         length: usize,
@@ -47,11 +47,11 @@ pub fn checked_length(length: i32, limit: usize) -> Result<usize, FrameError> {
         .ok_or(FrameError::Length { length, limit })
 }
 
-/// Reads the next frame (without its length); `None` when the peer closed between frames.
-/// Not cancel-safe: a dropped future loses what it has read.
+/// Reads the next frame (without its length); `None` when the peer closed between frames. Not
+/// cancel-safe: a dropped future loses what it has read.
 ///
 /// # Errors
-/// See [`FrameError`]; after any of them the stream is of no more use.
+/// See [`FrameError`]; after any of them the stream is unusable.
 pub async fn read_frame<R>(reader: &mut R, limit: usize) -> Result<Option<Bytes>, FrameError>
 where
     R: AsyncRead + Unpin,
@@ -103,14 +103,14 @@ where
     Ok(body.freeze())
 }
 
-/// What a full `body` may grow to: no more than twice what has arrived.
+/// Returns the next capacity of a full `body`: at most twice the bytes received.
 #[must_use]
 pub fn next_capacity(body: &BytesMut, length: usize) -> usize {
     length.min((body.capacity() * 2).max(FIRST_ALLOCATION))
 }
 
-/// Reads once into what is free of `body`, which has room, up to `length` bytes in all.
-/// Cancel-safe.
+/// Reads once into the spare capacity of `body`, which must have some, up to `length` bytes in
+/// total. Cancel-safe.
 ///
 /// # Errors
 /// See [`FrameError`].

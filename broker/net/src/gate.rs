@@ -1,4 +1,4 @@
-//! What a connection must pass before its requests are served: TLS, a login.
+//! The handshake that a connection must complete before its requests are served: TLS and SASL.
 
 use std::sync::Arc;
 
@@ -11,18 +11,18 @@ use tokio::time::timeout;
 use crate::TcpStream;
 use crate::connection::{End, Limits, Service, both_ways};
 
-/// A connection, in clear or decrypted.
+/// A plaintext or TLS connection.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// Stands before a listener's service.
+/// Authenticates connections before they reach a listener's service.
 pub trait Gate: Send + Sync {
-    /// The connection on which requests follow, with nothing of them read.
+    /// Runs the handshake, and returns the stream positioned at the first request.
     fn pass(&self, stream: Box<dyn Stream>) -> BoxFuture<'_, Result<Box<dyn Stream>, End>>;
 }
 
-/// [`crate::connection::serve`] for who passes `gate` within [`Limits::first_request`].
+/// Like [`crate::connection::serve`], after `gate` succeeds within [`Limits::first_request`].
 pub(crate) async fn serve<S: Service>(
     gate: &dyn Gate,
     stream: TcpStream,

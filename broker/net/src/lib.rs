@@ -1,7 +1,7 @@
-//! The one place where sockets are touched: listeners, connections, outgoing connections.
+//! The broker's network layer: listeners, and incoming and outgoing connections.
 //!
-//! Everything else works on what is re-exported here, so that a simulation can put its own
-//! network in its place.
+//! No other crate touches sockets. They all use the types exported here, so that a simulation can
+//! substitute its own network.
 
 use std::io;
 use std::net::SocketAddr;
@@ -22,13 +22,13 @@ mod stream;
 
 pub use stream::{OwnedReadHalf, OwnedWriteHalf, TcpListener, TcpStream};
 
-/// Connections that the kernel completes and keeps while `accept` is busy.
+/// The listen backlog.
 const BACKLOG: i32 = 1024;
 
-/// Listens on `address`. A port whose last owner was just killed can be bound again at once.
+/// Listens on `address` with `SO_REUSEADDR`, so that a killed broker's port can be reused at once.
 ///
 /// # Errors
-/// The address with what the operating system said.
+/// The OS error, prefixed with the address.
 pub async fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     #[cfg(feature = "simulation")]
     if let Some(world) = broker_runtime::sim::world::current() {
@@ -53,7 +53,7 @@ pub async fn bind(address: SocketAddr) -> io::Result<TcpListener> {
 /// Connects to `endpoint` (name or address), with [`tune`] applied.
 ///
 /// # Errors
-/// Kind `TimedOut` after `timeout`; else what the operating system said, with the endpoint.
+/// `TimedOut` after `timeout`, or the OS error; prefixed with the endpoint.
 pub async fn connect(endpoint: &Endpoint, timeout: Duration) -> io::Result<TcpStream> {
     let Endpoint { host, port } = endpoint;
     let named = |error: io::Error| io::Error::new(error.kind(), format!("{host}:{port}: {error}"));
@@ -78,12 +78,12 @@ async fn dial(host: &str, port: u16) -> io::Result<TcpStream> {
     connected.map(TcpStream::Kernel)
 }
 
-/// No delay for small frames, and probes that find out when the peer is gone without a word.
+/// Enables `TCP_NODELAY`, and keepalive to detect dead peers.
 ///
 /// # Errors
-/// When the socket is gone already.
+/// When the socket is already closed.
 pub fn tune(stream: &TcpStream) -> io::Result<()> {
-    // Exhaustive only with simulated streams, which need no tuning.
+    // Only a simulated stream fails to match, and it needs no tuning.
     #[cfg_attr(not(feature = "simulation"), expect(irrefutable_let_patterns))]
     let TcpStream::Kernel(stream) = stream else {
         return Ok(());
@@ -96,8 +96,8 @@ pub fn tune(stream: &TcpStream) -> io::Result<()> {
     SockRef::from(stream).set_tcp_keepalive(&keepalive)
 }
 
-/// Ends when `stop` turns true, or nobody can turn it any more.
+/// Completes when `stop` turns true or its sender is dropped.
 pub async fn stopped(stop: &mut watch::Receiver<bool>) {
-    // An error says that nobody can.
+    // An error means that the sender was dropped.
     let _ = stop.wait_for(|stop| *stop).await;
 }

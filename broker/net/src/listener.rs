@@ -16,37 +16,37 @@ use crate::connection::{End, Limits, Service};
 use crate::gate::{self, Gate};
 use crate::{TcpListener, TcpStream, connection, tune};
 
-/// After an error of `accept` (no more file descriptors, ..), so that it does not spin.
+/// Backoff after `accept` fails (out of file descriptors, for example).
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// What a stopping listener waits for requests in progress.
+/// How long a stopping listener waits for in-flight requests.
 const DRAIN_PATIENCE: Duration = Duration::from_secs(2);
-/// Complaints about peers logged per period and listener; the rest is counted.
+/// Warnings about peers that a listener logs per period; the rest are only counted.
 const COMPLAINTS: u32 = 10;
-/// See [`COMPLAINTS`].
+/// See [`WARNINGS_PER_PERIOD`].
 const COMPLAINT_PERIOD: Duration = Duration::from_secs(10);
 
-/// What `/metrics` tells of a listener.
+/// A listener's connection counters, for `/metrics`.
 #[derive(Debug, Default)]
 pub struct ListenerCounts {
     /// Connections open now.
     pub open: AtomicU64,
     /// Connections accepted so far.
     pub accepted: AtomicU64,
-    /// Connections closed at once because there were too many.
+    /// Connections closed at once because of the connection limit.
     pub rejected: AtomicU64,
-    /// Connections that ended in a complaint (malformed, too slow, panicked).
+    /// Connections closed for a fault (malformed, too slow, panicked).
     pub faulty: AtomicU64,
 }
 
-/// A listener that is about to serve.
+/// A listener's configuration and service.
 pub struct Listener<S> {
-    /// Which door it is.
+    /// Client or replication listener.
     pub kind: ListenerKind,
-    /// Connections at once.
+    /// Maximum concurrent connections.
     pub max_connections: usize,
-    /// For each connection.
+    /// The limits of each connection.
     pub limits: Limits,
-    /// What serves requests.
+    /// The request handler.
     pub service: Arc<S>,
     /// For `/metrics`.
     pub counts: Arc<ListenerCounts>,
@@ -57,18 +57,18 @@ struct Shared<S> {
     listener: Listener<S>,
     gate: Option<Box<dyn Gate>>,
     complaints: ComplaintLimit,
-    /// Changes whenever a connection ends, for who waits for all of them.
+    /// Notified whenever a connection closes, for draining at shutdown.
     ended: watch::Sender<()>,
 }
 
 impl<S: Service> Listener<S> {
-    /// Serves what `socket` accepts until `stop` turns true, then waits a moment for requests in
-    /// progress.
+    /// Accepts and serves connections until `stop` turns true, then briefly drains in-flight
+    /// requests.
     pub async fn run(self, socket: TcpListener, stop: watch::Receiver<bool>) {
         self.run_behind(None, socket, stop).await;
     }
 
-    /// [`Self::run`] for those who pass `gate`.
+    /// Like [`Self::run`], but each connection must first pass `gate`.
     pub async fn run_behind(
         self,
         gate: Option<Box<dyn Gate>>,
@@ -105,7 +105,7 @@ impl<S: Service> Listener<S> {
                 }
             }
         };
-        // Who is not done by then is cut off when the runtime ends.
+        // Connections that are still open are cut off when the runtime shuts down.
         let _ = tokio::time::timeout(DRAIN_PATIENCE, all_ended).await;
     }
 }
@@ -165,10 +165,10 @@ fn report<S: Service>(shared: &Shared<S>, peer: SocketAddr, end: &End) {
     }
 }
 
-/// Lets a few complaints a period into the log, so that a peer cannot fill the disk with them.
+/// Rate-limits warnings, so that a peer cannot fill the disk with them.
 struct ComplaintLimit {
-    /// The period's beginning, what was let through in it, and what was not since the last line.
-    /// A lock: held for three assignments, by connections that just ended.
+    /// The period's start, the lines logged in it, and the lines suppressed since the last one.
+    /// Closing connections hold the lock for three assignments.
     state: Mutex<Option<(Instant, u32, u64)>>,
 }
 
@@ -181,7 +181,7 @@ impl Default for ComplaintLimit {
 }
 
 impl ComplaintLimit {
-    /// Whether to log; then with the number of lines that were suppressed before.
+    /// Returns `None` to suppress this line, else the number suppressed since the last one.
     fn pass(&self, now: Instant) -> Option<u64> {
         let mut state = self.state.lock();
         let (begin, passed, suppressed) = state.get_or_insert((now, 0, 0));

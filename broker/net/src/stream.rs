@@ -1,5 +1,5 @@
-//! Sockets as the rest of the broker sees them: the kernel's, or in a simulation the simulated
-//! network's. Which it is, the thread decides: one that simulates a world has no other network.
+//! Socket types that wrap either the kernel's sockets or simulated ones. The thread decides: one
+//! that runs a simulation uses only the simulated network.
 
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
@@ -12,42 +12,42 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// A connection.
 pub enum TcpStream {
-    /// The kernel's.
+    /// A real socket.
     Kernel(tokio::net::TcpStream),
-    /// A simulated one.
+    /// A simulated socket.
     #[cfg(feature = "simulation")]
     Simulated(SimStream),
 }
 
 /// The receiving half of a connection.
 pub enum OwnedReadHalf {
-    /// The kernel's.
+    /// A real socket.
     Kernel(tokio::net::tcp::OwnedReadHalf),
-    /// A simulated one.
+    /// A simulated socket.
     #[cfg(feature = "simulation")]
     Simulated(SimReadHalf),
 }
 
 /// The sending half of a connection; dropping it ends that direction.
 pub enum OwnedWriteHalf {
-    /// The kernel's.
+    /// A real socket.
     Kernel(tokio::net::tcp::OwnedWriteHalf),
-    /// A simulated one.
+    /// A simulated socket.
     #[cfg(feature = "simulation")]
     Simulated(SimWriteHalf),
 }
 
 /// A listener.
 pub enum TcpListener {
-    /// The kernel's.
+    /// A real socket.
     Kernel(tokio::net::TcpListener),
-    /// A simulated one.
+    /// A simulated socket.
     #[cfg(feature = "simulation")]
     Simulated(SimListener),
 }
 
 impl TcpStream {
-    /// Both halves.
+    /// Splits the connection into its read and write halves.
     #[must_use]
     pub fn into_split(self) -> (OwnedReadHalf, OwnedWriteHalf) {
         match self {
@@ -68,7 +68,7 @@ impl TcpStream {
 }
 
 impl OwnedReadHalf {
-    /// Who is at the other end, where that is known.
+    /// Returns the peer's address, if known.
     #[must_use]
     pub fn peer(&self) -> Option<std::net::IpAddr> {
         match self {
@@ -80,10 +80,10 @@ impl OwnedReadHalf {
 }
 
 impl TcpListener {
-    /// The next connection, and who made it.
+    /// Returns the next connection and its peer's address.
     ///
     /// # Errors
-    /// The operating system's.
+    /// The OS error.
     pub async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
         match self {
             Self::Kernel(listener) => {
@@ -98,10 +98,10 @@ impl TcpListener {
         }
     }
 
-    /// Where it listens.
+    /// Returns the bound address.
     ///
     /// # Errors
-    /// The operating system's.
+    /// The OS error.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         match self {
             Self::Kernel(listener) => listener.local_addr(),
@@ -111,7 +111,7 @@ impl TcpListener {
     }
 }
 
-/// Hands one call to whichever socket it is.
+/// Forwards a call to the real or simulated socket.
 macro_rules! either {
     ($socket:expr, $inner:ident => $call:expr) => {
         match $socket {

@@ -1,11 +1,11 @@
-//! Reads a file that a setting names.
+//! Reads a file whose path comes from a setting.
 
 use std::path::Path;
 
 use broker_storage::disk::Disk;
 use broker_storage::read_small;
 
-/// Its text, without a byte order mark. Errors never quote it.
+/// Returns the file's text without a byte order mark. Errors never quote its contents.
 pub fn read(setting: &str, path: &Path) -> Result<String, String> {
     let wrong = |what: &str| format!("{setting}: {}: {what}", path.display());
     let bytes = read_small(&Disk, path)

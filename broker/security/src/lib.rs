@@ -1,4 +1,4 @@
-//! TLS and SASL of the client port, apart from Kafka's framing of them.
+//! TLS and SASL for the client listener. Their Kafka framing is in `broker-api`.
 
 mod file;
 pub mod sasl;

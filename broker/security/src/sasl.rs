@@ -1,6 +1,6 @@
-//! The server's side of one login, message by message: PLAIN (RFC 4616) and SCRAM (RFC 5802).
+//! The server side of a SASL exchange: PLAIN (RFC 4616) and SCRAM (RFC 5802).
 //!
-//! PLAIN is verified against a user's SCRAM credential, so no password is ever kept.
+//! PLAIN is verified against a user's SCRAM credential, so no password is ever stored.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -9,15 +9,15 @@ use broker_controller::users::{Credential, ScramHash, Users};
 
 use crate::scram;
 
-/// What comes of a client's message.
+/// The server's next step after a client message.
 pub enum Step {
-    /// Send this, and give the answer to [`Challenge::finish`].
+    /// Send this challenge, and pass the client's response to [`Challenge::finish`].
     Challenge(String, Challenge),
-    /// Send this: the client has logged in.
+    /// Send this final message: the client is authenticated.
     Done(String),
 }
 
-/// SCRAM between the client's two messages.
+/// The state of a SCRAM exchange between the client's two messages.
 pub struct Challenge {
     hash: ScramHash,
     name: String,
@@ -28,7 +28,7 @@ pub struct Challenge {
     messages: String,
 }
 
-/// Takes the client's first message. `None` is a refusal, whose reason nobody is to learn.
+/// Handles the client's first message. `None` means failure, deliberately without a reason.
 #[must_use]
 pub fn begin(mechanism: Mechanism, users: &Users, message: &[u8]) -> Option<Step> {
     let message = str::from_utf8(message).ok()?;
@@ -85,7 +85,7 @@ fn challenge(hash: ScramHash, users: &Users, message: &str, server_nonce: &str) 
 }
 
 impl Challenge {
-    /// Takes the client's proof, and holds it against the users as they are now.
+    /// Verifies the client's proof against the current credentials.
     #[must_use]
     pub fn finish(self, users: &Users, message: &[u8]) -> Option<Step> {
         let (signed, proof) = str::from_utf8(message).ok()?.rsplit_once(",p=")?;

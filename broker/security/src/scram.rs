@@ -8,13 +8,13 @@ use broker_controller::users::{Credential, ScramHash};
 use ring::rand::{SystemRandom, generate};
 use ring::{digest, hmac, pbkdf2};
 
-/// What Kafka allows.
+/// The iteration counts that Kafka allows.
 pub const ITERATIONS: RangeInclusive<u16> = 4096..=16384;
 
-/// Of this process alone.
+/// A random key, private to this process.
 static SECRET: LazyLock<hmac::Key> = LazyLock::new(|| hmac::Key::new(hmac::HMAC_SHA256, &random()));
 
-/// Not from the broker's seed, which is no secret.
+/// Returns bytes from the OS, because the broker's seed is not secret.
 pub(crate) fn random() -> [u8; 32] {
     generate(&SystemRandom::new())
         .expect("the system has entropy")
@@ -28,7 +28,7 @@ fn algorithms(hash: ScramHash) -> (hmac::Algorithm, pbkdf2::Algorithm) {
     }
 }
 
-/// Bytes of a salted password, of a key and of a proof.
+/// Returns the length in bytes of a salted password, a key or a proof.
 #[must_use]
 pub fn length(hash: ScramHash) -> usize {
     algorithms(hash).0.digest_algorithm().output_len()
@@ -46,12 +46,12 @@ fn stored_key(hash: ScramHash, client_key: &[u8]) -> Vec<u8> {
         .to_vec()
 }
 
-/// In a time that does not tell where they differ.
+/// Compares without leaking the position of a difference through timing.
 fn equal(one: &[u8], other: &[u8]) -> bool {
     hmac::verify(&SECRET, one, hmac::sign(&SECRET, other).as_ref()).is_ok()
 }
 
-/// From what AlterUserScramCredentials carries.
+/// Builds a credential from a salted password, as AlterUserScramCredentials carries it.
 #[must_use]
 pub fn from_salted(hash: ScramHash, salted: &[u8], salt: &[u8], iterations: u16) -> Credential {
     Credential {
@@ -75,26 +75,27 @@ pub(crate) fn derive(hash: ScramHash, password: &str, salt: &[u8], iterations: u
     from_salted(hash, &salted, salt, iterations)
 }
 
-/// With a new salt.
+/// Derives a credential from a password, with a new salt.
 #[must_use]
 pub fn from_password(hash: ScramHash, password: &str) -> Credential {
     derive(hash, password, &random(), *ITERATIONS.start())
 }
 
-/// For a name that is no user's: the exchange goes as for a user, and no password fits.
+/// Returns a fake credential for an unknown user: the exchange looks normal, but no password
+/// matches.
 pub(crate) fn decoy(hash: ScramHash, name: &str) -> Credential {
     let salt = hmac::sign(&SECRET, format!("{hash:?} {name}").as_bytes());
     from_salted(hash, &random(), salt.as_ref(), *ITERATIONS.start())
 }
 
-/// Whether `credential` was made from `password`.
+/// Whether `credential` was derived from `password`.
 #[must_use]
 pub fn is_password(hash: ScramHash, credential: &Credential, password: &str) -> bool {
     let derived = derive(hash, password, &credential.salt, credential.iterations);
     equal(&derived.stored_key, &credential.stored_key)
 }
 
-/// The server's signature of `messages`, if `proof` is the user's.
+/// Returns the server's signature of `messages` if `proof` is valid.
 pub(crate) fn verify(
     hash: ScramHash,
     credential: &Credential,

@@ -1,4 +1,4 @@
-//! The broker's certificate, renewed while it runs.
+//! The broker's TLS configuration, reloaded when its files change.
 
 use std::path::Path;
 use std::sync::{Arc, Weak};
@@ -13,14 +13,15 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
 use tokio_rustls::TlsAcceptor;
 
-/// Contents are compared, not times: Kubernetes renews a secret by swapping a link.
+/// Polling interval. Contents are compared, not timestamps: Kubernetes renews a secret by swapping
+/// a symlink.
 const POLL: Duration = Duration::from_millis(500);
 
-/// What new connections are served with.
+/// The current TLS configuration for new connections.
 pub struct Tls(Arc<ArcSwap<ServerConfig>>);
 
 impl Tls {
-    /// `None` where no certificate is set. The files are watched until this is dropped.
+    /// Loads the files and watches them until this is dropped. `None` if TLS is not configured.
     ///
     /// # Errors
     /// Names the setting and the file that cannot be used.
@@ -42,14 +43,15 @@ impl Tls {
         Ok(Some(Self(current)))
     }
 
-    /// For one connection.
+    /// Returns the acceptor for one connection.
     #[must_use]
     pub fn acceptor(&self) -> TlsAcceptor {
         self.0.load_full().into()
     }
 }
 
-/// Certificate and key are not replaced in the same moment: until they fit, the old pair serves.
+/// Reloads changed files. Certificate and key are not replaced atomically, so the old pair stays in
+/// use until the new ones match.
 async fn renew(config: SecurityConfig, first: Files, current: Weak<ArcSwap<ServerConfig>>) {
     let mut seen = Ok(first);
     loop {

@@ -1,16 +1,18 @@
-//! The file of first users: lines of `name=password`, and comments that begin with `#`.
+//! The file of initial SASL users: `name=password` lines, and comments that begin with `#`.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// Passwords by name.
+/// Passwords by user name.
 pub type Passwords = BTreeMap<String, String>;
 
-/// Longest name of a user, in bytes.
+/// Maximum length of a user name, in bytes.
 pub const MAX_NAME_BYTES: usize = 255;
 
+/// Reads the users file.
+///
 /// # Errors
-/// With file and line, and without what the line holds.
+/// Names the file and line, but never quotes the line.
 pub fn read(path: &Path) -> Result<Passwords, String> {
     let text = crate::file::read("sasl-users-file", path)?;
     let at = |line: usize| format!("sasl-users-file: {}, line {line}", path.display());
@@ -20,7 +22,7 @@ pub fn read(path: &Path) -> Result<Passwords, String> {
     parse(&text).map_err(|(line, what)| format!("{}: {what}", at(line)))
 }
 
-/// Name and password of each line that is neither empty nor a comment, with its number.
+/// Returns line number, name and password for each line that is neither empty nor a comment.
 fn entries(text: &str) -> impl Iterator<Item = (usize, &str, &str)> {
     let lines = text.lines().flat_map(|line| line.split('\r'));
     let lines = (1..).zip(lines.map(str::trim));
@@ -31,8 +33,8 @@ fn entries(text: &str) -> impl Iterator<Item = (usize, &str, &str)> {
     })
 }
 
-/// Passwords that were probably meant otherwise. They are taken as they stand, because any
-/// character may be part of one.
+/// Returns warnings about passwords that look like mistakes. They are still used verbatim, because
+/// a password may contain any character.
 fn surprises(text: &str) -> impl Iterator<Item = (usize, &'static str)> {
     entries(text).filter_map(|(number, _, password)| {
         let is_in =

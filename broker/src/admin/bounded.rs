@@ -1,7 +1,7 @@
-//! What one who talks to the admin listener may take up: a place among few, for seconds.
+//! Limits the number and the lifetime of connections to the admin listener.
 //!
-//! Whoever holds a connection without asking anything is in nobody's way for longer than that; a
-//! scraper that keeps its connection connects again.
+//! An idle connection holds its slot for only a few seconds. A scraper that uses keep-alive
+//! reconnects.
 
 use std::io;
 use std::net::SocketAddr;
@@ -16,21 +16,21 @@ use tokio::time::Sleep;
 
 use crate::net::{TcpListener, TcpStream};
 
-/// Connections at once.
+/// Maximum concurrent connections.
 const PLACES: usize = 64;
-/// Life of one.
+/// Maximum lifetime of a connection.
 const LIFE: Duration = Duration::from_secs(10);
-/// After an error of `accept`, so that it does not spin.
+/// Backoff after `accept` fails.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// A listener that gives out places.
+/// A listener with a limit on concurrent connections.
 pub struct BoundedListener {
     socket: TcpListener,
     places: Arc<Semaphore>,
 }
 
 impl BoundedListener {
-    /// Gives out the places of `socket`.
+    /// Wraps `socket`.
     #[must_use]
     pub fn new(socket: TcpListener) -> Self {
         Self {
@@ -70,7 +70,7 @@ impl axum::serve::Listener for BoundedListener {
     }
 }
 
-/// A connection that ends in time.
+/// A connection that times out at the end of its lifetime.
 pub struct BoundedStream {
     stream: TcpStream,
     life: Pin<Box<Sleep>>,

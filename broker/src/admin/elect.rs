@@ -1,10 +1,10 @@
-//! Unclean election by order of an operator: `POST /elect-unclean/TOPIC/PARTITION/BROKER`,
-//! and the command of the broker's binary that sends it.
+//! Manual unclean leader election: `POST /elect-unclean/TOPIC/PARTITION/BROKER`, and the client
+//! that `broker elect-unclean` uses.
 //!
-//! A partition whose in-sync logs are all gone (disks that were replaced) has no leader: whoever
-//! led would decide which of the acknowledged records never were. Only somebody who has looked at
-//! what the replicas hold (`broker dump-log`) can choose, and say so. Elections by themselves stay
-//! clean (invariant I15).
+//! A partition whose in-sync logs are all gone (replaced disks) has no leader, because any choice
+//! would decide which acknowledged records are lost. Only an operator who has inspected the
+//! replicas (`broker dump-log`) can make that choice. Automatic elections stay clean (invariant
+//! I15).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,20 +22,20 @@ use crate::meta::image::Endpoint;
 use crate::net;
 use crate::types::{BrokerId, TopicPartition};
 
-/// What is to be elected.
+/// A request for an unclean election.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Order {
     /// The topic's name.
     pub topic: String,
     /// Partition number.
     pub partition: i32,
-    /// Broker that is to lead.
+    /// Id of the new leader.
     pub leader: i32,
 }
 
-/// For the decision, wherever the controller is.
+/// Timeout for the controller's decision, and for connecting.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// An answer is a few lines.
+/// Limit on a response, which is only a few lines.
 const MAX_ANSWER: usize = 64 << 10;
 
 pub(super) async fn handle(
@@ -88,11 +88,10 @@ fn lost(order: &Order) -> String {
     )
 }
 
-/// Sends the order to the admin listener of any broker. The words of its answer; an error when
-/// nobody was elected.
+/// Sends the request to the admin listener of any broker, and returns the response's body.
 ///
 /// # Errors
-/// What went wrong, in words.
+/// A message for the operator, if no election was confirmed.
 pub async fn send(admin: &Endpoint, order: &Order) -> Result<String, String> {
     match tokio::time::timeout(PATIENCE * 2, post(admin, order)).await {
         Ok(answer) => answer.map_err(|error| error.to_string()),
@@ -126,7 +125,7 @@ async fn post(admin: &Endpoint, order: &Order) -> Result<String, BoxError> {
     tokio::join!(exchange, connection).0
 }
 
-/// A topic's name as it may stand in a request without quoting.
+/// Whether a topic name can appear in a URL without escaping.
 #[must_use]
 pub fn is_plain(topic: &str) -> bool {
     let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');

@@ -1,5 +1,5 @@
-//! What the broker knows of itself in Prometheus' text form. Nothing is counted here: at each
-//! scrape the published views and atomics are read.
+//! The broker's metrics in Prometheus' text format. Nothing is counted here: each scrape reads the
+//! published views and atomics.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -27,15 +27,15 @@ use crate::net::connection::Budget;
 use crate::net::listener::ListenerCounts;
 use crate::replica::view::PartitionView;
 
-/// One listener's counts.
+/// One listener's metrics.
 pub struct ListenerSources {
-    /// Connections.
+    /// Connection counters.
     pub counts: Arc<ListenerCounts>,
-    /// Requests.
+    /// Request latencies.
     pub requests: Arc<RequestMetrics>,
 }
 
-/// Everything that is read at a scrape.
+/// Everything that a scrape reads.
 pub struct Sources {
     /// Settings, metadata, partitions.
     pub context: Arc<Context>,
@@ -43,13 +43,13 @@ pub struct Sources {
     pub store: LogStore,
     /// The metadata quorum.
     pub meta: watch::Receiver<MetaMetrics>,
-    /// The listeners that speak Kafka's protocol.
+    /// The listeners that serve the Kafka protocol.
     pub listeners: BTreeMap<ListenerKind, ListenerSources>,
     /// Memory for requests.
     pub budget: Budget,
 }
 
-/// The collector.
+/// The Prometheus collector.
 pub struct Exposition {
     sources: Arc<Sources>,
 }
@@ -64,7 +64,7 @@ impl fmt::Debug for Exposition {
 }
 
 impl Exposition {
-    /// Of these sources.
+    /// Creates a collector that reads `sources`.
     #[must_use]
     pub fn new(sources: Arc<Sources>) -> Self {
         Self { sources }
@@ -142,7 +142,7 @@ fn histograms<'a>(
     Ok(())
 }
 
-/// What is told of a partition: name, help, value.
+/// A per-partition gauge: name, help text, value.
 type PartitionGauge = (&'static str, &'static str, fn(&PartitionView) -> i64);
 
 const PARTITION_GAUGES: &[PartitionGauge] = &[
@@ -304,7 +304,7 @@ fn locks(encoder: &mut DescriptorEncoder<'_>) -> Encoded {
     for (name, help, figure) in counts {
         counters(encoder, name, help, of(&figure))?;
     }
-    // The names in microseconds are released; Prometheus asks for seconds.
+    // Prometheus recommends seconds. The names in microseconds stay for compatibility.
     let seconds = |samples: &[(Labels, u64)]| -> Vec<_> {
         samples
             .iter()

@@ -1,9 +1,7 @@
-//! The admin listener: `/healthz` says whether this broker does its work, `/metrics` how.
+//! The admin HTTP listener: `/healthz`, `/metrics`, and manual unclean elections ([`elect`]).
 //!
-//! An operator may order an unclean election ([`elect`]).
-//!
-//! The first two read what others publish (images, views, atomics) and take no lock that the data
-//! path takes.
+//! The first two read published state (images, views, atomics), and share no lock with the data
+//! path.
 
 pub mod bounded;
 pub mod elect;
@@ -27,18 +25,18 @@ use crate::admin::bounded::BoundedListener;
 use crate::admin::exposition::{Exposition, Sources};
 use crate::net::{self, TcpListener};
 
-/// What the handlers share.
+/// State shared by the handlers.
 struct Shared {
     sources: Arc<Sources>,
     registry: Registry,
 }
 
-/// The answer of `/healthz`.
+/// The response of `/healthz`.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub struct Health {
     /// `ok` or `unavailable`.
     pub status: &'static str,
-    /// This broker.
+    /// This broker's id.
     pub broker: i32,
     /// Why it is unavailable; empty when it is ok.
     pub why: Vec<String>,
@@ -73,7 +71,7 @@ pub fn serve(
     }
 }
 
-/// Whether the broker is of use to clients.
+/// Checks whether the broker can serve clients.
 #[must_use]
 pub fn health(sources: &Sources) -> Health {
     let mut why = Vec::new();

@@ -1,5 +1,5 @@
-//! CPU and memory of this process. The name of the CPU time is the one that Prometheus' own client
-//! libraries use.
+//! CPU and memory metrics of this process. CPU time has the same name as in Prometheus' client
+//! libraries.
 
 use std::fmt;
 
@@ -9,7 +9,7 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Unit;
 
-/// Writes what the kernel tells (`getrusage`); nothing where it tells nothing.
+/// Encodes the values from `getrusage`, or nothing if it fails.
 pub fn encode(encoder: &mut DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
     let Ok(usage) = getrusage(UsageWho::RUSAGE_SELF) else {
         return Ok(());

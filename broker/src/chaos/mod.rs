@@ -1,4 +1,4 @@
-//! What is built in on purpose to break the broker; a release build contains none of it.
+//! Seeded bugs, which break the broker on purpose. A release build contains none of them.
 
 pub mod catalogue;
 

@@ -1,4 +1,4 @@
-//! How settings are read: flags before the environment before the file before the defaults.
+//! Parses the configuration. Precedence: flags, then the environment, the file, and the defaults.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -19,11 +19,11 @@ pub const EXIT_USAGE: i32 = 64;
 pub const EXIT_INTERNAL: i32 = 70;
 /// The log or another file cannot be opened, read or written.
 pub const EXIT_IO: i32 = 74;
-/// A setting has a value that will not do.
+/// A setting has an invalid value.
 pub const EXIT_CONFIG: i32 = 78;
 
-/// What openraft has to say is told by `meta` in the words of this broker; its own lines are many
-/// during every cut of the network.
+/// `meta` logs Raft events itself. openraft's own lines would flood the log during every network
+/// partition.
 const DEFAULT_FILTER: &str = "info,openraft=off";
 
 const ABOUT: &str = "A reference Kafka-compatible broker: what it acknowledges it keeps.
@@ -39,41 +39,41 @@ environment, the environment before the file.
 Exit codes: 0 stopped when asked to; 64 wrong usage; 70 internal error (an assertion failed);
 74 a file cannot be opened, read or written; 78 a setting is wrong.";
 
-/// What the command line asks for.
+/// The command that the arguments select.
 #[derive(Debug)]
 pub enum Invocation {
-    /// Serve.
+    /// Run the broker.
     Serve(Box<Serve>),
     /// Audit the log of a stopped broker.
     DumpLog {
-        /// The data directory, or the log's own.
+        /// The data directory, or the log's directory.
         dir: PathBuf,
-        /// Batches and records too, not only partitions.
+        /// Whether to print batches and records as well as partitions.
         records: bool,
     },
-    /// Order an unclean election.
+    /// Request an unclean election.
     ElectUnclean {
         /// The admin listener of any broker.
         admin: Endpoint,
-        /// What to elect.
+        /// The partition and its new leader.
         order: Order,
     },
-    /// Print this (help, version) and stop.
+    /// Print this (help, version) and exit.
     Print(String),
 }
 
-/// To serve.
+/// The options for running the broker.
 #[derive(Debug)]
 pub struct Serve {
     /// The settings.
     pub config: BrokerConfig,
-    /// Which log lines are written: a level, or directives as `RUST_LOG` takes them.
+    /// The log filter: a level, or directives as in `RUST_LOG`.
     pub log_filter: String,
-    /// Things to tell at start: what was given and is not used.
+    /// Warnings to log at startup, such as unused settings.
     pub warnings: Vec<String>,
 }
 
-/// Why there is nothing to run.
+/// Invalid arguments or configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum CliError {
     /// [`EXIT_USAGE`]; clap's message.
@@ -87,7 +87,7 @@ pub enum CliError {
     File {
         /// The file.
         path: String,
-        /// What the system said.
+        /// The OS error.
         error: std::io::Error,
     },
 }
@@ -104,7 +104,7 @@ impl CliError {
     }
 }
 
-/// Reads arguments (the program's name first), environment and file.
+/// Parses the arguments (the program's name first), the environment and the configuration file.
 ///
 /// # Errors
 /// [`CliError`].
@@ -184,7 +184,7 @@ fn elect_unclean_command() -> Command {
         )
 }
 
-/// The command line, from the table of settings.
+/// Builds the clap command from the table of settings.
 #[must_use]
 pub fn command() -> Command {
     let mut command = Command::new("broker")
@@ -254,7 +254,7 @@ pub fn command() -> Command {
     command
 }
 
-/// Where a value came from, for messages.
+/// A value and its origin, for error messages.
 struct Given {
     value: String,
     place: String,
@@ -328,8 +328,8 @@ fn find_value(
     })
 }
 
-/// The controller listens where the voters say that it does. A host's name does not say on which
-/// network, and none but loopback is opened unasked: then there is a warning.
+/// Makes the controller listen on this broker's address in `--voters`. A host name does not
+/// identify an interface, and only loopback is opened by default, so that case returns a warning.
 fn listen_as_voter(config: &mut BrokerConfig) -> Option<String> {
     let own = config.voters.iter().find(|voter| voter.id == config.id)?;
     let Endpoint { host, port } = &own.controller;
@@ -347,7 +347,8 @@ fn listen_as_voter(config: &mut BrokerConfig) -> Option<String> {
     })
 }
 
-/// Listeners are advertised as they listen, and a broker without voters is its own.
+/// Fills in defaults: listeners advertise their listen address, and without `--voters` the broker
+/// is the only voter.
 fn derive_unset(config: &mut BrokerConfig, is_given: &dyn Fn(&str) -> bool) {
     let as_endpoint = |address: std::net::SocketAddr| Endpoint {
         host: address.ip().to_string(),
@@ -388,8 +389,8 @@ fn seeded_bugs(matches: &ArgMatches, config: &mut BrokerConfig, problems: &mut V
 #[cfg(not(feature = "seeded-bugs"))]
 fn seeded_bugs(_: &ArgMatches, _: &mut BrokerConfig, _: &mut Vec<String>) {}
 
-/// Variables that look like settings and are none: told, not refused, because an orchestrator
-/// sets some of its own for a service that is called "broker".
+/// Warns of unknown `BROKER_*` variables. They are not errors, because an orchestrator sets its own
+/// for a service that is called "broker".
 fn warn_of_unknown_variables(environment: &BTreeMap<String, String>, warnings: &mut Vec<String>) {
     for name in environment.keys() {
         let Some(rest) = name.strip_prefix("BROKER_") else {
@@ -449,7 +450,7 @@ fn read_file(
     Ok(found)
 }
 
-/// `a.b.c = 1` is a table in a table in TOML and a name with dots for us.
+/// Flattens TOML's nested tables, so that `a.b.c = 1` becomes one dotted setting name.
 fn flatten(prefix: &str, table: &toml::Table, flat: &mut Vec<(String, String)>) {
     for (key, value) in table {
         let key = if prefix.is_empty() {

@@ -1,4 +1,4 @@
-//! Every setting, and the command line that reads them.
+//! The broker's settings, and the command line that parses them.
 
 pub mod cli;
 

@@ -1,4 +1,4 @@
-//! Follows the links of the tables of invariants and of seeded bugs into the sources.
+//! Checks that the links in the tables of invariants and of seeded bugs exist in the sources.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::path::Path;
 use super::{Entry, Invariant, LATER, Link, TABLE};
 use crate::chaos::catalogue::{self, Fate};
 
-/// Every Rust file of all floors, from `broker/`: its path from there, and its text.
+/// Returns every Rust file under `broker/`: its relative path and its text.
 pub fn sources() -> Vec<(String, String)> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut found = Vec::new();
@@ -26,7 +26,7 @@ pub fn sources() -> Vec<(String, String)> {
     found
 }
 
-/// Whether the text stands in the file. A test's name must be a function's.
+/// Whether the link's file contains its text. A test's name must be a function's.
 pub fn exists(link: &Link) -> bool {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(link.file);
     let text = std::fs::read_to_string(path).unwrap_or_default();
@@ -73,7 +73,7 @@ fn every_invariant_is_asserted_checked_and_tripped() {
     }
 }
 
-/// A bug that is said to break an invariant has to be seen doing it.
+/// Some test must show a seeded bug violating each invariant.
 #[test]
 fn every_invariant_is_seen_tripped() {
     let tests = sources();

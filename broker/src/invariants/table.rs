@@ -1,20 +1,20 @@
-//! Each invariant with the place where it is asserted, the model, simulation or test that checks
-//! it, and the seeded bugs that trip it; a test follows every link.
+//! The table of invariants: where each is asserted, the model, simulation or test that checks it,
+//! and the seeded bugs that violate it. A test verifies every link.
 //!
-//! Assertions stand in the running broker, but where only somebody who sees all brokers can tell:
-//! I7, half of I8, and liveness are asserted by the oracle of the random walks.
+//! The running broker asserts them, except those that need a view of all brokers: the oracle of the
+//! random walks asserts I7, half of I8, and liveness.
 
 use std::fmt::{self, Write};
 
 use super::Invariant;
 use crate::chaos::seeded_bug::SeededBug;
 
-/// A place in the sources.
+/// A location in the sources.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Link {
-    /// File, from this crate's directory.
+    /// The file, relative to this crate's directory.
     pub file: &'static str,
-    /// Text that stands there: a test's name, or an assertion's.
+    /// Text in that file: the name of a test or an assertion.
     pub symbol: &'static str,
 }
 
@@ -34,22 +34,23 @@ impl fmt::Display for Link {
 /// One invariant, or one liveness property.
 #[derive(Clone, Copy, Debug)]
 pub struct Entry {
-    /// `I1` to `I26`, `L1` to `L3`.
+    /// `I1` to `I27`, `L1` to `L3`.
     pub id: &'static str,
-    /// Its name in assertions; liveness has none, because no single state breaks it.
+    /// Its name in assertions. Liveness properties have none, because no single state violates
+    /// them.
     pub invariant: Option<Invariant>,
-    /// What holds.
+    /// The property that must hold.
     pub statement: &'static str,
     /// Where it is asserted, in release builds too.
     pub asserted: &'static [Link],
-    /// Models, random walks and tests that look for a breach.
+    /// Models, random walks and tests that look for a violation.
     pub checked: &'static [Link],
-    /// Removed rules that break it. At least one of them is shown to: by a test that asks for the
-    /// assertion by name, or by the walks (`TRIPS` in `model/tests/walk/main.rs`).
+    /// Seeded bugs that violate it. At least one is shown to, by a test that expects the assertion
+    /// by name or by the walks (`TRIPS` in `model/tests/walk/main.rs`).
     pub tripped_by: &'static [SeededBug],
 }
 
-/// What transactions will have to keep: not built yet.
+/// The invariants of transactions, which are not implemented.
 pub const LATER: &[(&str, &str)] = &[
     (
         "I21",

@@ -1,4 +1,4 @@
-//! What an administrator asks, each request of one broker and with the answer as it came.
+//! Admin requests, each sent to one broker and returning the raw response.
 
 use bytes::Bytes;
 use kafka_protocol::messages::*;
@@ -42,7 +42,7 @@ pub fn produce_request(topic: &str, index: i32, records: Bytes) -> ProduceReques
 }
 
 impl Client {
-    /// Asks broker `id` until it answers.
+    /// Retries the request on broker `id` until it responds.
     pub fn ask<R: Request>(&mut self, id: i32, version: i16, request: &R) -> R::Response {
         let what = format!("an answer to API {} in version {version}", R::KEY);
         self.until(&what, |client, _| client.call(id, version, request))
@@ -62,7 +62,7 @@ impl Client {
         self.ask(id, 5, &request).responses[0].error_code
     }
 
-    /// One change, at broker 1.
+    /// Alters one config through broker 1.
     pub fn alter(&mut self, resource: Resource<'_>, name: &str, operation: i8, value: &str) -> i16 {
         use incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
         let change = AlterableConfig::default()
@@ -77,7 +77,7 @@ impl Client {
         self.ask(1, 1, &request).responses[0].error_code
     }
 
-    /// `VALUE from SOURCE`, at broker 1. It asks with an empty list of keys, which means all.
+    /// Returns `VALUE from SOURCE` from broker 1. It sends an empty list of keys, which means all.
     pub fn setting(&mut self, resource: Resource<'_>, name: &str) -> String {
         let resource = describe_configs_request::DescribeConfigsResource::default()
             .with_resource_type(resource.0)
@@ -93,7 +93,7 @@ impl Client {
         format!("{value} from {}", found.config_source)
     }
 
-    /// One batch for partition 0, at broker 1.
+    /// Produces one batch to partition 0 on broker 1.
     pub fn offer(
         &mut self,
         version: i16,

@@ -1,4 +1,4 @@
-//! A client that speaks frames: one request at a time, to whoever leads.
+//! A minimal Kafka client: one request at a time, sent to the current leader.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -33,7 +33,7 @@ use crate::PATIENCE;
 
 const CALL: Duration = Duration::from_secs(5);
 
-/// Knows the brokers' addresses; asks for everything else.
+/// Knows the brokers' addresses, and queries them for everything else.
 pub struct Client {
     brokers: BTreeMap<i32, Endpoint>,
     connections: BTreeMap<i32, Connection>,
@@ -53,7 +53,7 @@ impl Client {
         }
     }
 
-    /// One call to one broker; `None` when there is no answer.
+    /// Sends one request to one broker; `None` if there is no response.
     pub fn call<R: Request>(&mut self, id: i32, version: i16, request: &R) -> Option<R::Response> {
         let endpoint = &self.brokers[&id];
         let kept = self.connections.remove(&id);
@@ -72,7 +72,7 @@ impl Client {
         Some(response)
     }
 
-    /// Asks every broker in turn until one gives what is wanted.
+    /// Tries each broker in turn until one returns the wanted result.
     pub fn until<T>(
         &mut self,
         what: &str,
@@ -96,7 +96,7 @@ impl Client {
         self.create_topic_with(name, partitions, replicas, &[]);
     }
 
-    /// A topic with settings of its own.
+    /// Creates a topic with config overrides.
     pub fn create_topic_with(
         &mut self,
         name: &str,
@@ -119,7 +119,7 @@ impl Client {
             .with_timeout_ms(10_000);
         self.until("the topic to be created", |client, id| {
             let response = client.call(id, 7, &request)?;
-            // TOPIC_ALREADY_EXISTS: an earlier try was carried out.
+            // TOPIC_ALREADY_EXISTS: an earlier attempt succeeded.
             [0, 36]
                 .contains(&response.topics[0].error_code)
                 .then_some(())
@@ -129,7 +129,7 @@ impl Client {
         }
     }
 
-    /// The newest of what the brokers say of a partition.
+    /// Returns the newest metadata that any broker has for a partition.
     fn partition(&mut self, topic: &str, index: i32) -> Option<MetadataResponsePartition> {
         let topics = vec![MetadataRequestTopic::default().with_name(Some(topic_name(topic)))];
         let request = MetadataRequest::default().with_topics(Some(topics));
@@ -159,7 +159,7 @@ impl Client {
         isr
     }
 
-    /// Asks the leader to delete what is before `offset`: the error, and the low watermark.
+    /// Deletes the records before `offset`. Returns the error code and the low watermark.
     pub fn delete_records(&mut self, topic: &str, index: i32, offset: i64) -> (i16, i64) {
         let partition = DeleteRecordsPartition::default()
             .with_partition_index(index)
@@ -180,7 +180,7 @@ impl Client {
         })
     }
 
-    /// The error of a request about a topic that is not there.
+    /// Returns the error code for a nonexistent topic.
     pub fn delete_records_of_nothing(&mut self) -> i16 {
         let partition = DeleteRecordsPartition::default().with_offset(0);
         let asked = DeleteRecordsTopic::default()
@@ -193,7 +193,7 @@ impl Client {
         })
     }
 
-    /// The first (-2) or next (-1) offset, as the leader tells it.
+    /// Returns the earliest (-2) or latest (-1) offset from the leader.
     pub fn offset(&mut self, topic: &str, index: i32, at: i64) -> i64 {
         let partition = ListOffsetsPartition::default()
             .with_partition_index(index)
@@ -226,7 +226,7 @@ impl Client {
         })
     }
 
-    /// Produces one batch, again if need be, until it is acknowledged. Returns its base offset.
+    /// Produces one batch, retrying until it is acknowledged. Returns its base offset.
     pub fn produce(&mut self, topic: &str, index: i32, acks: i16, records: Bytes) -> i64 {
         let data = PartitionProduceData::default()
             .with_index(index)
@@ -248,12 +248,12 @@ impl Client {
         })
     }
 
-    /// Everything below the leader's watermark.
+    /// Reads everything below the high watermark.
     pub fn read_all(&mut self, topic: &str, index: i32) -> Vec<(i64, String)> {
         self.read_from(topic, index, 0)
     }
 
-    /// Everything from `first` on, below the leader's watermark.
+    /// Reads from `first` to the high watermark.
     pub fn read_from(&mut self, topic: &str, index: i32, first: i64) -> Vec<(i64, String)> {
         let mut all: Vec<(i64, String)> = Vec::new();
         loop {

@@ -1,5 +1,5 @@
-//! Records go, by retention and on request: at the leader, at its followers, and from the disks;
-//! and what goes is only what may.
+//! Retention and DeleteRecords remove the right records, and only those, from the leader, the
+//! followers and the disks.
 
 use std::fs::OpenOptions;
 use std::os::unix::fs::FileExt;
@@ -13,7 +13,7 @@ const LATEST: i64 = -1;
 const OFFSET_OUT_OF_RANGE: i16 = 1;
 const UNKNOWN_TOPIC: i16 = 3;
 
-/// The leader dies; the next one says where the log starts.
+/// Kills the leader, and returns the next leader's log start offset.
 fn start_at_the_next_leader(nodes: &mut Nodes, client: &mut Client, topic: &str) -> i64 {
     let killed = client.leader(topic, 0).expect("a leader");
     nodes.kill(killed);
@@ -35,15 +35,14 @@ fn the_oldest_segments_go_by_size_everywhere_and_from_the_disks() {
     let values: Vec<String> = (0..10)
         .map(|at| format!("{at}-{}", "v".repeat(990)))
         .collect();
-    // 1 MB in all, of which a tenth is to stay.
+    // 1 MB in total, of which a tenth is retained.
     let mut next = 0;
     for _ in 0..100 {
         assert_eq!(client.produce("size", 0, -1, batch(&values)), next);
         next += 10;
     }
-    // A batch is a little over 10,000 bytes, so a segment of its own: ten of them are the least
-    // that holds what is to be kept. Retention also runs while records still come, so the log
-    // start offset rises in steps; only this one is the last.
+    // A batch is a little over 10,000 bytes and fills a segment, so retention keeps ten. It also
+    // runs while records arrive, so the log start offset rises in steps; this is the final one.
     let start = next - 100;
     wait_until("the oldest segments to go", || {
         client.offset("size", 0, EARLIEST) >= start
@@ -63,7 +62,7 @@ fn the_oldest_segments_go_by_size_everywhere_and_from_the_disks() {
         next - start
     );
     for id in 1..=3 {
-        // Followers hear of the log's start in steps, too, and files go with each of them.
+        // Followers also learn the log start offset in steps, and remove files at each.
         wait_until("all but the last files to be removed", || {
             let files = nodes.wal_files(id);
             files.len() < 12 && !files[0].ends_with("00000000000000000000.wal")
@@ -73,7 +72,7 @@ fn the_oldest_segments_go_by_size_everywhere_and_from_the_disks() {
         start_at_the_next_leader(&mut nodes, &mut client, "size"),
         start
     );
-    // On what its log begins with, a broker goes on after a restart.
+    // The log start offset survives a restart.
     for id in 1..=3 {
         nodes.kill(id);
         nodes.restart(id);
@@ -137,7 +136,7 @@ fn records_are_deleted_on_request_at_every_replica() {
         35
     );
 
-    // A broker that is gone is not waited for, and follows when it is back.
+    // A dead broker is not waited for, and catches up when it returns.
     let leader = client.leader("gone", 0).expect("a leader");
     let absent = (1..=3).find(|id| *id != leader).expect("another");
     nodes.kill(absent);
@@ -162,7 +161,7 @@ fn records_are_deleted_on_request_at_every_replica() {
     nodes.stop();
 }
 
-/// Its log ends before the leader's begins, and that begins within a batch.
+/// The follower's log ends before the leader's log start offset, which is inside a batch.
 #[test]
 fn a_replica_that_was_away_begins_within_a_batch() {
     let mut nodes = Nodes::start(3);
@@ -182,11 +181,11 @@ fn a_replica_that_was_away_begins_within_a_batch() {
     nodes.stop();
 }
 
-/// Who left the ISR at its minimum may lead when it is back (KIP-966), with what it has.
+/// A replica in the ELR may be elected with its old log when it returns (KIP-966).
 #[test]
 fn a_deletion_is_confirmed_when_whoever_may_lead_knows_of_it() {
     const REQUEST_TIMED_OUT: i16 = 7;
-    // Five, so that there is a controller without two of three replicas.
+    // Five brokers, so that the controller survives the loss of two replicas.
     let mut nodes = Nodes::start(5);
     let mut client = Client::new(nodes.addresses());
     client.create_topic("elr", 1, 3);
@@ -209,7 +208,7 @@ fn a_deletion_is_confirmed_when_whoever_may_lead_knows_of_it() {
     nodes.stop();
 }
 
-/// Flips a bit in the middle of the record that holds `value`, where it lies in a broker's log.
+/// Flips a bit in the middle of the record that holds `value`, in a broker's log on disk.
 fn flip(nodes: &Nodes, id: i32, value: &str) {
     for path in nodes.wal_files(id) {
         let bytes = std::fs::read(&path).expect("a file");
@@ -246,7 +245,7 @@ fn a_flipped_bit_on_a_follower_is_found_and_the_records_are_fetched_again() {
         nodes.mended(follower) == 1
     });
     wait_until("a full ISR", || client.isr("bits", 0) == [1, 2, 3]);
-    // Its copy is as good as any: it has to lead now.
+    // Force the repaired replica to lead.
     let others: Vec<_> = (1..=3).filter(|id| *id != follower).collect();
     nodes.kill(others[0]);
     wait_until("the ISR to shrink", || client.isr("bits", 0).len() == 2);

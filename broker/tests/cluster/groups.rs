@@ -27,7 +27,7 @@ fn try_commit(client: &mut Client, broker: i32, partition: i32, offset: i64) -> 
     (client.call(broker, 8, &request)?.topics[0].partitions[0].error_code == 0).then_some(())
 }
 
-/// Gives the coordinator.
+/// Commits an offset, and returns the coordinator's id.
 fn commit(client: &mut Client, partition: i32, offset: i64) -> i32 {
     client.until("a commit", |client, id| {
         try_commit(client, id, partition, offset).map(|()| id)
@@ -88,7 +88,7 @@ fn offsets_outlive_their_coordinator_a_disk_and_the_death_of_all() {
     nodes.stop();
 }
 
-/// For all that a lone coordinator knows, the others have chosen a new one.
+/// An isolated coordinator cannot know whether a new one was elected.
 #[test]
 fn m38_answers_what_no_follower_has() {
     for bugs in [
@@ -117,7 +117,7 @@ fn m40_knows_no_offset_after_a_restart() {
     let (mut nodes, mut client) = start(1, BugSet::NONE.with(SeededBug::ServeWhileLoading));
     commit(&mut client, 0, 7);
     nodes.kill(1);
-    // On this thread, where what trips can be asked for.
+    // Run on this thread, where the tripped invariants can be queried.
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

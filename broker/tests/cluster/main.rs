@@ -1,5 +1,5 @@
-//! Three whole brokers in one process, each on a runtime of its own that can be killed: real
-//! sockets, real logs, real metadata quorum, and a client that speaks frames.
+//! Three complete brokers in one process, each on its own killable runtime: real sockets, logs and
+//! metadata quorum, and a minimal Kafka client.
 
 mod admin;
 mod client;
@@ -46,7 +46,7 @@ fn what_is_acknowledged_survives_the_death_of_its_leader() {
     wait_until("a full ISR of every partition", || {
         (0..3).all(|p| client.isr("life", p) == [1, 2, 3])
     });
-    // Now the broker that was dead is as good as any: all others die.
+    // The restarted broker must have everything: kill all the others.
     for other in (1..=3).filter(|id| *id != killed) {
         nodes.kill(other);
         nodes.restart(other);

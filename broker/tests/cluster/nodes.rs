@@ -1,4 +1,4 @@
-//! Brokers that can be killed: each has a runtime of its own, and dies with it.
+//! Killable brokers: each has its own runtime, and dies with it.
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
@@ -36,7 +36,7 @@ impl Nodes {
         Self::start_with(count, move |config| config.bugs = bugs)
     }
 
-    /// With other settings.
+    /// Starts with an adjusted configuration.
     pub fn start_with(count: i32, adjust: impl Fn(&mut BrokerConfig) + 'static) -> Self {
         let dir = |id| (id, tempfile::tempdir().expect("a directory"));
         let mut nodes = Self {
@@ -57,7 +57,7 @@ impl Nodes {
         self.ports.iter().map(client).collect()
     }
 
-    /// Starts broker `id` on what is on its disk.
+    /// Starts broker `id` from its existing disk.
     pub fn restart(&mut self, id: i32) {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(2)
@@ -67,7 +67,7 @@ impl Nodes {
         let config = self.config(id);
         let deadline = Instant::now() + PATIENCE;
         let node = loop {
-            // Who was killed may not have let go of its directory and ports yet.
+            // A killed broker may not have released its directory and ports yet.
             match runtime.block_on(Node::start(config.clone())) {
                 Ok(node) => break node,
                 Err(error) => assert!(Instant::now() < deadline, "broker {id}: {error}"),
@@ -95,7 +95,7 @@ impl Nodes {
         self.running[&id].node.log_metrics().mended.get()
     }
 
-    /// Broker `id` is gone, without a word to anybody.
+    /// Kills broker `id` without a graceful shutdown.
     pub fn kill(&mut self, id: i32) {
         let Running { node, runtime } = self.running.remove(&id).expect("it runs");
         runtime.shutdown_background();
@@ -108,7 +108,7 @@ impl Nodes {
         self.dirs.insert(id, empty).expect("it had one")
     }
 
-    /// All stop in order.
+    /// Shuts all brokers down gracefully.
     pub fn stop(self) {
         for (_, Running { node, runtime }) in self.running {
             runtime.block_on(node.stop());
@@ -134,10 +134,10 @@ impl Nodes {
             replication_advertised: endpoint(replication),
             replica_lag_time_max: Duration::from_secs(2),
             log_retention_check_interval: Duration::from_millis(100),
-            // What is on disk is what the scrub looks at.
+            // No cache, so that the scrubber reads the disk.
             log_cache_bytes: 0,
             log_scrub_bytes_per_second: 100 << 20,
-            // Small, so that files roll and go.
+            // Small, so that files roll and are removed.
             wal_roll_bytes: 64 << 10,
             log_checkpoint_bytes: 256 << 10,
             // Leaders stay where a test has put them.
@@ -157,8 +157,8 @@ pub fn endpoint(port: u16) -> Endpoint {
     }
 }
 
-/// Ports that were free a moment ago, and that no outgoing connection is given meanwhile: those
-/// come from 32768 on. Each is handed out once in this process.
+/// Returns free ports below the ephemeral range (32768 and up), so that no outgoing connection
+/// takes them. Each is returned once per process.
 pub fn free_ports() -> [u16; 4] {
     static TAKEN: AtomicU32 = AtomicU32::new(0);
     let free = || loop {

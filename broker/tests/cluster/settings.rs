@@ -1,4 +1,4 @@
-//! Settings are altered while a broker runs, and are in force when that is answered.
+//! Dynamic configs take effect before the response is sent.
 
 use broker::clock::unix_millis;
 use broker::log::BatchHeader;

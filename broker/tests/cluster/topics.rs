@@ -1,4 +1,4 @@
-//! Topics are placed, grow and go; leaders return; and what is told of all that.
+//! Topic assignment, growth and deletion, preferred leaders, and the APIs that describe them.
 
 #[path = "../../wire/src/shape/admin_test.rs"]
 mod samples;
@@ -54,7 +54,7 @@ fn grow(client: &mut Client, name: &str, count: i32, replicas: &[&[i32]]) -> i16
     code
 }
 
-/// A client of brokers that all serve.
+/// Returns a client once all brokers serve.
 fn client_of(nodes: &Nodes) -> Client {
     let mut client = Client::new(nodes.addresses());
     for id in nodes.addresses().into_keys() {
@@ -138,7 +138,7 @@ fn replicas_are_where_they_were_put_and_the_first_leads_again_after_a_restart() 
         elected.replica_election_results[0].partition_result[0].error_code,
         80
     );
-    // One is in sync, and the topic follows the brokers' minimum of two, then of one.
+    // One replica is in sync. The topic inherits the brokers' minimum ISR: two, then one.
     let one = batch(&numbered("b", 1));
     assert_eq!(client.offer(9, "t", one.clone()).error_code, 19);
     assert_eq!(client.alter((4, ""), "min.insync.replicas", SET, "1"), 0);
@@ -210,7 +210,7 @@ fn the_topic_of_the_coordinators_is_not_for_clients_to_change() {
     nodes.stop();
 }
 
-/// The answer in the newest version, after one in each of the others.
+/// Sends the request in every version, and returns the response of the newest.
 fn in_every_version<R: Request>(client: &mut Client, request: impl Fn(i16) -> R) -> R::Response {
     let key = ApiKey::try_from(R::KEY).expect("an API");
     let served = versions::find(ListenerKind::Client, key).expect("it is served");

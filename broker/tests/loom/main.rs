@@ -1,7 +1,7 @@
-//! Every interleaving of publishing and waiting, by loom: no wake-up is lost.
+//! Uses loom to check that no interleaving of publishing and waiting loses a wake-up.
 //!
-//! What is checked is the shipped file, `replica/src/publication.rs`, compiled a second time over
-//! the primitives of [`sync`].
+//! It checks the shipped file, `replica/src/publication.rs`, compiled a second time against the
+//! primitives of [`sync`].
 
 #[path = "../../replica/src/publication.rs"]
 mod publication;
@@ -10,7 +10,7 @@ mod sync;
 use publication::{Publication, Shows, Wake};
 use std::sync::Arc;
 
-/// What is published: a number that grows.
+/// The published value: an increasing number.
 struct End(u32);
 
 impl Shows for End {
@@ -35,9 +35,9 @@ fn published(sweep_from: usize) -> Published {
     Arc::new(Publication::new(Arc::new(End(0)), sweep_from))
 }
 
-/// As a long poll does: looks, registers, looks, waits; until `end` is published.
+/// Waits like a long poll until `end` is published: check, register, check again, sleep.
 fn wait_for(published: &Published, end: u32) {
-    // One bell for all rounds: loom lets each wake without need once, and not for ever.
+    // One notifier for all rounds: loom allows each only one spurious wake-up.
     let wake = Arc::new(Bell(loom::sync::Notify::new()));
     loop {
         let seen = published.load().0;
@@ -109,8 +109,8 @@ fn sweeping_the_dead_loses_nobody() {
     });
 }
 
-/// The negative control, M45: who looks before it registers sleeps for ever in some interleaving,
-/// and loom finds it.
+/// The negative control, M45: a waiter that checks before it registers sleeps forever in some
+/// interleaving, and loom finds it.
 #[test]
 #[should_panic(expected = "deadlock")]
 fn looking_before_registering_loses_a_wake_up() {

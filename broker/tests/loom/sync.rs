@@ -1,6 +1,5 @@
-//! `ArcSwap` as far as loom has to know it: a pointer that is loaded with acquire and stored with
-//! release, which is less than arc-swap promises. What it points to is kept until the end, in a
-//! table that loom does not see.
+//! A model of `ArcSwap` for loom: a pointer with acquire loads and release stores, which is weaker
+//! than arc-swap's guarantee. The values are kept until the end, in a table that loom does not see.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -8,7 +7,7 @@ pub use std::sync::{Arc, Weak};
 
 use loom::sync::atomic::{AtomicUsize, Ordering};
 
-/// An optional value that is swapped as a whole.
+/// An optional value that is swapped atomically.
 pub struct ArcSwapOption<T> {
     current: AtomicUsize,
     all: Mutex<Vec<Option<Arc<T>>>>,
@@ -63,7 +62,7 @@ impl<T> ArcSwapOption<T> {
     }
 }
 
-/// A value that is swapped as a whole.
+/// A value that is swapped atomically.
 pub struct ArcSwap<T>(ArcSwapOption<T>);
 
 impl<T> ArcSwap<T> {

@@ -13,7 +13,7 @@ use broker::meta::image::{Endpoint, MetadataImage};
 use broker::meta::{MetaNode, MetaOptions, start_with};
 use broker::types::BrokerId;
 
-/// Long enough for a busy machine; nothing waits for it to pass.
+/// Long enough for a busy machine. No passing test waits this long.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
 static CLUSTERS: AtomicU8 = AtomicU8::new(1);
@@ -46,7 +46,7 @@ impl Cluster {
     /// Brokers 1 to `size`, none of them started.
     pub fn new(size: i32) -> Self {
         let dir = tempfile::tempdir().expect("temporary directory");
-        // All of 127/8 is loopback: a network of its own for every cluster of every process.
+        // All of 127/8 is loopback, so every cluster of every process gets its own subnet.
         let process = std::process::id().to_be_bytes();
         let number = CLUSTERS.fetch_add(1, Ordering::Relaxed);
         let host = |id: i32| {
@@ -95,7 +95,7 @@ impl Cluster {
         }
     }
 
-    /// As a crash would.
+    /// Stops broker `id` as a crash would.
     pub async fn kill(&mut self, id: i32) {
         self.nodes.remove(&id).expect("running").kill().await;
     }
@@ -105,7 +105,7 @@ impl Cluster {
         node.stop(logs_closed).await;
     }
 
-    /// A new disk in place of the one that broker `id` had.
+    /// Gives broker `id` an empty disk.
     pub fn replace_disk(&self, id: i32) {
         assert!(!self.nodes.contains_key(&id), "it is stopped");
         std::fs::remove_dir_all(&self.configs[&id].data_dir).expect("there was one");
@@ -123,7 +123,7 @@ impl Cluster {
         self.handle(id).image()
     }
 
-    /// Waits until broker `id` has an image as wanted.
+    /// Waits until broker `id` has an image that satisfies `wanted`.
     pub async fn image_where(&self, id: i32, wanted: impl Fn(&MetadataImage) -> bool) {
         let mut images = self.handle(id).watch_image();
         let reached = images.wait_for(|image| wanted(image));
@@ -148,14 +148,14 @@ impl Cluster {
         }
     }
 
-    /// The Raft leader, once there is one that knows itself as such.
+    /// Waits for a broker that considers itself the Raft leader.
     pub async fn leader(&self) -> i32 {
         let find = || {
             let mut nodes = self.nodes.iter();
             let leads = |node: &MetaNode| node.metrics().borrow().is_controller;
             nodes.find(|(_, node)| leads(node)).map(|(id, _)| *id)
         };
-        // Who leads now need not lead at a second look.
+        // The leader may change between two checks.
         let mut found = None;
         eventually("a leader", || {
             found = find();

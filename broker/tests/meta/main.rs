@@ -1,5 +1,5 @@
-//! Metadata quorums in one process, on loopback, with real disks: formation, loss of leaders,
-//! fencing, restarts, compaction, and strangers on the controller port.
+//! Metadata quorums in one process, on loopback, with real disks: formation, leader failure,
+//! fencing, restarts, compaction, and invalid traffic on the controller port.
 
 mod cluster;
 
@@ -26,8 +26,8 @@ fn creation(name: &str, replication_factor: i16) -> Command {
     }
 }
 
-/// Creates a topic as a client does: where the answer stays out, it asks again, and finds that the
-/// first attempt did it or that nobody has.
+/// Creates a topic as a client does: it retries without a response, and accepts that an earlier
+/// attempt may have succeeded.
 async fn create(handle: &MetadataHandle, name: &str, replication_factor: i16) {
     let mut undecided = Vec::new();
     while handle.image().topic_by_name(name).is_none() {
@@ -104,7 +104,7 @@ async fn three_brokers_form_one_quorum_in_any_order() {
     }
 }
 
-/// Nobody leads, and nobody is elected while there is time enough for several elections.
+/// Asserts that there is no leader for several election timeouts.
 async fn nobody_leads(cluster: &Cluster) {
     let elected = tokio::time::timeout(Duration::from_secs(2), cluster.leader()).await;
     assert!(elected.is_err(), "broker {elected:?} leads");
@@ -116,7 +116,7 @@ async fn a_quorum_is_founded_when_every_voter_has_come_in_any_order() {
     cluster.start(2).await;
     cluster.start(3).await;
     nobody_leads(&cluster).await;
-    // One that restarts before it has grown up is the same as before.
+    // A restart before it may vote changes nothing.
     cluster.kill(3).await;
     cluster.start(1).await;
     cluster.start(3).await;
@@ -130,8 +130,8 @@ async fn a_quorum_is_founded_when_every_voter_has_come_in_any_order() {
     assert!(cluster.image(1).topic_by_name("t").is_some());
 }
 
-/// With one broker down, what is committed is held by two. One of these loses its disk: it must
-/// not elect the one that was down, which knows nothing of it.
+/// With one broker down, two hold the committed entries. One of these loses its disk: it must not
+/// vote for the broker that was down, which lacks them.
 #[tokio::test]
 async fn a_voter_with_a_new_disk_does_not_vote_away_what_was_committed() {
     let mut cluster = Cluster::new(3);
@@ -167,7 +167,7 @@ async fn a_voter_with_a_new_disk_does_not_vote_away_what_was_committed() {
     assert!(cluster.image(1).topic_by_name("u").is_some());
 }
 
-/// Creates topics through one broker until told to stop; the names that were acknowledged.
+/// Creates topics through one broker until stopped. Returns the acknowledged names.
 async fn create_until(
     handle: MetadataHandle,
     prefix: String,
@@ -184,7 +184,7 @@ async fn create_until(
         match proposed {
             Ok(Applied::TopicCreated { .. }) => acknowledged.push(name),
             Err(ProposeError::Stopping) => break,
-            // No live broker at that moment, or no answer in time: not acknowledged.
+            // No live broker at that moment, or a timeout: not acknowledged.
             Err(_) => {}
             other => panic!("{other:?}"),
         }
@@ -237,11 +237,11 @@ async fn nothing_acknowledged_is_lost_while_leaders_are_killed_again_and_again()
             .collect();
         assert!(lost.is_empty(), "broker {id} lost {lost:?}");
     }
-    // Each round saw 42 topics come into being; those in flight at a kill or at a round's end
-    // were created without an acknowledgement, and how many they are is up to the machine.
+    // Each round created 42 topics. Those in flight at a kill or at a round's end were not
+    // acknowledged, and their number depends on the machine.
     assert!(acknowledged.len() > 100, "{}", acknowledged.len());
 
-    // And after everybody crashed at once.
+    // And after all brokers crash at once.
     for id in 1..=3 {
         cluster.kill(id).await;
     }
@@ -333,7 +333,7 @@ async fn a_broker_whose_id_another_takes_registers_once_more_and_then_stops() {
     let mut cluster = Cluster::new(3);
     cluster.start_all().await;
     cluster.all_live(3).await;
-    // At the minimum of three, whoever leaves the ISR stays eligible.
+    // With a minimum ISR of three, a replica that leaves the ISR stays eligible.
     let mut creation = creation("t", 3);
     if let Command::CreateTopic { configs, .. } = &mut creation {
         configs.insert(MIN_INSYNC_REPLICAS.to_owned(), "3".to_owned());
@@ -400,7 +400,7 @@ async fn a_broker_that_was_away_catches_up_from_a_snapshot() {
     cluster.converge().await;
     assert_eq!(cluster.image(away).topics.len(), 60);
 
-    // What was compacted survives a crash of everybody.
+    // The snapshot survives a crash of all brokers.
     for id in 1..=3 {
         cluster.kill(id).await;
     }
@@ -515,7 +515,7 @@ async fn contradictory_settings_and_a_taken_port_are_refused_with_the_reason() {
     assert!(reason.contains("raft.redb"), "{reason}");
 }
 
-/// A store that was not closed in order is written before it is read.
+/// A store that was not closed cleanly is written to before it is read.
 #[tokio::test]
 async fn a_disk_that_is_full_at_the_start_is_waited_for() {
     let cluster = Cluster::new(1);

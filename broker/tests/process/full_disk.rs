@@ -1,5 +1,5 @@
-//! A full disk under a live broker: what is new is refused, at once and with a word; reads go on;
-//! and when there is room, everything does.
+//! A full disk under a running broker: writes fail at once with a clear error, reads continue, and
+//! writes resume when space is freed.
 
 use std::io::Write;
 use std::path::Path;
@@ -12,7 +12,7 @@ use crate::running::{Running, can_mount_small_disk, wait_until};
 const STORAGE_ERROR: i16 = 56;
 const DISK: u64 = 64 << 20;
 
-/// Takes all the room that is left.
+/// Uses up all free space.
 fn fill(path: &Path) {
     let mut ballast = std::fs::File::create(path).expect("a file");
     let block = vec![0; 64 << 10];
@@ -40,7 +40,7 @@ fn a_full_disk_refuses_what_is_new_serves_what_is_there_and_is_no_end() {
     // The last page of the log may still have room for some.
     wait_until("records are refused", || {
         let mut request = produce("t", &one_record(&[b'v'; 1000]));
-        // Patience of 200 ms.
+        // A timeout of 200 ms.
         request[14..18].copy_from_slice(&200_i32.to_be_bytes());
         let answer = connection.ask(&request);
         produce_error("t", &answer) == STORAGE_ERROR

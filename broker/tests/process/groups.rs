@@ -1,4 +1,4 @@
-//! Groups, as an application meets them, and what many of them cost.
+//! Consumer groups with a real client, and the memory cost of many groups.
 
 use std::process::Command;
 
@@ -70,7 +70,7 @@ fn ten_thousand_groups_with_ten_offsets_each_take_less_than_300_mb() {
     assert!(serving.max(restarted) < 300_000_000);
 }
 
-/// Nobody waits for ever: not who subscribes, not who commits, not who begins a transaction.
+/// Subscribing, committing and beginning a transaction all end without hanging.
 #[test]
 fn kcat_reads_in_a_group_and_goes_on_where_it_committed() {
     if !crate::running::has_kcat() {

@@ -1,4 +1,4 @@
-//! Bad company: whatever comes over one connection costs the others nothing.
+//! Hostile clients: nothing sent on one connection affects the others.
 
 use std::io::Write;
 use std::net::Shutdown;
@@ -53,7 +53,7 @@ fn garbage_from_a_thousand_connections_is_survived_with_little_memory_and_few_li
         let mut garbage = vec![0; (random.next_u32() % 3000) as usize + 1];
         random.fill_bytes(&mut garbage);
         if round % 2 == 0 {
-            // A length that fits, an API that exists: the garbage reaches the decoder.
+            // A valid length and API key, so that the garbage reaches the decoder.
             let length = u32::try_from(garbage.len() + 10).expect("small");
             let key = [0_u8, 1, 2, 3, 10, 18, 19, 22, 23, 32, 60][round / 2 % 11];
             let mut frame = length.to_be_bytes().to_vec();
@@ -85,7 +85,7 @@ fn garbage_from_a_thousand_connections_is_survived_with_little_memory_and_few_li
 fn announced_but_unsent_bytes_cost_nothing_and_half_frames_hold_up_nobody() {
     let (running, _dir) = started(&[]);
     let before = running.resident_bytes();
-    // 150 frames of 100 MB each, of which 1 KB comes: 15 GB if it were believed.
+    // 150 frames that announce 100 MB and send 1 KB: 15 GB if the lengths were trusted.
     let held: Vec<Raw> = (0..150)
         .map(|_| {
             let mut slow = running.connect();
@@ -164,7 +164,7 @@ fn who_does_not_read_answers_holds_up_nobody() {
         good.ask(&produce("t", &one_record(&vec![b'x'; 500_000])));
     }
     let mut deaf: Vec<Raw> = (0..3).map(|_| running.connect()).collect();
-    // 10 MB an answer, none of which is read: 2 GB if all were made.
+    // 10 MB per response, and none is read: 2 GB if all were built.
     for _ in 0..64 {
         for deaf in &mut deaf {
             deaf.send(&fetch("t"));
@@ -181,7 +181,7 @@ fn who_does_not_read_answers_holds_up_nobody() {
 #[test]
 fn a_closed_socket_does_not_spin() {
     let (running, _dir) = started(&[]);
-    // A request under way, then gone without a word, in both directions or in one.
+    // Close or half-close with a request in flight.
     let mut gone: Vec<Raw> = Vec::new();
     for number in 0..100 {
         let mut raw = running.connect();
@@ -218,7 +218,7 @@ fn a_closed_socket_does_not_spin() {
 fn bad_lengths_within_a_request_are_refused_in_every_api() {
     let (running, _dir) = started(&[]);
     let mut good = running.connect();
-    // Each API's body as a claim of as many elements, or bytes, as can be said.
+    // For each API, a body that claims the maximum number of elements or bytes.
     for key in [
         "0000", "0001", "0002", "0003", "000a", "0013", "0016", "0017", "0020", "003c",
     ] {
@@ -233,7 +233,7 @@ fn bad_lengths_within_a_request_are_refused_in_every_api() {
                 "7fffffff",
                 "7fffffff",
             ]));
-            // Refused, or a request that can be answered: then with a few bytes.
+            // Either rejected, or valid and with a small response.
             if let Ok(answer) = bad.try_receive() {
                 assert!(answer.len() < 10_000, "{key} {version}: {}", show(&answer));
             }

@@ -1,4 +1,4 @@
-//! Start, stop, death, return, and how each failure is told.
+//! Startup, shutdown, crash and restart, and how each failure is reported.
 
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::net::{SocketAddr, TcpListener};
@@ -24,7 +24,7 @@ fn what_was_acknowledged_is_there_after_a_stop_and_after_a_death_on_the_same_por
     running.topic("t");
     let first = produce_one(&running, b"before the stop");
     let (client, admin) = (running.client, running.admin);
-    // Held open over the end: the port is bound again although a connection of it lingers.
+    // Kept open across the restart: the port must be bound again despite a lingering connection.
     let mut held = running.connect();
     held.ask(&fetch("t"));
     let asked = Instant::now();
@@ -48,7 +48,7 @@ fn what_was_acknowledged_is_there_after_a_stop_and_after_a_death_on_the_same_por
     running.wait_until_led("t");
     let answer = running.connect().ask(&fetch("t"));
     for (records, offset) in [(&first, 0), (&second, 1)] {
-        // Of whichever epoch each was: the broker led in a new one after each start.
+        // In any leader epoch: each start began a new one.
         let found = (0..4).any(|epoch| {
             let stored = stored(records, offset, epoch);
             answer.windows(stored.len()).any(|window| window == stored)
@@ -60,7 +60,7 @@ fn what_was_acknowledged_is_there_after_a_stop_and_after_a_death_on_the_same_por
 #[test]
 fn a_second_signal_stops_at_once() {
     let dir = tempfile::tempdir().unwrap();
-    // Two of three voters are missing: handing over cannot succeed and takes its time.
+    // Two of three voters are missing, so controlled shutdown waits for its timeout.
     let voters = "1@127.0.0.1:1,2@127.0.0.1:2,3@127.0.0.1:3";
     let mut running = Running::start(dir.path(), &["--voters", voters]);
     running.terminate();
@@ -112,7 +112,7 @@ fn health_says_why_and_metrics_tell_of_every_part() {
         assert!(metrics.contains(series), "{series} is missing in {metrics}");
     }
     assert!(running.get("/nothing").0.contains("404"));
-    // The operator's command reaches the controller, which refuses what would lose something.
+    // The command reaches the controller, which rejects an election that would lose data.
     let admin = running.admin.to_string();
     let elect = |topic| {
         let (code, said) = end_of(&["elect-unclean", "--admin", &admin, topic, "0", "1"]);
@@ -136,12 +136,12 @@ fn health_says_why_and_metrics_tell_of_every_part() {
     assert!(body.contains("not registered"), "{body}");
 }
 
-/// Exit code and what is told on stderr.
+/// Returns the exit code and stderr.
 fn end_of(arguments: &[&str]) -> (Option<i32>, String) {
     let mut command = command(arguments);
     let command = command.stdout(Stdio::piped()).stderr(Stdio::piped());
     let child = command.spawn().expect("it can be started");
-    // One that serves instead of ending would be waited for without end.
+    // Do not wait forever for a broker that serves instead of exiting.
     let id = nix::unistd::Pid::from_raw(child.id().cast_signed());
     let (done, ended) = std::sync::mpsc::channel::<()>();
     let guard = std::thread::spawn(move || {
@@ -221,7 +221,7 @@ fn a_corrupt_log_is_told_with_its_place_and_left_as_it_is() {
         .write(true)
         .open(&largest)
         .unwrap();
-    // Two bits: where a single one was flipped, the checksum tells which.
+    // Two bits, because the checksum can locate a single flipped bit.
     let mut bytes = [0; 2];
     let middle = SeekFrom::Start(1000);
     file.seek(middle).unwrap();

@@ -1,4 +1,4 @@
-//! The broker as a process: how it starts, stops, comes back, and what bad company does to it.
+//! The broker as a process: startup, shutdown, restart, and hostile clients.
 
 #[path = "../wire/batch.rs"]
 mod batch;

@@ -54,13 +54,13 @@ pub fn fetch(topic: &str) -> Vec<u8> {
     ])
 }
 
-/// The error code of a Produce v3 answer.
+/// The error code of a Produce v3 response.
 pub fn produce_error(topic: &str, answer: &[u8]) -> i16 {
     let at = 4 + 4 + 2 + topic.len() + 4 + 4;
     i16::from_be_bytes([answer[at], answer[at + 1]])
 }
 
-/// Produces one record and reads the partition back: the broker does its work.
+/// Checks that the broker works: produces one record and reads the partition back.
 pub fn is_served(connection: &mut Raw, topic: &str) {
     let answer = connection.ask(&produce(topic, &one_record(b"well-behaved")));
     assert_eq!(produce_error(topic, &answer), 0);

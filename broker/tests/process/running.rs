@@ -1,4 +1,4 @@
-//! A broker process of a cluster of one, on ports that are free.
+//! Runs a single-broker cluster as a child process, on free ports.
 
 use std::ffi::{CStr, CString};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -77,8 +77,8 @@ impl Running {
         })
     }
 
-    /// Starts on a disk of its own: a tmpfs of `bytes` at `dir`, which only this process and
-    /// [`Self::disk`] see. It is gone with the process.
+    /// Starts with a private tmpfs of `bytes` at `dir`, visible only to the process and through
+    /// [`Self::disk`]. It disappears with the process.
     pub fn start_on_small_disk(dir: &Path, bytes: u64, more: &[&str]) -> Self {
         let any = SocketAddr::from(([127, 0, 0, 1], 0));
         Self::launch(dir, (any, any), more, |command| {
@@ -149,7 +149,7 @@ impl Running {
         }
     }
 
-    /// A topic of one partition, ready to be used.
+    /// Creates a topic of one partition, and waits for its leader.
     pub fn topic(&self, name: &str) {
         let answer = self.connect().ask(&create_topic(name));
         let error = &answer[4 + 4 + 4 + 2 + name.len()..][..2];
@@ -157,7 +157,7 @@ impl Running {
         self.wait_until_led(name);
     }
 
-    /// Waits until a fetch of the topic is answered without an error.
+    /// Waits until a fetch of the topic succeeds.
     pub fn wait_until_led(&self, topic: &str) {
         wait_until("the topic is led", || {
             let answer = self.connect().ask(&crate::requests::fetch(topic));
@@ -170,7 +170,7 @@ impl Running {
         Raw::connect(self.client)
     }
 
-    /// Status line and body of an answer of the admin listener.
+    /// Returns the status line and body of a response from the admin listener.
     pub fn get(&self, path: &str) -> (String, String) {
         let mut stream = TcpStream::connect(self.admin).expect("it listens");
         stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
@@ -210,7 +210,7 @@ impl Running {
         ticks(11) + ticks(12)
     }
 
-    /// Asks it to stop.
+    /// Sends SIGTERM.
     pub fn terminate(&self) {
         let pid = libc::pid_t::try_from(self.child.id()).expect("a process id");
         // SAFETY: a signal to a child that has not been waited for.
@@ -232,7 +232,7 @@ impl Running {
         self.child.try_wait().expect("it can be waited for")
     }
 
-    /// Waits for its end.
+    /// Waits for the process to exit.
     pub fn ended(&mut self) -> ExitStatus {
         let mut status = None;
         wait_until("the process ends", || {
@@ -245,7 +245,7 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // An error says that it has ended already.
+        // An error means that it has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
         if std::thread::panicking() {
@@ -280,7 +280,7 @@ fn mount_before_exec(command: &mut Command, dir: &Path, bytes: u64) {
     unsafe { command.pre_exec(mount) };
 }
 
-/// In a new process: its own mounts, and a tmpfs among them.
+/// Runs in the child: creates a mount namespace, and mounts a tmpfs in it.
 fn own_disk(
     namespaces: libc::c_int,
     maps: &[(&CStr, String)],

@@ -11,7 +11,7 @@ use crate::raw::Raw;
 use crate::requests::create_topic;
 use crate::running::{Running, command, has_kcat};
 
-/// `NAME.pem` and `NAME.key`, signed by itself.
+/// Writes a self-signed `NAME.pem` and `NAME.key`.
 fn certify(dir: &Path, name: &str) {
     let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::new(["127.0.0.1".into(), "localhost".into()]).unwrap();
@@ -33,7 +33,7 @@ fn start(dir: &Path, flags: &str) -> Running {
     )
 }
 
-/// What it prints, or else its complaint.
+/// Returns kcat's output, or its error message.
 fn kcat(broker: &Running, dir: &Path, arguments: &str) -> Result<String, String> {
     let output = Command::new("timeout")
         .args(["60", "kcat", "-m", "30", "-b", &broker.client.to_string()])
@@ -50,7 +50,7 @@ fn kcat(broker: &Running, dir: &Path, arguments: &str) -> Result<String, String>
 }
 
 const TLS: &str = "--tls-certificate-file @/broker.pem --tls-key-file @/broker.key";
-/// A producer gives up as soon as its only broker has refused it.
+/// A producer gives up as soon as its only broker rejects it.
 const REFUSED: &str = "-P -t t broker.pem";
 
 #[test]
@@ -119,7 +119,7 @@ fn a_certificate_is_renewed_without_a_restart_and_clients_need_theirs() {
     kcat(&broker, dir, &list("renewed")).unwrap();
 }
 
-/// By SaslHandshake v0, after which messages are bare frames.
+/// Authenticates with SaslHandshake v0, after which messages are raw frames.
 fn log_in(broker: &Running, name: &str, password: &str) -> Option<Raw> {
     let mut connection = broker.connect();
     connection.ask(&hex(&["0011 0000 00000001 ffff 0005", "'PLAIN'"]));

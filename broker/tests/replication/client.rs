@@ -1,4 +1,4 @@
-//! A client that calls the broker's handlers as a connection would, over encoded answers.
+//! A client that calls the broker's handlers directly, and decodes their responses.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ use kafka_protocol::records::{
 
 pub const TOPIC: &str = "story";
 
-/// Who wrote a batch, for idempotence.
+/// The identity of an idempotent producer.
 #[derive(Clone, Copy)]
 pub struct Producer {
     pub id: i64,
@@ -71,7 +71,7 @@ fn name() -> TopicName {
     TopicName(StrBytes::from_static_str(TOPIC))
 }
 
-/// The request of one batch to one partition.
+/// A Produce request with one batch for one partition.
 pub fn produce_request(
     partition: i32,
     acks: i16,
@@ -90,7 +90,7 @@ pub fn produce_request(
         .with_topic_data(vec![topic])
 }
 
-/// The answer to such a request.
+/// Awaits and decodes the response to such a request.
 pub async fn produced(pending: Pending) -> PartitionProduceResponse {
     let mut body = body(pending).await;
     let mut response = ProduceResponse::decode(&mut body, 9).expect("a Produce response");
@@ -109,7 +109,7 @@ pub async fn produce(
     produced(produce::handle(ctx, 9, request)).await
 }
 
-/// What a consumer asks of one partition.
+/// A consumer's fetch of one partition.
 pub struct Read {
     pub partition: i32,
     pub offset: i64,

@@ -34,7 +34,7 @@ const PATIENCE: Duration = Duration::from_secs(20);
 
 pub const LAG_MAX: Duration = Duration::from_millis(600);
 
-/// The controller: decides in order, tells everybody who is not cut off.
+/// The controller: applies commands in order, and publishes images to every connected broker.
 pub struct Controller {
     state: Mutex<(MetadataState, u64)>,
     images: Mutex<BTreeMap<i32, told::Teller<Arc<MetadataImage>>>>,
@@ -73,7 +73,7 @@ impl Controller {
         self.state.lock().expect("no panic").0.image()
     }
 
-    /// No images to broker `id`, and no answers to its proposals.
+    /// Cuts broker `id` off from images and from responses to its proposals.
     pub fn cut(&self, id: i32) {
         self.cut.lock().expect("no panic").insert(id);
     }
@@ -90,7 +90,7 @@ impl Controller {
         self.image().brokers[&BrokerId(id)].epoch
     }
 
-    /// The broker's session ended: leaders move away from it.
+    /// Fences the broker as if its session had expired, which moves its leaderships away.
     pub fn fence(&self, id: i32) {
         let epoch = self.epoch(id);
         self.apply(Command::FenceBroker {
@@ -141,7 +141,7 @@ pub struct Cluster {
     brokers: BTreeMap<i32, Broker>,
     dirs: BTreeMap<i32, tempfile::TempDir>,
     ports: BTreeMap<i32, u16>,
-    /// `true`: nobody can fetch from this broker.
+    /// `true` blocks all fetches from this broker.
     gates: BTreeMap<i32, Arc<AtomicBool>>,
     bugs: BugSet,
     fetch_wait: Duration,
@@ -249,7 +249,7 @@ impl Cluster {
         Arc::new(Context::new(config, meta, replicas))
     }
 
-    /// Stops broker `id`; the controller does not hear of it.
+    /// Stops broker `id` without notifying the controller.
     pub async fn stop(&mut self, id: i32) {
         let broker = self.brokers.remove(&id).expect("it runs");
         broker.ctx.replicas.stop();
@@ -271,7 +271,7 @@ impl Cluster {
         }
     }
 
-    /// Flips a bit of the first `bytes` like these in the log of broker `id`, which runs on.
+    /// Flips a bit in the first occurrence of `bytes` in the log of the running broker `id`.
     pub fn flip_a_bit(&self, id: i32, bytes: &[u8]) {
         let files = std::fs::read_dir(self.dirs[&id].path()).expect("a directory");
         for path in files.map(|file| file.expect("a file").path()) {
@@ -286,7 +286,7 @@ impl Cluster {
         panic!("broker {id} has no such bytes");
     }
 
-    /// Somebody could not read there.
+    /// Reports a failed read at `offset`.
     pub fn damaged_at(&self, id: i32, partition: i32, offset: Offset) {
         match self.ctx(id).replicas.routing().by_name(TOPIC, partition) {
             Found::Here(partition) => partition.damaged_at(offset),
@@ -294,12 +294,12 @@ impl Cluster {
         }
     }
 
-    /// Nobody can fetch from broker `id` (`true`), or everybody can.
+    /// Blocks (`true`) or allows all fetches from broker `id`.
     pub fn gate(&self, id: i32, closed: bool) {
         self.gates[&id].store(closed, Ordering::Release);
     }
 
-    /// Until the controller's leader of `partition` knows that it leads.
+    /// Waits until the elected leader of `partition` knows that it leads.
     pub async fn wait_leader(&self, partition: i32) -> i32 {
         let index = usize::try_from(partition).expect("positive");
         let mut leader = 0;
@@ -350,7 +350,7 @@ async fn propose(controller: Arc<Controller>, id: i32, mut inbox: mpsc::Receiver
     }
 }
 
-/// The log, once the broker's last incarnation has let go of it.
+/// Opens the log once the broker's previous incarnation has released it.
 async fn open_store(config: &BrokerConfig) -> LogStore {
     let deadline = Instant::now() + PATIENCE;
     loop {

@@ -33,8 +33,8 @@ async fn a_dead_leader_is_replaced_without_loss_and_comes_back_as_a_follower() {
     assert_eq!(all.len(), 15);
 }
 
-/// Part leader, elect, heal: what the old leader alone had is truncated, its waiters fail and
-/// never complete, and all three logs end up equal.
+/// Isolate the leader, elect another, heal: the old leader's unreplicated tail is truncated, its
+/// pending requests fail, and all three logs end up equal.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_isolated_leader_loses_its_tail_and_acknowledges_nothing_of_it() {
     let cluster = Cluster::start(1).await;
@@ -66,7 +66,7 @@ async fn an_isolated_leader_loses_its_tail_and_acknowledges_nothing_of_it() {
         4,
         "not visible there"
     );
-    // Healed: it hears of its successor.
+    // Healed: it learns of its successor.
     cluster.gate(old, false);
     cluster.controller.heal(old);
     cluster.controller.unfence(old);
@@ -104,7 +104,7 @@ async fn a_dead_follower_leaves_the_isr_and_a_lone_leader_refuses_acks_all() {
             .error_code,
         0
     );
-    // Not fenced, only silent: it leaves for its lag, and what waited for it is committed then.
+    // Silent but not fenced: it leaves the ISR for lag, and the pending records then commit.
     cluster.stop(followers[0]).await;
     assert_eq!(
         produce(&ctx, 0, -1, batch(&numbered("l", 1), None))
@@ -115,7 +115,7 @@ async fn a_dead_follower_leaves_the_isr_and_a_lone_leader_refuses_acks_all() {
     let mut left = vec![leader, followers[1]];
     left.sort_unstable();
     assert_eq!(cluster.controller.isr(0), left);
-    // The second one: the ISR may not be smaller than this for acks=all.
+    // The second follower: the ISR falls below the minimum for acks=all.
     cluster.stop(followers[1]).await;
     let records = batch(&numbered("m", 1), None);
     let request = produce_request(0, -1, 300, records);
@@ -166,7 +166,7 @@ async fn a_new_leader_does_not_tell_a_stale_end() {
     let old = cluster.wait_leader(0).await;
     let answer = produce(cluster.ctx(old), 0, -1, batch(&numbered("p", 3), None)).await;
     assert_eq!(answer.error_code, 0);
-    // In the followers' logs, but no follower can tell the leader: not committed.
+    // The followers have the records but cannot report it, so they are not committed.
     let successor = (1..=3).find(|id| *id != old).expect("another");
     let request = produce_request(0, -1, 60_000, batch(&numbered("q", 2), None));
     let waiting = tokio::spawn(produced(produce_api::handle(cluster.ctx(old), 9, request)));
@@ -176,7 +176,7 @@ async fn a_new_leader_does_not_tell_a_stale_end() {
     .await;
     cluster.stop(old).await;
     assert!([0, 6].contains(&waiting.await.expect("no panic").error_code));
-    // The successor will be alone with a stale watermark: nobody can fetch from it.
+    // The successor keeps a stale high watermark, because no follower can fetch from it.
     for id in 1..=3 {
         cluster.gate(id, true);
     }
@@ -256,8 +256,8 @@ async fn acknowledged_records_survive_a_chain_of_failovers_under_load() {
         .expect("it stops");
 }
 
-/// What a leader's disk holds is not what was written, and it has nobody to ask: another replica
-/// leads, and the records are fetched from there.
+/// A leader with a corrupt log has no source for repair. It hands over to another replica and
+/// fetches the records from there.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_with_a_damaged_log_hands_over_and_is_mended() {
     let cluster = Cluster::start(1).await;

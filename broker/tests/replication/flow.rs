@@ -13,7 +13,7 @@ use crate::cluster::{Cluster, wait_for};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acks_all_means_that_every_replica_has_it_and_watermarks_do_not_wait_for_a_poll() {
-    // A follower's idle poll lasts longer than this test has patience.
+    // A follower's idle long poll outlasts this test's timeout.
     let wait = Duration::from_secs(60);
     let cluster = Cluster::start_with(3, Default::default(), wait).await;
     for partition in 0..3 {

@@ -1,6 +1,5 @@
-//! Replication between real brokers in one process: real logs, real sockets between followers and
-//! leaders, the real metadata state machine; only the controller is scripted, so that a test says
-//! who is fenced, who leads, and whose link is cut.
+//! Replication between real brokers in one process, with real logs, sockets and metadata state
+//! machine. Only the controller is scripted, so a test controls fencing, leadership and links.
 
 mod client;
 mod cluster;

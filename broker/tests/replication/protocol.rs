@@ -1,4 +1,4 @@
-//! What single requests are answered: errors, edges, and who may ask what where.
+//! Responses to single requests: errors, edge cases, and which listener serves what.
 
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ fn name() -> TopicName {
     TopicName(StrBytes::from_static_str(TOPIC))
 }
 
-/// A consumer's Fetch of partition 0 that knows a leader epoch and the epoch of its last record.
+/// A consumer's Fetch of partition 0, with a current leader epoch and a last fetched epoch.
 async fn consume(ctx: &Arc<Context>, offset: i64, epoch: i32, last_epoch: i32) -> PartitionData {
     let partition = FetchPartition::default()
         .with_current_leader_epoch(epoch)
@@ -186,7 +186,7 @@ async fn followers_are_judged_by_epoch_and_incarnation_at_their_own_door() {
         42,
         "itself"
     );
-    // And a follower at the consumers' door.
+    // And a follower on the client listener.
     let request = FetchRequest::default().with_replica_id(BrokerId(follower));
     let mut body = body(fetch::handle(ctx, 12, request)).await;
     let response = FetchResponse::decode(&mut body, 12).expect("a Fetch response");

@@ -39,7 +39,7 @@ async fn fetching_and_asking_for_offsets_and_metadata_take_no_lock() {
     };
     let (data, taken) = locks_of(read(ctx, at(0, 0))).await;
     assert_eq!((values(&data).len(), taken), (50, 0), "a fetch");
-    // This one registers, sleeps, and is woken by nothing but its deadline.
+    // This fetch registers and sleeps until its deadline.
     let (data, taken) = locks_of(read(ctx, at(50, 50))).await;
     assert_eq!((values(&data).len(), taken), (0, 0), "a long poll");
     let (latest, taken) = locks_of(list_offsets(ctx, 7, 0, -1)).await;
@@ -54,8 +54,8 @@ async fn fetching_and_asking_for_offsets_and_metadata_take_no_lock() {
     assert_eq!(taken, 0, "epochs");
 }
 
-/// A follower's idle poll lasts a minute here, and leaders tick five times a second: whatever
-/// waited for a period would show.
+/// A follower's idle long poll lasts a minute here, and leaders tick five times a second, so any
+/// dependence on a timer would show.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn watermarks_move_with_batches_of_5000_on_many_partitions_and_wait_for_no_period() {
     const PARTITIONS: i32 = 60;
@@ -72,7 +72,7 @@ async fn watermarks_move_with_batches_of_5000_on_many_partitions_and_wait_for_no
         let ctx = cluster.ctx(leader);
         let answer = produce(ctx, partition, -1, records.clone()).await;
         assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
-        // What is acknowledged is readable at once, without waiting.
+        // Acknowledged records are readable at once.
         let end = i64::try_from(BATCH).expect("small");
         assert_eq!(list_offsets(ctx, 7, partition, -1).await, (0, end));
         let last = Read {
@@ -90,7 +90,7 @@ async fn watermarks_move_with_batches_of_5000_on_many_partitions_and_wait_for_no
     );
 }
 
-/// Nobody can fetch from the leader, and it cannot reach the controller to say so.
+/// No follower can fetch from the leader, and it cannot reach the controller to shrink the ISR.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watermark_that_stands_still_and_a_follower_far_behind_ring_until_they_are_well() {
     let cluster = Cluster::start(1).await;
@@ -98,7 +98,7 @@ async fn a_watermark_that_stands_still_and_a_follower_far_behind_ring_until_they
     let ctx = cluster.ctx(leader);
     cluster.gate(leader, true);
     cluster.controller.cut(leader);
-    // The polls that are under way end with the first.
+    // The first batch completes the in-flight long polls.
     for name in ["a", "b"] {
         let appended = produce(ctx, 0, 1, batch(&numbered(name, 6), None)).await;
         assert_eq!(appended.error_code, 0);

@@ -1,4 +1,4 @@
-//! Three brokers of metadata format 1 are replaced one by one, under load, by those of today.
+//! A rolling upgrade, under load, of three brokers from metadata format 1 to the current build.
 
 #[path = "../cluster/admin.rs"]
 pub mod admin;
@@ -43,7 +43,7 @@ impl Cluster {
         )
     }
 
-    /// Stops broker `id` in order, if it runs, and starts `binary` on its directory.
+    /// Shuts broker `id` down gracefully, if it runs, and starts `binary` on its directory.
     fn replace(&mut self, id: i32, binary: &Path) {
         if let Some(mut child) = self.running.remove(&id) {
             let pid = nix::unistd::Pid::from_raw(child.id().cast_signed());
@@ -61,7 +61,7 @@ impl Cluster {
         let child = Command::new(binary)
             .env_clear()
             .args(["--id", &id.to_string(), "--voters", &voters.join(",")])
-            // A busy machine is not to pass for a second broker that is away.
+            // A busy machine must not look like a second failed broker.
             .args([
                 "--broker-session-timeout-ms=9000",
                 "--log=error,openraft=off",
@@ -77,7 +77,7 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         for child in self.running.values_mut() {
-            // An error says that it has ended already.
+            // An error means that it has already exited.
             let _ = child.kill();
             let _ = child.wait();
         }
@@ -95,7 +95,7 @@ fn values(round: i32) -> Vec<String> {
     numbered(&round.to_string(), RECORDS as usize)
 }
 
-/// An idempotent producer that takes no answer but "done" and "ask the new leader".
+/// An idempotent producer that accepts only success and errors that redirect it to a new leader.
 fn produce(mut client: Client, load: &Load) {
     while !load.stop.load(Ordering::Relaxed) {
         let round = load.rounds.load(Ordering::Relaxed);
@@ -148,7 +148,7 @@ fn a_rolling_upgrade_loses_and_refuses_nothing() {
         });
     };
     load_goes_on();
-    // Broker 2 goes back once: that is possible until the last one is new.
+    // Broker 2 is downgraded once, which is possible until all brokers are upgraded.
     let steps = [(1, new), (2, new), (2, &old), (3, new), (2, new)];
     for (step, (id, binary)) in steps.into_iter().enumerate() {
         if step > 0 {

@@ -22,7 +22,7 @@ fn read(manifest: &Path) -> toml::Table {
         .expect("TOML")
 }
 
-/// Builds it, and says where it is.
+/// Builds the old broker, and returns its path.
 pub fn build() -> PathBuf {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"))
         .parent()

@@ -1,6 +1,6 @@
 //! Record batches as a producer sends them, written down field by field.
 
-/// Who produced a batch: id, epoch and first sequence number.
+/// A batch's producer id, epoch and base sequence.
 #[derive(Clone, Copy)]
 pub struct Producer(pub i64, pub i16, pub i32);
 

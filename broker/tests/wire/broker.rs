@@ -1,4 +1,4 @@
-//! One broker, registered as number 1 and alone, and raw connections to it.
+//! A single broker with id 1, and raw connections to it.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -53,7 +53,7 @@ pub struct Single {
     pub address: SocketAddr,
     controller: Arc<Controller>,
     _stop: watch::Sender<bool>,
-    // Before the directory, whose log its tasks have open.
+    // Dropped before the directory, because its tasks have the log open.
     _runtime: Runtime,
     _dir: tempfile::TempDir,
 }

@@ -128,7 +128,7 @@ fn records_come_back_byte_for_byte_but_for_offset_and_epoch() {
             answer.ends_with_records(&stored.concat(), version),
             "{version}"
         );
-        // A first batch that is larger than the limit comes nevertheless, alone.
+        // A first batch that exceeds the limit is still returned, alone.
         let answer = connection.ask(&fetch(version, 0, 1));
         assert!(answer.ends_with_records(&stored[0], version), "{version}");
         let answer = connection.ask(&fetch(version, 3, 1));
@@ -200,7 +200,7 @@ fn acks_0_has_no_answer_and_keeps_its_place() {
     connection.send(&produce(7, 0, &batch(NOBODY, &[b"a"])));
     connection.send(&produce(7, 1, &batch(NOBODY, &[b"b"])));
     let answer = connection.receive();
-    // The offset behind that of the record that nobody was told about.
+    // The offset after the record that was sent with acks=0.
     let offset = &answer[4 + 4 + 3 + 4 + 4 + 2..][..8];
     assert_eq!(offset, 1_i64.to_be_bytes());
 }
@@ -263,7 +263,7 @@ fn list_offsets_of_a_partition_named_twice_is_refused() {
     let broker = Single::start();
     let mut connection = broker.topic().connect();
     connection.ask(&produce(7, -1, &batch(NOBODY, &[b"a", b"b"])));
-    // v1, by a time that no record has: three times the same, and one that there is not.
+    // v1, by a timestamp that no record has: one partition three times, and an unknown one.
     let same = ["00000000 7ffffffffffffffe"; 3].concat();
     let request = [
         "0002 0001 00000002 ffff",

@@ -1,9 +1,9 @@
-//! ApiVersions, Metadata, FindCoordinator, DescribeCluster: what a client asks first.
+//! A client's bootstrap requests: ApiVersions, Metadata, FindCoordinator, DescribeCluster.
 
 use crate::broker::Single;
 use crate::hex::{hex, show};
 
-/// Sends `request` on a connection of its own and compares the whole answer.
+/// Sends `request` on a new connection and compares the whole response.
 #[track_caller]
 fn expect(broker: &Single, request: &[&str], answer: &[&str]) {
     let got = broker.connect().ask(&hex(request));
@@ -91,10 +91,10 @@ fn api_versions_of_an_unknown_version_is_answered_in_v0_with_error_35() {
     let broker = Single::start();
     let answer = [&["00000007", "0023", "00000029"][..], &LIST].concat();
     let mut connection = broker.connect();
-    // Nothing after the correlation id is looked at: it is of a version that we cannot know.
+    // Everything after the correlation id is ignored, because its format is unknown.
     let got = connection.ask(&hex(&["0012 0063 00000007", "deadbeef"]));
     assert_eq!(show(&got), show(&hex(&answer)));
-    // And the connection can be used on, as KIP-511 has it.
+    // The connection stays usable, as KIP-511 requires.
     let got = connection.ask(&hex(&["0012 0000 00000008 ffff"]));
     assert_eq!(got[..6], [0, 0, 0, 8, 0, 0]);
 }

@@ -18,7 +18,7 @@ pub fn hex(fields: &[&str]) -> Vec<u8> {
     bytes
 }
 
-/// As [`hex`] reads it, for messages.
+/// Formats bytes in the syntax of [`hex`], for failure messages.
 pub fn show(bytes: &[u8]) -> String {
     let digits: Vec<String> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     digits.concat()

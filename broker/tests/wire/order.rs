@@ -1,4 +1,4 @@
-//! Pipelined requests: begun in order, answered in order (invariant I25).
+//! Pipelined requests start in order, and get their responses in order (invariant I25).
 
 use crate::batch::{NOBODY, batch};
 use crate::broker::Single;
@@ -30,7 +30,7 @@ fn two_hundred_pipelined_produces_get_rising_offsets_in_order() {
     for id in 0..COUNT {
         connection.send(&produce(id, if id % 3 == 0 { -1 } else { 1 }));
         if id % 10 == 0 {
-            // In between, something that is ready at once: it must not overtake.
+            // Interleave a request that completes at once: it must not overtake.
             let mut versions = hex(&["0012 0000"]);
             versions.extend_from_slice(&(10_000 + id).to_be_bytes());
             versions.extend_from_slice(&hex(&["ffff"]));

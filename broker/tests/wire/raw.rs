@@ -1,4 +1,4 @@
-//! A connection that sends what it is told to.
+//! A connection that sends raw bytes.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// One connection; everything on it is given up after a while.
+/// One connection, with a timeout on every operation.
 pub struct Raw {
     pub stream: TcpStream,
 }
@@ -27,7 +27,7 @@ impl Raw {
         self.stream.write_all(request).expect("it is read");
     }
 
-    /// The next answer, without its length.
+    /// Returns the next response, without its length.
     pub fn receive(&mut self) -> Vec<u8> {
         self.try_receive().expect("an answer")
     }
@@ -46,7 +46,7 @@ impl Raw {
         self.receive()
     }
 
-    /// Whether the broker closes the connection without another answer.
+    /// Whether the broker closes the connection without another response.
     pub fn is_closed(&mut self) -> bool {
         match self.try_receive() {
             Ok(answer) => panic!("an answer instead: {}", crate::hex::show(&answer)),

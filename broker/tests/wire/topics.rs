@@ -166,7 +166,7 @@ fn describe_configs_shows_what_acts_and_where_it_comes_from() {
     ];
     let front = hex(&front);
     assert_eq!(show(&got[..front.len()]), show(&front));
-    // Another broker's settings are its own to tell.
+    // A broker does not describe another broker's configs.
     let request = [
         "0020 0001 00000020 ffff",
         "00000001 04 0001",
@@ -187,7 +187,7 @@ fn describe_configs_describes_each_resource_once() {
         request.push(0);
         request
     };
-    // Broker 1 with one setting, with another, and once more: one answer, with both.
+    // Broker 1 three times, with two different keys: one result with both.
     let id = "04 0001 31 00000001 0009 62726f6b65722e6964"; // broker.id
     let partitions = "04 0001 31 00000001 000e 6e756d2e706172746974696f6e73"; // num.partitions
     let got = connection.ask(&describe("00000003", &[id, partitions, id].concat()));

@@ -1,4 +1,4 @@
-//! What operators ask of groups: DescribeGroups (15), ListGroups (16), DeleteGroups (42) and
+//! Group administration: DescribeGroups (15), ListGroups (16), DeleteGroups (42) and
 //! ConsumerGroupDescribe (69).
 
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::{AT_ONCE, code, distinct};
 use crate::{Context, Pending, encode, operations};
 
-/// Asks the coordinator of each group.
+/// Runs `decide` on the coordinator of each group.
 async fn each<T: Send + 'static>(
     ctx: Arc<Context>,
     ids: Vec<GroupId>,
@@ -39,7 +39,7 @@ async fn each<T: Send + 'static>(
         .await
 }
 
-/// ListGroups: those of this broker. v4 chooses by state, v5 by type.
+/// ListGroups: the groups that this broker coordinates. v4 filters by state, v5 by type.
 #[must_use]
 pub fn list(ctx: &Arc<Context>, version: i16, request: ListGroupsRequest) -> Pending {
     let ctx = ctx.clone();
@@ -49,7 +49,7 @@ pub fn list(ctx: &Arc<Context>, version: i16, request: ListGroupsRequest) -> Pen
                 .ask(place, |groups, _| groups.list().collect::<Vec<_>>())
         };
         let listed = try_join_all(ctx.groups.led().into_iter().map(of_partition)).await;
-        // A list that lacks groups would pass for the whole; after this error clients ask again.
+        // A partial list would look complete. Clients retry after this error.
         let listed = listed.map_err(|_| ResponseError::CoordinatorLoadInProgress);
         let filter = |wanted: &[StrBytes]| {
             let wanted: std::collections::BTreeSet<_> = wanted
@@ -98,7 +98,7 @@ pub fn describe(ctx: &Arc<Context>, version: i16, request: DescribeGroupsRequest
     })
 }
 
-/// ConsumerGroupDescribe: groups of the consumer protocol. v1 tells which members are classic.
+/// ConsumerGroupDescribe: groups of the consumer protocol. v1 marks classic members.
 #[must_use]
 pub fn describe_consumer(
     ctx: &Arc<Context>,
@@ -127,7 +127,7 @@ pub fn describe_consumer(
     })
 }
 
-/// DeleteGroups: groups without members, and their offsets.
+/// DeleteGroups: deletes empty groups and their offsets.
 #[must_use]
 pub fn delete(ctx: &Arc<Context>, version: i16, request: DeleteGroupsRequest) -> Pending {
     let deleted = each(ctx.clone(), request.groups_names, Groups::delete);

@@ -1,5 +1,5 @@
-//! What members send: JoinGroup (11), Heartbeat (12), LeaveGroup (13) and SyncGroup (14) of the
-//! classic protocol, and ConsumerGroupHeartbeat (68), which is all of the consumer protocol.
+//! Group membership: JoinGroup (11), Heartbeat (12), LeaveGroup (13) and SyncGroup (14) of the
+//! classic protocol, and ConsumerGroupHeartbeat (68), the only request of the consumer protocol.
 
 use std::sync::Arc;
 
@@ -28,8 +28,8 @@ fn joiner(ctx: &Context, client: Client, version: i16, member_id: &str) -> Joine
     }
 }
 
-/// JoinGroup. v1 adds the rebalance timeout, v4 the round for a member id, v5 static members; from
-/// v7 the protocol's name may be null.
+/// JoinGroup. v1 adds the rebalance timeout, v4 the MEMBER_ID_REQUIRED round trip, v5 static
+/// members; from v7 the protocol name may be null.
 #[must_use]
 pub fn join(
     ctx: &Arc<Context>,
@@ -96,7 +96,7 @@ pub fn heartbeat(ctx: &Arc<Context>, version: i16, request: HeartbeatRequest) ->
     })
 }
 
-/// LeaveGroup. From v3 it names several members, each with an outcome of its own.
+/// LeaveGroup. From v3 it lists several members, each with its own error code.
 #[must_use]
 pub fn leave(ctx: &Arc<Context>, version: i16, mut request: LeaveGroupRequest) -> Pending {
     if version < 3 {
@@ -129,7 +129,7 @@ pub fn leave(ctx: &Arc<Context>, version: i16, mut request: LeaveGroupRequest) -
     })
 }
 
-/// ConsumerGroupHeartbeat. v1 adds regular expressions, and has members choose their ids.
+/// ConsumerGroupHeartbeat. v1 adds regex subscriptions and client-generated member ids.
 #[must_use]
 pub fn consumer_heartbeat(
     ctx: &Arc<Context>,

@@ -1,4 +1,4 @@
-//! The APIs of groups. What they mean is decided in [`broker_group`]; here are their versions.
+//! The group APIs. [`broker_group`] has the logic; this module handles the protocol versions.
 
 pub mod admin;
 pub mod members;
@@ -8,14 +8,14 @@ use std::collections::BTreeSet;
 
 use broker_group::groups::Outcome;
 
-/// Groups of one request that coordinators are asked about at a time.
+/// Maximum concurrent coordinator calls per request.
 const AT_ONCE: usize = 64;
 
 fn code<T>(outcome: &Outcome<T>) -> i16 {
     outcome.as_ref().err().map_or(0, |error| error.code())
 }
 
-/// Each once, in their order: naming something large many times must not multiply the answer.
+/// Removes duplicates, keeping the order, so that repeating an item cannot inflate the response.
 fn distinct<T: Ord + Clone>(mut items: Vec<T>) -> Vec<T> {
     let mut seen = BTreeSet::new();
     items.retain(|item| seen.insert(item.clone()));

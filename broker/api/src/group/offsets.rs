@@ -28,13 +28,13 @@ use kafka_protocol::messages::{
 use super::{AT_ONCE, code, distinct};
 use crate::{Context, Pending, encode};
 
-/// A name is copied for each partition, so one that no topic can have is cut, to one that no topic
-/// can have either.
+/// The name is copied for each partition, so an overlong one is truncated to a length that is still
+/// invalid.
 fn named(topic: &str, partition: i32) -> Named {
     (topic.chars().take(256).collect(), partition)
 }
 
-/// OffsetCommit. The retention time of v2 to v4 is not looked at; v6 adds leader epochs, v7 static
+/// OffsetCommit. The retention time of v2 to v4 is ignored; v6 adds leader epochs, v7 static
 /// members, v9 member epochs.
 #[must_use]
 pub fn commit(ctx: &Arc<Context>, version: i16, mut request: OffsetCommitRequest) -> Pending {
@@ -86,8 +86,8 @@ pub fn commit(ctx: &Arc<Context>, version: i16, mut request: OffsetCommitRequest
     })
 }
 
-/// OffsetFetch. v2 may ask for all partitions and has an error of the whole; v8 asks for several
-/// groups, v9 with member epochs. Without transactions every offset is stable (v7).
+/// OffsetFetch. v2 can request all partitions and has a top-level error; v8 batches groups, v9 adds
+/// member epochs. Without transactions every offset is stable (v7).
 #[must_use]
 pub fn fetch(ctx: &Arc<Context>, version: i16, mut request: OffsetFetchRequest) -> Pending {
     let ctx = ctx.clone();
@@ -148,7 +148,7 @@ async fn fetch_group(
         });
         distinct(all.collect())
     });
-    // v1 can tell an error only partition by partition.
+    // v1 has only per-partition errors.
     let refused = wanted
         .as_ref()
         .filter(|_| version < 2)
