@@ -44,7 +44,7 @@ const WRITE_STALL: Duration = Duration::from_secs(60);
 /// Timeout for pending responses after a peer has half-closed.
 const AFTER_END: Duration = Duration::from_secs(5);
 /// Timeout for moving leaderships away.
-const HAND_OVER: Duration = Duration::from_secs(3);
+const CONTROLLED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for replicas to release their logs.
 const REPLICAS_STOP: Duration = Duration::from_secs(3);
 /// Maximum connections from other brokers, which need one or two each.
@@ -111,7 +111,7 @@ impl NodeError {
 }
 
 /// The disk and process identity that the caller supplies to [`Node::start_here`].
-pub struct Ground {
+pub struct Environment {
     /// The disk.
     pub storage: Arc<dyn Storage>,
     /// A fresh id for this process.
@@ -187,14 +187,17 @@ impl Node {
     ///
     /// # Errors
     /// [`NodeError`].
-    pub async fn start_here(mut config: BrokerConfig, ground: Ground) -> Result<Self, NodeError> {
-        let Ground {
+    pub async fn start_here(
+        mut config: BrokerConfig,
+        environment: Environment,
+    ) -> Result<Self, NodeError> {
+        let Environment {
             storage,
             incarnation,
             on_fatal,
             sync_time,
             snapshot_every,
-        } = ground;
+        } = environment;
         let secrets = Secrets::read(&config)?;
         let store =
             LogStore::open_manual(log_config(&config, incarnation), storage.clone(), on_fatal)?;
@@ -236,7 +239,7 @@ impl Node {
         let mut sources = BTreeMap::new();
         let mut listeners = Vec::new();
         let replication_budget = Budget::new(REPLICATION_REQUEST_BYTES);
-        let doors = [
+        let endpoints = [
             (
                 ListenerKind::Client,
                 sockets.client,
@@ -250,7 +253,7 @@ impl Node {
                 None,
             ),
         ];
-        for (kind, socket, budget, secrets) in doors {
+        for (kind, socket, budget, secrets) in endpoints {
             let counts = Arc::new(ListenerCounts::default());
             let requests = Arc::new(RequestMetrics::new(kind));
             let listener = Listener {
@@ -270,7 +273,7 @@ impl Node {
                     )
                 })
                 .unzip();
-            let known = may_serve(context.clone(), users);
+            let known = wait_until_ready(context.clone(), users);
             listeners.push(exec::spawn("listener", async move {
                 let mut stop_early = stop.clone();
                 tokio::select! {
@@ -335,17 +338,19 @@ impl Node {
     /// Shuts down gracefully, within seconds. Returns whether everything was closed cleanly.
     pub async fn stop(self) -> bool {
         tracing::info!("stopping: handing over leaderships");
-        self.meta.controlled_shutdown(HAND_OVER).await;
+        self.meta
+            .controlled_shutdown(CONTROLLED_SHUTDOWN_TIMEOUT)
+            .await;
         self.stop_listeners.send_replace(true);
         for listener in self.listeners {
             let _ = listener.await;
         }
         self.replicas.stop();
-        let given_back = timeout(REPLICAS_STOP, self.replicas_ended).await.is_ok();
-        if !given_back {
+        let released = timeout(REPLICAS_STOP, self.replicas_ended).await.is_ok();
+        if !released {
             tracing::warn!("replicas did not stop in time");
         }
-        let closed = given_back && close(&self.store, &self.meta.handle());
+        let closed = released && close(&self.store, &self.meta.handle());
         self.meta.stop(closed).await;
         self.stop_admin.send_replace(true);
         let _ = timeout(Duration::from_secs(1), self.admin).await;
@@ -441,9 +446,9 @@ async fn bind(config: &mut BrokerConfig) -> Result<Sockets, NodeError> {
 
 /// Waits until a listener may serve. With SASL the initial users must exist first, because a client
 /// gives up after an authentication failure.
-async fn may_serve(context: Arc<Context>, users: Option<Passwords>) {
+async fn wait_until_ready(context: Arc<Context>, users: Option<Passwords>) {
     let Context { config, meta, .. } = &*context;
-    is_in_cluster(config.clone(), meta.clone()).await;
+    wait_until_unfenced(config.clone(), meta.clone()).await;
     let Some(users) = users else { return };
     if !config.security.mechanisms.is_empty() {
         first_users::add(meta.clone(), users).await;
@@ -463,7 +468,7 @@ async fn may_serve(context: Arc<Context>, users: Option<Passwords>) {
 
 /// Completes when this process is registered and unfenced, which the controller does once it has
 /// caught up. Never completes if the metadata actor is gone.
-async fn is_in_cluster(config: Arc<BrokerConfig>, meta: MetadataHandle) {
+async fn wait_until_unfenced(config: Arc<BrokerConfig>, meta: MetadataHandle) {
     let mut epochs = meta.watch_broker_epoch();
     let mut images = meta.watch_image();
     loop {
@@ -483,6 +488,10 @@ async fn is_in_cluster(config: Arc<BrokerConfig>, meta: MetadataHandle) {
         }
     }
 }
+
+#[doc(hidden)]
+#[deprecated = "renamed to `Environment`"]
+pub type Ground = Environment;
 
 #[cfg(test)]
 mod tests {

@@ -22,9 +22,9 @@ use crate::node::{self, Node, NodeError};
 /// The exit code that a shell reports for SIGTERM.
 const EXIT_SECOND_SIGNAL: u8 = 128 + 15;
 /// Signals within this interval count as one.
-const ONE_WISH: Duration = Duration::from_millis(300);
+const SIGNAL_DEBOUNCE: Duration = Duration::from_millis(300);
 /// How long startup may continue after a stop signal.
-const START_PATIENCE: Duration = Duration::from_secs(1);
+const START_GRACE: Duration = Duration::from_secs(1);
 
 /// Runs the command line, whose first argument is the program's name.
 #[must_use]
@@ -72,9 +72,9 @@ fn elect_unclean(admin: &Endpoint, order: &Order) -> ExitCode {
         Err(error) => Err(error.to_string()),
     };
     match sent {
-        Ok(answer) => {
+        Ok(response) => {
             // A closed pipe is not an error.
-            let _ = std::io::stdout().write_all(answer.as_bytes());
+            let _ = std::io::stdout().write_all(response.as_bytes());
             ExitCode::SUCCESS
         }
         Err(why) => fail(&format!("broker elect-unclean: {why}"), EXIT_IO),
@@ -143,11 +143,11 @@ async fn run(settings: Serve) -> ExitCode {
             return fail(&format!("cannot watch for signals: {error}"), EXIT_IO);
         }
     };
-    let (node, told) = match start(settings.config, &mut terminate, &mut interrupt).await {
+    let (node, signalled) = match start(settings.config, &mut terminate, &mut interrupt).await {
         Ok(started) => started,
         Err(code) => return code,
     };
-    if !told {
+    if !signalled {
         tokio::select! {
             biased;
             () = either(&mut terminate, &mut interrupt) => {}
@@ -156,7 +156,7 @@ async fn run(settings: Serve) -> ExitCode {
     }
     let second = async {
         // Some senders signal a process and then its group. That is one request to stop.
-        tokio::time::sleep(ONE_WISH).await;
+        tokio::time::sleep(SIGNAL_DEBOUNCE).await;
         let _ = either(&mut terminate, &mut interrupt).now_or_never();
         either(&mut terminate, &mut interrupt).await;
     };
@@ -182,15 +182,15 @@ async fn start(
 ) -> Result<(Node, bool), ExitCode> {
     let start = Node::start(config);
     tokio::pin!(start);
-    let (started, told) = tokio::select! {
+    let (started, signalled) = tokio::select! {
         biased;
         started = &mut start => (Ok(started), false),
         () = either(terminate, interrupt) => {
-            (tokio::time::timeout(START_PATIENCE, start).await, true)
+            (tokio::time::timeout(START_GRACE, start).await, true)
         }
     };
     match started {
-        Ok(Ok(node)) => Ok((node, told)),
+        Ok(Ok(node)) => Ok((node, signalled)),
         Ok(Err(error)) => Err(end_with(&error, "the broker does not start")),
         Err(_) => {
             tracing::info!("stopped before it had started");

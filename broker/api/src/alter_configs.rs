@@ -20,8 +20,8 @@ use kafka_protocol::messages::{
     IncrementalAlterConfigsResponse, alter_configs_response,
 };
 
-use crate::deciding::{Refusal, refuse};
-use crate::{Context, Pending, deciding, encode, resource};
+use crate::proposal::{Refusal, refuse};
+use crate::{Context, Pending, encode, proposal, resource};
 
 const SET: i8 = 0;
 const DELETE: i8 = 1;
@@ -89,30 +89,32 @@ async fn alter(
     others: Others,
     validate_only: bool,
 ) -> Vec<AlterConfigsResourceResponse> {
-    let deadline = deciding::deadline(TIMEOUT_MS);
-    let current = deciding::catch_up(ctx, deadline).await;
-    let name = |asked: &AlterConfigsResource| (asked.resource_type, asked.resource_name.clone());
+    let deadline = proposal::deadline(TIMEOUT_MS);
+    let current = proposal::catch_up(ctx, deadline).await;
+    let name = |requested: &AlterConfigsResource| {
+        (requested.resource_type, requested.resource_name.clone())
+    };
     let mut results = Vec::new();
-    for (asked, once) in deciding::once_each(resources, name) {
+    for (requested, once) in proposal::deduplicate(resources, name) {
         tokio::task::consume_budget().await;
         let outcome = async {
             once.and(current.clone())?;
             loop {
-                let command = command(ctx, &asked, others)?;
+                let command = command(ctx, &requested, others)?;
                 if validate_only {
-                    return deciding::rehearse(ctx, command).await;
+                    return proposal::dry_run(ctx, command).await;
                 }
-                match deciding::decision(ctx, command, deadline).await? {
+                match proposal::decision(ctx, command, deadline).await? {
                     Err(Rejected::ConfigsChanged) => {}
-                    decided => return decided.map_err(deciding::translate),
+                    decided => return decided.map_err(proposal::translate),
                 }
             }
         };
-        let (code, message) = deciding::code_and_message(outcome.await);
+        let (code, message) = proposal::code_and_message(outcome.await);
         results.push(
             AlterConfigsResourceResponse::default()
-                .with_resource_type(asked.resource_type)
-                .with_resource_name(asked.resource_name)
+                .with_resource_type(requested.resource_type)
+                .with_resource_name(requested.resource_name)
                 .with_error_code(code)
                 .with_error_message(message),
         );
@@ -122,15 +124,19 @@ async fn alter(
 
 fn command(
     ctx: &Context,
-    asked: &AlterConfigsResource,
+    requested: &AlterConfigsResource,
     others: Others,
 ) -> Result<Command, Refusal> {
     let image = ctx.meta.image();
-    let resource = resource::named(&image, asked.resource_type, &asked.resource_name)?;
-    if asked.resource_type == resource::TOPIC {
-        deciding::not_internal(&asked.resource_name)?;
+    let resource = resource::named(&image, requested.resource_type, &requested.resource_name)?;
+    if requested.resource_type == resource::TOPIC {
+        proposal::not_internal(&requested.resource_name)?;
     }
-    let changes: Vec<_> = asked.configs.iter().map(change).collect::<Result<_, _>>()?;
+    let changes: Vec<_> = requested
+        .configs
+        .iter()
+        .map(change)
+        .collect::<Result<_, _>>()?;
     let own = image.configs(&resource).filter(|_| others == Others::Kept);
     let own = own.cloned().unwrap_or_default();
     match dynamic::altered(&ctx.config, &image, &resource, own, &changes) {
@@ -144,23 +150,23 @@ fn command(
     }
 }
 
-fn change(asked: &AlterableConfig) -> Result<(&str, Change<'_>), Refusal> {
+fn change(requested: &AlterableConfig) -> Result<(&str, Change<'_>), Refusal> {
     let invalid = |what: &str| {
-        let text = format!("{}: {what}", shown(&asked.name));
+        let text = format!("{}: {what}", shown(&requested.name));
         refuse(ResponseError::InvalidRequest, text)
     };
     let value = || {
-        asked
+        requested
             .value
             .as_deref()
             .ok_or_else(|| invalid("a value is needed"))
     };
-    let change = match asked.config_operation {
+    let change = match requested.config_operation {
         SET => Change::Set(value()?),
         DELETE => Change::Delete,
         APPEND => Change::Append(value()?),
         SUBTRACT => Change::Subtract(value()?),
         other => return Err(invalid(&format!("operation {other} is unknown"))),
     };
-    Ok((&asked.name, change))
+    Ok((&requested.name, change))
 }

@@ -16,8 +16,8 @@ use kafka_protocol::messages::{
 };
 use tokio::time::Instant;
 
-use crate::deciding::{Refusal, refuse};
-use crate::{Context, Pending, deciding, encode};
+use crate::proposal::{Refusal, refuse};
+use crate::{Context, Pending, encode, proposal};
 
 /// Handles AlterPartitionReassignments.
 #[must_use]
@@ -28,8 +28,8 @@ pub fn handle(
 ) -> Pending {
     let ctx = Arc::clone(ctx);
     Box::pin(async move {
-        let deadline = deciding::deadline(request.timeout_ms);
-        let (code, message) = deciding::code_and_message(deciding::catch_up(&ctx, deadline).await);
+        let deadline = proposal::deadline(request.timeout_ms);
+        let (code, message) = proposal::code_and_message(proposal::catch_up(&ctx, deadline).await);
         let mut response = AlterPartitionReassignmentsResponse::default()
             .with_allow_replication_factor_change(request.allow_replication_factor_change)
             .with_error_code(code)
@@ -39,12 +39,13 @@ pub fn handle(
         }
         for topic in request.topics {
             let mut result = ReassignableTopicResponse::default();
-            for asked in &topic.partitions {
-                let (code, message) =
-                    deciding::code_and_message(reorder(&ctx, &topic.name, asked, deadline).await);
+            for requested in &topic.partitions {
+                let (code, message) = proposal::code_and_message(
+                    reorder(&ctx, &topic.name, requested, deadline).await,
+                );
                 result.partitions.push(
                     ReassignablePartitionResponse::default()
-                        .with_partition_index(asked.partition_index)
+                        .with_partition_index(requested.partition_index)
                         .with_error_code(code)
                         .with_error_message(message),
                 );
@@ -58,13 +59,13 @@ pub fn handle(
 async fn reorder(
     ctx: &Context,
     topic: &str,
-    asked: &ReassignablePartition,
+    requested: &ReassignablePartition,
     deadline: Instant,
 ) -> Result<(), Refusal> {
     loop {
         let image = ctx.meta.image();
-        let (partition, known) = deciding::partition(&image, topic, asked.partition_index)?;
-        let Some(replicas) = asked.replicas.as_deref().map(deciding::broker_ids) else {
+        let (partition, known) = proposal::partition(&image, topic, requested.partition_index)?;
+        let Some(replicas) = requested.replicas.as_deref().map(proposal::broker_ids) else {
             let text = "there is no reassignment to cancel";
             return Err(refuse(ResponseError::NoReassignmentInProgress, text));
         };
@@ -76,9 +77,9 @@ async fn reorder(
             partition_epoch: known.partition_epoch,
             replicas,
         };
-        match deciding::decision(ctx, command, deadline).await? {
+        match proposal::decision(ctx, command, deadline).await? {
             Err(Rejected::InvalidUpdateVersion { .. }) => {}
-            decided => return decided.map_err(deciding::translate),
+            decided => return decided.map_err(proposal::translate),
         }
     }
 }

@@ -14,13 +14,13 @@ use kafka_protocol::messages::alter_replica_log_dirs_response::{
 use kafka_protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
 
 use crate::describe_log_dirs::log_dir;
-use crate::{Context, Pending, encode, in_turn};
+use crate::{Context, Pending, deferred, encode};
 
 /// Reports for each replica whether it is in the requested directory.
 #[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: AlterReplicaLogDirsRequest) -> Pending {
     let ctx = Arc::clone(ctx);
-    in_turn(move || {
+    deferred(move || {
         let (routing, ours) = (ctx.replicas.routing(), log_dir(&ctx.config));
         let mut response = AlterReplicaLogDirsResponse::default();
         for dir in request.dirs {

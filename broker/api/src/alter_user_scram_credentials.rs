@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
 };
 use tokio::time::Instant;
 
-use crate::deciding::{self, Refusal, refuse};
+use crate::proposal::{self, Refusal, refuse};
 use crate::{Context, Pending, encode};
 
 const MAX_SALT_BYTES: usize = 256;
@@ -42,11 +42,11 @@ pub fn handle(
     }
     let ctx = ctx.clone();
     Box::pin(async move {
-        let deadline = deciding::deadline(0);
+        let deadline = proposal::deadline(0);
         let mut results = Vec::new();
         for (name, changes) in by_user {
             let (code, message) =
-                deciding::code_and_message(alter(&ctx, &name, changes, deadline).await);
+                proposal::code_and_message(alter(&ctx, &name, changes, deadline).await);
             results.push(
                 AlterUserScramCredentialsResult::default()
                     .with_user(name.into())
@@ -92,7 +92,7 @@ async fn alter(
         }
     }
     // The user may have just been created through another broker.
-    deciding::catch_up(ctx, deadline).await?;
+    proposal::catch_up(ctx, deadline).await?;
     loop {
         let mut user = ctx
             .meta
@@ -116,9 +116,9 @@ async fn alter(
             seen: user.index,
             credentials: user.credentials,
         };
-        let decision = deciding::decision(ctx, command, deadline).await?;
+        let decision = proposal::decision(ctx, command, deadline).await?;
         if decision != Err(Rejected::ConfigsChanged) {
-            return decision.map_err(deciding::translate);
+            return decision.map_err(proposal::translate);
         }
     }
 }

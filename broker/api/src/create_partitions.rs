@@ -9,24 +9,24 @@ use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
-use crate::deciding::Refusal;
-use crate::{Context, Pending, deciding, encode};
+use crate::proposal::Refusal;
+use crate::{Context, Pending, encode, proposal};
 
 /// Handles CreatePartitions.
 #[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: CreatePartitionsRequest) -> Pending {
     let ctx = Arc::clone(ctx);
     Box::pin(async move {
-        let deadline = deciding::deadline(request.timeout_ms);
-        let current = deciding::catch_up(&ctx, deadline).await;
+        let deadline = proposal::deadline(request.timeout_ms);
+        let current = proposal::catch_up(&ctx, deadline).await;
         let mut response = CreatePartitionsResponse::default();
-        for (topic, once) in deciding::once_each(request.topics, |topic| topic.name.clone()) {
+        for (topic, once) in proposal::deduplicate(request.topics, |topic| topic.name.clone()) {
             let command = once
                 .and(current.clone())
                 .and_then(|()| command(&ctx, &topic));
-            let (code, message) = deciding::code_and_message(match command {
-                Ok(command) if request.validate_only => deciding::rehearse(&ctx, command).await,
-                Ok(command) => deciding::decide(&ctx, command, deadline).await,
+            let (code, message) = proposal::code_and_message(match command {
+                Ok(command) if request.validate_only => proposal::dry_run(&ctx, command).await,
+                Ok(command) => proposal::decide(&ctx, command, deadline).await,
                 Err(refusal) => Err(refusal),
             });
             let result = CreatePartitionsTopicResult::default().with_name(topic.name);
@@ -38,30 +38,30 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: CreatePartitionsRequest
     })
 }
 
-fn command(ctx: &Context, asked: &CreatePartitionsTopic) -> Result<Command, Refusal> {
-    deciding::not_internal(&asked.name)?;
+fn command(ctx: &Context, requested: &CreatePartitionsTopic) -> Result<Command, Refusal> {
+    proposal::not_internal(&requested.name)?;
     let image = ctx.meta.image();
-    let topic = deciding::topic(&image, &asked.name)?;
+    let topic = proposal::topic(&image, &requested.name)?;
     // The controller cannot distinguish this from a retry of a command that it has applied.
-    if usize::try_from(asked.count) == Ok(topic.partitions.len()) {
-        return Err(deciding::translate(Rejected::HasPartitions(
+    if usize::try_from(requested.count) == Ok(topic.partitions.len()) {
+        return Err(proposal::translate(Rejected::HasPartitions(
             topic.partitions.len(),
         )));
     }
     // Some clients send an empty list instead of null.
-    let placed = asked
+    let placed = requested
         .assignments
         .as_ref()
         .filter(|placed| !placed.is_empty());
     let replicas = placed.map(|placed| {
         placed
             .iter()
-            .map(|one| deciding::broker_ids(&one.broker_ids))
+            .map(|one| proposal::broker_ids(&one.broker_ids))
             .collect()
     });
     Ok(Command::CreatePartitions {
         topic: topic.id,
-        count: asked.count,
+        count: requested.count,
         replicas,
     })
 }

@@ -27,8 +27,8 @@ use kafka_protocol::protocol::StrBytes;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use crate::deciding::{Refusal, refuse};
-use crate::{Context, Pending, deciding, encode};
+use crate::proposal::{Refusal, refuse};
+use crate::{Context, Pending, encode, proposal};
 
 /// Timeout for refreshing metadata, to check whether a name is still taken.
 const CATCH_UP: Duration = Duration::from_secs(1);
@@ -76,15 +76,15 @@ impl Plan {
 pub fn handle(ctx: &Arc<Context>, version: i16, request: CreateTopicsRequest) -> Pending {
     let ctx = ctx.clone();
     Box::pin(async move {
-        let deadline = deciding::deadline(request.timeout_ms);
+        let deadline = proposal::deadline(request.timeout_ms);
         let image = ctx.meta.image();
         let taken = |topic: &CreatableTopic| image.topic_by_name(&topic.name).is_some();
         if image.all_upgraded() && request.topics.iter().any(taken) {
             // Another broker may have just deleted it. Without a controller, use local metadata.
-            let _ = deciding::catch_up(&ctx, deadline.min(Instant::now() + CATCH_UP)).await;
+            let _ = proposal::catch_up(&ctx, deadline.min(Instant::now() + CATCH_UP)).await;
         }
         let mut plans = Vec::new();
-        for (topic, once) in deciding::once_each(request.topics, |topic| topic.name.clone()) {
+        for (topic, once) in proposal::deduplicate(request.topics, |topic| topic.name.clone()) {
             tokio::task::consume_budget().await;
             plans.push((
                 topic.name.clone(),
@@ -93,18 +93,18 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: CreateTopicsRequest) ->
         }
         let plans = refuse_excess(plans);
         let validate_only = request.validate_only;
-        let made = plans.into_iter().map(|(name, planned)| {
+        let created = plans.into_iter().map(|(name, planned)| {
             let ctx = ctx.clone();
             async move {
                 let outcome = match planned {
-                    Ok(plan) if validate_only => rehearse(&ctx, plan).await,
-                    Ok(plan) => make(&ctx, plan, deadline).await,
+                    Ok(plan) if validate_only => dry_run(&ctx, plan).await,
+                    Ok(plan) => create(&ctx, plan, deadline).await,
                     Err(refusal) => Err(refusal),
                 };
-                answer(&ctx, version, name, outcome)
+                topic_result(&ctx, version, name, outcome)
             }
         });
-        let topics = deciding::few_at_a_time(made.collect()).await;
+        let topics = proposal::run_bounded(created.collect()).await;
         encode(
             &CreateTopicsResponse::default().with_topics(topics),
             version,
@@ -114,23 +114,23 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: CreateTopicsRequest) ->
 
 /// Auto-creates topics with the broker's defaults. Topics that cannot be created are skipped, and
 /// the caller's response shows them as missing.
-pub async fn create_with_defaults(ctx: &Arc<Context>, mut names: Vec<String>, patience: Duration) {
-    let deadline = Instant::now() + patience;
+pub async fn create_with_defaults(ctx: &Arc<Context>, mut names: Vec<String>, timeout: Duration) {
+    let deadline = Instant::now() + timeout;
     names.truncate(usize::try_from(PARTITIONS_MAX / ctx.config.num_partitions.max(1)).unwrap_or(0));
     let one = |name: String| async move {
         let defaults = CreatableTopic::default()
             .with_name(StrBytes::from_string(name.clone()).into())
             .with_num_partitions(-1)
             .with_replication_factor(-1);
-        let made = match plan(ctx, 7, defaults) {
-            Ok(plan) => make(ctx, plan, deadline).await.map(|_| ()),
+        let created = match plan(ctx, 7, defaults) {
+            Ok(plan) => create(ctx, plan, deadline).await.map(|_| ()),
             Err(refusal) => Err(refusal),
         };
-        if let Err((error, message)) = made {
+        if let Err((error, message)) = created {
             tracing::debug!(name, ?error, message, "a topic was not made on request");
         }
     };
-    deciding::few_at_a_time(names.into_iter().map(one).collect()).await;
+    proposal::run_bounded(names.into_iter().map(one).collect()).await;
 }
 
 /// Checks Kafka's rules for topic names.
@@ -190,7 +190,7 @@ fn placed(topic: &CreatableTopic) -> Result<Option<Vec<Vec<BrokerId>>>, Refusal>
     Ok(Some(
         placed
             .iter()
-            .map(|one| deciding::broker_ids(&one.broker_ids))
+            .map(|one| proposal::broker_ids(&one.broker_ids))
             .collect(),
     ))
 }
@@ -198,7 +198,7 @@ fn placed(topic: &CreatableTopic) -> Result<Option<Vec<Vec<BrokerId>>>, Refusal>
 fn plan(ctx: &Context, version: i16, topic: CreatableTopic) -> Result<Plan, Refusal> {
     let name = topic.name.to_string();
     check_name(&name).map_err(|text| refuse(ResponseError::InvalidTopicException, text))?;
-    deciding::not_internal(&name)?;
+    proposal::not_internal(&name)?;
     let image = ctx.meta.image();
     check_collision(&image, &name)?;
     let placed = placed(&topic)?;
@@ -236,7 +236,7 @@ fn plan(ctx: &Context, version: i16, topic: CreatableTopic) -> Result<Plan, Refu
         .check()
         .map_err(|text| refuse(ResponseError::InvalidConfig, text))?;
     if !image.all_upgraded() && !topic::is_of_format_1(config, &configs) {
-        return Err(deciding::translate(Rejected::NotUpgraded));
+        return Err(proposal::translate(Rejected::NotUpgraded));
     }
     let (partitions, replication_factor) = match &placed {
         Some(placed) => (
@@ -275,7 +275,7 @@ fn check_collision(image: &MetadataImage, name: &str) -> Result<(), Refusal> {
 }
 
 /// Proposes the topic and waits for the controller's decision.
-async fn make(ctx: &Context, plan: Plan, deadline: Instant) -> Result<(Plan, Uuid), Refusal> {
+async fn create(ctx: &Context, plan: Plan, deadline: Instant) -> Result<(Plan, Uuid), Refusal> {
     if ctx.replicas.disk_is_full() {
         // Nothing can be committed until space is freed, so fail now instead of timing out.
         let text = format!(
@@ -285,25 +285,25 @@ async fn make(ctx: &Context, plan: Plan, deadline: Instant) -> Result<(Plan, Uui
         return Err(refuse(ResponseError::KafkaStorageError, text));
     }
     let id = ctx.draw_uuid();
-    deciding::decide(ctx, plan.command(id), deadline).await?;
+    proposal::decide(ctx, plan.command(id), deadline).await?;
     Ok((plan, id))
 }
 
 /// Handles `validate_only`. Only the controller's rules can validate a manual assignment.
-async fn rehearse(ctx: &Context, plan: Plan) -> Result<(Plan, Uuid), Refusal> {
+async fn dry_run(ctx: &Context, plan: Plan) -> Result<(Plan, Uuid), Refusal> {
     if plan.placed.is_some() {
-        deciding::rehearse(ctx, plan.command(Uuid::nil())).await?;
+        proposal::dry_run(ctx, plan.command(Uuid::nil())).await?;
     }
     Ok((plan, Uuid::nil()))
 }
 
-fn answer(
+fn topic_result(
     ctx: &Context,
     version: i16,
     name: TopicName,
     outcome: Result<(Plan, Uuid), Refusal>,
 ) -> CreatableTopicResult {
-    let answer = CreatableTopicResult::default().with_name(name);
+    let topic_result = CreatableTopicResult::default().with_name(name);
     match outcome {
         Ok((plan, id)) => {
             let image = ctx.meta.image();
@@ -316,7 +316,7 @@ fn answer(
                     .with_config_source(counts.source as i8)
             });
             let settings = (version >= 5).then(|| settings.collect());
-            let answer = answer
+            let topic_result = topic_result
                 .with_error_message(None)
                 .with_num_partitions(if version >= 5 { plan.partitions } else { -1 })
                 .with_replication_factor(if version >= 5 {
@@ -326,9 +326,9 @@ fn answer(
                 })
                 .with_configs(settings);
             let id = if version >= 7 { id } else { Uuid::nil() };
-            answer.with_topic_id(id)
+            topic_result.with_topic_id(id)
         }
-        Err((error, message)) => answer
+        Err((error, message)) => topic_result
             .with_error_code(error.code())
             .with_error_message(Some(StrBytes::from_string(message)))
             .with_configs((version >= 5).then(Vec::new)),

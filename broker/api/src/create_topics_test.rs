@@ -54,16 +54,16 @@ fn refused(image: MetadataImage, topic: CreatableTopic) -> ResponseError {
 
 #[tokio::test]
 async fn defaults_are_filled_in_and_settings_are_left_to_the_brokers() {
-    let asked = topic("t")
+    let requested = topic("t")
         .with_num_partitions(-1)
         .with_replication_factor(-1);
-    let plan = plan(&context(MetadataImage::default()), 4, asked).unwrap();
+    let plan = plan(&context(MetadataImage::default()), 4, requested).unwrap();
     assert_eq!((plan.partitions, plan.replication_factor), (1, 3));
     assert!(plan.configs.is_empty());
 }
 
 #[tokio::test]
-async fn what_cannot_be_made_is_refused_with_kafkas_codes() {
+async fn invalid_topics_are_rejected_with_kafkas_codes() {
     use ResponseError::*;
     let none = MetadataImage::default;
     for name in ["", ".", "..", "a b", "ä", &"x".repeat(250)] {
@@ -79,12 +79,12 @@ async fn what_cannot_be_made_is_refused_with_kafkas_codes() {
         InvalidTopicException
     );
     for partitions in [0, -2, PARTITIONS_MAX + 1] {
-        let asked = topic("t").with_num_partitions(partitions);
-        assert_eq!(refused(none(), asked), InvalidPartitions);
+        let requested = topic("t").with_num_partitions(partitions);
+        assert_eq!(refused(none(), requested), InvalidPartitions);
     }
     for factor in [0, -2, 4] {
-        let asked = topic("t").with_replication_factor(factor);
-        assert_eq!(refused(none(), asked), InvalidReplicationFactor);
+        let requested = topic("t").with_replication_factor(factor);
+        assert_eq!(refused(none(), requested), InvalidReplicationFactor);
     }
     let by_hand = vec![CreatableReplicaAssignment::default()];
     assert_eq!(
@@ -115,14 +115,14 @@ fn created(request: CreateTopicsRequest, version: i16) -> CreateTopicsResponse {
 }
 
 #[test]
-fn a_controller_that_is_gone_is_a_timeout_and_a_duplicate_is_answered_once() {
+fn a_missing_controller_times_out_and_a_duplicate_gets_one_result() {
     for version in 2..=7 {
         let topics = vec![topic("a"), topic("b"), topic("b"), topic("!")];
         let request = CreateTopicsRequest::default()
             .with_topics(topics)
             .with_timeout_ms(1000);
-        let answer = created(request, version);
-        let codes: Vec<_> = answer
+        let response = created(request, version);
+        let codes: Vec<_> = response
             .topics
             .iter()
             .map(|t| (&**t.name, t.error_code))
@@ -132,16 +132,16 @@ fn a_controller_that_is_gone_is_a_timeout_and_a_duplicate_is_answered_once() {
 }
 
 #[test]
-fn validating_makes_nothing_and_tells_what_would_be() {
+fn validate_only_creates_nothing_and_returns_the_plan() {
     for version in 2..=7 {
         let request = CreateTopicsRequest::default()
             .with_topics(vec![topic("a")])
             .with_validate_only(true);
-        let answer = created(request, version);
-        assert_eq!(answer.topics[0].error_code, 0);
+        let response = created(request, version);
+        assert_eq!(response.topics[0].error_code, 0);
         if version >= 5 {
-            assert_eq!(answer.topics[0].num_partitions, 2);
-            let settings = answer.topics[0].configs.as_ref().unwrap();
+            assert_eq!(response.topics[0].num_partitions, 2);
+            let settings = response.topics[0].configs.as_ref().unwrap();
             assert!(settings.iter().any(|s| &*s.name == MIN_INSYNC_REPLICAS));
         }
     }
@@ -155,8 +155,8 @@ fn more_partitions_than_one_request_may_make_are_refused_together() {
         let request = CreateTopicsRequest::default()
             .with_topics(vec![of("a"), of("b"), of("!")])
             .with_validate_only(true);
-        let answer = created(request, 7);
-        let codes: Vec<_> = answer.topics.iter().map(|t| t.error_code).collect();
+        let response = created(request, 7);
+        let codes: Vec<_> = response.topics.iter().map(|t| t.error_code).collect();
         let code = if excess { 44 } else { 0 };
         assert_eq!(codes, [code, code, 17]);
     }

@@ -23,7 +23,7 @@ use kafka_protocol::messages::delete_records_response::{
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse, TopicName};
 use tokio::time::Instant;
 
-use crate::{Context, Pending, deciding, encode};
+use crate::{Context, Pending, encode, proposal};
 
 /// Interval for polling the replicas' log start offsets.
 const POLL: Duration = Duration::from_millis(5);
@@ -36,25 +36,25 @@ type Outcome = Result<Offset, ResponseError>;
 /// Deletes the records and waits for the replicas.
 #[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: DeleteRecordsRequest) -> Pending {
-    let deadline = deciding::deadline(request.timeout_ms);
+    let deadline = proposal::deadline(request.timeout_ms);
     // Deduplicate, so that the number of partitions bounds the cost. The last entry wins.
-    let mut asked: BTreeMap<(TopicName, i32), i64> = BTreeMap::new();
+    let mut requested: BTreeMap<(TopicName, i32), i64> = BTreeMap::new();
     for topic in request.topics {
         for partition in topic.partitions {
             let key = (topic.name.clone(), partition.partition_index);
-            asked.insert(key, partition.offset);
+            requested.insert(key, partition.offset);
         }
     }
     let ctx = Arc::clone(ctx);
     Box::pin(async move {
-        let each = asked.iter().map(|((topic, index), offset)| {
+        let each = requested.iter().map(|((topic, index), offset)| {
             let ctx = &ctx;
             async move { delete(ctx, topic, *index, *offset, deadline).await }
         });
         let outcomes = join_all(each).await;
         let mut topics: Vec<DeleteRecordsTopicResult> = Vec::new();
-        for ((name, index), outcome) in asked.into_keys().zip(outcomes) {
-            let result = answer(index, outcome);
+        for ((name, index), outcome) in requested.into_keys().zip(outcomes) {
+            let result = partition_result(index, outcome);
             match topics.last_mut() {
                 Some(topic) if topic.name == name => topic.partitions.push(result),
                 _ => topics.push(
@@ -71,7 +71,7 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: DeleteRecordsRequest) -
     })
 }
 
-fn answer(index: i32, outcome: Outcome) -> DeleteRecordsPartitionResult {
+fn partition_result(index: i32, outcome: Outcome) -> DeleteRecordsPartitionResult {
     let result = DeleteRecordsPartitionResult::default().with_partition_index(index);
     match outcome {
         Ok(low) => result.with_low_watermark(low.get()),
@@ -80,7 +80,7 @@ fn answer(index: i32, outcome: Outcome) -> DeleteRecordsPartitionResult {
 }
 
 async fn delete(ctx: &Context, topic: &str, index: i32, offset: i64, deadline: Instant) -> Outcome {
-    deciding::not_internal(topic).map_err(|(error, _)| error)?;
+    proposal::not_internal(topic).map_err(|(error, _)| error)?;
     if is_only_compacted(ctx, topic) {
         return Err(ResponseError::PolicyViolation);
     }

@@ -14,24 +14,25 @@ use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 use kafka_protocol::protocol::StrBytes;
 use tokio::time::Instant;
 
-use crate::deciding::{Refusal, refuse};
-use crate::{Context, Pending, deciding, encode};
+use crate::proposal::{Refusal, refuse};
+use crate::{Context, Pending, encode, proposal};
 
 /// Handles DeleteTopics.
 #[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: DeleteTopicsRequest) -> Pending {
     let ctx = Arc::clone(ctx);
     Box::pin(async move {
-        let deadline = deciding::deadline(request.timeout_ms);
+        let deadline = proposal::deadline(request.timeout_ms);
         let by_name = |name| DeleteTopicState::default().with_name(Some(name));
-        let mut asked = request.topics;
-        asked.extend(request.topic_names.into_iter().map(by_name));
-        let asked = deciding::once_each(asked, |topic| (topic.name.clone(), topic.topic_id));
-        let current = deciding::catch_up(&ctx, deadline).await;
-        let each = asked.into_iter().map(|(mut topic, once)| {
+        let mut requested = request.topics;
+        requested.extend(request.topic_names.into_iter().map(by_name));
+        let requested =
+            proposal::deduplicate(requested, |topic| (topic.name.clone(), topic.topic_id));
+        let current = proposal::catch_up(&ctx, deadline).await;
+        let each = requested.into_iter().map(|(mut topic, once)| {
             let (ctx, allowed) = (&ctx, once.and(current.clone()));
             async move {
-                let (code, message) = deciding::code_and_message(match allowed {
+                let (code, message) = proposal::code_and_message(match allowed {
                     Ok(()) => delete(ctx, &mut topic, deadline).await,
                     Err(refusal) => Err(refusal),
                 });
@@ -42,7 +43,7 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: DeleteTopicsRequest) ->
                     .with_error_message(message)
             }
         });
-        let results = deciding::few_at_a_time(each.collect()).await;
+        let results = proposal::run_bounded(each.collect()).await;
         let response = DeleteTopicsResponse::default().with_responses(results);
         encode(&response, version)
     })
@@ -51,17 +52,17 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: DeleteTopicsRequest) ->
 /// Deletes one topic, and fills in whichever of name and id the request omitted.
 async fn delete(
     ctx: &Context,
-    asked: &mut DeleteTopicState,
+    requested: &mut DeleteTopicState,
     deadline: Instant,
 ) -> Result<(), Refusal> {
     let image = ctx.meta.image();
-    let topic = match (&asked.name, asked.topic_id.is_nil()) {
-        (Some(name), true) => deciding::topic(&image, name)?,
+    let topic = match (&requested.name, requested.topic_id.is_nil()) {
+        (Some(name), true) => proposal::topic(&image, name)?,
         (None, false) => {
             let unknown = || refuse(ResponseError::UnknownTopicId, "no topic has this id");
             image
                 .topics
-                .get(&TopicId(asked.topic_id))
+                .get(&TopicId(requested.topic_id))
                 .ok_or_else(unknown)?
         }
         (Some(_), false) | (None, true) => {
@@ -69,8 +70,8 @@ async fn delete(
             return Err(refuse(ResponseError::InvalidRequest, text));
         }
     };
-    asked.name = Some(StrBytes::from_string(topic.name.clone()).into());
-    asked.topic_id = topic.id.0;
-    deciding::not_internal(&topic.name)?;
-    deciding::decide(ctx, Command::DeleteTopic(topic.id), deadline).await
+    requested.name = Some(StrBytes::from_string(topic.name.clone()).into());
+    requested.topic_id = topic.id.0;
+    proposal::not_internal(&topic.name)?;
+    proposal::decide(ctx, Command::DeleteTopic(topic.id), deadline).await
 }

@@ -23,8 +23,8 @@ use kafka_protocol::messages::describe_configs_response::{
 use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::deciding::{Refusal, refuse};
-use crate::{Context, Pending, encode, in_turn, resource};
+use crate::proposal::{Refusal, refuse};
+use crate::{Context, Pending, deferred, encode, resource};
 
 /// Maximum resources per response. Each takes tens of kilobytes with documentation.
 const RESOURCES_MAX: usize = 2_000;
@@ -33,7 +33,7 @@ const RESOURCES_MAX: usize = 2_000;
 const NO_DEFAULT: [&str; 3] = ["log.retention.ms", "log.roll.ms", "log.roll.jitter.ms"];
 
 /// One effective config.
-struct Shown {
+struct ConfigEntry {
     name: String,
     kind: Kind,
     help: &'static str,
@@ -44,7 +44,7 @@ struct Shown {
     sensitive: bool,
 }
 
-impl Shown {
+impl ConfigEntry {
     /// A dynamically set broker config.
     fn altered(name: &str, layers: Vec<Layer>) -> Self {
         match dynamic::of_brokers(name) {
@@ -89,7 +89,7 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: DescribeConfigsRequest)
         documentation: request.include_documentation,
     };
     let ctx = Arc::clone(ctx);
-    in_turn(move || {
+    deferred(move || {
         let resources = merged(request.resources).into_iter().enumerate();
         let results = resources.map(|(number, resource)| describe(&ctx, detail, number, resource));
         let response = DescribeConfigsResponse::default().with_results(results.collect());
@@ -98,20 +98,20 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: DescribeConfigsRequest)
 }
 
 /// Merges duplicate resources into the first occurrence, with the union of their keys.
-fn merged(asked: Vec<DescribeConfigsResource>) -> Vec<DescribeConfigsResource> {
-    let mut places = BTreeMap::new();
+fn merged(requested: Vec<DescribeConfigsResource>) -> Vec<DescribeConfigsResource> {
+    let mut positions = BTreeMap::new();
     let mut merged: Vec<DescribeConfigsResource> = Vec::new();
-    for mut resource in asked {
+    for mut resource in requested {
         // An empty list means all keys, like null.
         resource.configuration_keys.take_if(|keys| keys.is_empty());
         let id = (resource.resource_type, resource.resource_name.clone());
-        match places.entry(id) {
+        match positions.entry(id) {
             Entry::Vacant(free) => {
                 free.insert(merged.len());
                 merged.push(resource);
             }
-            Entry::Occupied(place) => {
-                let first = &mut merged[*place.get()].configuration_keys;
+            Entry::Occupied(position) => {
+                let first = &mut merged[*position.get()].configuration_keys;
                 match (first.as_mut(), resource.configuration_keys) {
                     (Some(keys), Some(more)) => keys.extend(more),
                     // One of them requests all keys.
@@ -123,15 +123,18 @@ fn merged(asked: Vec<DescribeConfigsResource>) -> Vec<DescribeConfigsResource> {
     merged
 }
 
-fn settings(ctx: &Context, asked: &DescribeConfigsResource) -> Result<Vec<Shown>, Refusal> {
+fn settings(
+    ctx: &Context,
+    requested: &DescribeConfigsResource,
+) -> Result<Vec<ConfigEntry>, Refusal> {
     let (config, image, none) = (&*ctx.config, ctx.meta.image(), Configs::new());
-    let resource = resource::named(&image, asked.resource_type, &asked.resource_name)?;
+    let resource = resource::named(&image, requested.resource_type, &requested.resource_name)?;
     let own = image.configs(&resource).unwrap_or(&none);
     Ok(match resource {
         Resource::Topic(_) => {
             let in_force = InForce::new(config, &image, own);
             let show = |setting: &TopicSetting| {
-                Shown::alterable(setting.name, setting, in_force.layers(setting))
+                ConfigEntry::alterable(setting.name, setting, in_force.layers(setting))
             };
             TOPIC_SETTINGS.iter().map(show).collect()
         }
@@ -143,7 +146,7 @@ fn settings(ctx: &Context, asked: &DescribeConfigsResource) -> Result<Vec<Shown>
         Resource::Cluster => {
             let show = |(name, value): (&String, &String)| {
                 let layers = vec![Layer::new(name, value, Source::Cluster)];
-                Shown::altered(name, layers)
+                ConfigEntry::altered(name, layers)
             };
             own.iter().map(show).collect()
         }
@@ -152,7 +155,7 @@ fn settings(ctx: &Context, asked: &DescribeConfigsResource) -> Result<Vec<Shown>
             let show = |setting: &TopicSetting| {
                 let own = Layer::of(Some(own), setting.name, Source::Group);
                 let layers = own.into_iter().chain(brokers.layers(setting));
-                Shown::alterable(setting.name, setting, layers.collect())
+                ConfigEntry::alterable(setting.name, setting, layers.collect())
             };
             GROUP_SETTINGS.iter().map(show).collect()
         }
@@ -160,14 +163,18 @@ fn settings(ctx: &Context, asked: &DescribeConfigsResource) -> Result<Vec<Shown>
 }
 
 /// Returns the broker's static configs, the topic defaults, and any other dynamic configs.
-fn broker_settings(config: &BrokerConfig, image: &MetadataImage, own: &Configs) -> Vec<Shown> {
+fn broker_settings(
+    config: &BrokerConfig,
+    image: &MetadataImage,
+    own: &Configs,
+) -> Vec<ConfigEntry> {
     let none = Configs::new();
     let in_force = InForce::new(config, image, &none);
     let mut all = BTreeMap::new();
     for setting in SETTINGS {
         let name = setting.kafka_name.unwrap_or(setting.name);
         let (value, default) = ((setting.get)(config), (setting.get)(defaults_of(config)));
-        let shown = Shown {
+        let shown = ConfigEntry {
             name: name.to_owned(),
             kind: setting.kind,
             help: setting.help,
@@ -181,13 +188,13 @@ fn broker_settings(config: &BrokerConfig, image: &MetadataImage, own: &Configs) 
         if let Some(name) = setting.broker_name {
             all.insert(
                 name,
-                Shown::alterable(name, setting, in_force.layers(setting)),
+                ConfigEntry::alterable(name, setting, in_force.layers(setting)),
             );
         }
     }
     for name in own.keys().chain(image.cluster_configs.keys()) {
         all.entry(name)
-            .or_insert_with(|| Shown::altered(name, in_force.altered(name).collect()));
+            .or_insert_with(|| ConfigEntry::altered(name, in_force.altered(name).collect()));
     }
     all.into_values().collect()
 }
@@ -211,7 +218,7 @@ fn describe(
         Ok(shown) => {
             let keys = resource.configuration_keys;
             let keys: Option<BTreeSet<_>> = keys.map(|keys| keys.into_iter().collect());
-            let wanted = |shown: &Shown| {
+            let wanted = |shown: &ConfigEntry| {
                 let name = StrBytes::from_string(shown.name.clone());
                 keys.as_ref().is_none_or(|keys| keys.contains(&name))
             };
@@ -225,7 +232,7 @@ fn describe(
     }
 }
 
-fn one(detail: Detail, shown: Shown) -> DescribeConfigsResourceResult {
+fn one(detail: Detail, shown: ConfigEntry) -> DescribeConfigsResourceResult {
     let result = DescribeConfigsResourceResult::default()
         .with_name(StrBytes::from_string(shown.name))
         .with_value((!shown.sensitive).then(|| shown.layers[0].value.clone().into()))

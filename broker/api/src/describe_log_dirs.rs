@@ -13,15 +13,15 @@ use kafka_protocol::messages::describe_log_dirs_response::{
 use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::{Context, Pending, encode, in_turn};
+use crate::{Context, Pending, deferred, encode};
 
 /// Responds from the partitions' views.
 #[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: DescribeLogDirsRequest) -> Pending {
     let ctx = Arc::clone(ctx);
-    in_turn(move || {
-        let asked = request.topics.iter().flatten();
-        let asked: BTreeSet<(&str, i32)> = asked
+    deferred(move || {
+        let requested = request.topics.iter().flatten();
+        let requested: BTreeSet<(&str, i32)> = requested
             .flat_map(|topic| {
                 topic
                     .partitions
@@ -34,7 +34,7 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: DescribeLogDirsRequest)
         let mut topics: Vec<DescribeLogDirsTopic> = Vec::new();
         for partition in ctx.replicas.routing().partitions() {
             let (name, index) = (partition.topic(), partition.tp().partition);
-            if request.topics.is_some() && !asked.contains(&(name, index)) {
+            if request.topics.is_some() && !requested.contains(&(name, index)) {
                 continue;
             }
             let replica = DescribeLogDirsPartition::default()

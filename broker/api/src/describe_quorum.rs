@@ -25,16 +25,16 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: DescribeQuorumRequest) 
     Box::pin(async move {
         let quorum = ctx.meta.quorum().await;
         let topics = request.topics.into_iter().map(|topic| {
-            let partitions = topic.partitions.iter().map(|asked| {
+            let partitions = topic.partitions.iter().map(|requested| {
                 let known =
-                    topic.topic_name.as_str() == METADATA_TOPIC && asked.partition_index == 0;
-                let answer = match &quorum {
+                    topic.topic_name.as_str() == METADATA_TOPIC && requested.partition_index == 0;
+                let entry = match &quorum {
                     _ if !known => refused(ResponseError::UnknownTopicOrPartition),
                     None => refused(ResponseError::NotLeaderOrFollower),
                     Some(quorum) => described(quorum),
                 };
-                answer
-                    .with_partition_index(asked.partition_index)
+                entry
+                    .with_partition_index(requested.partition_index)
                     .with_error_message(None)
             });
             TopicData::default()

@@ -12,7 +12,7 @@ use kafka_protocol::messages::describe_topic_partitions_response::{
 use kafka_protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::{Context, Pending, encode, in_turn, metadata, operations};
+use crate::{Context, Pending, deferred, encode, metadata, operations};
 
 /// Maximum partitions per response (`max.request.partition.size.limit`).
 const PAGE_MAX: usize = 2_000;
@@ -25,7 +25,7 @@ pub fn handle(
     request: DescribeTopicPartitionsRequest,
 ) -> Pending {
     let ctx = Arc::clone(ctx);
-    in_turn(move || encode(&page(&ctx.meta.image(), &request), version))
+    deferred(move || encode(&page(&ctx.meta.image(), &request), version))
 }
 
 fn page(
@@ -41,8 +41,8 @@ fn page(
     let cursor = request.cursor.as_ref();
     let (first, skipped) =
         cursor.map_or(("", 0), |at| (at.topic_name.as_str(), at.partition_index));
-    let astray = cursor.is_some() && !names.is_empty() && !names.contains(first);
-    let (Ok(skipped), false) = (usize::try_from(skipped), astray) else {
+    let bad_cursor = cursor.is_some() && !names.is_empty() && !names.contains(first);
+    let (Ok(skipped), false) = (usize::try_from(skipped), bad_cursor) else {
         let refused = |name| named(name).with_error_code(ResponseError::InvalidRequest.code());
         return response.with_topics(names.into_iter().map(refused).collect());
     };
@@ -93,15 +93,15 @@ fn partition(
     index: usize,
     known: &PartitionImage,
 ) -> DescribeTopicPartitionsResponsePartition {
-    let told = metadata::one_partition(image, index, known);
+    let metadata_partition = metadata::one_partition(image, index, known);
     let last = known.last_known_leader.filter(|_| known.leader.is_none());
     DescribeTopicPartitionsResponsePartition::default()
-        .with_partition_index(told.partition_index)
-        .with_leader_id(told.leader_id)
-        .with_leader_epoch(told.leader_epoch)
-        .with_replica_nodes(told.replica_nodes)
-        .with_isr_nodes(told.isr_nodes)
-        .with_offline_replicas(told.offline_replicas)
+        .with_partition_index(metadata_partition.partition_index)
+        .with_leader_id(metadata_partition.leader_id)
+        .with_leader_epoch(metadata_partition.leader_epoch)
+        .with_replica_nodes(metadata_partition.replica_nodes)
+        .with_isr_nodes(metadata_partition.isr_nodes)
+        .with_offline_replicas(metadata_partition.offline_replicas)
         .with_eligible_leader_replicas(Some(known.elr.iter().map(|id| id.get().into()).collect()))
         .with_last_known_elr(Some(last.iter().map(|id| id.get().into()).collect()))
 }

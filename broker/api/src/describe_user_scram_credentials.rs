@@ -10,8 +10,8 @@ use kafka_protocol::messages::{
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
 };
 
-use crate::deciding::{self, refuse};
-use crate::{Context, Pending, encode, in_turn};
+use crate::proposal::{self, refuse};
+use crate::{Context, Pending, deferred, encode};
 
 /// Describes the requested users, or all if the list is empty.
 #[must_use]
@@ -21,7 +21,7 @@ pub fn handle(
     request: DescribeUserScramCredentialsRequest,
 ) -> Pending {
     let ctx = ctx.clone();
-    in_turn(move || {
+    deferred(move || {
         let users = ctx.meta.image().users.clone();
         let find = |name: &str| users.get(name).filter(|user| !user.credentials.is_empty());
         let mut names: Vec<_> = request
@@ -33,31 +33,32 @@ pub fn handle(
         if names.is_empty() {
             names.extend(users.keys().filter(|name| find(name).is_some()).cloned());
         }
-        let results = deciding::once_each(names, String::clone)
-            .into_iter()
-            .map(|(name, once)| {
-                let user = match once {
-                    Ok(()) => find(&name).ok_or_else(|| {
-                        refuse(ResponseError::ResourceNotFound, "there is no such user")
-                    }),
-                    Err((_, why)) => Err(refuse(ResponseError::DuplicateResource, why)),
-                };
-                let infos = user
-                    .iter()
-                    .flat_map(|user| &user.credentials)
-                    .map(|(hash, credential)| {
-                        CredentialInfo::default()
-                            .with_mechanism(*hash as i8)
-                            .with_iterations(credential.iterations.into())
-                    })
-                    .collect();
-                let (code, message) = deciding::code_and_message(user.map(drop));
-                DescribeUserScramCredentialsResult::default()
-                    .with_user(name.into())
-                    .with_error_code(code)
-                    .with_error_message(message)
-                    .with_credential_infos(infos)
-            });
+        let results =
+            proposal::deduplicate(names, String::clone)
+                .into_iter()
+                .map(|(name, once)| {
+                    let user = match once {
+                        Ok(()) => find(&name).ok_or_else(|| {
+                            refuse(ResponseError::ResourceNotFound, "there is no such user")
+                        }),
+                        Err((_, why)) => Err(refuse(ResponseError::DuplicateResource, why)),
+                    };
+                    let infos = user
+                        .iter()
+                        .flat_map(|user| &user.credentials)
+                        .map(|(hash, credential)| {
+                            CredentialInfo::default()
+                                .with_mechanism(*hash as i8)
+                                .with_iterations(credential.iterations.into())
+                        })
+                        .collect();
+                    let (code, message) = proposal::code_and_message(user.map(drop));
+                    DescribeUserScramCredentialsResult::default()
+                        .with_user(name.into())
+                        .with_error_code(code)
+                        .with_error_message(message)
+                        .with_credential_infos(infos)
+                });
         encode(
             &DescribeUserScramCredentialsResponse::default().with_results(results.collect()),
             version,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use broker_base::types::ListenerKind;
 use broker_group::Client;
-use broker_net::connection::{Answer, PendingAnswer, Service};
+use broker_net::connection::{PendingResponse, Response, Service};
 use broker_wire::header::{Head, RequestError, RequestHead};
 use broker_wire::{header, shape};
 use bytes::Bytes;
@@ -41,7 +41,11 @@ impl Dispatcher {
         }
     }
 
-    fn begin(&self, mut frame: Bytes, peer: Option<IpAddr>) -> Result<PendingAnswer, RequestError> {
+    fn begin(
+        &self,
+        mut frame: Bytes,
+        peer: Option<IpAddr>,
+    ) -> Result<PendingResponse, RequestError> {
         let mut head = match header::take_head(self.listener, &mut frame)? {
             Head::Request(head) => head,
             Head::UnknownApiVersions { correlation_id } => {
@@ -52,7 +56,7 @@ impl Dispatcher {
                     client_id: None,
                 };
                 let reply = crate::api_versions::unsupported(self.listener);
-                return Ok(at_once(finish(&head, reply)));
+                return Ok(immediate(finish(&head, reply)));
             }
         };
         // The client id is a slice of the frame, and would keep all of it in memory.
@@ -64,12 +68,12 @@ impl Dispatcher {
             version,
             error,
         })?;
-        let begun = Instant::now();
+        let started = Instant::now();
         let pending = route(&self.context, self.listener, &head, frame, client)?;
         let metrics = self.metrics.clone();
         Ok(Box::pin(async move {
             let reply = pending.await;
-            metrics.answered(key, begun.elapsed());
+            metrics.record(key, started.elapsed());
             finish(&head, reply)
         }))
     }
@@ -89,14 +93,14 @@ impl Service for Dispatcher {
         !is_produce(frame)
     }
 
-    fn call(&self, frame: Bytes) -> PendingAnswer {
+    fn call(&self, frame: Bytes) -> PendingResponse {
         self.call_from(frame, None)
     }
 
-    fn call_from(&self, frame: Bytes, peer: Option<IpAddr>) -> PendingAnswer {
+    fn call_from(&self, frame: Bytes, peer: Option<IpAddr>) -> PendingResponse {
         match self.begin(frame, peer) {
             Ok(pending) => pending,
-            Err(error) => at_once(Answer::Close(error.to_string())),
+            Err(error) => immediate(Response::Close(error.to_string())),
         }
     }
 }
@@ -105,21 +109,21 @@ fn is_produce(frame: &[u8]) -> bool {
     frame.starts_with(&(ApiKey::Produce as i16).to_be_bytes())
 }
 
-fn at_once(answer: Answer) -> PendingAnswer {
-    Box::pin(std::future::ready(answer))
+fn immediate(response: Response) -> PendingResponse {
+    Box::pin(std::future::ready(response))
 }
 
 /// Prepends the response header to the body.
-pub(crate) fn finish(head: &RequestHead, reply: Reply) -> Answer {
+pub(crate) fn finish(head: &RequestHead, reply: Reply) -> Response {
     match reply {
         Reply::Body(body) => {
             let RequestHead { key, version, .. } = *head;
             let front = header::response_head(key, version, head.correlation_id, body.len());
             let mut parts = vec![front.freeze()];
             parts.extend(body.into_parts());
-            Answer::Frame(parts)
+            Response::Frame(parts)
         }
-        Reply::NoAnswer => Answer::Silence,
-        Reply::Close(why) => Answer::Close(format!("{:?}: {why}", head.key)),
+        Reply::NoAnswer => Response::Silence,
+        Reply::Close(why) => Response::Close(format!("{:?}: {why}", head.key)),
     }
 }

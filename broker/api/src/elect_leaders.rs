@@ -17,8 +17,8 @@ use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 use kafka_protocol::protocol::StrBytes;
 use tokio::time::Instant;
 
-use crate::deciding::{Refusal, refuse};
-use crate::{Context, Pending, deciding, encode};
+use crate::proposal::{Refusal, refuse};
+use crate::{Context, Pending, encode, proposal};
 
 #[derive(Clone, Copy)]
 enum Election {
@@ -53,7 +53,7 @@ impl Election {
 pub fn handle(ctx: &Arc<Context>, version: i16, request: ElectLeadersRequest) -> Pending {
     let ctx = Arc::clone(ctx);
     Box::pin(async move {
-        let deadline = deciding::deadline(request.timeout_ms);
+        let deadline = proposal::deadline(request.timeout_ms);
         let mut response = ElectLeadersResponse::default();
         let election = match request.election_type {
             0 => Election::Preferred,
@@ -65,34 +65,34 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: ElectLeadersRequest) ->
                 );
             }
         };
-        let current = deciding::catch_up(&ctx, deadline).await;
+        let current = proposal::catch_up(&ctx, deadline).await;
         if let (Err((error, _)), 1..) = (&current, version) {
             response.error_code = error.code();
         }
         let before = ctx.meta.image();
-        let asked = request
+        let requested = request
             .topic_partitions
             .unwrap_or_else(|| all_in_need(&before, election));
         let decided = match current {
-            Ok(()) => elect(&ctx, &before, election, &asked, deadline).await,
+            Ok(()) => elect(&ctx, &before, election, &requested, deadline).await,
             Err(refusal) => Err(refusal),
         };
         let after = ctx.meta.image();
         let outcome = |topic: &str, index| {
-            if !election.is_needed(deciding::partition(&before, topic, index)?.1) {
+            if !election.is_needed(proposal::partition(&before, topic, index)?.1) {
                 return Err(refuse(
                     ResponseError::ElectionNotNeeded,
                     "it has such a leader",
                 ));
             }
-            match election.is_needed(deciding::partition(&after, topic, index)?.1) {
+            match election.is_needed(proposal::partition(&after, topic, index)?.1) {
                 true => decided.clone().and(Err(election.impossible())),
                 false => Ok(()),
             }
         };
-        for topic in asked {
+        for topic in requested {
             let results = topic.partitions.iter().map(|index| {
-                let (code, message) = deciding::code_and_message(outcome(&topic.topic, *index));
+                let (code, message) = proposal::code_and_message(outcome(&topic.topic, *index));
                 PartitionResult::default()
                     .with_partition_id(*index)
                     .with_error_code(code)
@@ -109,12 +109,12 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: ElectLeadersRequest) ->
 
 fn all_in_need(image: &MetadataImage, election: Election) -> Vec<TopicPartitions> {
     let topics = image.topics.values().map(|topic| {
-        let needy = topic
+        let candidates = topic
             .numbered()
             .filter(|(_, partition)| election.is_needed(partition));
         TopicPartitions::default()
             .with_topic(StrBytes::from_string(topic.name.clone()).into())
-            .with_partitions(needy.map(|(at, _)| at.partition).collect())
+            .with_partitions(candidates.map(|(at, _)| at.partition).collect())
     });
     topics.collect()
 }
@@ -123,34 +123,34 @@ async fn elect(
     ctx: &Context,
     image: &MetadataImage,
     election: Election,
-    asked: &[TopicPartitions],
+    requested: &[TopicPartitions],
     deadline: Instant,
 ) -> Result<(), Refusal> {
-    let mut needy = BTreeMap::new();
-    for topic in asked {
+    let mut candidates = BTreeMap::new();
+    for topic in requested {
         let known = topic
             .partitions
             .iter()
-            .filter_map(|index| deciding::partition(image, &topic.topic, *index).ok());
-        needy.extend(known.filter(|(_, partition)| election.is_needed(partition)));
+            .filter_map(|index| proposal::partition(image, &topic.topic, *index).ok());
+        candidates.extend(known.filter(|(_, partition)| election.is_needed(partition)));
     }
     match election {
         Election::Preferred => {
-            let all: Vec<_> = needy
+            let all: Vec<_> = candidates
                 .iter()
                 .map(|(at, known)| (*at, known.leader_epoch))
                 .collect();
             for some in all.chunks(MAX_ELECTIONS) {
-                deciding::decide(ctx, Command::ElectPreferred(some.to_vec()), deadline).await?;
+                proposal::decide(ctx, Command::ElectPreferred(some.to_vec()), deadline).await?;
             }
         }
         Election::Unclean => {
-            for (partition, known) in needy {
+            for (partition, known) in candidates {
                 let Some(&leader) = known.replicas.iter().find(|id| image.is_active(**id)) else {
                     continue;
                 };
                 let command = Command::ElectUnclean { partition, leader };
-                let decision = deciding::decision(ctx, command, deadline).await?;
+                let decision = proposal::decision(ctx, command, deadline).await?;
                 tracing::warn!(%partition, %leader, ?decision, "an unclean election was ordered");
             }
         }

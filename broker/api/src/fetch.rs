@@ -24,7 +24,7 @@ use kafka_protocol::messages::fetch_response::{
 };
 use tokio::time::Instant;
 
-use crate::fetch_wait::{Answer, Ask, Asker, Limits};
+use crate::fetch_wait::{FetchResult, Fetcher, Limits, PartitionFetch};
 use crate::{Context, Pending, Reply, encode, encode_sharing, fetch_wait, ready};
 
 /// Maximum bytes per response (the broker's `fetch.max.bytes`).
@@ -60,18 +60,18 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: FetchRequest) -> Pendin
     let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
     let mut deadline = Instant::now() + wait.min(WAIT_MAX);
     let routing = ctx.replicas.routing();
-    let mut asks = Vec::new();
+    let mut fetches = Vec::new();
     let mut parts = Vec::new();
     let mut names = Vec::new();
     for topic in request.topics {
         for fetch in &topic.partitions {
-            let ask = ask(&routing, &topic.topic, fetch, isolation);
+            let resolved = resolve(&routing, &topic.topic, fetch, isolation);
             parts.push(Part {
                 topic: names.len(),
                 index: fetch.partition,
-                refused: ask.as_ref().err().copied(),
+                refused: resolved.as_ref().err().copied(),
             });
-            asks.extend(ask);
+            fetches.extend(resolved);
         }
         names.push(topic.topic);
     }
@@ -88,28 +88,28 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: FetchRequest) -> Pendin
     };
     let ctx = Arc::clone(ctx);
     Box::pin(async move {
-        let answers = fetch_wait::answers(&asks, &limits).await;
-        respond(&ctx, version, isolation, &names, &parts, answers)
+        let results = fetch_wait::wait_and_read(&fetches, &limits).await;
+        respond(&ctx, version, isolation, &names, &parts, results)
     })
 }
 
-fn ask(
+fn resolve(
     routing: &Routing,
     topic: &str,
     fetch: &FetchPartition,
     isolation: Isolation,
-) -> Result<Ask, ResponseError> {
+) -> Result<PartitionFetch, ResponseError> {
     let partition = match routing.by_name(topic, fetch.partition) {
         Found::Here(partition) => Arc::clone(partition),
         Found::Elsewhere => return Err(ResponseError::NotLeaderOrFollower),
         Found::Unknown => return Err(ResponseError::UnknownTopicOrPartition),
     };
     let last = fetch.last_fetched_epoch;
-    Ok(Ask {
+    Ok(PartitionFetch {
         partition,
         offset: Offset(fetch.fetch_offset),
         max_bytes: usize::try_from(fetch.partition_max_bytes).unwrap_or(0),
-        asker: Asker::Consumer {
+        fetcher: Fetcher::Consumer {
             epoch: fetch.current_leader_epoch,
             last_epoch: (last >= 0).then_some(LeaderEpoch(last)),
             isolation,
@@ -123,31 +123,31 @@ fn respond(
     isolation: Isolation,
     names: &[TopicName],
     parts: &[Part],
-    answers: Vec<Answer>,
+    results: Vec<FetchResult>,
 ) -> Reply {
-    let mut answers = answers.into_iter();
+    let mut results = results.into_iter();
     let mut shared = Vec::new();
     let mut topics: Vec<_> = names
         .iter()
         .map(|name| FetchableTopicResponse::default().with_topic(name.clone()))
         .collect();
     for part in parts {
-        let mut answer = match part.refused {
-            Some(error) => Answer {
+        let mut result = match part.refused {
+            Some(error) => FetchResult {
                 error: Some(error),
                 hw: Offset(-1),
                 lso: Offset(-1),
                 log_start: Offset(-1),
-                ..Answer::default()
+                ..FetchResult::default()
             },
-            None => answers.next().expect("one answer for each ask"),
+            None => results.next().expect("one answer for each ask"),
         };
-        if version < ZSTD_SINCE && has_zstd(&answer.records) {
-            answer.error = Some(ResponseError::UnsupportedCompressionType);
-            answer.records.clear();
+        if version < ZSTD_SINCE && has_zstd(&result.records) {
+            result.error = Some(ResponseError::UnsupportedCompressionType);
+            result.records.clear();
         }
-        shared.push(answer.records.clone());
-        let mut data = partition_data(part.index, version, answer);
+        shared.push(result.records.clone());
+        let mut data = partition_data(part.index, version, result);
         if isolation == Isolation::ReadCommitted {
             data.aborted_transactions = Some(Vec::new());
         }
@@ -167,20 +167,20 @@ fn has_zstd(records: &[u8]) -> bool {
 }
 
 /// Builds one partition's entry in the response.
-pub(super) fn partition_data(index: i32, version: i16, answer: Answer) -> PartitionData {
+pub(super) fn partition_data(index: i32, version: i16, result: FetchResult) -> PartitionData {
     let mut data = PartitionData::default()
         .with_partition_index(index)
-        .with_high_watermark(answer.hw.get())
-        .with_last_stable_offset(answer.lso.get())
+        .with_high_watermark(result.hw.get())
+        .with_last_stable_offset(result.lso.get())
         .with_aborted_transactions(None)
-        .with_records(Some(answer.records));
+        .with_records(Some(result.records));
     if version >= 5 {
-        data.log_start_offset = answer.log_start.get();
+        data.log_start_offset = result.log_start.get();
     }
-    if let Some(error) = answer.error {
+    if let Some(error) = result.error {
         data.error_code = error.code();
     }
-    if let Some(end) = answer.diverging {
+    if let Some(end) = result.diverging {
         data.diverging_epoch = EpochEndOffset::default()
             .with_epoch(end.epoch.get())
             .with_end_offset(end.end.get());

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use broker_base::types::{EpochEnd, LeaderEpoch, Offset};
 use broker_log::ReadError;
-use broker_net::budget::AnswerBudget;
+use broker_net::budget::ResponseBudget;
 use broker_replica::partition::Partition;
 use broker_replica::view::{Isolation, PartitionView, Seen};
 use bytes::Bytes;
@@ -20,7 +20,7 @@ use tokio::time::Instant;
 const HW_LINGER: Duration = Duration::from_millis(3);
 
 /// The fetch of one partition.
-pub(super) struct Ask {
+pub(super) struct PartitionFetch {
     /// The partition to read.
     pub partition: Arc<Partition>,
     /// The fetch offset.
@@ -28,12 +28,12 @@ pub(super) struct Ask {
     /// Maximum bytes. The first batch of the whole response may exceed it.
     pub max_bytes: usize,
     /// The sender of the fetch.
-    pub asker: Asker,
+    pub fetcher: Fetcher,
 }
 
 /// The sender of a fetch, and the state that it reported.
 #[derive(Clone, Copy)]
-pub(super) enum Asker {
+pub(super) enum Fetcher {
     /// A consumer.
     Consumer {
         /// Its current leader epoch, or -1 if unknown.
@@ -54,18 +54,18 @@ pub(super) enum Asker {
     },
 }
 
-impl Asker {
+impl Fetcher {
     fn isolation(&self) -> Isolation {
         match self {
-            Asker::Consumer { isolation, .. } => *isolation,
-            Asker::Follower { .. } => Isolation::Replica,
+            Fetcher::Consumer { isolation, .. } => *isolation,
+            Fetcher::Follower { .. } => Isolation::Replica,
         }
     }
 }
 
 /// The result of fetching one partition.
 #[derive(Default)]
-pub(super) struct Answer {
+pub(super) struct FetchResult {
     /// Set when nothing could be read.
     pub error: Option<ResponseError>,
     /// Set when the fetcher's log has diverged from this one.
@@ -89,32 +89,32 @@ pub(super) struct Limits {
     /// Maximum bytes over all partitions. The first batch may exceed it.
     pub max_bytes: usize,
     /// The memory budget that the records are charged to.
-    pub budget: AnswerBudget,
+    pub budget: ResponseBudget,
 }
 
 /// Checks that `view` can serve the fetch. Otherwise returns the result to send instead.
-fn judge(ask: &Ask, view: &PartitionView) -> Result<(), Answer> {
-    let refuse = |error| Answer {
+fn validate(fetch: &PartitionFetch, view: &PartitionView) -> Result<(), FetchResult> {
+    let refuse = |error| FetchResult {
         error: Some(error),
-        ..empty(ask, view)
+        ..empty(fetch, view)
     };
-    match ask.asker {
-        Asker::Follower { epoch, .. } => {
+    match fetch.fetcher {
+        Fetcher::Follower { epoch, .. } => {
             if view.epoch != epoch || !view.is_leader() {
                 return Err(refuse(ResponseError::NotLeaderOrFollower));
             }
         }
-        Asker::Consumer {
+        Fetcher::Consumer {
             epoch, last_epoch, ..
         } => {
             view.check_leader(epoch).map_err(refuse)?;
-            if let Some(end) = last_epoch.and_then(|last| view.diverged(last, ask.offset)) {
-                return Err(Answer {
+            if let Some(end) = last_epoch.and_then(|last| view.diverged(last, fetch.offset)) {
+                return Err(FetchResult {
                     diverging: Some(end),
-                    ..empty(ask, view)
+                    ..empty(fetch, view)
                 });
             }
-            if view.is_out_of_range(ask.offset) {
+            if view.is_out_of_range(fetch.offset) {
                 return Err(refuse(ResponseError::OffsetOutOfRange));
             }
         }
@@ -122,24 +122,24 @@ fn judge(ask: &Ask, view: &PartitionView) -> Result<(), Answer> {
     Ok(())
 }
 
-fn empty(ask: &Ask, view: &PartitionView) -> Answer {
-    let (hw, lso) = match ask.asker {
-        Asker::Follower { .. } => (view.hw, view.lso()),
-        Asker::Consumer { .. } => (
+fn empty(fetch: &PartitionFetch, view: &PartitionView) -> FetchResult {
+    let (hw, lso) = match fetch.fetcher {
+        Fetcher::Follower { .. } => (view.hw, view.lso()),
+        Fetcher::Consumer { .. } => (
             view.bound(Isolation::ReadUncommitted).up_to(),
             view.bound(Isolation::ReadCommitted).up_to(),
         ),
     };
-    Answer {
+    FetchResult {
         hw,
         lso,
         log_start: view.log_start(),
-        ..Answer::default()
+        ..FetchResult::default()
     }
 }
 
 /// Whether a fetch can complete, over all its partitions.
-enum Survey {
+enum Readiness {
     /// Respond now.
     Enough,
     /// Only a follower's high watermark or log start offset is behind.
@@ -148,55 +148,59 @@ enum Survey {
     Wait,
 }
 
-fn survey(asks: &[Ask], views: &[Arc<PartitionView>], min_bytes: usize) -> Survey {
+fn readiness(
+    fetches: &[PartitionFetch],
+    views: &[Arc<PartitionView>],
+    min_bytes: usize,
+) -> Readiness {
     let mut bytes = 0;
     let mut watermark = false;
-    for (ask, view) in asks.iter().zip(views) {
-        if judge(ask, view).is_err() {
-            return Survey::Enough;
+    for (fetch, view) in fetches.iter().zip(views) {
+        if validate(fetch, view).is_err() {
+            return Readiness::Enough;
         }
-        let bound = view.bound(ask.asker.isolation());
-        bytes += bound.available(ask.offset, min_bytes.saturating_sub(bytes));
-        if let Asker::Follower { hw, log_start, .. } = ask.asker {
+        let bound = view.bound(fetch.fetcher.isolation());
+        bytes += bound.available(fetch.offset, min_bytes.saturating_sub(bytes));
+        if let Fetcher::Follower { hw, log_start, .. } = fetch.fetcher {
             // A follower cannot advance either offset beyond its own log end offset.
-            watermark |= hw < view.hw.min(ask.offset);
-            watermark |= log_start < view.log_start().min(ask.offset);
+            watermark |= hw < view.hw.min(fetch.offset);
+            watermark |= log_start < view.log_start().min(fetch.offset);
         }
     }
     if bytes >= min_bytes {
-        Survey::Enough
+        Readiness::Enough
     } else if watermark {
-        Survey::Watermark
+        Readiness::Watermark
     } else {
-        Survey::Wait
+        Readiness::Wait
     }
 }
 
-fn views(asks: &[Ask]) -> Vec<Arc<PartitionView>> {
-    asks.iter().map(|ask| ask.partition.view()).collect()
+fn views(fetches: &[PartitionFetch]) -> Vec<Arc<PartitionView>> {
+    fetches.iter().map(|fetch| fetch.partition.view()).collect()
 }
 
 /// Waits for enough data or the deadline. Returns one result per partition.
-pub(super) async fn answers(asks: &[Ask], limits: &Limits) -> Vec<Answer> {
+pub(super) async fn wait_and_read(fetches: &[PartitionFetch], limits: &Limits) -> Vec<FetchResult> {
     let mut deadline = limits.deadline;
     let mut lingering = false;
     loop {
-        let seen = views(asks);
-        match survey(asks, &seen, limits.min_bytes) {
-            Survey::Enough => return collect(asks, &seen, limits),
-            Survey::Watermark if !lingering => {
+        let seen = views(fetches);
+        match readiness(fetches, &seen, limits.min_bytes) {
+            Readiness::Enough => return collect(fetches, &seen, limits),
+            Readiness::Watermark if !lingering => {
                 lingering = true;
                 deadline = deadline.min(Instant::now() + HW_LINGER);
             }
-            Survey::Watermark | Survey::Wait => {}
+            Readiness::Watermark | Readiness::Wait => {}
         }
         if Instant::now() >= deadline {
-            return collect(asks, &seen, limits);
+            return collect(fetches, &seen, limits);
         }
         broker_runtime::exec::between().await;
         // Dropping the previous round's `wake` cancels its registrations.
         let wake = Arc::new(Notify::new());
-        if !register(asks, &seen, &wake) {
+        if !register(fetches, &seen, &wake) {
             // Check again after a timeout as well as after a wake-up.
             let _ = tokio::time::timeout_at(deadline, wake.notified()).await;
         }
@@ -205,50 +209,54 @@ pub(super) async fn answers(asks: &[Ask], limits: &Limits) -> Vec<Answer> {
 
 /// Registers `wake` for changes after `seen`, and returns whether there already is one. Checking
 /// after registering ensures that a view published in between is not missed.
-fn register(asks: &[Ask], seen: &[Arc<PartitionView>], wake: &Arc<Notify>) -> bool {
-    let mut news = false;
-    for (ask, view) in asks.iter().zip(seen) {
-        let isolation = ask.asker.isolation();
+fn register(fetches: &[PartitionFetch], seen: &[Arc<PartitionView>], wake: &Arc<Notify>) -> bool {
+    let mut changed = false;
+    for (fetch, view) in fetches.iter().zip(seen) {
+        let isolation = fetch.fetcher.isolation();
         let seen = Seen::of(view, isolation);
-        news |= ask.partition.park(seen, wake).is_news_to(seen);
+        changed |= fetch.partition.park(seen, wake).is_news_to(seen);
     }
-    news
+    changed
 }
 
 /// Reads the partitions in order until the byte limit or the memory budget is used up. The first
 /// batch of the first non-empty partition is returned even if it exceeds the limits.
-fn collect(asks: &[Ask], views: &[Arc<PartitionView>], limits: &Limits) -> Vec<Answer> {
-    let mut room = limits.budget.reserve(limits.max_bytes);
-    let mut left = limits.max_bytes.min(room.bytes());
+fn collect(
+    fetches: &[PartitionFetch],
+    views: &[Arc<PartitionView>],
+    limits: &Limits,
+) -> Vec<FetchResult> {
+    let mut reservation = limits.budget.reserve(limits.max_bytes);
+    let mut left = limits.max_bytes.min(reservation.bytes());
     let mut first = true;
-    let read = |(ask, view): (&Ask, &Arc<PartitionView>)| {
-        if let Err(answer) = judge(ask, view) {
-            return answer;
+    let read = |(fetch, view): (&PartitionFetch, &Arc<PartitionView>)| {
+        if let Err(result) = validate(fetch, view) {
+            return result;
         }
-        let answer = empty(ask, view);
-        let bound = view.bound(ask.asker.isolation());
-        if ask.offset >= bound.up_to() {
-            return answer;
+        let result = empty(fetch, view);
+        let bound = view.bound(fetch.fetcher.isolation());
+        if fetch.offset >= bound.up_to() {
+            return result;
         }
-        match bound.read(ask.offset, ask.max_bytes.min(left), first) {
+        match bound.read(fetch.offset, fetch.max_bytes.min(left), first) {
             Ok(records) => {
                 left = left.saturating_sub(records.size);
                 first &= records.size == 0;
-                let records = room.fill(records.into_bytes());
-                Answer { records, ..answer }
+                let records = reservation.fill(records.into_bytes());
+                FetchResult { records, ..result }
             }
-            Err(error) => Answer {
-                error: Some(read_error(&error, ask, view)),
-                ..answer
+            Err(error) => FetchResult {
+                error: Some(read_error(&error, fetch, view)),
+                ..result
             },
         }
     };
-    asks.iter().zip(views).map(read).collect()
+    fetches.iter().zip(views).map(read).collect()
 }
 
-fn read_error(error: &ReadError, ask: &Ask, view: &PartitionView) -> ResponseError {
+fn read_error(error: &ReadError, fetch: &PartitionFetch, view: &PartitionView) -> ResponseError {
     if matches!(error, ReadError::Corrupt { .. } | ReadError::Io { .. }) {
-        ask.partition.damaged_at(ask.offset);
+        fetch.partition.damaged_at(fetch.offset);
     }
     if !matches!(error, ReadError::OutOfRange { .. } | ReadError::Gone { .. }) {
         tracing::error!(partition = %view.tp, %error, "records cannot be read");

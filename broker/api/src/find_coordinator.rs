@@ -21,13 +21,13 @@ use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::{Context, Pending, deciding, encode};
+use crate::{Context, Pending, encode, proposal};
 
-const NOBODY: i32 = -1;
+const NO_NODE: i32 = -1;
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 /// Timeout for creating the offsets topic. Clients retry.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 /// Replication factor of the offsets topic, if there are enough brokers.
 const REPLICAS: i16 = 3;
 
@@ -56,16 +56,16 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: FindCoordinatorRequest)
                 let why = || format!("the group's partition of {OFFSETS_TOPIC} has no leader");
                 broker.ok_or_else(|| (ResponseError::CoordinatorNotAvailable, why()))
             });
-            let answer = Coordinator::default().with_key(key);
+            let entry = Coordinator::default().with_key(key);
             match found {
-                Ok(broker) => answer
+                Ok(broker) => entry
                     .with_node_id(broker.id.get().into())
                     .with_host(text(&broker.client.host))
                     .with_port(broker.client.port.into())
                     .with_error_message(None),
-                Err((error, why)) => answer
-                    .with_node_id(NOBODY.into())
-                    .with_port(NOBODY)
+                Err((error, why)) => entry
+                    .with_node_id(NO_NODE.into())
+                    .with_port(NO_NODE)
                     .with_error_code(error.code())
                     .with_error_message(Some(why.into())),
             }
@@ -95,7 +95,7 @@ async fn make_offsets_topic(ctx: &Context) -> Result<(), String> {
     }
     if !ctx.meta.image().all_upgraded() {
         // An older broker would lead some of its partitions without running a coordinator.
-        let upgraded = deciding::catch_up(ctx, tokio::time::Instant::now() + PATIENCE).await;
+        let upgraded = proposal::catch_up(ctx, tokio::time::Instant::now() + TIMEOUT).await;
         upgraded.map_err(|(_, why)| why)?;
     }
     let replicas = i16::try_from(ctx.config.voters.len()).map_or(REPLICAS, |all| all.min(REPLICAS));
@@ -113,7 +113,7 @@ async fn make_offsets_topic(ctx: &Context) -> Result<(), String> {
             ),
         ]),
     };
-    match tokio::time::timeout(PATIENCE, ctx.meta.propose(command)).await {
+    match tokio::time::timeout(TIMEOUT, ctx.meta.propose(command)).await {
         Ok(Ok(_) | Err(ProposeError::Rejected(Rejected::TopicExists(_)))) => Ok(()),
         Ok(Err(error)) => Err(error.to_string()),
         Err(_) => Err("the controller does not answer".to_owned()),

@@ -15,7 +15,7 @@ use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use crate::{Context, Pending, encode, ready};
 
 /// Timeout for getting a block of ids from the controller. Clients retry.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Responds with a unique producer id.
 #[must_use]
@@ -34,7 +34,7 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: InitProducerIdRequest) 
     }
     let ctx = ctx.clone();
     Box::pin(async move {
-        let response = match tokio::time::timeout(PATIENCE, ctx.producer_ids.next()).await {
+        let response = match tokio::time::timeout(TIMEOUT, ctx.producer_ids.next()).await {
             Ok(Ok(id)) => InitProducerIdResponse::default()
                 .with_producer_id(id.get().into())
                 .with_producer_epoch(0),

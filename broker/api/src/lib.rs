@@ -15,7 +15,6 @@ pub mod api_versions;
 pub mod body;
 pub mod create_partitions;
 pub mod create_topics;
-mod deciding;
 pub mod delete_records;
 pub mod delete_topics;
 pub mod describe_client_quotas;
@@ -43,6 +42,7 @@ pub mod offset_for_leader_epoch;
 pub mod operations;
 pub mod produce;
 pub mod producer_ids;
+mod proposal;
 mod recently_live;
 pub mod replica_fetch;
 mod resource;
@@ -58,7 +58,7 @@ use broker_controller::image::MetadataImage;
 use broker_coordinator::router::Router;
 use broker_group::Client;
 use broker_meta::handle::MetadataHandle;
-use broker_net::budget::AnswerBudget;
+use broker_net::budget::ResponseBudget;
 use broker_replica::manager::ReplicaManager;
 use broker_runtime::locks::{Lock, Mutex};
 use broker_wire::header::{RequestError, RequestHead};
@@ -77,7 +77,7 @@ pub use crate::recently_live::RecentlyLive;
 
 /// Memory for records in unsent responses: this much for all consumers, and again for all
 /// followers.
-const ANSWER_BYTES: usize = 256 << 20;
+const RESPONSE_BYTES: usize = 256 << 20;
 
 /// Decodes a request and starts its handler. The match has no wildcard arm, so that an API without
 /// a handler does not compile.
@@ -161,8 +161,8 @@ fn route(
         Api::DescribeTopicPartitions => {
             describe_topic_partitions::handle(ctx, version, decode(key, version, body)?)
         }
-        Api::SaslHandshake => sasl::handshake_out_of_turn(version),
-        Api::SaslAuthenticate => sasl::authenticate_out_of_turn(version),
+        Api::SaslHandshake => sasl::unexpected_handshake(version),
+        Api::SaslAuthenticate => sasl::unexpected_authenticate(version),
         Api::DescribeUserScramCredentials => {
             describe_user_scram_credentials::handle(ctx, version, decode(key, version, body)?)
         }
@@ -196,10 +196,10 @@ pub struct Context {
     /// Ids for idempotent producers.
     pub producer_ids: ProducerIds,
     /// Memory budget for records in responses to consumers.
-    pub answers: AnswerBudget,
+    pub answers: ResponseBudget,
     /// Memory budget for records in responses to followers. It is separate, so that stalled
     /// consumers cannot block replication.
-    pub replica_answers: AnswerBudget,
+    pub replica_answers: ResponseBudget,
     /// Generates topic ids and member ids. The lock is held for one draw.
     random: Mutex<Option<ChaCha8Rng>>,
 }
@@ -220,8 +220,8 @@ impl Context {
             replicas,
             named: Arc::default(),
             producer_ids,
-            answers: AnswerBudget::new(ANSWER_BYTES),
-            replica_answers: AnswerBudget::new(ANSWER_BYTES),
+            answers: ResponseBudget::new(RESPONSE_BYTES),
+            replica_answers: ResponseBudget::new(RESPONSE_BYTES),
             random: Mutex::new(Lock::TopicIds, None),
         }
     }
@@ -274,7 +274,7 @@ pub fn ready(reply: Reply) -> Pending {
 /// Defers `work` until its response is next to be written, so that responses do not pile up for a
 /// client that does not read.
 #[must_use]
-pub fn in_turn(work: impl FnOnce() -> Reply + Send + 'static) -> Pending {
+pub fn deferred(work: impl FnOnce() -> Reply + Send + 'static) -> Pending {
     Box::pin(async move { work() })
 }
 
@@ -294,3 +294,7 @@ pub fn encode_sharing<R: Encodable>(response: &R, version: i16, shared: &[Bytes]
         Err(error) => Reply::Close(format!("response of version {version}: {error}")),
     }
 }
+
+#[doc(hidden)]
+#[deprecated = "renamed to `deferred`"]
+pub use deferred as in_turn;

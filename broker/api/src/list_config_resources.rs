@@ -12,13 +12,13 @@ use kafka_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesRe
 use kafka_protocol::protocol::StrBytes;
 
 use crate::resource::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
-use crate::{Context, Pending, encode, in_turn};
+use crate::{Context, Pending, deferred, encode};
 
 /// Responds from the latest metadata image.
 #[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: ListConfigResourcesRequest) -> Pending {
     let ctx = Arc::clone(ctx);
-    in_turn(move || {
+    deferred(move || {
         let mut kinds: BTreeSet<i8> = request.resource_types.into_iter().collect();
         if kinds.is_empty() && version >= 1 {
             kinds.extend([TOPIC, BROKER, GROUP]);

@@ -43,23 +43,23 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: ListOffsetsRequest) -> 
     let ctx = Arc::clone(ctx);
     Box::pin(async move {
         let routing = ctx.replicas.routing();
-        let twice = asked_twice(&request);
+        let twice = duplicates(&request);
         let mut response = ListOffsetsResponse::default();
         for topic in request.topics {
             let mut parts = Vec::with_capacity(topic.partitions.len());
-            for asked in &topic.partitions {
-                let found = match twice.contains(&(topic.name.clone(), asked.partition_index)) {
+            for requested in &topic.partitions {
+                let found = match twice.contains(&(topic.name.clone(), requested.partition_index)) {
                     true => Err(ResponseError::InvalidRequest),
-                    false => look_up(&routing, version, isolation, &topic.name, asked),
+                    false => look_up(&routing, version, isolation, &topic.name, requested),
                 };
-                parts.push(respond(version, asked.partition_index, found));
-                if asked.timestamp != LATEST && asked.timestamp != EARLIEST {
+                parts.push(respond(version, requested.partition_index, found));
+                if requested.timestamp != LATEST && requested.timestamp != EARLIEST {
                     // This may have searched the log, so yield before the next lookup.
                     tokio::task::yield_now().await;
                 }
             }
-            let answer = ListOffsetsTopicResponse::default().with_name(topic.name);
-            response.topics.push(answer.with_partitions(parts));
+            let entry = ListOffsetsTopicResponse::default().with_name(topic.name);
+            response.topics.push(entry.with_partitions(parts));
         }
         encode(&response, version)
     })
@@ -67,13 +67,13 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: ListOffsetsRequest) -> 
 
 /// Returns the duplicated partitions. Kafka rejects them too, and so the number of partitions
 /// bounds a request's cost.
-fn asked_twice(request: &ListOffsetsRequest) -> BTreeSet<(TopicName, i32)> {
+fn duplicates(request: &ListOffsetsRequest) -> BTreeSet<(TopicName, i32)> {
     let mut seen = BTreeSet::new();
     let mut twice = BTreeSet::new();
     for topic in &request.topics {
-        for asked in &topic.partitions {
-            if !seen.insert((&topic.name, asked.partition_index)) {
-                twice.insert((topic.name.clone(), asked.partition_index));
+        for requested in &topic.partitions {
+            if !seen.insert((&topic.name, requested.partition_index)) {
+                twice.insert((topic.name.clone(), requested.partition_index));
             }
         }
     }
@@ -92,21 +92,21 @@ fn look_up(
     version: i16,
     isolation: Isolation,
     topic: &str,
-    asked: &ListOffsetsPartition,
+    requested: &ListOffsetsPartition,
 ) -> Result<Option<FoundOffset>, ResponseError> {
-    let partition = match routing.by_name(topic, asked.partition_index) {
+    let partition = match routing.by_name(topic, requested.partition_index) {
         Found::Here(partition) => partition,
         Found::Elsewhere => return Err(ResponseError::NotLeaderOrFollower),
         Found::Unknown => return Err(ResponseError::UnknownTopicOrPartition),
     };
     let view = partition.view();
     let known_epoch = if version >= 4 {
-        asked.current_leader_epoch
+        requested.current_leader_epoch
     } else {
         -1
     };
     view.check_leader(known_epoch)?;
-    find(&view, version, isolation, asked.timestamp)
+    find(&view, version, isolation, requested.timestamp)
 }
 
 fn find(

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use broker_base::types::ListenerKind;
 use broker_config::security::Mechanism;
-use broker_net::connection::{Answer, End, Service};
+use broker_net::connection::{End, Response, Service};
 use broker_net::frame;
 use broker_net::gate::{Gate, Stream};
 use broker_security::sasl::{self, Challenge, Step};
@@ -33,7 +33,7 @@ use crate::{Context, encode};
 /// Maximum frame size before authentication.
 const FRAME_BYTES: usize = 16 << 10;
 /// Slows down password guessing, like Kafka's `connection.failed.authentication.delay.ms`.
-const REFUSAL_DELAY: Duration = Duration::from_millis(100);
+const FAILURE_DELAY: Duration = Duration::from_millis(100);
 
 /// Returns the authentication step, or `None` if neither TLS nor SASL is configured.
 #[must_use]
@@ -107,7 +107,7 @@ impl Login {
         mechanism: Mechanism,
         bare: bool,
     ) -> Result<(), End> {
-        let mut asked: Option<Challenge> = None;
+        let mut pending_challenge: Option<Challenge> = None;
         loop {
             let frame = receive(stream).await?;
             let (head, message) = if bare {
@@ -118,23 +118,25 @@ impl Login {
                 (Some(head), request.auth_bytes)
             };
             let users = self.context.meta.image().users.clone();
-            let step = match asked.take() {
+            let step = match pending_challenge.take() {
                 None => sasl::begin(mechanism, &users, &message),
                 Some(challenge) => challenge.finish(&users, &message),
             };
             match step {
                 Some(Step::Challenge(message, challenge)) => {
-                    send(stream, answer(head, Ok(message))).await?;
-                    asked = Some(challenge);
+                    send(stream, sasl_response(head, Ok(message))).await?;
+                    pending_challenge = Some(challenge);
                 }
-                Some(Step::Done(message)) => return send(stream, answer(head, Ok(message))).await,
+                Some(Step::Done(message)) => {
+                    return send(stream, sasl_response(head, Ok(message))).await;
+                }
                 None => {
-                    tokio::time::sleep(REFUSAL_DELAY).await;
+                    tokio::time::sleep(FAILURE_DELAY).await;
                     let why = format!(
                         "Authentication failed: invalid user name or password for {}",
                         mechanism.name()
                     );
-                    send(stream, answer(head, Err(why.clone()))).await?;
+                    send(stream, sasl_response(head, Err(why.clone()))).await?;
                     return Err(End::Refused(why));
                 }
             }
@@ -142,10 +144,10 @@ impl Login {
     }
 }
 
-fn answer(head: Option<RequestHead>, outcome: Result<String, String>) -> Answer {
+fn sasl_response(head: Option<RequestHead>, outcome: Result<String, String>) -> Response {
     let Some(head) = head else {
-        return outcome.map_or_else(Answer::Close, |message| {
-            Answer::Frame(vec![
+        return outcome.map_or_else(Response::Close, |message| {
+            Response::Frame(vec![
                 frame::length_field(message.len()).to_vec().into(),
                 message.into(),
             ])
@@ -184,16 +186,16 @@ async fn receive(stream: &mut Box<dyn Stream>) -> Result<Bytes, End> {
         .ok_or(End::Closed)
 }
 
-async fn send(stream: &mut Box<dyn Stream>, answer: Answer) -> Result<(), End> {
-    match answer {
-        Answer::Frame(parts) => {
+async fn send(stream: &mut Box<dyn Stream>, sasl_response: Response) -> Result<(), End> {
+    match sasl_response {
+        Response::Frame(parts) => {
             stream
                 .write_all(&parts.concat())
                 .await
                 .map_err(End::Write)?;
             stream.flush().await.map_err(End::Write)
         }
-        Answer::Silence => Ok(()),
-        Answer::Close(why) => Err(End::Refused(why)),
+        Response::Silence => Ok(()),
+        Response::Close(why) => Err(End::Refused(why)),
     }
 }

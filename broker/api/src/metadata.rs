@@ -27,7 +27,7 @@ use uuid::Uuid;
 use crate::{Context, Pending, create_topics, encode, live_controller, operations};
 
 /// Timeout for auto-creating topics.
-const AUTO_CREATE_PATIENCE: Duration = Duration::from_secs(5);
+const AUTO_CREATE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The requested topics.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,7 +64,7 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: MetadataRequest) -> Pen
     let ctx = ctx.clone();
     Box::pin(async move {
         if !missing.is_empty() {
-            create_topics::create_with_defaults(&ctx, missing, AUTO_CREATE_PATIENCE).await;
+            create_topics::create_with_defaults(&ctx, missing, AUTO_CREATE_TIMEOUT).await;
         }
         let mut response = current(&ctx, version, wanted);
         response.cluster_authorized_operations = on_cluster;
@@ -83,12 +83,16 @@ fn wanted(version: i16, request: MetadataRequest) -> Wanted {
         return Wanted::All;
     }
     let mut seen = BTreeSet::new();
-    let asked = topics.into_iter().map(|topic| match topic.name {
+    let requested = topics.into_iter().map(|topic| match topic.name {
         // Java clients send an empty name with an id.
         Some(name) if !name.is_empty() || topic.topic_id.is_nil() => Topic::Name(name),
         Some(_) | None => Topic::Id(TopicId(topic.topic_id)),
     });
-    Wanted::These(asked.filter(|topic| seen.insert(topic.clone())).collect())
+    Wanted::These(
+        requested
+            .filter(|topic| seen.insert(topic.clone()))
+            .collect(),
+    )
 }
 
 fn missing(image: &MetadataImage, topics: &[Topic]) -> Vec<String> {
@@ -102,7 +106,7 @@ fn missing(image: &MetadataImage, topics: &[Topic]) -> Vec<String> {
 fn current(ctx: &Context, version: i16, wanted: Wanted) -> MetadataResponse {
     let image = ctx.meta.image();
     let named = image.brokers.values();
-    let named = named.filter(|broker| ctx.named.names(broker));
+    let named = named.filter(|broker| ctx.named.is_listed(broker));
     response(
         &image,
         (live_controller(ctx, &image), named),
@@ -151,11 +155,11 @@ fn response<'i>(
 }
 
 fn one_topic(image: &MetadataImage, version: i16, wanted: Topic) -> MetadataResponseTopic {
-    let answer = MetadataResponseTopic::default();
+    let entry = MetadataResponseTopic::default();
     match wanted {
         Topic::Name(name) => match image.topic_by_name(&name) {
             Some(topic) => known_topic(image, version, topic),
-            None => answer
+            None => entry
                 .with_error_code(unknown(&name).code())
                 .with_name(Some(name)),
         },
@@ -168,7 +172,7 @@ fn one_topic(image: &MetadataImage, version: i16, wanted: Topic) -> MetadataResp
                     12.. => (ResponseError::UnknownTopicId, id.0),
                     _ => (ResponseError::InvalidRequest, Uuid::nil()),
                 };
-                answer
+                entry
                     .with_error_code(error.code())
                     .with_name(name)
                     .with_topic_id(id)

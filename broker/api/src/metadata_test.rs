@@ -54,7 +54,7 @@ fn image() -> MetadataImage {
     }
 }
 
-fn asked(version: i16, topics: Option<Vec<MetadataRequestTopic>>) -> MetadataResponse {
+fn metadata_for(version: i16, topics: Option<Vec<MetadataRequestTopic>>) -> MetadataResponse {
     let request = MetadataRequest::default().with_topics(topics);
     let image = image();
     let live = image.brokers.values().filter(|broker| !broker.fenced);
@@ -74,27 +74,27 @@ fn id(id: TopicId) -> MetadataRequestTopic {
 
 #[test]
 fn empty_means_all_in_v0_and_none_later_and_null_means_all_later() {
-    assert_eq!(asked(0, Some(Vec::new())).topics.len(), 1);
+    assert_eq!(metadata_for(0, Some(Vec::new())).topics.len(), 1);
     for version in 1..=12 {
         assert_eq!(
-            asked(version, Some(Vec::new())).topics.len(),
+            metadata_for(version, Some(Vec::new())).topics.len(),
             0,
             "{version}"
         );
-        assert_eq!(asked(version, None).topics.len(), 1, "{version}");
+        assert_eq!(metadata_for(version, None).topics.len(), 1, "{version}");
     }
 }
 
 #[test]
-fn fenced_brokers_are_neither_named_nor_leaders() {
-    let answer = asked(12, None);
-    let ids: Vec<_> = answer
+fn fenced_brokers_are_neither_listed_nor_leaders() {
+    let response = metadata_for(12, None);
+    let ids: Vec<_> = response
         .brokers
         .iter()
         .map(|broker| broker.node_id.0)
         .collect();
     assert_eq!(ids, [1, 2]);
-    let [led, leaderless, fenced] = &answer.topics[0].partitions[..] else {
+    let [led, leaderless, fenced] = &response.topics[0].partitions[..] else {
         panic!("three partitions");
     };
     assert_eq!(
@@ -109,33 +109,37 @@ fn fenced_brokers_are_neither_named_nor_leaders() {
 }
 
 #[test]
-fn topics_are_found_by_name_and_by_id_and_answered_once() {
-    let answer = asked(
+fn topics_are_found_by_name_and_by_id_and_listed_once() {
+    let response = metadata_for(
         12,
         Some(vec![name("t"), id(ID), name("t"), name("u"), name("u")]),
     );
-    let codes: Vec<_> = answer.topics.iter().map(|topic| topic.error_code).collect();
+    let codes: Vec<_> = response
+        .topics
+        .iter()
+        .map(|topic| topic.error_code)
+        .collect();
     assert_eq!(codes, [0, 0, 3]);
-    assert_eq!(answer.topics[1].name.as_deref().map(|n| &**n), Some("t"));
-    let unknown = asked(12, Some(vec![id(TopicId(Uuid::from_u128(7)))]));
+    assert_eq!(response.topics[1].name.as_deref().map(|n| &**n), Some("t"));
+    let unknown = metadata_for(12, Some(vec![id(TopicId(Uuid::from_u128(7)))]));
     assert_eq!(unknown.topics[0].error_code, 100);
     assert_eq!(unknown.topics[0].topic_id, Uuid::from_u128(7));
-    let bad = asked(12, Some(vec![name("no such name!")]));
+    let bad = metadata_for(12, Some(vec![name("no such name!")]));
     assert_eq!(bad.topics[0].error_code, 17);
 }
 
 #[test]
-fn every_answer_can_be_encoded_in_every_version() {
+fn every_response_can_be_encoded_in_every_version() {
     for version in 0..=12 {
         let mut topics = vec![name("t"), name("unknown"), name("no good!")];
         if version >= 10 {
             topics.push(id(ID));
             topics.push(id(TopicId(Uuid::from_u128(7))));
         }
-        let answer = encode(&asked(version, Some(topics)), version);
+        let response = encode(&metadata_for(version, Some(topics)), version);
         assert!(
-            matches!(answer, crate::Reply::Body(_)),
-            "{version}: {answer:?}"
+            matches!(response, crate::Reply::Body(_)),
+            "{version}: {response:?}"
         );
     }
 }

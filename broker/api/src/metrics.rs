@@ -36,7 +36,7 @@ impl RequestMetrics {
     }
 
     /// Records the latency of a completed request.
-    pub fn answered(&self, key: ApiKey, latency: Duration) {
+    pub fn record(&self, key: ApiKey, latency: Duration) {
         if let Some(api) = self.by_api.iter().find(|api| api.key == key) {
             let micros = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
             api.latency_micros.record(micros);
@@ -47,5 +47,13 @@ impl RequestMetrics {
     #[must_use]
     pub fn by_api(&self) -> &[ApiMetrics] {
         &self.by_api
+    }
+}
+
+impl RequestMetrics {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `record`"]
+    pub fn answered(&self, key: ApiKey, latency: Duration) {
+        self.record(key, latency);
     }
 }

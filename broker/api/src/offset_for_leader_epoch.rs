@@ -16,7 +16,7 @@ use kafka_protocol::messages::offset_for_leader_epoch_response::{
     EpochEndOffset, OffsetForLeaderEpochResponse, OffsetForLeaderTopicResult,
 };
 
-use crate::{Context, Pending, Reply, encode, in_turn, ready};
+use crate::{Context, Pending, Reply, deferred, encode, ready};
 
 /// A consumer's replica id: "consumer" is -1, "debugging consumer" -2.
 const CONSUMERS: std::ops::RangeInclusive<i32> = -2..=-1;
@@ -29,15 +29,15 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: OffsetForLeaderEpochReq
         return ready(Reply::Close(why.to_owned()));
     }
     let ctx = Arc::clone(ctx);
-    in_turn(move || answer(&ctx, version, request))
+    deferred(move || respond(&ctx, version, request))
 }
 
-fn answer(ctx: &Context, version: i16, request: OffsetForLeaderEpochRequest) -> Reply {
+fn respond(ctx: &Context, version: i16, request: OffsetForLeaderEpochRequest) -> Reply {
     let routing = ctx.replicas.routing();
     let topics = request.topics.into_iter().map(|topic| {
-        let parts = topic.partitions.iter().map(|asked| {
-            let response = EpochEndOffset::default().with_partition(asked.partition);
-            match look_up(&routing, &topic.topic, asked) {
+        let parts = topic.partitions.iter().map(|requested| {
+            let response = EpochEndOffset::default().with_partition(requested.partition);
+            match look_up(&routing, &topic.topic, requested) {
                 Err(error) => response
                     .with_error_code(error.code())
                     .with_leader_epoch(-1)
@@ -60,16 +60,16 @@ fn answer(ctx: &Context, version: i16, request: OffsetForLeaderEpochRequest) -> 
 fn look_up(
     routing: &Routing,
     topic: &str,
-    asked: &OffsetForLeaderPartition,
+    requested: &OffsetForLeaderPartition,
 ) -> Result<Option<EpochEnd>, ResponseError> {
-    let partition = match routing.by_name(topic, asked.partition) {
+    let partition = match routing.by_name(topic, requested.partition) {
         Found::Here(partition) => partition,
         Found::Elsewhere => return Err(ResponseError::NotLeaderOrFollower),
         Found::Unknown => return Err(ResponseError::UnknownTopicOrPartition),
     };
     let view = partition.view();
-    view.check_leader(asked.current_leader_epoch)?;
-    Ok(epoch_end(&view, LeaderEpoch(asked.leader_epoch)))
+    view.check_leader(requested.current_leader_epoch)?;
+    Ok(epoch_end(&view, LeaderEpoch(requested.leader_epoch)))
 }
 
 /// Like Kafka's `LeaderEpochFileCache.endOffsetFor`: `None` for an epoch above all known ones. The

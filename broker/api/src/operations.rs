@@ -23,8 +23,8 @@ pub const GROUP: i32 = ANY | READ | DELETE;
 
 /// Returns the response field: `operations` if requested, else the value for "omitted".
 #[must_use]
-pub const fn if_asked(asked: bool, operations: i32) -> i32 {
-    if asked { operations } else { i32::MIN }
+pub const fn if_asked(requested: bool, operations: i32) -> i32 {
+    if requested { operations } else { i32::MIN }
 }
 
 // Its released name.

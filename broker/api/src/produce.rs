@@ -32,14 +32,14 @@ use kafka_protocol::protocol::StrBytes;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::{Context, Pending, Reply, deciding, encode, ready};
+use crate::{Context, Pending, Reply, encode, proposal, ready};
 
 /// The first version that may carry zstd (KIP-110).
 const ZSTD_SINCE: i16 = 7;
 /// Timeout for the local append with acks=0 and acks=1.
-const OWN_LOG_PATIENCE: Duration = Duration::from_secs(60);
+const LOCAL_APPEND_TIMEOUT: Duration = Duration::from_secs(60);
 /// Upper limit on a request's timeout.
-const PATIENCE_MAX: Duration = Duration::from_secs(300);
+const MAX_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// One partition of an in-flight request.
 struct Part {
@@ -48,7 +48,7 @@ struct Part {
     /// Whether the topic uses `LogAppendTime`.
     append_time: bool,
     /// Why the topic's validation rejected the records.
-    blamed: Option<Inadmissible>,
+    rejection: Option<Inadmissible>,
 }
 
 impl Part {
@@ -57,7 +57,7 @@ impl Part {
             index,
             state: State::Ended(Err(failure)),
             append_time: false,
-            blamed: None,
+            rejection: None,
         }
     }
 }
@@ -81,7 +81,7 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: ProduceRequest) -> Pend
         -1 => Acks::All,
         other => return refuse_all(version, &request, other),
     };
-    let deadline = Instant::now() + patience(acks, request.timeout_ms);
+    let deadline = Instant::now() + timeout(acks, request.timeout_ms);
     let mut intake = Intake {
         routing: ctx.replicas.routing(),
         version,
@@ -104,19 +104,19 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: ProduceRequest) -> Pend
     Box::pin(async move {
         let topics = wait(topics, deadline).await;
         if acks == Acks::Zero {
-            return without_answer(&topics);
+            return without_response(&topics);
         }
-        answer(&ctx, version, &topics)
+        respond(&ctx, version, &topics)
     })
 }
 
 /// The request's timeout covers replication, so it applies only to acks=all, and is capped.
-fn patience(acks: Acks, timeout_ms: i32) -> Duration {
+fn timeout(acks: Acks, timeout_ms: i32) -> Duration {
     match acks {
-        Acks::Zero | Acks::One => OWN_LOG_PATIENCE,
+        Acks::Zero | Acks::One => LOCAL_APPEND_TIMEOUT,
         Acks::All => {
-            let asked = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
-            asked.min(PATIENCE_MAX)
+            let requested = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
+            requested.min(MAX_TIMEOUT)
         }
     }
 }
@@ -139,7 +139,7 @@ impl Intake {
             error,
             message: format!("{topic}-{index}: {what}"),
         };
-        deciding::not_internal(topic).map_err(|(error, what)| failure(error, &what))?;
+        proposal::not_internal(topic).map_err(|(error, what)| failure(error, &what))?;
         let partition = match self.routing.by_name(topic, index) {
             Found::Here(partition) => partition,
             Found::Elsewhere => {
@@ -169,7 +169,7 @@ impl Intake {
             .topic(topic)
             .expect("it has a partition")
             .admission;
-        let (waiting, blamed) = match admission.admit(&batch, self.now, &mut self.room) {
+        let (waiting, rejection) = match admission.admit(&batch, self.now, &mut self.room) {
             Ok(batch) => (partition.append(batch, self.acks), None),
             Err(refusal) => {
                 let failure = failure(refusal.error, &refusal.reason);
@@ -183,7 +183,7 @@ impl Intake {
             index,
             state: State::Waiting(waiting),
             append_time: admission.append_time,
-            blamed,
+            rejection,
         })
     }
 }
@@ -228,16 +228,16 @@ fn failures(topics: &[Topic]) -> impl Iterator<Item = &ProduceFailure> {
     })
 }
 
-fn without_answer(topics: &[Topic]) -> Reply {
+fn without_response(topics: &[Topic]) -> Reply {
     match failures(topics).next() {
         None => Reply::NoAnswer,
         Some(failure) => Reply::Close(format!("acks=0 and {failure}")),
     }
 }
 
-fn answer(ctx: &Context, version: i16, topics: &[Topic]) -> Reply {
-    let misled = failures(topics).any(|f| f.error == ResponseError::NotLeaderOrFollower);
-    let image = (misled && version >= 10).then(|| ctx.meta.image());
+fn respond(ctx: &Context, version: i16, topics: &[Topic]) -> Reply {
+    let wrong_leader = failures(topics).any(|f| f.error == ResponseError::NotLeaderOrFollower);
+    let image = (wrong_leader && version >= 10).then(|| ctx.meta.image());
     let mut endpoints = Vec::new();
     let responses = topics.iter().map(|topic| {
         let parts = topic.parts.iter().map(|part| {
@@ -298,12 +298,12 @@ fn partition_response(version: i16, part: &Part) -> PartitionProduceResponse {
             let response = response.with_error_code(failure.error.code());
             if version >= 8 {
                 let message = StrBytes::from_string(failure.message.clone());
-                let blamed = part
-                    .blamed
+                let rejection = part
+                    .rejection
                     .iter()
-                    .filter(|blamed| blamed.error == failure.error);
-                let culprits = blamed
-                    .flat_map(|blamed| &blamed.culprits)
+                    .filter(|rejection| rejection.error == failure.error);
+                let culprits = rejection
+                    .flat_map(|rejection| &rejection.culprits)
                     .map(|place| BatchIndexAndErrorMessage::default().with_batch_index(*place));
                 response
                     .with_error_message(Some(message))

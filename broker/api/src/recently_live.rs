@@ -16,7 +16,7 @@ use broker_meta::handle::MetadataHandle;
 use tokio::time::Instant;
 
 /// How long a fenced broker stays listed.
-const STAY: Duration = Duration::from_secs(5);
+const LINGER: Duration = Duration::from_secs(5);
 
 /// The set of recently live brokers. Reads take no lock.
 #[derive(Default)]
@@ -25,7 +25,7 @@ pub struct RecentlyLive(ArcSwap<BTreeSet<BrokerId>>);
 impl RecentlyLive {
     /// Whether Metadata responses list `broker`.
     #[must_use]
-    pub fn names(&self, broker: &BrokerImage) -> bool {
+    pub fn is_listed(&self, broker: &BrokerImage) -> bool {
         !broker.fenced || self.0.load().contains(&broker.id)
     }
 
@@ -64,7 +64,7 @@ fn note(
     now: Instant,
 ) -> Option<Instant> {
     for (id, until) in seen.iter_mut() {
-        until.get_or_insert(now + STAY);
+        until.get_or_insert(now + LINGER);
         if image.live_broker(*id).is_some() {
             *until = None;
         }
@@ -74,6 +74,14 @@ fn note(
         seen.entry(broker.id).or_default();
     }
     seen.values().flatten().min().copied()
+}
+
+impl RecentlyLive {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `is_listed`"]
+    pub fn names(&self, broker: &BrokerImage) -> bool {
+        self.is_listed(broker)
+    }
 }
 
 #[cfg(test)]
@@ -103,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fenced_broker_is_named_for_a_little_longer() {
+    fn a_fenced_broker_stays_listed_briefly() {
         let (mut seen, start) = (BTreeMap::new(), Instant::now());
         let at = |seconds| start + Duration::from_secs(seconds);
         assert_eq!(note(&mut seen, &image(true), at(0)), None);
@@ -117,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_is_back_is_alive_again() {
+    fn an_unfenced_broker_is_live_again() {
         let (mut seen, now) = (BTreeMap::new(), Instant::now());
         note(&mut seen, &image(false), now);
         note(&mut seen, &image(true), now);

@@ -21,7 +21,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::fetch::{WAIT_MAX, partition_data, refuse};
-use crate::fetch_wait::{Answer, Ask, Asker, Limits};
+use crate::fetch_wait::{FetchResult, Fetcher, Limits, PartitionFetch};
 use crate::{Context, Pending, encode_sharing, fetch_wait};
 
 /// One partition of the request.
@@ -33,9 +33,9 @@ struct Part {
 
 enum State {
     /// Waiting for the partition's actor to validate the position.
-    Judged(Arc<Partition>, oneshot::Receiver<FetchOutcome>),
+    Validating(Arc<Partition>, oneshot::Receiver<FetchOutcome>),
     /// The result is known without reading.
-    Ended(Box<Answer>),
+    Ended(Box<FetchResult>),
     /// The position is valid, and the log is read.
     Accepted,
 }
@@ -86,31 +86,31 @@ fn start(
         Found::Unknown => return refused(ResponseError::UnknownTopicId),
     };
     let last = fetch.last_fetched_epoch;
-    let asked = FollowerFetch {
+    let position = FollowerFetch {
         replica,
         broker_epoch,
         leader_epoch: LeaderEpoch(fetch.current_leader_epoch),
         offset: Offset(fetch.fetch_offset),
         last_epoch: (last >= 0).then_some(LeaderEpoch(last)),
     };
-    let outcome = partition.fetch(asked, Offset(fetch.log_start_offset));
-    State::Judged(Arc::clone(partition), outcome)
+    let outcome = partition.fetch(position, Offset(fetch.log_start_offset));
+    State::Validating(Arc::clone(partition), outcome)
 }
 
 fn refused(error: ResponseError) -> State {
-    State::Ended(Box::new(Answer {
+    State::Ended(Box::new(FetchResult {
         error: Some(error),
         hw: Offset(-1),
         lso: Offset(-1),
         log_start: Offset(-1),
-        ..Answer::default()
+        ..FetchResult::default()
     }))
 }
 
 async fn respond(version: i16, mut parts: Vec<Part>, mut limits: Limits) -> crate::Reply {
-    let mut asks = Vec::new();
+    let mut fetches = Vec::new();
     for part in &mut parts {
-        let State::Judged(partition, outcome) = &mut part.state else {
+        let State::Validating(partition, outcome) = &mut part.state else {
             limits.deadline = Instant::now();
             continue;
         };
@@ -119,25 +119,25 @@ async fn respond(version: i16, mut parts: Vec<Part>, mut limits: Limits) -> crat
         part.state = match outcome {
             Err(_) => refused(ResponseError::NotLeaderOrFollower),
             Ok(FetchOutcome::Refused(refusal)) => refused(refusal_code(refusal)),
-            Ok(FetchOutcome::OutOfRange { log_start }) => State::Ended(Box::new(Answer {
+            Ok(FetchOutcome::OutOfRange { log_start }) => State::Ended(Box::new(FetchResult {
                 error: Some(ResponseError::OffsetOutOfRange),
                 log_start,
                 hw: view.hw,
-                ..Answer::default()
+                ..FetchResult::default()
             })),
-            Ok(FetchOutcome::Diverging(end)) => State::Ended(Box::new(Answer {
+            Ok(FetchOutcome::Diverging(end)) => State::Ended(Box::new(FetchResult {
                 diverging: Some(end),
                 hw: view.hw,
                 lso: view.lso(),
                 log_start: view.log_start(),
-                ..Answer::default()
+                ..FetchResult::default()
             })),
             Ok(FetchOutcome::Recorded) => {
-                asks.push(Ask {
+                fetches.push(PartitionFetch {
                     partition: Arc::clone(partition),
                     offset: Offset(part.fetch.fetch_offset),
                     max_bytes: usize::try_from(part.fetch.partition_max_bytes).unwrap_or(0),
-                    asker: Asker::Follower {
+                    fetcher: Fetcher::Follower {
                         // The epoch that was validated: this broker may have been re-elected since.
                         epoch: LeaderEpoch(part.fetch.current_leader_epoch),
                         hw: Offset(part.fetch.high_watermark),
@@ -151,23 +151,23 @@ async fn respond(version: i16, mut parts: Vec<Part>, mut limits: Limits) -> crat
             limits.deadline = Instant::now();
         }
     }
-    let answers = fetch_wait::answers(&asks, &limits).await;
-    encode_answers(version, parts, answers)
+    let results = fetch_wait::wait_and_read(&fetches, &limits).await;
+    encode_results(version, parts, results)
 }
 
-fn encode_answers(version: i16, parts: Vec<Part>, answers: Vec<Answer>) -> crate::Reply {
-    let mut answers = answers.into_iter();
+fn encode_results(version: i16, parts: Vec<Part>, results: Vec<FetchResult>) -> crate::Reply {
+    let mut results = results.into_iter();
     let mut shared = Vec::new();
     let mut topics: Vec<FetchableTopicResponse> = Vec::new();
     for part in parts {
-        let answer = match part.state {
-            State::Ended(answer) => *answer,
-            State::Accepted | State::Judged(..) => answers
+        let result = match part.state {
+            State::Ended(result) => *result,
+            State::Accepted | State::Validating(..) => results
                 .next()
                 .expect("one answer for each accepted position"),
         };
-        shared.push(answer.records.clone());
-        let data = partition_data(part.fetch.partition, version, answer);
+        shared.push(result.records.clone());
+        let data = partition_data(part.fetch.partition, version, result);
         match topics.last_mut() {
             Some(topic) if topic.topic_id == part.topic.0 => topic.partitions.push(data),
             _ => topics.push(

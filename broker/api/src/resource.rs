@@ -4,8 +4,8 @@ use broker_controller::image::{MetadataImage, Resource};
 use kafka_protocol::error::ResponseError;
 
 use crate::create_topics::check_name;
-use crate::deciding;
-use crate::deciding::{Refusal, refuse};
+use crate::proposal;
+use crate::proposal::{Refusal, refuse};
 
 pub(super) const TOPIC: i8 = 2;
 pub(super) const BROKER: i8 = 4;
@@ -21,7 +21,7 @@ pub(super) fn named(image: &MetadataImage, kind: i8, name: &str) -> Result<Resou
     match kind {
         TOPIC => {
             check_name(name).map_err(|text| refuse(ResponseError::InvalidTopicException, text))?;
-            Ok(Resource::Topic(deciding::topic(image, name)?.id))
+            Ok(Resource::Topic(proposal::topic(image, name)?.id))
         }
         BROKER if name.is_empty() => Ok(Resource::Cluster),
         BROKER => {

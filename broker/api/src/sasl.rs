@@ -7,7 +7,7 @@ use kafka_protocol::messages::{SaslAuthenticateResponse, SaslHandshakeResponse};
 
 use crate::{Pending, encode, ready};
 
-pub fn handshake_out_of_turn(version: i16) -> Pending {
+pub fn unexpected_handshake(version: i16) -> Pending {
     let code = ResponseError::IllegalSaslState.code();
     ready(encode(
         &SaslHandshakeResponse::default().with_error_code(code),
@@ -15,7 +15,7 @@ pub fn handshake_out_of_turn(version: i16) -> Pending {
     ))
 }
 
-pub fn authenticate_out_of_turn(version: i16) -> Pending {
+pub fn unexpected_authenticate(version: i16) -> Pending {
     let response = SaslAuthenticateResponse::default()
         .with_error_code(ResponseError::IllegalSaslState.code())
         .with_error_message(Some("no login is due on this connection".into()));

@@ -34,11 +34,11 @@ const TICK: Duration = Duration::from_millis(100);
 /// Timeout for committing records; Kafka's `offsets.commit.timeout.ms`.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long requests wait for a new leader's followers to catch up, before clients must retry.
-const TAKE_OVER: Duration = Duration::from_secs(1);
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Polling interval during that wait.
-const TAKE_OVER_POLL: Duration = Duration::from_millis(10);
+const TAKEOVER_POLL: Duration = Duration::from_millis(10);
 /// Backoff after a failure to read or write the log.
-const BACK_OFF: Duration = Duration::from_secs(1);
+const BACKOFF: Duration = Duration::from_secs(1);
 const JOBS_PER_TURN: usize = 1024;
 /// A larger record is committed before the next request is processed.
 const LARGE_RECORD: usize = 16 << 10;
@@ -60,7 +60,7 @@ pub(super) enum Job {
 }
 
 /// A snapshot of this broker's leadership of the partition.
-struct Office {
+struct Leadership {
     partition: Arc<Partition>,
     view: Arc<PartitionView>,
     /// The metadata of this same leader epoch. Every topic with a committed offset is therefore
@@ -92,7 +92,7 @@ impl Coordinator {
     pub async fn run(self, mut mailbox: mpsc::Receiver<Job>) {
         let partition = self.tp.partition;
         let mut loaded = None;
-        let (mut next_tick, mut resting_until) = (Instant::now(), Instant::now());
+        let (mut next_tick, mut backoff_until) = (Instant::now(), Instant::now());
         loop {
             let mut jobs = Vec::new();
             if timeout_at(next_tick, mailbox.recv_many(&mut jobs, JOBS_PER_TURN)).await == Ok(0) {
@@ -104,17 +104,20 @@ impl Coordinator {
             if tick {
                 next_tick = Instant::now() + TICK;
             }
-            if Instant::now() < resting_until {
+            if Instant::now() < backoff_until {
                 continue;
             }
-            let Some(office) = self.await_office(loaded.as_ref(), !jobs.is_empty()).await else {
+            let Some(leadership) = self
+                .await_leadership(loaded.as_ref(), !jobs.is_empty())
+                .await
+            else {
                 if loaded.take().is_some() {
                     info!(partition, "no longer the coordinator");
                 }
                 continue;
             };
-            match self.load(loaded.take(), &office).await {
-                Ok(mut state) => match self.serve(&mut state, &office, jobs, tick).await {
+            match self.load(loaded.take(), &leadership).await {
+                Ok(mut state) => match self.serve(&mut state, &leadership, jobs, tick).await {
                     Ok(()) => loaded = Some(state),
                     Err(why) => warn!(partition, why, "records of groups were not committed"),
                 },
@@ -124,14 +127,18 @@ impl Coordinator {
                 ),
             }
             if loaded.is_none() {
-                resting_until = Instant::now() + BACK_OFF;
+                backoff_until = Instant::now() + BACKOFF;
             }
         }
     }
 
     /// Returns the leadership once its whole log is committed, or already in `loaded`.
-    async fn await_office(&self, loaded: Option<&Loaded>, asked: bool) -> Option<Office> {
-        let deadline = Instant::now() + TAKE_OVER;
+    async fn await_leadership(
+        &self,
+        loaded: Option<&Loaded>,
+        has_jobs: bool,
+    ) -> Option<Leadership> {
+        let deadline = Instant::now() + TAKEOVER_TIMEOUT;
         loop {
             let image = self.meta.image();
             let known = image
@@ -150,25 +157,29 @@ impl Coordinator {
                     .as_ref()
                     .is_some_and(|led| led.isr.len() >= led.min_isr);
                 if can_commit && settled && view.epoch == known.leader_epoch {
-                    return Some(Office {
+                    return Some(Leadership {
                         partition: partition.clone(),
                         view,
                         image,
                     });
                 }
             }
-            if Instant::now() >= deadline || !asked && loaded.is_none() {
+            if Instant::now() >= deadline || !has_jobs && loaded.is_none() {
                 return None;
             }
-            sleep(TAKE_OVER_POLL).await;
+            sleep(TAKEOVER_POLL).await;
         }
     }
 
     /// Loads the groups from the log. The state in memory stays valid, across leader epochs, as
     /// long as the log end offset matches it.
-    async fn load(&self, before: Option<Loaded>, office: &Office) -> Result<Loaded, String> {
-        let view = &office.view;
-        let hasty = self.config.bugs.has(SeededBug::ServeWhileLoading)
+    async fn load(
+        &self,
+        before: Option<Loaded>,
+        leadership: &Leadership,
+    ) -> Result<Loaded, String> {
+        let view = &leadership.view;
+        let skip_load = self.config.bugs.has(SeededBug::ServeWhileLoading)
             && before.is_none()
             && view.log_start() < view.end();
         if let Some(before) = before
@@ -179,13 +190,17 @@ impl Coordinator {
         {
             return Ok(before);
         }
-        let from = if hasty { view.end() } else { view.log_start() };
+        let from = if skip_load {
+            view.end()
+        } else {
+            view.log_start()
+        };
         let mut journal = Journal::new(from);
         while journal.end() < view.end() {
             let at = journal.end();
             let read = view.bound(Isolation::Replica).read(at, READ_BYTES, true);
             if let Err(ReadError::Corrupt { .. } | ReadError::Io { .. }) = read {
-                office.partition.damaged_at(at);
+                leadership.partition.damaged_at(at);
             }
             journal.replay(read.map_err(|error| error.to_string())?.into_bytes())?;
             if journal.end() <= at {
@@ -198,7 +213,7 @@ impl Coordinator {
             self.config.bugs,
             (from, journal.end()) == (view.log_start(), view.hw),
         );
-        let groups = Groups::restore(journal.live(), self.max_size, &mut self.turn(office));
+        let groups = Groups::restore(journal.live(), self.max_size, &mut self.turn(leadership));
         let groups =
             groups.map_err(|key| format!("the value of {key:?} is of an unknown format"))?;
         info!(
@@ -211,15 +226,15 @@ impl Coordinator {
             journal,
             waiting: BTreeMap::new(),
             tickets: 0,
-            loading_until: hasty.then(|| Instant::now() + SLOW_LOAD),
+            loading_until: skip_load.then(|| Instant::now() + SLOW_LOAD),
         })
     }
 
-    fn turn<'a>(&'a self, office: &'a Office) -> Turn<'a> {
+    fn turn<'a>(&'a self, leadership: &'a Leadership) -> Turn<'a> {
         Turn {
             now: self.started.elapsed(),
             unix_millis: clock::unix_millis(),
-            image: &office.image,
+            image: &leadership.image,
             config: &self.config.groups,
             bugs: self.config.bugs,
             effects: Effects::default(),
@@ -229,11 +244,11 @@ impl Coordinator {
     async fn serve(
         &self,
         state: &mut Loaded,
-        office: &Office,
+        leadership: &Leadership,
         jobs: Vec<Job>,
         tick: bool,
     ) -> Result<(), String> {
-        let mut turn = self.turn(office);
+        let mut turn = self.turn(leadership);
         turn.effects.records = state.journal.copies();
         let mut replies = Vec::new();
         for job in jobs {
@@ -257,7 +272,7 @@ impl Coordinator {
             {
                 self.commit(
                     &mut state.journal,
-                    office,
+                    leadership,
                     std::mem::take(&mut turn.effects.records),
                 )
                 .await?;
@@ -271,7 +286,7 @@ impl Coordinator {
             answers,
             told_offsets,
         } = turn.effects;
-        let alone = office
+        let alone = leadership
             .view
             .leadership
             .as_ref()
@@ -288,17 +303,17 @@ impl Coordinator {
                 None,
             ));
         }
-        self.commit(&mut state.journal, office, records).await?;
+        self.commit(&mut state.journal, leadership, records).await?;
         replies.into_iter().for_each(|reply| reply());
-        for (ticket, answer) in answers {
+        for (ticket, response) in answers {
             if let Some(reply) = state.waiting.remove(&ticket) {
                 // The client may have disconnected.
-                let _ = reply.send(answer);
+                let _ = reply.send(response);
             }
         }
         if let Some(start) = state.journal.compacted() {
             // If this fails, the next compaction deletes these records, too.
-            drop(office.partition.delete_records(Some(start)));
+            drop(leadership.partition.delete_records(Some(start)));
         }
         Ok(())
     }
@@ -306,7 +321,7 @@ impl Coordinator {
     async fn commit(
         &self,
         journal: &mut Journal,
-        office: &Office,
+        leadership: &Leadership,
         records: Vec<Record>,
     ) -> Result<(), String> {
         let acks = match self.config.bugs.has(SeededBug::OffsetCommitUnreplicated) {
@@ -314,8 +329,11 @@ impl Coordinator {
             false => Acks::All,
         };
         for (at, batch) in journal.write(records, clock::unix_millis()) {
-            let outcome =
-                timeout(COMMIT_TIMEOUT, office.partition.append_at(at, batch, acks)).await;
+            let outcome = timeout(
+                COMMIT_TIMEOUT,
+                leadership.partition.append_at(at, batch, acks),
+            )
+            .await;
             let produced = outcome
                 .map_err(|_| format!("followers have not fetched them within {COMMIT_TIMEOUT:?}"))?
                 .map_err(|_| "this broker gave the partition up".to_owned())?

@@ -75,14 +75,14 @@ impl Journal {
                     format!("the record at offset {} is not of a group", record.offset)
                 })?;
                 // Copy the value: a slice would keep the whole read buffer in memory.
-                self.note((key, record.value.as_deref().map(Bytes::copy_from_slice)));
+                self.apply((key, record.value.as_deref().map(Bytes::copy_from_slice)));
                 self.end = Offset(record.offset + 1);
             }
         }
         Ok(())
     }
 
-    fn note(&mut self, record: Record) {
+    fn apply(&mut self, record: Record) {
         self.log_bytes += size(&record);
         let (key, value) = record;
         self.live_bytes -= self
@@ -120,7 +120,7 @@ impl Journal {
             self.log_bytes += HEADER_LEN;
             batches.push((at, batch));
         }
-        records.into_iter().for_each(|record| self.note(record));
+        records.into_iter().for_each(|record| self.apply(record));
         batches
     }
 
@@ -195,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_log_stays_small_and_says_the_same_wherever_a_compaction_is_cut_short() {
+    fn the_log_stays_small_and_replays_the_same_wherever_compaction_is_interrupted() {
         let mut random = rand_chacha::ChaCha8Rng::seed_from_u64(1);
         let mut journal = Journal::new(Offset::ZERO);
         let (mut log, mut newest) = (BTreeMap::new(), BTreeMap::new());

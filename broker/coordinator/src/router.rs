@@ -102,7 +102,7 @@ impl Router {
 
     /// Returns a group's partition, or a nonexistent one while the offsets topic is unknown here.
     #[must_use]
-    pub fn place(&self, group: &str) -> usize {
+    pub fn partition_for(&self, group: &str) -> usize {
         match self.mailboxes().len() {
             0 => usize::MAX,
             partitions => partition_of(group, partitions),
@@ -111,20 +111,24 @@ impl Router {
 
     /// Returns the partitions that this broker leads.
     #[must_use]
-    pub fn led(&self) -> Vec<usize> {
+    pub fn led_partitions(&self) -> Vec<usize> {
         (0..self.mailboxes().len())
-            .filter(|place| leads(&self.meta, self.config.id, *place))
+            .filter(|index| leads(&self.meta, self.config.id, *index))
             .collect()
     }
 
     /// Runs `decide` on a partition's coordinator. It is enqueued before this returns, so requests
     /// of one connection keep their order. After an error it may still take effect.
-    pub fn ask<T, F>(&self, place: usize, decide: F) -> impl Future<Output = Outcome<T>> + use<T, F>
+    pub fn submit<T, F>(
+        &self,
+        index: usize,
+        decide: F,
+    ) -> impl Future<Output = Outcome<T>> + use<T, F>
     where
         T: Send + 'static,
         F: FnOnce(&mut Groups, &mut Turn) -> T + Send + 'static,
     {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let job = Job::Direct(Box::new(move |groups, _, turn| {
             // The client has given up, and may have sent a newer request on another connection.
             if reply.is_closed() {
@@ -133,46 +137,70 @@ impl Router {
             let decided = decide(groups, turn);
             Box::new(move || drop(reply.send(decided)))
         }));
-        self.send(place, job, answer)
+        self.send(index, job, response)
     }
 
     /// Like [`Router::submit`], for a request that may have to wait for other members.
-    pub fn wait<F>(&self, place: usize, decide: F) -> impl Future<Output = Answer> + use<F>
+    pub fn wait<F>(&self, index: usize, decide: F) -> impl Future<Output = Answer> + use<F>
     where
         F: FnOnce(&mut Groups, Ticket, &mut Turn) + Send + 'static,
     {
-        let (reply, answer) = oneshot::channel();
-        let answer = self.send(place, Job::Waiting(Box::new(decide), reply), answer);
-        async { answer.await.unwrap_or_else(Answer::Refused) }
+        let (reply, response) = oneshot::channel();
+        let response = self.send(index, Job::Waiting(Box::new(decide), reply), response);
+        async { response.await.unwrap_or_else(Answer::Refused) }
     }
 
     fn send<T>(
         &self,
-        place: usize,
+        index: usize,
         job: Job,
-        answer: oneshot::Receiver<T>,
+        response: oneshot::Receiver<T>,
     ) -> impl Future<Output = Outcome<T>> + use<T> {
         let sent = self
             .mailboxes()
-            .get(place)
+            .get(index)
             .map(|mailbox| mailbox.try_send(job).is_ok());
         let (meta, me) = (self.meta.clone(), self.config.id);
         async move {
-            answer.await.map_err(|_| match sent {
+            response.await.map_err(|_| match sent {
                 Some(false) => ResponseError::CoordinatorLoadInProgress,
-                Some(true) if leads(&meta, me, place) => ResponseError::CoordinatorNotAvailable,
+                Some(true) if leads(&meta, me, index) => ResponseError::CoordinatorNotAvailable,
                 Some(true) | None => ResponseError::NotCoordinator,
             })
         }
     }
 }
 
-fn leads(meta: &MetadataHandle, me: BrokerId, place: usize) -> bool {
+fn leads(meta: &MetadataHandle, me: BrokerId, index: usize) -> bool {
     let image = meta.image();
     let partition = image
         .topic_by_name(OFFSETS_TOPIC)
-        .and_then(|topic| topic.partitions.get(place));
+        .and_then(|topic| topic.partitions.get(index));
     partition.is_some_and(|partition| partition.leader == Some(me))
+}
+
+impl Router {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `partition_for`"]
+    pub fn place(&self, group: &str) -> usize {
+        self.partition_for(group)
+    }
+
+    #[doc(hidden)]
+    #[deprecated = "renamed to `led_partitions`"]
+    pub fn led(&self) -> Vec<usize> {
+        self.led_partitions()
+    }
+
+    #[doc(hidden)]
+    #[deprecated = "renamed to `submit`"]
+    pub fn ask<T, F>(&self, index: usize, decide: F) -> impl Future<Output = Outcome<T>> + use<T, F>
+    where
+        T: Send + 'static,
+        F: FnOnce(&mut Groups, &mut Turn) -> T + Send + 'static,
+    {
+        self.submit(index, decide)
+    }
 }
 
 #[cfg(test)]
@@ -180,7 +208,7 @@ mod tests {
     use super::partition_of;
 
     #[test]
-    fn a_group_is_where_kafka_has_it() {
+    fn a_group_maps_to_the_same_partition_as_in_kafka() {
         // Java's hashes are 99162322, -1880044555 and `Integer.MIN_VALUE`.
         for (group, partition) in [
             ("hello", 22),

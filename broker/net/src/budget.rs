@@ -21,14 +21,14 @@ const UNIT: usize = 1 << 10;
 
 /// The minimum rate at which a request must arrive while others wait for its memory.
 #[derive(Clone, Copy, Debug)]
-pub struct Scarcity {
+pub struct MinReadRate {
     /// The length of each measuring period.
     pub period: Duration,
     /// The bytes that must arrive in each period.
     pub bytes: usize,
 }
 
-impl Default for Scarcity {
+impl Default for MinReadRate {
     fn default() -> Self {
         Self {
             period: Duration::from_secs(2),
@@ -42,37 +42,37 @@ impl Default for Scarcity {
 pub struct Budget {
     units: Arc<Semaphore>,
     /// The single permit to exceed the budget.
-    beyond: Arc<Semaphore>,
+    overdraft: Arc<Semaphore>,
     waiting: Arc<AtomicUsize>,
-    scarcity: Scarcity,
+    min_read_rate: MinReadRate,
 }
 
 impl Budget {
     /// A budget of `bytes`.
     #[must_use]
     pub fn new(bytes: usize) -> Self {
-        Self::with_scarcity(bytes, Scarcity::default())
+        Self::with_min_read_rate(bytes, MinReadRate::default())
     }
 
     /// A budget of `bytes` that enforces the given read rate when it is exhausted.
     #[must_use]
-    pub fn with_scarcity(bytes: usize, scarcity: Scarcity) -> Self {
+    pub fn with_min_read_rate(bytes: usize, min_read_rate: MinReadRate) -> Self {
         let units = (bytes / UNIT).clamp(1, Semaphore::MAX_PERMITS);
         Self {
             units: Arc::new(Semaphore::new(units)),
-            beyond: Arc::new(Semaphore::new(1)),
+            overdraft: Arc::new(Semaphore::new(1)),
             waiting: Arc::default(),
-            scarcity,
+            min_read_rate,
         }
     }
 
     /// Returns an empty reservation for a new request.
     #[must_use]
-    pub fn open(&self) -> Held {
-        Held {
+    pub fn open(&self) -> Reservation {
+        Reservation {
             budget: self.clone(),
             units: None,
-            beyond: None,
+            overdraft: None,
         }
     }
 
@@ -85,28 +85,28 @@ impl Budget {
     /// Whether a request is exceeding the budget.
     #[must_use]
     pub fn is_exceeded(&self) -> bool {
-        self.beyond.available_permits() == 0
+        self.overdraft.available_permits() == 0
     }
 
     /// Returns the read rate that is enforced when the budget is exhausted.
     #[must_use]
-    pub const fn scarcity(&self) -> Scarcity {
-        self.scarcity
+    pub const fn min_read_rate(&self) -> MinReadRate {
+        self.min_read_rate
     }
 }
 
 /// The memory reserved for one request; released on drop.
 #[derive(Debug)]
-pub struct Held {
+pub struct Reservation {
     budget: Budget,
     units: Option<OwnedSemaphorePermit>,
-    beyond: Option<OwnedSemaphorePermit>,
+    overdraft: Option<OwnedSemaphorePermit>,
 }
 
-impl Held {
+impl Reservation {
     /// Waits until the reservation has grown to `bytes` in total.
     pub async fn grow(&mut self, bytes: usize) {
-        if bytes <= UNCOUNTED || self.beyond.is_some() {
+        if bytes <= UNCOUNTED || self.overdraft.is_some() {
             return;
         }
         let held = self.units.as_ref().map_or(0, |units| units.num_permits());
@@ -117,22 +117,22 @@ impl Held {
             return;
         }
         let _waiting = Waiting::new(&self.budget.waiting);
-        let (units, beyond) = (self.budget.units.clone(), self.budget.beyond.clone());
+        let (units, overdraft) = (self.budget.units.clone(), self.budget.overdraft.clone());
         tokio::select! {
             biased;
             permit = units.acquire_many_owned(more) => {
                 self.add(permit.expect("this semaphore is never closed"));
             }
-            permit = beyond.acquire_owned() => {
-                self.beyond = Some(permit.expect("this semaphore is never closed"));
+            permit = overdraft.acquire_owned() => {
+                self.overdraft = Some(permit.expect("this semaphore is never closed"));
             }
         }
     }
 
     /// Whether this holds memory while another request waits.
     #[must_use]
-    pub fn is_wanted(&self) -> bool {
-        let holds = self.units.is_some() || self.beyond.is_some();
+    pub fn is_contended(&self) -> bool {
+        let holds = self.units.is_some() || self.overdraft.is_some();
         holds && self.budget.waiting.load(Ordering::Acquire) > 0
     }
 
@@ -163,11 +163,11 @@ impl Drop for Waiting {
 /// The memory for records in all unsent responses. It never blocks: a fetch reads only as much as
 /// it could reserve.
 #[derive(Clone, Debug)]
-pub struct AnswerBudget {
+pub struct ResponseBudget {
     units: Arc<Semaphore>,
 }
 
-impl AnswerBudget {
+impl ResponseBudget {
     /// A budget of `bytes`.
     #[must_use]
     pub fn new(bytes: usize) -> Self {
@@ -185,14 +185,14 @@ impl AnswerBudget {
 
     /// Reserves `bytes`, or as much as is available.
     #[must_use]
-    pub fn reserve(&self, bytes: usize) -> Room {
+    pub fn reserve(&self, bytes: usize) -> ResponseReservation {
         let mut wanted = bytes.div_ceil(UNIT);
         loop {
             wanted = wanted.min(self.units.available_permits());
             let units = u32::try_from(wanted).unwrap_or(u32::MAX);
             // A concurrent reservation may have won; retry with less.
             match self.units.clone().try_acquire_many_owned(units) {
-                Ok(units) => return Room { units },
+                Ok(units) => return ResponseReservation { units },
                 Err(_) => wanted /= 2,
             }
         }
@@ -201,11 +201,11 @@ impl AnswerBudget {
 
 /// The memory reserved for the records of one response; released on drop.
 #[derive(Debug)]
-pub struct Room {
+pub struct ResponseReservation {
     units: OwnedSemaphorePermit,
 }
 
-impl Room {
+impl ResponseReservation {
     /// Returns the unused bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
@@ -239,6 +239,44 @@ impl AsRef<[u8]> for Counted {
     }
 }
 
+#[doc(hidden)]
+#[deprecated = "renamed to `ResponseBudget`"]
+pub type AnswerBudget = ResponseBudget;
+
+#[doc(hidden)]
+#[deprecated = "renamed to `Reservation`"]
+pub type Held = Reservation;
+
+#[doc(hidden)]
+#[deprecated = "renamed to `ResponseReservation`"]
+pub type Room = ResponseReservation;
+
+#[doc(hidden)]
+#[deprecated = "renamed to `MinReadRate`"]
+pub type Scarcity = MinReadRate;
+
+impl Budget {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `with_min_read_rate`"]
+    pub fn with_scarcity(bytes: usize, rate: MinReadRate) -> Self {
+        Self::with_min_read_rate(bytes, rate)
+    }
+
+    #[doc(hidden)]
+    #[deprecated = "renamed to `min_read_rate`"]
+    pub const fn scarcity(&self) -> MinReadRate {
+        self.min_read_rate()
+    }
+}
+
+impl Reservation {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `is_contended`"]
+    pub fn is_wanted(&self) -> bool {
+        self.is_contended()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt;
@@ -248,7 +286,7 @@ mod tests {
     const MIB: usize = 1 << 20;
 
     #[test]
-    fn what_is_small_is_not_counted_and_what_grows_is_counted_once() {
+    fn small_requests_are_free_and_growth_is_charged_once() {
         let budget = Budget::new(MIB);
         let mut held = budget.open();
         held.grow(UNCOUNTED).now_or_never().expect("at once");
@@ -264,11 +302,11 @@ mod tests {
     #[test]
     fn parts_that_wait_for_one_another_are_let_through_one_by_one() {
         let budget = Budget::new(MIB);
-        let mut parts: Vec<Held> = (0..4).map(|_| budget.open()).collect();
+        let mut parts: Vec<Reservation> = (0..4).map(|_| budget.open()).collect();
         for part in &mut parts {
             part.grow(MIB / 4).now_or_never().expect("there is room");
         }
-        assert!(!parts[0].is_wanted());
+        assert!(!parts[0].is_contended());
         // No request can complete within the budget: one exceeds it, and the next waits for that
         // one.
         while let Some(mut first) = parts.pop() {
@@ -276,9 +314,9 @@ mod tests {
             if let Some(next) = parts.last_mut() {
                 let mut waits = Box::pin(next.grow(MIB));
                 assert!(waits.as_mut().now_or_never().is_none());
-                assert!(first.is_wanted());
+                assert!(first.is_contended());
             }
-            assert!(!first.is_wanted(), "who gave up no longer waits");
+            assert!(!first.is_contended(), "who gave up no longer waits");
         }
         assert_eq!(budget.free_bytes(), MIB);
     }
@@ -292,8 +330,8 @@ mod tests {
     }
 
     #[test]
-    fn records_take_room_until_the_last_handle_on_them_is_gone() {
-        let budget = AnswerBudget::new(MIB);
+    fn records_are_charged_until_their_last_handle_is_dropped() {
+        let budget = ResponseBudget::new(MIB);
         let mut room = budget.reserve(600 << 10);
         assert_eq!(room.bytes(), 600 << 10);
         let records = room.fill(Bytes::from(vec![7; 100 << 10]));
@@ -308,17 +346,17 @@ mod tests {
     }
 
     #[test]
-    fn who_comes_when_there_is_little_room_gets_little_and_then_none() {
-        let budget = AnswerBudget::new(MIB);
+    fn a_nearly_exhausted_budget_grants_little_and_then_nothing() {
+        let budget = ResponseBudget::new(MIB);
         let first = budget.reserve(MIB - UNIT);
         let mut second = budget.reserve(MIB);
         assert_eq!((first.bytes(), second.bytes()), (MIB - UNIT, UNIT));
-        let beyond = second.fill(Bytes::from(vec![7; 10 * UNIT]));
+        let overdraft = second.fill(Bytes::from(vec![7; 10 * UNIT]));
         assert_eq!(second.bytes(), 0);
         let mut third = budget.reserve(MIB);
         assert_eq!(third.bytes(), 0);
-        assert_eq!(third.fill(beyond.clone()), beyond);
-        drop((first, second, third, beyond));
+        assert_eq!(third.fill(overdraft.clone()), overdraft);
+        drop((first, second, third, overdraft));
         assert_eq!(budget.free_bytes(), MIB);
     }
 }

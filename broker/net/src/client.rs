@@ -102,14 +102,14 @@ impl Connection {
         self.next_correlation_id = correlation_id.wrapping_add(1);
         let frame = encode_request(request, version, correlation_id, &self.client_id)
             .map_err(|what| self.format_error(what))?;
-        let answer = match tokio::time::timeout(timeout, self.exchange(&frame)).await {
-            Ok(answer) => answer?,
+        let response = match tokio::time::timeout(timeout, self.exchange(&frame)).await {
+            Ok(response) => response?,
             Err(_) => {
                 let peer = self.peer.clone();
                 return Err(CallError::TimedOut { peer, timeout });
             }
         };
-        decode_response::<R>(answer, version, correlation_id)
+        decode_response::<R>(response, version, correlation_id)
             .map_err(|what| self.format_error(what))
     }
 
@@ -119,7 +119,7 @@ impl Connection {
             return Err(CallError::Send { peer, error });
         }
         match frame::read_frame(&mut self.stream, self.max_response_bytes).await {
-            Ok(Some(answer)) => Ok(answer),
+            Ok(Some(response)) => Ok(response),
             Ok(None) => Err(CallError::Closed(self.peer.clone())),
             Err(error) => {
                 let peer = self.peer.clone();

@@ -30,18 +30,18 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
 pub use crate::budget::Budget;
-use crate::budget::Held;
+use crate::budget::Reservation;
 use crate::frame::FrameError;
 use crate::{TcpStream, frame};
 
 /// Read buffer size, so that one system call reads many small requests.
 const READ_BUFFER: usize = 16 << 10;
 /// Base timeout for receiving a frame.
-const FRAME_PATIENCE: Duration = Duration::from_secs(10);
+const FRAME_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout grows by one second per this many bytes.
 const FRAME_BYTES_PER_SECOND: usize = 1 << 20;
 /// Maximum buffers per write. Responses that are ready together are written together.
-const PIECES_PER_WRITE: usize = 64;
+const BUFFERS_PER_WRITE: usize = 64;
 /// Once this many bytes are buffered, they are written before the next response is built. A client
 /// that does not read thus costs one response, not all that it requested.
 const BYTES_PER_WRITE: usize = 1 << 20;
@@ -63,21 +63,21 @@ pub trait Service: Send + Sync + 'static {
 
     /// Starts the request in `frame` (without its length field). The order-sensitive work is done
     /// when this returns; the future does the rest.
-    fn call(&self, frame: Bytes) -> PendingAnswer;
+    fn call(&self, frame: Bytes) -> PendingResponse;
 
     /// Like [`Service::call`], with the peer's address.
-    fn call_from(&self, frame: Bytes, peer: Option<IpAddr>) -> PendingAnswer {
+    fn call_from(&self, frame: Bytes, peer: Option<IpAddr>) -> PendingResponse {
         let _ = peer;
         self.call(frame)
     }
 }
 
 /// The asynchronous part of a request, which yields its response.
-pub type PendingAnswer = Pin<Box<dyn Future<Output = Answer> + Send>>;
+pub type PendingResponse = Pin<Box<dyn Future<Output = Response> + Send>>;
 
 /// What the connection sends for one request.
 #[derive(Debug)]
-pub enum Answer {
+pub enum Response {
     /// A frame as a sequence of buffers, including the length field.
     Frame(Vec<Bytes>),
     /// No response (acks=0).
@@ -156,7 +156,7 @@ pub enum End {
 impl End {
     /// Whether it counts as faulty, and is logged above debug level.
     #[must_use]
-    pub fn is_complaint(&self) -> bool {
+    pub fn is_fault(&self) -> bool {
         match self {
             End::Closed | End::Idle(_) | End::Write(_) => false,
             End::Frame(FrameError::Io(_)) => false,
@@ -168,12 +168,12 @@ impl End {
 }
 
 /// One in-flight request.
-struct Begun {
+struct InFlight {
     /// Its sequence number on this connection.
     number: u64,
-    answer: PendingAnswer,
+    response: PendingResponse,
     /// Released when the response is written.
-    memory: Option<Held>,
+    memory: Option<Reservation>,
 }
 
 /// Serves `stream` until either side closes it. When `stop` turns true, in-flight requests get
@@ -186,24 +186,24 @@ pub async fn serve<S: Service>(
 ) -> End {
     let (read_half, write_half) = stream.into_split();
     let peer = read_half.peer();
-    let served = both_ways((read_half, write_half), peer, &*service, &limits, stop);
+    let served = serve_halves((read_half, write_half), peer, &*service, &limits, stop);
     match Contained::new(served).await {
         Ok(end) => end,
         Err(panic) => End::Panic(contain::message(&*panic)),
     }
 }
 
-pub(crate) async fn both_ways<S: Service>(
+pub(crate) async fn serve_halves<S: Service>(
     (read_half, write_half): (impl AsyncRead + Unpin, impl AsyncWrite + Unpin),
     peer: Option<IpAddr>,
     service: &S,
     limits: &Limits,
     stop: watch::Receiver<bool>,
 ) -> End {
-    let (begun, in_progress) = mpsc::channel(limits.max_in_flight);
-    let mut reader = pin!(read_requests(read_half, peer, begun, service, limits, stop));
+    let (queue, in_progress) = mpsc::channel(limits.max_in_flight);
+    let mut reader = pin!(read_requests(read_half, peer, queue, service, limits, stop));
     let read_ended = watch::Sender::new(None);
-    let mut writer = pin!(write_answers(
+    let mut writer = pin!(write_responses(
         write_half,
         in_progress,
         limits,
@@ -234,31 +234,31 @@ pub(crate) async fn both_ways<S: Service>(
 async fn read_requests<S: Service>(
     read_half: impl AsyncRead + Unpin,
     peer: Option<IpAddr>,
-    begun: mpsc::Sender<Begun>,
+    queue: mpsc::Sender<InFlight>,
     service: &S,
     limits: &Limits,
     mut stop: watch::Receiver<bool>,
 ) -> End {
     let mut reader = BufReader::with_capacity(READ_BUFFER, read_half);
-    let mut patience = limits.first_request;
+    let mut idle_timeout = limits.first_request;
     let mut number = 0;
     loop {
         // Reserve a queue slot first: while the queue is full, TCP applies backpressure.
-        let Ok(place) = begun.reserve().await else {
+        let Ok(slot) = queue.reserve().await else {
             return End::Closed;
         };
         let frame = tokio::select! {
             biased;
             () = crate::stopped(&mut stop) => return End::Closed,
-            frame = next_frame(&mut reader, limits, patience) => frame,
+            frame = next_frame(&mut reader, limits, idle_timeout) => frame,
         };
         match frame {
             Ok(Some((frame, memory))) => {
                 service.admit(&frame).await;
                 let memory = service.keeps(&frame).then_some(memory);
-                place.send(Begun {
+                slot.send(InFlight {
                     number,
-                    answer: service.call_from(frame, peer),
+                    response: service.call_from(frame, peer),
                     memory,
                 });
                 number += 1;
@@ -266,20 +266,25 @@ async fn read_requests<S: Service>(
             Ok(None) => return End::Closed,
             Err(end) => return end,
         }
-        patience = limits.idle;
+        idle_timeout = limits.idle;
     }
 }
 
 async fn next_frame(
     reader: &mut (impl AsyncRead + Unpin),
     limits: &Limits,
-    patience: Duration,
-) -> Result<Option<(Bytes, Held)>, End> {
-    let length = match timeout(patience, frame::read_length(reader, limits.max_frame_bytes)).await {
+    idle_timeout: Duration,
+) -> Result<Option<(Bytes, Reservation)>, End> {
+    let length = match timeout(
+        idle_timeout,
+        frame::read_length(reader, limits.max_frame_bytes),
+    )
+    .await
+    {
         Ok(Ok(Some(length))) => length,
         Ok(Ok(None)) => return Ok(None),
         Ok(Err(error)) => return Err(error.into()),
-        Err(_) => return Err(End::Idle(patience)),
+        Err(_) => return Err(End::Idle(idle_timeout)),
     };
     let mut memory = limits.budget.open();
     let frame = read_body(reader, length, &mut memory, &limits.budget).await?;
@@ -291,15 +296,15 @@ async fn next_frame(
 async fn read_body(
     reader: &mut (impl AsyncRead + Unpin),
     length: usize,
-    memory: &mut Held,
+    memory: &mut Reservation,
     budget: &Budget,
 ) -> Result<Bytes, End> {
     let seconds = u64::try_from(length / FRAME_BYTES_PER_SECOND).unwrap_or(u64::MAX);
-    let patience = FRAME_PATIENCE + Duration::from_secs(seconds);
-    let scarcity = budget.scarcity();
+    let patience = FRAME_TIMEOUT + Duration::from_secs(seconds);
+    let min_read_rate = budget.min_read_rate();
     let mut now = Instant::now();
     let mut deadline = now + patience;
-    let mut period = (now + scarcity.period, 0);
+    let mut period = (now + min_read_rate.period, 0);
     let mut body = BytesMut::new();
     while body.len() < length {
         if body.len() == body.capacity() {
@@ -320,66 +325,69 @@ async fn read_body(
         }
         if now >= period.0 {
             let received = body.len();
-            if received < length && memory.is_wanted() && received - period.1 < scarcity.bytes {
+            if received < length
+                && memory.is_contended()
+                && received - period.1 < min_read_rate.bytes
+            {
                 return Err(End::Displaced { received, length });
             }
-            period = (now + scarcity.period, received);
+            period = (now + min_read_rate.period, received);
         }
     }
     Ok(body.freeze())
 }
 
 /// Writes responses in request order, until the reader has ended and all are written or abandoned.
-async fn write_answers<W: AsyncWrite + Unpin>(
+async fn write_responses<W: AsyncWrite + Unpin>(
     mut writer: W,
-    mut in_progress: mpsc::Receiver<Begun>,
+    mut in_progress: mpsc::Receiver<InFlight>,
     limits: &Limits,
     mut read_ended: ReadEnded,
 ) -> Result<(), End> {
     if limits.bugs.has(SeededBug::ResponseOutOfOrder) {
         return write_as_ready(writer, in_progress, limits).await;
     }
-    let mut pieces = VecDeque::new();
+    let mut buffers = VecDeque::new();
     // Released after the responses are written.
     let mut memory = Vec::new();
     let mut turn = 0..;
     while let Some(mut next) = in_progress.recv().await {
-        let Some(mut answer) = wait_for(&mut next.answer, limits, &mut read_ended).await else {
+        let Some(mut response) = wait_for(&mut next.response, limits, &mut read_ended).await else {
             return Ok(());
         };
         loop {
             let in_order = turn.next() == Some(next.number);
             uphold(Invariant::AnswersInOrder, limits.bugs, in_order);
             memory.push(next.memory);
-            match answer {
-                Answer::Frame(parts) => pieces.extend(parts),
-                Answer::Silence => {}
-                Answer::Close(why) => {
-                    write_pieces(&mut writer, &mut pieces, limits.write_stall).await?;
+            match response {
+                Response::Frame(parts) => buffers.extend(parts),
+                Response::Silence => {}
+                Response::Close(why) => {
+                    write_buffers(&mut writer, &mut buffers, limits.write_stall).await?;
                     return Err(End::Refused(why));
                 }
             }
-            if is_much(&pieces) {
+            if should_flush(&buffers) {
                 break;
             }
             // Batch the responses that are ready; wait for the others after the write.
             match in_progress.try_recv() {
                 Err(_) => break,
-                Ok(begun) => next = begun,
+                Ok(request) => next = request,
             }
-            answer = match poll_once(&mut next.answer).await {
-                Poll::Ready(answer) => answer,
+            response = match poll_once(&mut next.response).await {
+                Poll::Ready(response) => response,
                 Poll::Pending => {
-                    write_pieces(&mut writer, &mut pieces, limits.write_stall).await?;
+                    write_buffers(&mut writer, &mut buffers, limits.write_stall).await?;
                     memory.clear();
-                    match wait_for(&mut next.answer, limits, &mut read_ended).await {
-                        Some(answer) => answer,
+                    match wait_for(&mut next.response, limits, &mut read_ended).await {
+                        Some(response) => response,
                         None => return Ok(()),
                     }
                 }
             };
         }
-        write_pieces(&mut writer, &mut pieces, limits.write_stall).await?;
+        write_buffers(&mut writer, &mut buffers, limits.write_stall).await?;
         memory.clear();
     }
     Ok(())
@@ -388,35 +396,35 @@ async fn write_answers<W: AsyncWrite + Unpin>(
 /// Seeded bug M46: writes responses in completion order.
 async fn write_as_ready<W: AsyncWrite + Unpin>(
     mut writer: W,
-    mut in_progress: mpsc::Receiver<Begun>,
+    mut in_progress: mpsc::Receiver<InFlight>,
     limits: &Limits,
 ) -> Result<(), End> {
     let mut ready = FuturesUnordered::new();
     let mut turn = 0..;
     loop {
-        let (number, answer) = tokio::select! {
+        let (number, response) = tokio::select! {
             biased;
-            Some(answered) = ready.next(), if !ready.is_empty() => answered,
-            begun = in_progress.recv() => match begun {
-                Some(begun) => {
-                    ready.push(async move { (begun.number, begun.answer.await) });
+            Some(completed) = ready.next(), if !ready.is_empty() => completed,
+            request = in_progress.recv() => match request {
+                Some(request) => {
+                    ready.push(async move { (request.number, request.response.await) });
                     continue;
                 }
                 None => match ready.next().await {
-                    Some(answered) => answered,
+                    Some(completed) => completed,
                     None => return Ok(()),
                 },
             },
         };
         let in_order = turn.next() == Some(number);
         uphold(Invariant::AnswersInOrder, limits.bugs, in_order);
-        match answer {
-            Answer::Frame(parts) => {
-                let mut pieces = VecDeque::from(parts);
-                write_pieces(&mut writer, &mut pieces, limits.write_stall).await?;
+        match response {
+            Response::Frame(parts) => {
+                let mut buffers = VecDeque::from(parts);
+                write_buffers(&mut writer, &mut buffers, limits.write_stall).await?;
             }
-            Answer::Silence => {}
-            Answer::Close(why) => return Err(End::Refused(why)),
+            Response::Silence => {}
+            Response::Close(why) => return Err(End::Refused(why)),
         }
     }
 }
@@ -426,11 +434,11 @@ type ReadEnded = watch::Receiver<Option<Instant>>;
 
 /// Waits for a response. Returns `None` if [`Limits::after_end`] expires first.
 async fn wait_for(
-    answer: &mut PendingAnswer,
+    response: &mut PendingResponse,
     limits: &Limits,
     read_ended: &mut ReadEnded,
-) -> Option<Answer> {
-    let given_up = async {
+) -> Option<Response> {
+    let abandoned = async {
         let ended = match read_ended.wait_for(Option::is_some).await {
             Ok(ended) => *ended,
             // Happens only when the whole connection is dropped.
@@ -443,33 +451,33 @@ async fn wait_for(
     };
     tokio::select! {
         biased;
-        answer = answer.as_mut() => Some(answer),
-        () = given_up => None,
+        response = response.as_mut() => Some(response),
+        () = abandoned => None,
     }
 }
 
 /// Whether enough is buffered for a write.
-fn is_much(pieces: &VecDeque<Bytes>) -> bool {
-    let bytes = || pieces.iter().map(Bytes::len).sum::<usize>();
-    pieces.len() >= PIECES_PER_WRITE || bytes() >= BYTES_PER_WRITE
+fn should_flush(buffers: &VecDeque<Bytes>) -> bool {
+    let bytes = || buffers.iter().map(Bytes::len).sum::<usize>();
+    buffers.len() >= BUFFERS_PER_WRITE || bytes() >= BYTES_PER_WRITE
 }
 
-async fn poll_once(answer: &mut PendingAnswer) -> Poll<Answer> {
-    std::future::poll_fn(|context| Poll::Ready(answer.as_mut().poll(context))).await
+async fn poll_once(response: &mut PendingResponse) -> Poll<Response> {
+    std::future::poll_fn(|context| Poll::Ready(response.as_mut().poll(context))).await
 }
 
 /// Writes all buffers with vectored I/O.
-async fn write_pieces<W: AsyncWrite + Unpin>(
+async fn write_buffers<W: AsyncWrite + Unpin>(
     writer: &mut W,
-    pieces: &mut VecDeque<Bytes>,
+    buffers: &mut VecDeque<Bytes>,
     stall: Duration,
 ) -> Result<(), End> {
-    while !pieces.is_empty() {
+    while !buffers.is_empty() {
         let written = {
-            let slices: Vec<_> = pieces
+            let slices: Vec<_> = buffers
                 .iter()
-                .take(PIECES_PER_WRITE)
-                .map(|piece| io::IoSlice::new(piece))
+                .take(BUFFERS_PER_WRITE)
+                .map(|buffer| io::IoSlice::new(buffer))
                 .collect();
             match timeout(stall, writer.write_vectored(&slices)).await {
                 Ok(Ok(0)) => return Err(End::Write(io::ErrorKind::WriteZero.into())),
@@ -478,7 +486,7 @@ async fn write_pieces<W: AsyncWrite + Unpin>(
                 Err(_) => return Err(End::WriteStall(stall)),
             }
         };
-        advance(pieces, written);
+        advance(buffers, written);
     }
     // TLS buffers whatever the socket did not accept at once.
     let flushed = timeout(stall, writer.flush()).await;
@@ -488,14 +496,30 @@ async fn write_pieces<W: AsyncWrite + Unpin>(
 }
 
 /// Removes `written` bytes from the front.
-fn advance(pieces: &mut VecDeque<Bytes>, mut written: usize) {
-    while let Some(front) = pieces.front_mut() {
+fn advance(buffers: &mut VecDeque<Bytes>, mut written: usize) {
+    while let Some(front) = buffers.front_mut() {
         if written < front.len() {
             front.advance(written);
             return;
         }
         written -= front.len();
-        pieces.pop_front();
+        buffers.pop_front();
+    }
+}
+
+#[doc(hidden)]
+#[deprecated = "renamed to `Response`"]
+pub use Response as Answer;
+
+#[doc(hidden)]
+#[deprecated = "renamed to `PendingResponse`"]
+pub type PendingAnswer = PendingResponse;
+
+impl End {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `is_fault`"]
+    pub fn is_complaint(&self) -> bool {
+        self.is_fault()
     }
 }
 

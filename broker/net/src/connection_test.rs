@@ -9,16 +9,16 @@ use tokio::io::AsyncReadExt;
 use tokio::sync::oneshot;
 
 use super::*;
-use crate::budget::Scarcity;
+use crate::budget::MinReadRate;
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Echoes each request as a frame. The first byte selects the behaviour: `w` waits until the test
 /// releases it, `p` panics at once, `P` panics later, `c` closes, `s` sends nothing, `k` is `w`
 /// without keeping the request, and anything else responds at once.
 #[derive(Default)]
 struct Echo {
-    begun: Mutex<Vec<Bytes>>,
+    started: Mutex<Vec<Bytes>>,
     waiting: Mutex<VecDeque<oneshot::Sender<()>>>,
 }
 
@@ -27,8 +27,8 @@ impl Service for Echo {
         !frame.starts_with(b"k")
     }
 
-    fn call(&self, frame: Bytes) -> PendingAnswer {
-        self.begun.lock().unwrap().push(frame.clone());
+    fn call(&self, frame: Bytes) -> PendingResponse {
+        self.started.lock().unwrap().push(frame.clone());
         let echoed = vec![
             Bytes::copy_from_slice(&frame::length_field(frame.len())),
             frame.clone(),
@@ -39,14 +39,14 @@ impl Service for Echo {
                 self.waiting.lock().unwrap().push_back(release);
                 Box::pin(async move {
                     released.await.unwrap();
-                    Answer::Frame(echoed)
+                    Response::Frame(echoed)
                 })
             }
             Some(b'p') => panic!("at once"),
             Some(b'P') => Box::pin(async { panic!("later") }),
-            Some(b'c') => Box::pin(std::future::ready(Answer::Close("asked to".to_owned()))),
-            Some(b's') => Box::pin(std::future::ready(Answer::Silence)),
-            _ => Box::pin(std::future::ready(Answer::Frame(echoed))),
+            Some(b'c') => Box::pin(std::future::ready(Response::Close("asked to".to_owned()))),
+            Some(b's') => Box::pin(std::future::ready(Response::Silence)),
+            _ => Box::pin(std::future::ready(Response::Frame(echoed))),
         }
     }
 }
@@ -57,8 +57,8 @@ impl Echo {
         first.is_some_and(|first| first.send(()).is_ok())
     }
 
-    async fn begun(&self, count: usize) {
-        until(|| self.begun.lock().unwrap().len() >= count).await;
+    async fn started(&self, count: usize) {
+        until(|| self.started.lock().unwrap().len() >= count).await;
     }
 }
 
@@ -69,7 +69,7 @@ async fn until(condition: impl Fn() -> bool) {
             tokio::task::yield_now().await;
         }
     };
-    timeout(PATIENCE, waiting)
+    timeout(TIMEOUT, waiting)
         .await
         .expect("the condition comes true");
 }
@@ -78,10 +78,10 @@ fn limits() -> Limits {
     Limits {
         max_frame_bytes: 1 << 20,
         max_in_flight: 4,
-        first_request: PATIENCE,
-        idle: PATIENCE,
-        write_stall: PATIENCE,
-        after_end: PATIENCE,
+        first_request: TIMEOUT,
+        idle: TIMEOUT,
+        write_stall: TIMEOUT,
+        after_end: TIMEOUT,
         budget: Budget::new(1 << 20),
         bugs: BugSet::NONE,
     }
@@ -121,11 +121,11 @@ impl Served {
 
     async fn receive(&mut self) -> Option<Bytes> {
         let read = frame::read_frame(&mut self.client, 1 << 20);
-        timeout(PATIENCE, read).await.expect("an answer").unwrap()
+        timeout(TIMEOUT, read).await.expect("an answer").unwrap()
     }
 
     async fn end(self) -> End {
-        timeout(PATIENCE, self.end)
+        timeout(TIMEOUT, self.end)
             .await
             .expect("an end")
             .expect("no panic escapes")
@@ -133,19 +133,19 @@ impl Served {
 }
 
 #[tokio::test]
-async fn answers_leave_in_the_order_of_requests_while_later_ones_are_begun() {
+async fn responses_are_sent_in_request_order_while_later_requests_start() {
     let mut served = served(limits()).await;
     for request in ["w1", "fast", "s", "w2"] {
         served.send(request.as_bytes()).await;
     }
-    served.echo.begun(4).await;
+    served.echo.started(4).await;
     assert!(served.echo.release());
     assert_eq!(served.receive().await.unwrap(), "w1");
     assert_eq!(served.receive().await.unwrap(), "fast");
     assert!(served.echo.release());
     assert_eq!(served.receive().await.unwrap(), "w2");
     drop(served.client);
-    let end = timeout(PATIENCE, served.end).await.unwrap().unwrap();
+    let end = timeout(TIMEOUT, served.end).await.unwrap().unwrap();
     assert!(matches!(end, End::Closed), "{end}");
 }
 
@@ -171,11 +171,11 @@ async fn no_more_than_the_limit_is_in_progress_and_the_rest_stays_unread() {
         served.send(b"w").await;
     }
     // Four in the queue; the one that the writer waits for has left it.
-    served.echo.begun(5).await;
+    served.echo.started(5).await;
     for _ in 0..100 {
         tokio::task::yield_now().await;
     }
-    assert_eq!(served.echo.begun.lock().unwrap().len(), 5);
+    assert_eq!(served.echo.started.lock().unwrap().len(), 5);
     for _ in 0..20 {
         until(|| !served.echo.waiting.lock().unwrap().is_empty()).await;
         assert!(served.echo.release());
@@ -184,18 +184,18 @@ async fn no_more_than_the_limit_is_in_progress_and_the_rest_stays_unread() {
 }
 
 #[tokio::test]
-async fn a_panic_ends_this_connection_and_says_so() {
+async fn a_panic_closes_its_connection_and_is_reported() {
     for request in [&b"p"[..], b"P"] {
         let mut served = served(limits()).await;
         served.send(request).await;
         assert!(served.receive().await.is_none());
         let end = served.end().await;
-        assert!(matches!(end, End::Panic(_)) && end.is_complaint(), "{end}");
+        assert!(matches!(end, End::Panic(_)) && end.is_fault(), "{end}");
     }
 }
 
 #[tokio::test]
-async fn what_was_asked_before_is_answered_before_a_connection_is_closed() {
+async fn earlier_responses_are_sent_before_a_connection_is_closed() {
     for last in [&b"c"[..], b"too long"] {
         let mut served = served(limits()).await;
         served.send(b"first").await;
@@ -210,17 +210,17 @@ async fn what_was_asked_before_is_answered_before_a_connection_is_closed() {
         }
         assert_eq!(served.receive().await.unwrap(), "first");
         let end = served.end().await;
-        assert!(end.is_complaint(), "{end}");
+        assert!(end.is_fault(), "{end}");
     }
 }
 
 #[tokio::test]
-async fn a_half_closed_connection_still_gets_its_answers() {
+async fn a_half_closed_connection_still_gets_its_responses() {
     let mut served = served(limits()).await;
     served.send(b"w").await;
     served.send(b"last").await;
     served.client.shutdown().await.unwrap();
-    served.echo.begun(2).await;
+    served.echo.started(2).await;
     assert!(served.echo.release());
     assert_eq!(served.receive().await.unwrap(), "w");
     assert_eq!(served.receive().await.unwrap(), "last");
@@ -228,7 +228,7 @@ async fn a_half_closed_connection_still_gets_its_answers() {
 }
 
 #[tokio::test]
-async fn silence_half_a_frame_and_an_unread_answer_end_in_time() {
+async fn idleness_a_partial_frame_and_an_unread_response_time_out() {
     let short = Duration::from_millis(50);
     let idle = served(Limits {
         first_request: short,
@@ -261,10 +261,10 @@ async fn silence_half_a_frame_and_an_unread_answer_end_in_time() {
 }
 
 #[tokio::test]
-async fn stopping_answers_what_was_begun() {
+async fn shutdown_completes_in_flight_requests() {
     let mut served = served(limits()).await;
     served.send(b"w").await;
-    served.echo.begun(1).await;
+    served.echo.started(1).await;
     served.stop.send_replace(true);
     assert!(served.echo.release());
     assert_eq!(served.receive().await.unwrap(), "w");
@@ -282,21 +282,21 @@ async fn memory_for_large_requests_is_given_back_however_they_end() {
     served.send(&large).await;
     served.send(&large).await;
     served.send(&large).await;
-    served.echo.begun(3).await;
+    served.echo.started(3).await;
     assert_eq!(budget.free_bytes(), all - 3 * (300 << 10));
     // One request exceeds the budget; the next waits for its response.
     served.send(&large).await;
-    served.echo.begun(4).await;
+    served.echo.started(4).await;
     large[0] = b'x';
     served.send(&large).await;
     for _ in 0..4 {
         until(|| served.echo.release()).await;
         served.receive().await.unwrap();
     }
-    served.echo.begun(5).await;
+    served.echo.started(5).await;
     drop(served.client);
     while served.echo.release() {}
-    timeout(PATIENCE, served.end).await.unwrap().unwrap();
+    timeout(TIMEOUT, served.end).await.unwrap().unwrap();
     assert_eq!(budget.free_bytes(), all);
 }
 
@@ -346,13 +346,13 @@ async fn halves_of_requests_that_fill_the_memory_do_not_wait_for_one_another() {
 }
 
 #[tokio::test]
-async fn who_holds_memory_that_others_wait_for_has_to_send() {
-    let scarcity = Scarcity {
+async fn a_request_that_holds_contended_memory_must_keep_arriving() {
+    let min_read_rate = MinReadRate {
         period: Duration::from_millis(20),
         bytes: 1 << 10,
     };
     let limits = Limits {
-        budget: Budget::with_scarcity(1 << 20, scarcity),
+        budget: Budget::with_min_read_rate(1 << 20, min_read_rate),
         ..limits()
     };
     let [mut one, mut two, mut good] = neighbours(&limits).await;
@@ -370,7 +370,7 @@ async fn who_holds_memory_that_others_wait_for_has_to_send() {
     assert!(!one.end.is_finished() && !two.end.is_finished());
     good.send(&vec![b'x'; 900 << 10]).await;
     good.receive().await.unwrap();
-    let ends = timeout(PATIENCE, async {
+    let ends = timeout(TIMEOUT, async {
         tokio::select! { biased; end = one.end => end, end = two.end => end }
     });
     let end = ends.await.unwrap().unwrap();
@@ -378,19 +378,19 @@ async fn who_holds_memory_that_others_wait_for_has_to_send() {
 }
 
 #[tokio::test]
-async fn a_request_that_was_handed_over_gives_its_memory_back_before_its_answer() {
+async fn a_handed_over_request_releases_its_memory_before_its_response() {
     let limits = limits();
     let all = limits.budget.free_bytes();
     let mut served = served(limits.clone()).await;
     served.send(&vec![b'k'; 700 << 10]).await;
-    served.echo.begun(1).await;
+    served.echo.started(1).await;
     until(|| limits.budget.free_bytes() == all).await;
     assert!(served.echo.release());
     served.receive().await.unwrap();
 }
 
 #[tokio::test]
-async fn a_connection_whose_peer_is_gone_does_not_wait_for_its_answers() {
+async fn a_connection_whose_peer_is_gone_abandons_its_responses() {
     let limits = Limits {
         after_end: Duration::from_millis(20),
         ..limits()
@@ -399,61 +399,61 @@ async fn a_connection_whose_peer_is_gone_does_not_wait_for_its_answers() {
     let mut gone = served(limits.clone()).await;
     gone.send(&vec![b'w'; 300 << 10]).await;
     gone.send(b"fast").await;
-    gone.echo.begun(2).await;
+    gone.echo.started(2).await;
     let Served { client, end, .. } = gone;
     drop(client);
-    let end = timeout(PATIENCE, end).await.expect("an end").unwrap();
+    let end = timeout(TIMEOUT, end).await.expect("an end").unwrap();
     assert!(matches!(end, End::Closed), "{end}");
     assert_eq!(limits.budget.free_bytes(), all);
 }
 
 #[tokio::test]
-async fn an_answer_is_not_made_before_the_large_ones_ahead_are_written() {
+async fn a_response_is_not_built_before_the_large_ones_ahead_are_written() {
     let made = Arc::new(AtomicUsize::new(0));
     let limits = limits();
-    let (begun, in_progress) = mpsc::channel(8);
+    let (started, in_progress) = mpsc::channel(8);
     for number in 0..8 {
         let made = made.clone();
-        let answer = async move {
+        let response = async move {
             made.fetch_add(1, Ordering::AcqRel);
-            Answer::Frame(vec![Bytes::from(vec![b'x'; BYTES_PER_WRITE])])
+            Response::Frame(vec![Bytes::from(vec![b'x'; BYTES_PER_WRITE])])
         };
-        let begun = begun.try_send(Begun {
+        let started = started.try_send(InFlight {
             number,
-            answer: Box::pin(answer),
+            response: Box::pin(response),
             memory: None,
         });
-        assert!(begun.is_ok());
+        assert!(started.is_ok());
     }
-    drop(begun);
+    drop(started);
     let (write_half, mut read_half) = tokio::io::duplex(1 << 10);
     let written = exec::spawn("writer", async move {
         let (_going_on, read_ended) = watch::channel(None);
-        write_answers(write_half, in_progress, &limits, read_ended).await
+        write_responses(write_half, in_progress, &limits, read_ended).await
     });
-    let mut answer = vec![0; BYTES_PER_WRITE];
+    let mut response = vec![0; BYTES_PER_WRITE];
     for number in 1..=8 {
         // The writer is in the middle of this response, and has started no other.
-        read_half.read_exact(&mut answer[..10]).await.unwrap();
+        read_half.read_exact(&mut response[..10]).await.unwrap();
         assert_eq!(made.load(Ordering::Acquire), number);
-        read_half.read_exact(&mut answer[10..]).await.unwrap();
+        read_half.read_exact(&mut response[10..]).await.unwrap();
     }
-    timeout(PATIENCE, written).await.unwrap().unwrap().unwrap();
+    timeout(TIMEOUT, written).await.unwrap().unwrap().unwrap();
 }
 
 proptest! {
     #[test]
-    fn pieces_are_taken_off_the_front_byte_by_byte(
+    fn buffers_advance_byte_by_byte(
         lengths in prop::collection::vec(1_usize..50, 1..10),
         cut in any::<prop::sample::Index>(),
     ) {
         let all: Vec<u8> = (0..lengths.iter().sum::<usize>()).map(|i| i as u8).collect();
         let mut rest = Bytes::from(all.clone());
-        let mut pieces: VecDeque<_> = lengths.iter().map(|length| rest.split_to(*length)).collect();
+        let mut buffers: VecDeque<_> = lengths.iter().map(|length| rest.split_to(*length)).collect();
         let written = cut.index(all.len() + 1);
-        advance(&mut pieces, written);
-        let left: Vec<u8> = pieces.iter().flatten().copied().collect();
+        advance(&mut buffers, written);
+        let left: Vec<u8> = buffers.iter().flatten().copied().collect();
         prop_assert_eq!(&left[..], &all[written..]);
-        prop_assert!(pieces.iter().all(|piece| !piece.is_empty()));
+        prop_assert!(buffers.iter().all(|buffer| !buffer.is_empty()));
     }
 }

@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_off_says_how_far_it_came() {
+    fn a_truncated_frame_reports_the_bytes_received() {
         let (_, error) = read_all(&[0, 0], 10);
         let text = error.unwrap().to_string();
         assert!(text.contains("2 of 4"), "{text}");

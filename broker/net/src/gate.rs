@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::TcpStream;
-use crate::connection::{End, Limits, Service, both_ways};
+use crate::connection::{End, Limits, Service, serve_halves};
 
 /// A plaintext or TLS connection.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -41,7 +41,7 @@ pub(crate) async fn serve<S: Service>(
         };
         match passed {
             Ok(Ok(stream)) => {
-                both_ways(tokio::io::split(stream), peer, &*service, &limits, stop).await
+                serve_halves(tokio::io::split(stream), peer, &*service, &limits, stop).await
             }
             Ok(Err(end)) => end,
             Err(_) => End::Idle(limits.first_request),

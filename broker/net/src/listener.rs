@@ -17,13 +17,13 @@ use crate::gate::{self, Gate};
 use crate::{TcpListener, TcpStream, connection, tune};
 
 /// Backoff after `accept` fails (out of file descriptors, for example).
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// How long a stopping listener waits for in-flight requests.
-const DRAIN_PATIENCE: Duration = Duration::from_secs(2);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// Warnings about peers that a listener logs per period; the rest are only counted.
-const COMPLAINTS: u32 = 10;
+const WARNINGS_PER_PERIOD: u32 = 10;
 /// See [`WARNINGS_PER_PERIOD`].
-const COMPLAINT_PERIOD: Duration = Duration::from_secs(10);
+const WARNING_PERIOD: Duration = Duration::from_secs(10);
 
 /// A listener's connection counters, for `/metrics`.
 #[derive(Debug, Default)]
@@ -56,7 +56,7 @@ pub struct Listener<S> {
 struct Shared<S> {
     listener: Listener<S>,
     gate: Option<Box<dyn Gate>>,
-    complaints: ComplaintLimit,
+    warnings: WarningLimiter,
     /// Notified whenever a connection closes, for draining at shutdown.
     ended: watch::Sender<()>,
 }
@@ -78,7 +78,7 @@ impl<S: Service> Listener<S> {
         let shared = Arc::new(Shared {
             listener: self,
             gate,
-            complaints: ComplaintLimit::default(),
+            warnings: WarningLimiter::default(),
             ended: watch::Sender::new(()),
         });
         loop {
@@ -92,7 +92,7 @@ impl<S: Service> Listener<S> {
                 Err(error) => {
                     let listener = shared.listener.kind.name();
                     tracing::warn!(listener, %error, "cannot accept a connection");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                    tokio::time::sleep(ACCEPT_BACKOFF).await;
                 }
             }
         }
@@ -106,7 +106,7 @@ impl<S: Service> Listener<S> {
             }
         };
         // Connections that are still open are cut off when the runtime shuts down.
-        let _ = tokio::time::timeout(DRAIN_PATIENCE, all_ended).await;
+        let _ = tokio::time::timeout(DRAIN_TIMEOUT, all_ended).await;
     }
 }
 
@@ -120,7 +120,7 @@ fn admit<S: Service>(
     let name = shared.listener.kind.name();
     if counts.open.load(Ordering::Acquire) >= shared.listener.max_connections as u64 {
         counts.rejected.fetch_add(1, Ordering::Relaxed);
-        if let Some(suppressed) = shared.complaints.pass(tokio::time::Instant::now()) {
+        if let Some(suppressed) = shared.warnings.pass(tokio::time::Instant::now()) {
             let limit = shared.listener.max_connections;
             tracing::warn!(listener = name, %peer, limit, suppressed, "too many connections");
         }
@@ -151,7 +151,7 @@ fn admit<S: Service>(
 
 fn report<S: Service>(shared: &Shared<S>, peer: SocketAddr, end: &End) {
     let listener = shared.listener.kind.name();
-    if !end.is_complaint() {
+    if !end.is_fault() {
         tracing::debug!(listener, %peer, why = %end, "connection ended");
         return;
     }
@@ -160,19 +160,19 @@ fn report<S: Service>(shared: &Shared<S>, peer: SocketAddr, end: &End) {
         .counts
         .faulty
         .fetch_add(1, Ordering::Relaxed);
-    if let Some(suppressed) = shared.complaints.pass(tokio::time::Instant::now()) {
+    if let Some(suppressed) = shared.warnings.pass(tokio::time::Instant::now()) {
         tracing::warn!(listener, %peer, why = %end, suppressed, "connection closed");
     }
 }
 
 /// Rate-limits warnings, so that a peer cannot fill the disk with them.
-struct ComplaintLimit {
+struct WarningLimiter {
     /// The period's start, the lines logged in it, and the lines suppressed since the last one.
     /// Closing connections hold the lock for three assignments.
     state: Mutex<Option<(Instant, u32, u64)>>,
 }
 
-impl Default for ComplaintLimit {
+impl Default for WarningLimiter {
     fn default() -> Self {
         Self {
             state: Mutex::new(Lock::ListenerComplaints, None),
@@ -180,15 +180,15 @@ impl Default for ComplaintLimit {
     }
 }
 
-impl ComplaintLimit {
+impl WarningLimiter {
     /// Returns `None` to suppress this line, else the number suppressed since the last one.
     fn pass(&self, now: Instant) -> Option<u64> {
         let mut state = self.state.lock();
         let (begin, passed, suppressed) = state.get_or_insert((now, 0, 0));
-        if now.duration_since(*begin) >= COMPLAINT_PERIOD {
+        if now.duration_since(*begin) >= WARNING_PERIOD {
             (*begin, *passed) = (now, 0);
         }
-        if *passed == COMPLAINTS {
+        if *passed == WARNINGS_PER_PERIOD {
             *suppressed += 1;
             return None;
         }
@@ -205,15 +205,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn complaints_are_let_through_up_to_a_rate_and_the_rest_is_counted() {
-        let gate = ComplaintLimit::default();
+    fn warnings_are_rate_limited_and_the_rest_is_counted() {
+        let gate = WarningLimiter::default();
         let now = tokio::time::Instant::now();
-        for _ in 0..COMPLAINTS {
+        for _ in 0..WARNINGS_PER_PERIOD {
             assert_eq!(gate.pass(now), Some(0));
         }
         assert_eq!(gate.pass(now), None);
         assert_eq!(gate.pass(now), None);
-        let later = now + COMPLAINT_PERIOD;
+        let later = now + WARNING_PERIOD;
         assert_eq!(gate.pass(later), Some(2));
         assert_eq!(gate.pass(later), Some(0));
     }

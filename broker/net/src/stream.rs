@@ -150,10 +150,10 @@ macro_rules! writes {
             fn poll_write_vectored(
                 self: Pin<&mut Self>,
                 context: &mut Context<'_>,
-                pieces: &[IoSlice<'_>],
+                buffers: &[IoSlice<'_>],
             ) -> Poll<io::Result<usize>> {
                 either!(self.get_mut(), inner => {
-                    Pin::new(inner).poll_write_vectored(context, pieces)
+                    Pin::new(inner).poll_write_vectored(context, buffers)
                 })
             }
 

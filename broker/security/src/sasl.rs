@@ -49,22 +49,22 @@ fn credential(users: &Users, name: &str, hash: ScramHash) -> Credential {
 }
 
 fn plain(users: &Users, message: &str) -> Option<Step> {
-    let [acts_as, name, password] = message.split('\0').collect::<Vec<_>>()[..] else {
+    let [authzid, name, password] = message.split('\0').collect::<Vec<_>>()[..] else {
         return None;
     };
     let fits = |hash| scram::is_password(hash, &credential(users, name, hash), password);
-    let proven = (acts_as.is_empty() || acts_as == name) && ScramHash::ALL.into_iter().any(fits);
+    let proven = (authzid.is_empty() || authzid == name) && ScramHash::ALL.into_iter().any(fits);
     proven.then(|| Step::Done(String::new()))
 }
 
 fn challenge(hash: ScramHash, users: &Users, message: &str, server_nonce: &str) -> Option<Step> {
-    let ["n" | "y", acts_as, bare] = message.splitn(3, ',').collect::<Vec<_>>()[..] else {
+    let ["n" | "y", authzid, bare] = message.splitn(3, ',').collect::<Vec<_>>()[..] else {
         return None;
     };
     let mut attributes = bare.split(',');
     let name = attributes.next()?.strip_prefix("n=")?;
     let client_nonce = attributes.next()?.strip_prefix("r=")?.to_owned();
-    if !acts_as.is_empty() && acts_as.strip_prefix("a=") != Some(name) {
+    if !authzid.is_empty() && authzid.strip_prefix("a=") != Some(name) {
         return None;
     }
     let name = name.replace("=2C", ",").replace("=3D", "=");
@@ -72,16 +72,16 @@ fn challenge(hash: ScramHash, users: &Users, message: &str, server_nonce: &str) 
         salt, iterations, ..
     } = credential(users, &name, hash);
     let nonce = format!("{client_nonce}{server_nonce}");
-    let answer = format!("r={nonce},s={},i={iterations}", STANDARD.encode(salt));
+    let server_first = format!("r={nonce},s={},i={iterations}", STANDARD.encode(salt));
     let challenge = Challenge {
         hash,
         name,
         gs2_header: STANDARD.encode(message.strip_suffix(bare)?),
         client_nonce,
         nonce,
-        messages: format!("{bare},{answer}"),
+        messages: format!("{bare},{server_first}"),
     };
-    Some(Step::Challenge(answer, challenge))
+    Some(Step::Challenge(server_first, challenge))
 }
 
 impl Challenge {
@@ -140,10 +140,10 @@ mod tests {
         else {
             panic!("everybody is challenged");
         };
-        let Step::Done(answer) = asked.finish(users, last)? else {
+        let Step::Done(server_first) = asked.finish(users, last)? else {
             panic!("there are two messages");
         };
-        Some(answer)
+        Some(server_first)
     }
 
     #[test]
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn plain_wants_the_password_of_whom_it_acts_as() {
+    fn plain_requires_the_password_of_the_authorization_id() {
         let users = users();
         for right in ["\0user\0pencil", "user\0user\0pencil"] {
             assert!(plain(&users, right).is_some());

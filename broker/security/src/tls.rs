@@ -80,7 +80,7 @@ async fn renew(config: SecurityConfig, first: Files, current: Weak<ArcSwap<Serve
 
 #[derive(PartialEq)]
 struct Pem {
-    place: String,
+    origin: String,
     text: String,
 }
 
@@ -88,13 +88,13 @@ impl Pem {
     fn read(setting: &str, path: Option<&Path>) -> Result<Self, String> {
         let path = path.ok_or_else(|| format!("TLS needs {setting}"))?;
         Ok(Self {
-            place: format!("{setting}: {}", path.display()),
+            origin: format!("{setting}: {}", path.display()),
             text: crate::file::read(setting, path)?,
         })
     }
 
     fn wrong(&self, what: impl std::fmt::Display) -> String {
-        format!("{}: {what}", self.place)
+        format!("{}: {what}", self.origin)
     }
 
     fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, String> {
@@ -151,10 +151,10 @@ impl Files {
             .with_client_cert_verifier(clients)
             .with_single_cert(chain.certificates()?, private)
             .map_err(|error| {
-                let mend = "give an X.509 v3 certificate and the key that it was made for";
+                let fix = "give an X.509 v3 certificate and the key that it was made for";
                 chain.wrong(format!(
-                    "it does not serve with {} ({error}); {mend}",
-                    key.place
+                    "it does not serve with {} ({error}); {fix}",
+                    key.origin
                 ))
             })
     }

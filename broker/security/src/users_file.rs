@@ -16,7 +16,7 @@ pub const MAX_NAME_BYTES: usize = 255;
 pub fn read(path: &Path) -> Result<Passwords, String> {
     let text = crate::file::read("sasl-users-file", path)?;
     let at = |line: usize| format!("sasl-users-file: {}, line {line}", path.display());
-    for (line, what) in surprises(&text) {
+    for (line, what) in suspicious_passwords(&text) {
         tracing::warn!("{}: {what}", at(line));
     }
     parse(&text).map_err(|(line, what)| format!("{}: {what}", at(line)))
@@ -35,7 +35,7 @@ fn entries(text: &str) -> impl Iterator<Item = (usize, &str, &str)> {
 
 /// Returns warnings about passwords that look like mistakes. They are still used verbatim, because
 /// a password may contain any character.
-fn surprises(text: &str) -> impl Iterator<Item = (usize, &'static str)> {
+fn suspicious_passwords(text: &str) -> impl Iterator<Item = (usize, &'static str)> {
     entries(text).filter_map(|(number, _, password)| {
         let is_in =
             |quote| password.len() > 1 && password.starts_with(quote) && password.ends_with(quote);
@@ -88,7 +88,7 @@ mod tests {
     #[test]
     fn quotes_and_trailing_comments_draw_a_warning() {
         let text = "a=\"x\"\nb=x#y\nc=x # the application\nd='x'\ne=x\"";
-        let lines: Vec<usize> = surprises(text).map(|(line, _)| line).collect();
+        let lines: Vec<usize> = suspicious_passwords(text).map(|(line, _)| line).collect();
         assert_eq!(lines, [1, 3, 4]);
     }
 }

@@ -17,16 +17,16 @@ use tokio::time::Sleep;
 use crate::net::{TcpListener, TcpStream};
 
 /// Maximum concurrent connections.
-const PLACES: usize = 64;
+const MAX_CONNECTIONS: usize = 64;
 /// Maximum lifetime of a connection.
-const LIFE: Duration = Duration::from_secs(10);
+const LIFETIME: Duration = Duration::from_secs(10);
 /// Backoff after `accept` fails.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// A listener with a limit on concurrent connections.
 pub struct BoundedListener {
     socket: TcpListener,
-    places: Arc<Semaphore>,
+    slots: Arc<Semaphore>,
 }
 
 impl BoundedListener {
@@ -35,7 +35,7 @@ impl BoundedListener {
     pub fn new(socket: TcpListener) -> Self {
         Self {
             socket,
-            places: Arc::new(Semaphore::new(PLACES)),
+            slots: Arc::new(Semaphore::new(MAX_CONNECTIONS)),
         }
     }
 }
@@ -45,21 +45,21 @@ impl axum::serve::Listener for BoundedListener {
     type Addr = SocketAddr;
 
     async fn accept(&mut self) -> (BoundedStream, SocketAddr) {
-        let place = self.places.clone().acquire_owned().await;
-        let place = place.expect("this semaphore is never closed");
+        let slot = self.slots.clone().acquire_owned().await;
+        let slot = slot.expect("this semaphore is never closed");
         loop {
             match self.socket.accept().await {
                 Ok((stream, peer)) => {
                     let stream = BoundedStream {
                         stream,
-                        life: Box::pin(tokio::time::sleep(LIFE)),
-                        _place: place,
+                        lifetime: Box::pin(tokio::time::sleep(LIFETIME)),
+                        _slot: slot,
                     };
                     return (stream, peer);
                 }
                 Err(error) => {
                     tracing::warn!(listener = "admin", %error, "cannot accept a connection");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                    tokio::time::sleep(ACCEPT_BACKOFF).await;
                 }
             }
         }
@@ -73,13 +73,13 @@ impl axum::serve::Listener for BoundedListener {
 /// A connection that times out at the end of its lifetime.
 pub struct BoundedStream {
     stream: TcpStream,
-    life: Pin<Box<Sleep>>,
-    _place: OwnedSemaphorePermit,
+    lifetime: Pin<Box<Sleep>>,
+    _slot: OwnedSemaphorePermit,
 }
 
 impl BoundedStream {
-    fn check_life(&mut self, context: &mut Context<'_>) -> io::Result<()> {
-        match self.life.as_mut().poll(context) {
+    fn check_lifetime(&mut self, context: &mut Context<'_>) -> io::Result<()> {
+        match self.lifetime.as_mut().poll(context) {
             Poll::Ready(()) => Err(io::ErrorKind::TimedOut.into()),
             Poll::Pending => Ok(()),
         }
@@ -92,7 +92,7 @@ impl AsyncRead for BoundedStream {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        self.check_life(context)?;
+        self.check_lifetime(context)?;
         Pin::new(&mut self.stream).poll_read(context, buffer)
     }
 }
@@ -103,7 +103,7 @@ impl AsyncWrite for BoundedStream {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.check_life(context)?;
+        self.check_lifetime(context)?;
         Pin::new(&mut self.stream).poll_write(context, bytes)
     }
 

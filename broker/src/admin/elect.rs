@@ -34,9 +34,9 @@ pub struct Order {
 }
 
 /// Timeout for the controller's decision, and for connecting.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// Limit on a response, which is only a few lines.
-const MAX_ANSWER: usize = 64 << 10;
+const MAX_RESPONSE_BYTES: usize = 64 << 10;
 
 pub(super) async fn handle(
     State(shared): State<Arc<Shared>>,
@@ -60,7 +60,7 @@ pub(super) async fn handle(
         },
         leader: BrokerId(order.leader),
     };
-    match tokio::time::timeout(PATIENCE, meta.propose(command)).await {
+    match tokio::time::timeout(TIMEOUT, meta.propose(command)).await {
         Ok(Ok(Applied::PartitionAltered { .. })) => {
             tracing::warn!(?order, "unclean election by order of an operator");
             (StatusCode::OK, lost(&order))
@@ -69,7 +69,7 @@ pub(super) async fn handle(
         Ok(Err(error)) => (StatusCode::CONFLICT, format!("{error}\n")),
         Err(_) => (
             StatusCode::GATEWAY_TIMEOUT,
-            format!("no decision within {PATIENCE:?}: look at the partition before trying again\n"),
+            format!("no decision within {TIMEOUT:?}: look at the partition before trying again\n"),
         ),
     }
 }
@@ -93,9 +93,9 @@ fn lost(order: &Order) -> String {
 /// # Errors
 /// A message for the operator, if no election was confirmed.
 pub async fn send(admin: &Endpoint, order: &Order) -> Result<String, String> {
-    match tokio::time::timeout(PATIENCE * 2, post(admin, order)).await {
-        Ok(answer) => answer.map_err(|error| error.to_string()),
-        Err(_) => Err(format!("no answer within {:?}", PATIENCE * 2)),
+    match tokio::time::timeout(TIMEOUT * 2, post(admin, order)).await {
+        Ok(response) => response.map_err(|error| error.to_string()),
+        Err(_) => Err(format!("no answer within {:?}", TIMEOUT * 2)),
     }
 }
 
@@ -105,7 +105,7 @@ async fn post(admin: &Endpoint, order: &Order) -> Result<String, BoxError> {
         partition,
         leader,
     } = order;
-    let stream = net::connect(admin, PATIENCE).await?;
+    let stream = net::connect(admin, TIMEOUT).await?;
     let request = Request::post(format!("/elect-unclean/{topic}/{partition}/{leader}"))
         .header(header::HOST, &admin.host)
         .header(header::CONNECTION, "close")
@@ -114,7 +114,7 @@ async fn post(admin: &Endpoint, order: &Order) -> Result<String, BoxError> {
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     let exchange = async move {
         let (head, body) = sender.send_request(request).await?.into_parts();
-        let body = to_bytes(Body::new(body), MAX_ANSWER).await?;
+        let body = to_bytes(Body::new(body), MAX_RESPONSE_BYTES).await?;
         let body = String::from_utf8(body.into())?;
         match head.status {
             StatusCode::OK => Ok(body),

@@ -257,7 +257,7 @@ pub fn command() -> Command {
 /// A value and its origin, for error messages.
 struct Given {
     value: String,
-    place: String,
+    origin: String,
 }
 
 fn serve(matches: &ArgMatches, environment: &BTreeMap<String, String>) -> Result<Serve, CliError> {
@@ -275,7 +275,7 @@ fn serve(matches: &ArgMatches, environment: &BTreeMap<String, String>) -> Result
             continue;
         };
         if let Err(wrong) = (setting.set)(&mut config, &found.value) {
-            problems.push(format!("{}: {wrong}", found.place));
+            problems.push(format!("{}: {wrong}", found.origin));
         }
         given.insert(setting.name, ());
     }
@@ -312,19 +312,19 @@ fn find_value(
     file: &BTreeMap<&'static str, Given>,
 ) -> Option<Given> {
     if let Some(value) = matches.get_one::<String>(setting.name) {
-        let place = format!("--{}", setting.name);
+        let origin = format!("--{}", setting.name);
         let value = value.clone();
-        return Some(Given { value, place });
+        return Some(Given { value, origin });
     }
     let variable = setting.variable();
     if let Some(value) = environment.get(&variable) {
-        let place = format!("environment variable {variable}");
+        let origin = format!("environment variable {variable}");
         let value = value.clone();
-        return Some(Given { value, place });
+        return Some(Given { value, origin });
     }
     file.get(setting.name).map(|given| Given {
         value: given.value.clone(),
-        place: given.place.clone(),
+        origin: given.origin.clone(),
     })
 }
 
@@ -440,8 +440,11 @@ fn read_file(
             ));
             continue;
         };
-        let place = format!("{shown}: {key}");
-        if found.insert(setting.name, Given { value, place }).is_some() {
+        let origin = format!("{shown}: {key}");
+        if found
+            .insert(setting.name, Given { value, origin })
+            .is_some()
+        {
             problems.push(format!(
                 "{shown}: {key} is set twice, under two of its names"
             ));

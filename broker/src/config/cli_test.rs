@@ -67,7 +67,7 @@ fn a_whole_cluster_of_three_and_kafkas_names_in_the_file() {
 }
 
 #[test]
-fn wrong_values_name_the_place_and_all_are_told_at_once() {
+fn all_invalid_values_are_reported_with_their_origin() {
     let file = file("durability = \"sometimes\"\nno-such-thing = 1\n");
     let path = file.path().to_str().unwrap();
     let environment = [("BROKER_NUM_PARTITIONS", "none")];
@@ -85,7 +85,7 @@ fn wrong_values_name_the_place_and_all_are_told_at_once() {
 }
 
 #[test]
-fn the_whole_is_checked_too() {
+fn combinations_of_settings_are_validated() {
     let (code, text) = refused(&["--id", "4", "--voters", "1@a:1,2@b:1"], &[]);
     assert_eq!(code, EXIT_CONFIG);
     assert!(text.contains("add 4@HOST:PORT"), "{text}");
@@ -112,7 +112,7 @@ fn usage_files_and_help_end_with_their_codes() {
 }
 
 #[test]
-fn unknown_variables_are_told_and_dump_log_is_found() {
+fn unknown_variables_draw_a_warning_and_dump_log_is_parsed() {
     let serve = serve(&[], &[("BROKER_SEDE", "1"), ("PATH", "/bin")]);
     assert_eq!(serve.warnings.len(), 1);
     assert!(

@@ -543,7 +543,7 @@ pub const TABLE: &[Entry] = &[
         checked: &[
             link(
                 "net/src/connection_test.rs",
-                "fn answers_leave_in_the_order_of_requests_while_later_ones_are_begun",
+                "fn responses_are_sent_in_request_order_while_later_requests_start",
             ),
             link(
                 "net/src/connection_test.rs",

@@ -43,7 +43,7 @@ pub fn produce_request(topic: &str, index: i32, records: Bytes) -> ProduceReques
 
 impl Client {
     /// Retries the request on broker `id` until it responds.
-    pub fn ask<R: Request>(&mut self, id: i32, version: i16, request: &R) -> R::Response {
+    pub fn round_trip<R: Request>(&mut self, id: i32, version: i16, request: &R) -> R::Response {
         let what = format!("an answer to API {} in version {version}", R::KEY);
         self.until(&what, |client, _| client.call(id, version, request))
     }
@@ -54,12 +54,12 @@ impl Client {
         let request = MetadataRequest::default()
             .with_topics(Some(vec![topic]))
             .with_include_topic_authorized_operations(true);
-        self.ask(id, 12, &request).topics.remove(0)
+        self.round_trip(id, 12, &request).topics.remove(0)
     }
 
     pub fn delete_topic(&mut self, id: i32, topic: &str) -> i16 {
         let request = DeleteTopicsRequest::default().with_topic_names(vec![topic_name(topic)]);
-        self.ask(id, 5, &request).responses[0].error_code
+        self.round_trip(id, 5, &request).responses[0].error_code
     }
 
     /// Alters one config through broker 1.
@@ -74,7 +74,7 @@ impl Client {
             .with_resource_name(text(resource.1))
             .with_configs(vec![change]);
         let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-        self.ask(1, 1, &request).responses[0].error_code
+        self.round_trip(1, 1, &request).responses[0].error_code
     }
 
     /// Returns `VALUE from SOURCE` from broker 1. It sends an empty list of keys, which means all.
@@ -84,7 +84,7 @@ impl Client {
             .with_resource_name(text(resource.1))
             .with_configuration_keys(Some(Vec::new()));
         let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-        let all = self.ask(1, 4, &request).results.remove(0).configs;
+        let all = self.round_trip(1, 4, &request).results.remove(0).configs;
         let found = all
             .iter()
             .find(|one| one.name.as_str() == name)
@@ -100,7 +100,7 @@ impl Client {
         topic: &str,
         records: Bytes,
     ) -> produce_response::PartitionProduceResponse {
-        let mut answer = self.ask(1, version, &produce_request(topic, 0, records));
-        answer.responses[0].partition_responses.remove(0)
+        let mut response = self.round_trip(1, version, &produce_request(topic, 0, records));
+        response.responses[0].partition_responses.remove(0)
     }
 }

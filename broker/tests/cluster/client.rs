@@ -134,7 +134,7 @@ impl Client {
         let topics = vec![MetadataRequestTopic::default().with_name(Some(topic_name(topic)))];
         let request = MetadataRequest::default().with_topics(Some(topics));
         let ids: Vec<_> = self.brokers.keys().copied().collect();
-        let told = ids.into_iter().filter_map(|id| {
+        let reported = ids.into_iter().filter_map(|id| {
             let mut response = self.call(id, 12, &request)?;
             let topic = response.topics.pop()?;
             topic
@@ -142,7 +142,7 @@ impl Client {
                 .into_iter()
                 .find(|p| p.partition_index == index)
         });
-        told.max_by_key(|partition| partition.leader_epoch)
+        reported.max_by_key(|partition| partition.leader_epoch)
     }
 
     pub fn leader(&mut self, topic: &str, index: i32) -> Option<i32> {
@@ -164,11 +164,11 @@ impl Client {
         let partition = DeleteRecordsPartition::default()
             .with_partition_index(index)
             .with_offset(offset);
-        let asked = DeleteRecordsTopic::default()
+        let requested = DeleteRecordsTopic::default()
             .with_name(topic_name(topic))
             .with_partitions(vec![partition]);
         let request = DeleteRecordsRequest::default()
-            .with_topics(vec![asked])
+            .with_topics(vec![requested])
             .with_timeout_ms(2_000);
         self.until("an answer to DeleteRecords", |client, id| {
             if client.leader(topic, index) != Some(id) {
@@ -183,10 +183,10 @@ impl Client {
     /// Returns the error code for a nonexistent topic.
     pub fn delete_records_of_nothing(&mut self) -> i16 {
         let partition = DeleteRecordsPartition::default().with_offset(0);
-        let asked = DeleteRecordsTopic::default()
+        let requested = DeleteRecordsTopic::default()
             .with_name(topic_name("no-such-topic"))
             .with_partitions(vec![partition]);
-        let request = DeleteRecordsRequest::default().with_topics(vec![asked]);
+        let request = DeleteRecordsRequest::default().with_topics(vec![requested]);
         self.until("an answer", |client, id| {
             let mut response = client.call(id, 2, &request)?;
             Some(response.topics.pop()?.partitions.pop()?.error_code)
@@ -199,12 +199,12 @@ impl Client {
             .with_partition_index(index)
             .with_current_leader_epoch(-1)
             .with_timestamp(at);
-        let asked = ListOffsetsTopic::default()
+        let requested = ListOffsetsTopic::default()
             .with_name(topic_name(topic))
             .with_partitions(vec![partition]);
         let request = ListOffsetsRequest::default()
             .with_replica_id(BrokerId(-1))
-            .with_topics(vec![asked]);
+            .with_topics(vec![requested]);
         self.until("an offset", |client, id| {
             if client.leader(topic, index) != Some(id) {
                 return None;

@@ -27,7 +27,7 @@ fn start_at_the_next_leader(nodes: &mut Nodes, client: &mut Client, topic: &str)
 }
 
 #[test]
-fn the_oldest_segments_go_by_size_everywhere_and_from_the_disks() {
+fn size_retention_removes_the_oldest_segments_from_every_replica_and_disk() {
     let mut nodes = Nodes::start(3);
     let mut client = Client::new(nodes.addresses());
     let settings = [("segment.bytes", "20000"), ("retention.bytes", "100000")];
@@ -84,7 +84,7 @@ fn the_oldest_segments_go_by_size_everywhere_and_from_the_disks() {
 }
 
 #[test]
-fn segments_go_when_their_youngest_record_is_old() {
+fn segments_expire_by_their_newest_record() {
     let nodes = Nodes::start(3);
     let mut client = Client::new(nodes.addresses());
     let settings = [("segment.ms", "1000"), ("retention.ms", "3600000")];
@@ -183,7 +183,7 @@ fn a_replica_that_was_away_begins_within_a_batch() {
 
 /// A replica in the ELR may be elected with its old log when it returns (KIP-966).
 #[test]
-fn a_deletion_is_confirmed_when_whoever_may_lead_knows_of_it() {
+fn delete_records_waits_for_every_electable_replica() {
     const REQUEST_TIMED_OUT: i16 = 7;
     // Five brokers, so that the controller survives the loss of two replicas.
     let mut nodes = Nodes::start(5);

@@ -127,8 +127,8 @@ fn m40_knows_no_offset_after_a_restart() {
         node = runtime.block_on(Node::start(nodes.config(1))).ok();
         node.is_some()
     });
-    let told = runtime.spawn_blocking(move || client.until("offsets", try_fetch));
-    assert!(runtime.block_on(told).unwrap().is_empty());
+    let reported = runtime.spawn_blocking(move || client.until("offsets", try_fetch));
+    assert!(runtime.block_on(reported).unwrap().is_empty());
     assert!(tripped().contains(&Invariant::CoordinatorLoaded));
     runtime.block_on(node.unwrap().stop());
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 use client::{Client, batch, numbered};
 use nodes::{Nodes, wait_until};
 
-/// Bounds every wait of these tests.
+/// Timeout of every wait. `client` and `nodes` expect this name in each crate that includes them.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 #[test]

@@ -24,10 +24,10 @@ fn start() -> (Nodes, Client) {
 }
 
 #[test]
-fn the_nearest_value_is_in_force() {
+fn the_most_specific_config_wins() {
     let (nodes, mut client) = start();
     let records = batch(&["v".repeat(2000)]);
-    for (resource, name, operation, value, told, code) in [
+    for (resource, name, operation, value, reported, code) in [
         (CLUSTER, "message.max.bytes", SET, "1000", "1000 from 3", 10),
         (BROKER, "message.max.bytes", SET, "3000", "3000 from 2", 0),
         (T, "max.message.bytes", SET, "1500", "1500 from 1", 10),
@@ -35,11 +35,11 @@ fn the_nearest_value_is_in_force() {
         (BROKER, "message.max.bytes", DELETE, "", "1000 from 3", 10),
     ] {
         assert_eq!(client.alter(resource, name, operation, value), 0);
-        assert_eq!(client.setting(T, "max.message.bytes"), told);
+        assert_eq!(client.setting(T, "max.message.bytes"), reported);
         assert_eq!(
             client.offer(9, "t", records.clone()).error_code,
             code,
-            "{told}"
+            "{reported}"
         );
     }
     // AlterConfigs replaces all, here with nothing.
@@ -47,9 +47,9 @@ fn the_nearest_value_is_in_force() {
         .with_resource_type(CLUSTER.0)
         .with_resource_name(text(CLUSTER.1));
     let request = AlterConfigsRequest::default().with_resources(vec![all]);
-    for (validate_only, told) in [(true, "1000 from 3"), (false, "1048588 from 5")] {
-        client.ask(1, 2, &request.clone().with_validate_only(validate_only));
-        assert_eq!(client.setting(BROKER, "message.max.bytes"), told);
+    for (validate_only, reported) in [(true, "1000 from 3"), (false, "1048588 from 5")] {
+        client.round_trip(1, 2, &request.clone().with_validate_only(validate_only));
+        assert_eq!(client.setting(BROKER, "message.max.bytes"), reported);
     }
     let session = "consumer.session.timeout.ms";
     assert_eq!(client.setting(GROUP, session), "45000 from 5");
@@ -102,7 +102,7 @@ fn retention_reaches_old_topics_but_not_compacted_ones() {
 }
 
 #[test]
-fn a_time_that_cannot_be_is_refused_or_replaced_and_a_repetition_is_answered_alike() {
+fn an_invalid_timestamp_is_rejected_or_replaced_and_a_retry_gets_the_same_response() {
     let (nodes, mut client) = start();
     let before = unix_millis();
     let micros = idempotent(&batch_at(&numbered("a", 2), before * 1000), 0);
@@ -152,8 +152,8 @@ fn zstd_is_neither_taken_from_nor_given_to_versions_that_lack_it() {
         .with_topic(topic_name("t"))
         .with_partitions(vec![Default::default()]);
     let fetch = FetchRequest::default().with_topics(vec![topic]);
-    let fetched =
-        [9, 10].map(|version| client.ask(1, version, &fetch).responses[0].partitions[0].error_code);
+    let fetched = [9, 10]
+        .map(|version| client.round_trip(1, version, &fetch).responses[0].partitions[0].error_code);
     assert_eq!(fetched, [76, 0]);
     nodes.stop();
 }
@@ -171,7 +171,7 @@ fn records_are_deleted_without_a_timeout_and_all_that_is_left_is_local() {
         .with_topics(vec![topic])
         .with_timeout_ms(0);
     assert_eq!(
-        client.ask(1, 2, &request).topics[0].partitions[0].low_watermark,
+        client.round_trip(1, 2, &request).topics[0].partitions[0].low_watermark,
         4
     );
     for (version, time, expected) in [(8, -4, (0, 4)), (10, -5, (0, -1)), (7, -4, (35, -1))] {
@@ -179,10 +179,10 @@ fn records_are_deleted_without_a_timeout_and_all_that_is_left_is_local() {
             .with_name(topic_name("t"))
             .with_partitions(vec![ListOffsetsPartition::default().with_timestamp(time)]);
         let request = ListOffsetsRequest::default().with_topics(vec![topic]);
-        let told = client.ask(1, version, &request).topics[0]
+        let reported = client.round_trip(1, version, &request).topics[0]
             .partitions
             .remove(0);
-        assert_eq!((told.error_code, told.offset), expected);
+        assert_eq!((reported.error_code, reported.offset), expected);
     }
     nodes.stop();
 }

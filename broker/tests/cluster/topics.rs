@@ -35,7 +35,7 @@ fn place(client: &mut Client, name: &str, replicas: &[&[i32]]) -> i16 {
     let request = CreateTopicsRequest::default()
         .with_topics(vec![topic])
         .with_timeout_ms(0);
-    client.ask(1, 7, &request).topics[0].error_code
+    client.round_trip(1, 7, &request).topics[0].error_code
 }
 
 fn grow(client: &mut Client, name: &str, count: i32, replicas: &[&[i32]]) -> i16 {
@@ -48,8 +48,8 @@ fn grow(client: &mut Client, name: &str, count: i32, replicas: &[&[i32]]) -> i16
         .with_count(count)
         .with_assignments(Some(placed.collect()));
     let request = CreatePartitionsRequest::default().with_topics(vec![topic]);
-    let rehearsed = client.ask(1, 3, &request.clone().with_validate_only(true));
-    let code = client.ask(1, 3, &request).results[0].error_code;
+    let rehearsed = client.round_trip(1, 3, &request.clone().with_validate_only(true));
+    let code = client.round_trip(1, 3, &request).results[0].error_code;
     assert_eq!(rehearsed.results[0].error_code, code);
     code
 }
@@ -64,7 +64,7 @@ fn client_of(nodes: &Nodes) -> Client {
 }
 
 #[test]
-fn a_topic_made_anew_is_empty_and_the_old_one_leaves_every_disk() {
+fn a_recreated_topic_is_empty_and_the_old_one_leaves_every_disk() {
     let mut nodes = Nodes::start(3);
     let mut client = client_of(&nodes);
     for (topic, prefix) in [("stays", "kept"), ("t", "secret")] {
@@ -89,12 +89,12 @@ fn a_topic_made_anew_is_empty_and_the_old_one_leaves_every_disk() {
     for (replicas, code) in [(&[3, 1][..], 39), (&[3, 1, 1], 39), (&[3, 1, 2], 0)] {
         reorder.topics[0].partitions[0].replicas = Some(ids(replicas));
         assert_eq!(
-            client.ask(1, 1, &reorder).responses[0].partitions[0].error_code,
+            client.round_trip(1, 1, &reorder).responses[0].partitions[0].error_code,
             code
         );
     }
     for code in [0, 84] {
-        let elected = client.ask(2, 2, &samples::elect_leaders());
+        let elected = client.round_trip(2, 2, &samples::elect_leaders());
         assert_eq!(
             elected.replica_election_results[0].partition_result[0].error_code,
             code
@@ -125,15 +125,15 @@ fn replicas_are_where_they_were_put_and_the_first_leads_again_after_a_restart() 
     assert_eq!(grow(&mut client, "t", 4, &[&[1, 2]]), 39);
     assert_eq!(grow(&mut client, "t", 3, &[&[2, 1]]), 0);
     assert_eq!(grow(&mut client, "t", 5, &[]), 0);
-    let told = client.describe(1, "t").partitions;
-    let replicas: Vec<_> = told.into_iter().map(|one| one.replica_nodes).collect();
+    let reported = client.describe(1, "t").partitions;
+    let replicas: Vec<_> = reported.into_iter().map(|one| one.replica_nodes).collect();
     assert_eq!(replicas[..3], [[3, 1], [2, 3], [2, 1]]);
     assert_eq!(client.produce("t", 4, -1, batch(&numbered("a", 1))), 0);
     nodes.kill(3);
     wait_until("another leader", || {
         client.describe(1, "t").partitions[0].leader_id == 1
     });
-    let elected = client.ask(1, 2, &samples::elect_leaders());
+    let elected = client.round_trip(1, 2, &samples::elect_leaders());
     assert_eq!(
         elected.replica_election_results[0].partition_result[0].error_code,
         80
@@ -149,13 +149,15 @@ fn replicas_are_where_they_were_put_and_the_first_leads_again_after_a_restart() 
     quorum.topics[0].topic_name = topic_name("__cluster_metadata");
     for id in 1..=3 {
         wait_until("every voter to hold what is committed", || {
-            let told = client.ask(id, 2, &quorum).topics[0].partitions.remove(0);
-            let held: Vec<_> = told
+            let reported = client.round_trip(id, 2, &quorum).topics[0]
+                .partitions
+                .remove(0);
+            let held: Vec<_> = reported
                 .current_voters
                 .iter()
                 .map(|voter| voter.log_end_offset)
                 .collect();
-            held == [told.high_watermark; 3]
+            held == [reported.high_watermark; 3]
         });
     }
     nodes.stop();
@@ -190,12 +192,14 @@ fn m57_and_m58_undo_at_a_restart_what_was_acknowledged() {
 }
 
 #[test]
-fn the_topic_of_the_coordinators_is_not_for_clients_to_change() {
+fn clients_cannot_change_the_offsets_topic() {
     let nodes = Nodes::start(1);
     let mut client = client_of(&nodes);
     assert_eq!(place(&mut client, OFFSETS_TOPIC, &[&[1]]), 17);
     let find = FindCoordinatorRequest::default().with_key("g".into());
-    wait_until("a coordinator", || client.ask(1, 3, &find).error_code == 0);
+    wait_until("a coordinator", || {
+        client.round_trip(1, 3, &find).error_code == 0
+    });
     assert!(client.describe(1, OFFSETS_TOPIC).is_internal);
     let codes = [
         client.delete_topic(1, OFFSETS_TOPIC),
@@ -215,13 +219,13 @@ fn in_every_version<R: Request>(client: &mut Client, request: impl Fn(i16) -> R)
     let key = ApiKey::try_from(R::KEY).expect("an API");
     let served = versions::find(ListenerKind::Client, key).expect("it is served");
     for version in served.served_min..served.max {
-        client.ask(1, version, &request(version));
+        client.round_trip(1, version, &request(version));
     }
-    client.ask(1, served.max, &request(served.max))
+    client.round_trip(1, served.max, &request(served.max))
 }
 
 #[test]
-fn every_version_of_administration_is_answered() {
+fn every_version_of_the_admin_apis_is_served() {
     let nodes = Nodes::start_with(1, |config| config.rack = Some("east".to_owned()));
     let client = &mut client_of(&nodes);
     client.create_topic("t", 3, 1);
@@ -271,7 +275,7 @@ fn every_version_of_administration_is_answered() {
 }
 
 #[test]
-fn pages_of_any_size_tell_each_partition_once() {
+fn pages_of_any_size_list_each_partition_once() {
     let nodes = Nodes::start(1);
     let mut client = client_of(&nodes);
     client.create_topic("u", 2, 1);
@@ -280,10 +284,10 @@ fn pages_of_any_size_tell_each_partition_once() {
         let mut request = samples::describe_topic_partitions()
             .with_topics(Vec::new())
             .with_response_partition_limit(limit);
-        let (mut told, mut pages) = (Vec::new(), 0);
+        let (mut reported, mut pages) = (Vec::new(), 0);
         while request.cursor.is_some() {
-            let page = client.ask(1, 0, &request);
-            told.extend(
+            let page = client.round_trip(1, 0, &request);
+            reported.extend(
                 page.topics
                     .iter()
                     .flat_map(|topic| &topic.partitions)
@@ -296,7 +300,10 @@ fn pages_of_any_size_tell_each_partition_once() {
                     .with_partition_index(next.partition_index)
             });
         }
-        assert_eq!((told, pages), (vec![0, 1, 2, 0, 1], (4 + limit) / limit));
+        assert_eq!(
+            (reported, pages),
+            (vec![0, 1, 2, 0, 1], (4 + limit) / limit)
+        );
     }
     nodes.stop();
 }
@@ -320,9 +327,9 @@ fn one_request_makes_a_hundred_topics_and_another_deletes_them() {
         .with_topic_names(names)
         .with_timeout_ms(60_000);
     let all = MetadataRequest::default().with_topics(None);
-    client.ask(1, 4, &create);
-    assert_eq!(client.ask(1, 12, &all).topics.len(), 100);
-    client.ask(1, 5, &delete);
-    assert_eq!(client.ask(1, 12, &all).topics.len(), 0);
+    client.round_trip(1, 4, &create);
+    assert_eq!(client.round_trip(1, 12, &all).topics.len(), 100);
+    client.round_trip(1, 5, &delete);
+    assert_eq!(client.round_trip(1, 12, &all).topics.len(), 0);
     nodes.stop();
 }

@@ -21,15 +21,15 @@ impl Shows for End {
     }
 }
 
-struct Bell(loom::sync::Notify);
+struct Notifier(loom::sync::Notify);
 
-impl Wake for Bell {
+impl Wake for Notifier {
     fn wake(&self) {
         self.0.notify();
     }
 }
 
-type Published = Arc<Publication<End, Bell>>;
+type Published = Arc<Publication<End, Notifier>>;
 
 fn published(sweep_from: usize) -> Published {
     Arc::new(Publication::new(Arc::new(End(0)), sweep_from))
@@ -38,7 +38,7 @@ fn published(sweep_from: usize) -> Published {
 /// Waits like a long poll until `end` is published: check, register, check again, sleep.
 fn wait_for(published: &Published, end: u32) {
     // One notifier for all rounds: loom allows each only one spurious wake-up.
-    let wake = Arc::new(Bell(loom::sync::Notify::new()));
+    let wake = Arc::new(Notifier(loom::sync::Notify::new()));
     loop {
         let seen = published.load().0;
         if seen >= end {
@@ -58,7 +58,7 @@ fn explore(test: impl Fn() + Sync + Send + 'static) {
 }
 
 #[test]
-fn who_waits_hears_of_every_publication() {
+fn a_waiter_sees_every_publication() {
     explore(|| {
         let published = published(8);
         let reader = published.clone();
@@ -70,7 +70,7 @@ fn who_waits_hears_of_every_publication() {
 }
 
 #[test]
-fn two_who_wait_at_once_are_both_woken() {
+fn two_concurrent_waiters_are_both_woken() {
     explore(|| {
         let published = published(8);
         let waits = [(); 2].map(|()| {
@@ -85,11 +85,11 @@ fn two_who_wait_at_once_are_both_woken() {
 }
 
 #[test]
-fn sweeping_the_dead_loses_nobody() {
+fn sweeping_dead_waiters_loses_no_live_one() {
     explore(|| {
         // Every second registration sweeps.
         let published = published(2);
-        let gone = Arc::new(Bell(loom::sync::Notify::new()));
+        let gone = Arc::new(Notifier(loom::sync::Notify::new()));
         published.park(0, &gone);
         drop(gone);
         let waits = [(); 2].map(|()| {
@@ -120,7 +120,7 @@ fn looking_before_registering_loses_a_wake_up() {
         let waits = loom::thread::spawn(move || {
             let seen = reader.load().0;
             if seen == 0 {
-                let wake = Arc::new(Bell(loom::sync::Notify::new()));
+                let wake = Arc::new(Notifier(loom::sync::Notify::new()));
                 let _ = reader.park(seen, &wake);
                 wake.0.wait();
             }

@@ -14,7 +14,7 @@ use broker::meta::{MetaNode, MetaOptions, start_with};
 use broker::types::BrokerId;
 
 /// Long enough for a busy machine. No passing test waits this long.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 static CLUSTERS: AtomicU8 = AtomicU8::new(1);
 
@@ -38,7 +38,7 @@ pub async fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    let waited = tokio::time::timeout(PATIENCE, holds).await;
+    let waited = tokio::time::timeout(TIMEOUT, holds).await;
     waited.unwrap_or_else(|_| panic!("in vain: {what}"));
 }
 
@@ -127,7 +127,7 @@ impl Cluster {
     pub async fn image_where(&self, id: i32, wanted: impl Fn(&MetadataImage) -> bool) {
         let mut images = self.handle(id).watch_image();
         let reached = images.wait_for(|image| wanted(image));
-        let reached = tokio::time::timeout(PATIENCE, reached).await;
+        let reached = tokio::time::timeout(TIMEOUT, reached).await;
         let reached = reached.is_ok_and(|image| image.is_ok());
         assert!(reached, "broker {id} has {:#?}", self.image(id));
     }
@@ -138,7 +138,7 @@ impl Cluster {
         for (id, node) in &self.nodes {
             let mut epoch = node.handle().watch_broker_epoch();
             let registered = epoch.wait_for(Option::is_some);
-            let registered = tokio::time::timeout(PATIENCE, registered).await;
+            let registered = tokio::time::timeout(TIMEOUT, registered).await;
             let mine = *registered.expect("registered in time").expect("running");
             self.image_where(*id, |image| {
                 let me = image.live_broker(BrokerId(*id));

@@ -13,7 +13,7 @@ use broker::meta::image::{Endpoint, MIN_INSYNC_REPLICAS, MetadataImage};
 use broker::meta::{MetaError, MetaOptions, start_here};
 use broker::storage::memory::MemoryStorage;
 use broker::types::{BrokerEpoch, BrokerId, Durability, TopicId};
-use cluster::{Cluster, PATIENCE, eventually};
+use cluster::{Cluster, TIMEOUT, eventually};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 fn creation(name: &str, replication_factor: i16) -> Command {
@@ -105,7 +105,7 @@ async fn three_brokers_form_one_quorum_in_any_order() {
 }
 
 /// Asserts that there is no leader for several election timeouts.
-async fn nobody_leads(cluster: &Cluster) {
+async fn assert_no_leader(cluster: &Cluster) {
     let elected = tokio::time::timeout(Duration::from_secs(2), cluster.leader()).await;
     assert!(elected.is_err(), "broker {elected:?} leads");
 }
@@ -115,7 +115,7 @@ async fn a_quorum_is_founded_when_every_voter_has_come_in_any_order() {
     let mut cluster = Cluster::new(3);
     cluster.start(2).await;
     cluster.start(3).await;
-    nobody_leads(&cluster).await;
+    assert_no_leader(&cluster).await;
     // A restart before it may vote changes nothing.
     cluster.kill(3).await;
     cluster.start(1).await;
@@ -145,7 +145,7 @@ async fn a_voter_with_a_new_disk_does_not_vote_away_what_was_committed() {
     cluster.replace_disk(2);
     cluster.start(2).await;
     cluster.start(3).await;
-    nobody_leads(&cluster).await;
+    assert_no_leader(&cluster).await;
     cluster.start(1).await;
     cluster.all_live(3).await;
     cluster.converge().await;
@@ -297,7 +297,7 @@ async fn losing_the_controller_fences_it_alone() {
         }
         image.brokers[&BrokerId(leader)].fenced
     });
-    let fenced = tokio::time::timeout(PATIENCE, fenced).await;
+    let fenced = tokio::time::timeout(TIMEOUT, fenced).await;
     assert!(fenced.expect("in time").is_ok());
     assert_eq!(epochs, self::epochs(&cluster.image(survivor)));
 }
@@ -307,7 +307,7 @@ fn epochs(image: &MetadataImage) -> BTreeMap<BrokerId, BrokerEpoch> {
 }
 
 #[tokio::test]
-async fn a_broker_that_stops_in_order_leads_nothing_when_it_goes() {
+async fn controlled_shutdown_moves_all_leaderships_away() {
     let mut cluster = Cluster::new(3);
     for config in cluster.configs.values_mut() {
         config.durability = Durability::Replicated;
@@ -315,7 +315,7 @@ async fn a_broker_that_stops_in_order_leads_nothing_when_it_goes() {
     cluster.start_all().await;
     cluster.all_live(3).await;
     create(&cluster.handle(1), "t", 3).await;
-    cluster.node(2).controlled_shutdown(PATIENCE).await;
+    cluster.node(2).controlled_shutdown(TIMEOUT).await;
     let image = cluster.image(2);
     assert!(image.brokers[&BrokerId(2)].in_controlled_shutdown);
     assert!(!leaders(&image, "t").contains(&Some(BrokerId(2))));
@@ -359,7 +359,7 @@ async fn a_broker_whose_id_another_takes_registers_once_more_and_then_stops() {
         if round == 0 {
             let mut epoch = cluster.handle(2).watch_broker_epoch();
             let renewed = epoch.wait_for(|epoch| epoch.is_some_and(|e| e > before));
-            let renewed = tokio::time::timeout(PATIENCE, renewed).await;
+            let renewed = tokio::time::timeout(TIMEOUT, renewed).await;
             assert!(renewed.expect("in time").is_ok());
             cluster.all_live(3).await;
             let topic = cluster.image(2).topic_by_name("t").expect("there").clone();
@@ -369,7 +369,7 @@ async fn a_broker_whose_id_another_takes_registers_once_more_and_then_stops() {
             }
         }
     }
-    let why = tokio::time::timeout(PATIENCE, ended.wait_for(Option::is_some)).await;
+    let why = tokio::time::timeout(TIMEOUT, ended.wait_for(Option::is_some)).await;
     let why = why.expect("in time").expect("told").clone();
     assert!(
         matches!(why, Some(MetaError::Superseded(BrokerId(2)))),
@@ -430,7 +430,7 @@ async fn many_proposals_are_in_progress_side_by_side() {
 }
 
 #[tokio::test]
-async fn without_a_majority_a_proposal_ends_undecided() {
+async fn without_a_majority_a_proposal_is_indeterminate() {
     let mut cluster = Cluster::new(3);
     cluster.start_all().await;
     cluster.all_live(3).await;
@@ -448,7 +448,7 @@ async fn without_a_majority_a_proposal_ends_undecided() {
 }
 
 #[tokio::test]
-async fn strangers_on_the_controller_port_harm_nobody() {
+async fn invalid_traffic_on_the_controller_port_is_harmless() {
     let mut cluster = Cluster::new(3);
     cluster.start_all().await;
     cluster.all_live(3).await;
@@ -481,8 +481,8 @@ async fn strangers_on_the_controller_port_harm_nobody() {
         let mut stream = tokio::net::TcpStream::connect(address).await.expect("open");
         stream.write_all(&attack).await.expect("sent");
         stream.shutdown().await.expect("closed");
-        let mut answer = Vec::new();
-        let ended = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut answer)).await;
+        let mut response = Vec::new();
+        let ended = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut response)).await;
         assert!(ended.is_ok(), "the connection is ended: {attack:?}");
     }
     create(&cluster.handle(1), "t", 3).await;
@@ -530,7 +530,7 @@ async fn a_disk_that_is_full_at_the_start_is_waited_for() {
     let early = tokio::time::timeout(Duration::from_millis(600), &mut start).await;
     assert!(early.is_err(), "there was no room for it");
     disk.set_capacity(None);
-    let node = tokio::time::timeout(PATIENCE, start).await;
+    let node = tokio::time::timeout(TIMEOUT, start).await;
     let node = node.expect("in time").expect("no panic").expect("started");
     node.stop(true).await;
 }
@@ -546,7 +546,7 @@ async fn everything_runs_on_one_thread_when_asked_to() {
     for node in &nodes {
         let mut images = node.handle().watch_image();
         let live = images.wait_for(|image| cluster::live(image) == 3);
-        let live = tokio::time::timeout(PATIENCE, live).await;
+        let live = tokio::time::timeout(TIMEOUT, live).await;
         assert!(live.expect("in time").is_ok());
     }
     create(&nodes[0].handle(), "t", 3).await;

@@ -20,12 +20,12 @@ fn fill(path: &Path) {
     while ballast.write_all(&[0]).is_ok() {}
 }
 
-fn code(answer: &[u8], at: usize) -> i16 {
-    i16::from_be_bytes([answer[at], answer[at + 1]])
+fn code(response: &[u8], at: usize) -> i16 {
+    i16::from_be_bytes([response[at], response[at + 1]])
 }
 
 #[test]
-fn a_full_disk_refuses_what_is_new_serves_what_is_there_and_is_no_end() {
+fn a_full_disk_rejects_writes_serves_reads_and_recovers() {
     if !can_mount_small_disk() {
         return;
     }
@@ -42,31 +42,34 @@ fn a_full_disk_refuses_what_is_new_serves_what_is_there_and_is_no_end() {
         let mut request = produce("t", &one_record(&[b'v'; 1000]));
         // A timeout of 200 ms.
         request[14..18].copy_from_slice(&200_i32.to_be_bytes());
-        let answer = connection.ask(&request);
-        produce_error("t", &answer) == STORAGE_ERROR
+        let response = connection.round_trip(&request);
+        produce_error("t", &response) == STORAGE_ERROR
     });
-    let asked = Instant::now();
-    let answer = connection.ask(&create_topic("new"));
-    assert_eq!(code(&answer, 4 + 4 + 4 + 2 + 3), STORAGE_ERROR);
-    let said = String::from_utf8_lossy(&answer).into_owned();
-    assert!(said.contains("the disk of broker 1 is full"), "{said}");
-    let answer = connection.ask(&hex(&["0016 0000 00000001 ffff ffff 00007530"]));
-    assert_eq!(code(&answer, 4 + 4), STORAGE_ERROR);
-    assert!(asked.elapsed() < Duration::from_secs(5), "{asked:?}");
-    let answer = connection.ask(&fetch("t"));
-    assert!(answer.windows(12).any(|window| window == b"well-behaved"));
+    let requested = Instant::now();
+    let response = connection.round_trip(&create_topic("new"));
+    assert_eq!(code(&response, 4 + 4 + 4 + 2 + 3), STORAGE_ERROR);
+    let output = String::from_utf8_lossy(&response).into_owned();
+    assert!(output.contains("the disk of broker 1 is full"), "{output}");
+    let response = connection.round_trip(&hex(&["0016 0000 00000001 ffff ffff 00007530"]));
+    assert_eq!(code(&response, 4 + 4), STORAGE_ERROR);
+    assert!(
+        requested.elapsed() < Duration::from_secs(5),
+        "{requested:?}"
+    );
+    let response = connection.round_trip(&fetch("t"));
+    assert!(response.windows(12).any(|window| window == b"well-behaved"));
     assert!(running.get("/healthz").1.contains("disk"));
     assert_eq!(running.try_ended(), None);
 
     std::fs::remove_file(&ballast).expect("it is there");
     wait_until("records are taken again", || {
-        let answer = connection.ask(&produce("t", &one_record(b"after")));
-        produce_error("t", &answer) == 0
+        let response = connection.round_trip(&produce("t", &one_record(b"after")));
+        produce_error("t", &response) == 0
     });
     running.topic("new");
     is_served(&mut connection, "new");
-    let answer = connection.ask(&hex(&["0016 0000 00000001 ffff ffff 00007530"]));
-    assert_eq!(code(&answer, 4 + 4), 0);
+    let response = connection.round_trip(&hex(&["0016 0000 00000001 ffff ffff 00007530"]));
+    assert_eq!(code(&response, 4 + 4), 0);
     running.terminate();
     running.wait_for_line("stopped clean=true");
 }

@@ -27,13 +27,15 @@ fn ten_thousand_groups_with_ten_offsets_each_take_less_than_300_mb() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut broker = Running::start(dir.path(), &[]);
     let mut connection = broker.connect();
-    connection.ask(&hex(&[
+    connection.round_trip(&hex(&[
         "0013 0002 00000001 ffff 00000001 0001",
         "'t'",
         "0000000a 0001 00000000 00000000 00007530 00",
     ]));
     let find = hex(&["000a 0000 00000001 ffff 0001", "'g'"]);
-    wait_until("a coordinator", || connection.ask(&find)[4..6] == [0, 0]);
+    wait_until("a coordinator", || {
+        connection.round_trip(&find)[4..6] == [0, 0]
+    });
     for first in (0..GROUPS).step_by(200) {
         let mut open: Vec<_> = (first..first + 200).collect();
         wait_until("commits", || {
@@ -55,13 +57,13 @@ fn ten_thousand_groups_with_ten_offsets_each_take_less_than_300_mb() {
             "'t'",
             "00000001 00000009",
         ]);
-        let mut answer = Vec::new();
+        let mut response = Vec::new();
         wait_until("an answer", || {
-            answer = connection.ask(&fetch);
-            answer.ends_with(&[0, 0])
+            response = connection.round_trip(&fetch);
+            response.ends_with(&[0, 0])
         });
         assert!(
-            answer.ends_with(&hex(&[&format!("{group:016x} 0000 0000")])),
+            response.ends_with(&hex(&[&format!("{group:016x} 0000 0000")])),
             "{group}"
         );
     }

@@ -82,7 +82,7 @@ fn garbage_from_a_thousand_connections_is_survived_with_little_memory_and_few_li
 }
 
 #[test]
-fn announced_but_unsent_bytes_cost_nothing_and_half_frames_hold_up_nobody() {
+fn unsent_bytes_cost_nothing_and_partial_frames_block_no_other_client() {
     let (running, _dir) = started(&[]);
     let before = running.resident_bytes();
     // 150 frames that announce 100 MB and send 1 KB: 15 GB if the lengths were trusted.
@@ -107,7 +107,7 @@ fn announced_but_unsent_bytes_cost_nothing_and_half_frames_hold_up_nobody() {
 }
 
 #[test]
-fn connections_beyond_the_limit_are_closed_and_places_are_given_again() {
+fn connections_beyond_the_limit_are_closed_and_slots_are_reused() {
     let (running, _dir) = started(&["--max-connections", "200"]);
     wait_until("nobody is connected", || running.metric(OPEN) == 0.0);
     let mut good = running.connect();
@@ -151,17 +151,17 @@ fn lengths_alone_leave_large_produces_their_memory() {
         .collect();
     let mut good = running.connect();
     for _ in 0..10 {
-        good.ask(&produce("t", &one_record(&vec![b'x'; 900_000])));
+        good.round_trip(&produce("t", &one_record(&vec![b'x'; 900_000])));
     }
     is_served(&mut good, "t");
 }
 
 #[test]
-fn who_does_not_read_answers_holds_up_nobody() {
+fn a_client_that_does_not_read_blocks_no_other() {
     let (running, _dir) = started(&[]);
     let mut good = running.connect();
     for _ in 0..20 {
-        good.ask(&produce("t", &one_record(&vec![b'x'; 500_000])));
+        good.round_trip(&produce("t", &one_record(&vec![b'x'; 500_000])));
     }
     let mut deaf: Vec<Raw> = (0..3).map(|_| running.connect()).collect();
     // 10 MB per response, and none is read: 2 GB if all were built.
@@ -171,8 +171,8 @@ fn who_does_not_read_answers_holds_up_nobody() {
         }
     }
     for _ in 0..10 {
-        let answer = good.ask(&fetch("t"));
-        assert!(answer.len() > 9 << 20, "{}", answer.len());
+        let response = good.round_trip(&fetch("t"));
+        assert!(response.len() > 9 << 20, "{}", response.len());
     }
     let resident = running.resident_bytes();
     assert!(resident < 500 << 20, "{resident} bytes");
@@ -234,8 +234,12 @@ fn bad_lengths_within_a_request_are_refused_in_every_api() {
                 "7fffffff",
             ]));
             // Either rejected, or valid and with a small response.
-            if let Ok(answer) = bad.try_receive() {
-                assert!(answer.len() < 10_000, "{key} {version}: {}", show(&answer));
+            if let Ok(response) = bad.try_receive() {
+                assert!(
+                    response.len() < 10_000,
+                    "{key} {version}: {}",
+                    show(&response)
+                );
             }
         }
     }

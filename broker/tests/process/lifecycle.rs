@@ -12,13 +12,13 @@ use crate::running::{Running, command, wait_until};
 
 fn produce_one(running: &Running, value: &[u8]) -> Vec<u8> {
     let records = one_record(value);
-    let answer = running.connect().ask(&produce("t", &records));
-    assert_eq!(produce_error("t", &answer), 0);
+    let response = running.connect().round_trip(&produce("t", &records));
+    assert_eq!(produce_error("t", &response), 0);
     records
 }
 
 #[test]
-fn what_was_acknowledged_is_there_after_a_stop_and_after_a_death_on_the_same_port() {
+fn acknowledged_records_survive_shutdown_and_crash_on_the_same_port() {
     let dir = tempfile::tempdir().unwrap();
     let mut running = Running::start(dir.path(), &[]);
     running.topic("t");
@@ -26,17 +26,17 @@ fn what_was_acknowledged_is_there_after_a_stop_and_after_a_death_on_the_same_por
     let (client, admin) = (running.client, running.admin);
     // Kept open across the restart: the port must be bound again despite a lingering connection.
     let mut held = running.connect();
-    held.ask(&fetch("t"));
-    let asked = Instant::now();
+    held.round_trip(&fetch("t"));
+    let requested = Instant::now();
     running.terminate();
     running.wait_for_line("stopped clean=true");
     assert_eq!(running.ended().code(), Some(0));
     let complaints = |line: &&String| line.contains("WARN") || line.contains("ERROR");
     assert_eq!(running.log().iter().find(complaints), None);
     assert!(
-        asked.elapsed() < Duration::from_secs(15),
+        requested.elapsed() < Duration::from_secs(15),
         "{:?}",
-        asked.elapsed()
+        requested.elapsed()
     );
 
     let mut running = Running::start_at(dir.path(), client, admin, &[]);
@@ -46,12 +46,14 @@ fn what_was_acknowledged_is_there_after_a_stop_and_after_a_death_on_the_same_por
 
     let running = Running::start_at(dir.path(), client, admin, &[]);
     running.wait_until_led("t");
-    let answer = running.connect().ask(&fetch("t"));
+    let response = running.connect().round_trip(&fetch("t"));
     for (records, offset) in [(&first, 0), (&second, 1)] {
         // In any leader epoch: each start began a new one.
         let found = (0..4).any(|epoch| {
             let stored = stored(records, offset, epoch);
-            answer.windows(stored.len()).any(|window| window == stored)
+            response
+                .windows(stored.len())
+                .any(|window| window == stored)
         });
         assert!(found, "the record at {offset} is gone");
     }
@@ -79,7 +81,7 @@ fn a_second_signal_stops_at_once() {
 }
 
 #[test]
-fn health_says_why_and_metrics_tell_of_every_part() {
+fn health_gives_reasons_and_metrics_cover_every_component() {
     let dir = tempfile::tempdir().unwrap();
     let running = Running::start(dir.path(), &[]);
     running.topic("t");
@@ -115,16 +117,16 @@ fn health_says_why_and_metrics_tell_of_every_part() {
     // The command reaches the controller, which rejects an election that would lose data.
     let admin = running.admin.to_string();
     let elect = |topic| {
-        let (code, said) = end_of(&["elect-unclean", "--admin", &admin, topic, "0", "1"]);
-        (code, said)
+        let (code, output) = run_to_exit(&["elect-unclean", "--admin", &admin, topic, "0", "1"]);
+        (code, output)
     };
-    let (code, said) = elect("t");
+    let (code, output) = elect("t");
     assert!(
-        code == Some(74) && said.contains("broker 1 leads it"),
-        "{said}"
+        code == Some(74) && output.contains("broker 1 leads it"),
+        "{output}"
     );
-    let (code, said) = elect("u");
-    assert!(code == Some(74) && said.contains("no topic"), "{said}");
+    let (code, output) = elect("u");
+    assert!(code == Some(74) && output.contains("no topic"), "{output}");
     assert_eq!(elect("a/b").0, Some(64));
     drop(running);
 
@@ -137,7 +139,7 @@ fn health_says_why_and_metrics_tell_of_every_part() {
 }
 
 /// Returns the exit code and stderr.
-fn end_of(arguments: &[&str]) -> (Option<i32>, String) {
+fn run_to_exit(arguments: &[&str]) -> (Option<i32>, String) {
     let mut command = command(arguments);
     let command = command.stdout(Stdio::piped()).stderr(Stdio::piped());
     let child = command.spawn().expect("it can be started");
@@ -159,16 +161,16 @@ fn end_of(arguments: &[&str]) -> (Option<i32>, String) {
 }
 
 #[test]
-fn usage_and_settings_end_with_their_codes_and_a_mend() {
-    let (code, text) = end_of(&["--no-such-flag"]);
+fn usage_and_config_errors_exit_with_their_codes_and_a_fix() {
+    let (code, text) = run_to_exit(&["--no-such-flag"]);
     assert_eq!(code, Some(64), "{text}");
-    let (code, text) = end_of(&["--durability", "sometimes", "--id", "-3"]);
+    let (code, text) = run_to_exit(&["--durability", "sometimes", "--id", "-3"]);
     assert_eq!(code, Some(78), "{text}");
     assert!(
         text.contains("--durability") && text.contains("--id"),
         "{text}"
     );
-    let (code, text) = end_of(&["--log", "no=such=filter"]);
+    let (code, text) = run_to_exit(&["--log", "no=such=filter"]);
     assert_eq!(code, Some(78), "{text}");
     let help = command(&["--help"]).output().expect("it can be started");
     assert_eq!(help.status.code(), Some(0));
@@ -180,12 +182,12 @@ fn usage_and_settings_end_with_their_codes_and_a_mend() {
 }
 
 #[test]
-fn a_taken_port_and_a_taken_directory_are_told() {
+fn a_port_or_directory_in_use_is_reported() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().display().to_string();
     let taken = TcpListener::bind(SocketAddr::from(([127, 0, 0, 1], 0))).unwrap();
     let address = taken.local_addr().unwrap().to_string();
-    let (code, text) = end_of(&["--data-dir", &data, "--client-listen", &address]);
+    let (code, text) = run_to_exit(&["--data-dir", &data, "--client-listen", &address]);
     assert_eq!(code, Some(74), "{text}");
     assert!(
         text.contains("client-listen") && text.contains(&address),
@@ -193,14 +195,14 @@ fn a_taken_port_and_a_taken_directory_are_told() {
     );
 
     let running = Running::start(dir.path(), &[]);
-    let (code, text) = end_of(&["--data-dir", &data, "--client-listen", "127.0.0.1:0"]);
+    let (code, text) = run_to_exit(&["--data-dir", &data, "--client-listen", "127.0.0.1:0"]);
     assert_eq!(code, Some(74), "{text}");
     assert!(text.contains("in use by another process"), "{text}");
     drop(running);
 }
 
 #[test]
-fn a_corrupt_log_is_told_with_its_place_and_left_as_it_is() {
+fn a_corrupt_log_is_reported_with_its_position_and_left_unchanged() {
     let dir = tempfile::tempdir().unwrap();
     let mut running = Running::start(dir.path(), &[]);
     running.topic("t");
@@ -232,7 +234,7 @@ fn a_corrupt_log_is_told_with_its_place_and_left_as_it_is() {
 
     let data = dir.path().display().to_string();
     let any = "127.0.0.1:0";
-    let (code, text) = end_of(&["--data-dir", &data, "--client-listen", any]);
+    let (code, text) = run_to_exit(&["--data-dir", &data, "--client-listen", any]);
     assert_eq!(code, Some(74), "{text}");
     let name = largest.file_name().unwrap().to_string_lossy();
     assert!(
@@ -243,7 +245,7 @@ fn a_corrupt_log_is_told_with_its_place_and_left_as_it_is() {
         std::fs::read(&largest).unwrap() == before,
         "the file was changed"
     );
-    let (code, text) = end_of(&["dump-log", &data]);
+    let (code, text) = run_to_exit(&["dump-log", &data]);
     assert_eq!(code, Some(74), "{text}");
 }
 
@@ -272,7 +274,7 @@ fn an_exchanged_log_and_another_brokers_log_are_refused() {
         any,
     ];
     let other = ["--id", "2", "--voters", "2@127.0.0.1:1"];
-    let (code, text) = end_of(&[&start[..], &other].concat());
+    let (code, text) = run_to_exit(&[&start[..], &other].concat());
     assert_eq!(code, Some(78), "{text}");
     assert!(text.contains("is the log of broker 1"), "{text}");
 
@@ -280,7 +282,7 @@ fn an_exchanged_log_and_another_brokers_log_are_refused() {
     let aside = dirs[0].path().join("aside");
     std::fs::rename(&mine, &aside).unwrap();
     std::fs::rename(&yours, &mine).unwrap();
-    let (code, text) = end_of(&start);
+    let (code, text) = run_to_exit(&start);
     assert_eq!(code, Some(78), "{text}");
     assert!(text.contains("not the one with which"), "{text}");
 

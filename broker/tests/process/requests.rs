@@ -1,6 +1,6 @@
 //! The few requests that a well-behaved client needs.
 
-use crate::batch::{NOBODY, batch};
+use crate::batch::{NO_PRODUCER, batch};
 use crate::hex::hex;
 use crate::raw::Raw;
 
@@ -20,7 +20,7 @@ pub fn create_topic(name: &str) -> Vec<u8> {
 
 /// The records field of a produce request with one record.
 pub fn one_record(value: &[u8]) -> Vec<u8> {
-    batch(NOBODY, &[value])
+    batch(NO_PRODUCER, &[value])
 }
 
 /// Produce v3 to partition 0, acks=all.
@@ -55,15 +55,15 @@ pub fn fetch(topic: &str) -> Vec<u8> {
 }
 
 /// The error code of a Produce v3 response.
-pub fn produce_error(topic: &str, answer: &[u8]) -> i16 {
+pub fn produce_error(topic: &str, response: &[u8]) -> i16 {
     let at = 4 + 4 + 2 + topic.len() + 4 + 4;
-    i16::from_be_bytes([answer[at], answer[at + 1]])
+    i16::from_be_bytes([response[at], response[at + 1]])
 }
 
 /// Checks that the broker works: produces one record and reads the partition back.
 pub fn is_served(connection: &mut Raw, topic: &str) {
-    let answer = connection.ask(&produce(topic, &one_record(b"well-behaved")));
-    assert_eq!(produce_error(topic, &answer), 0);
-    let answer = connection.ask(&fetch(topic));
-    assert!(answer.windows(12).any(|window| window == b"well-behaved"));
+    let response = connection.round_trip(&produce(topic, &one_record(b"well-behaved")));
+    assert_eq!(produce_error(topic, &response), 0);
+    let response = connection.round_trip(&fetch(topic));
+    assert!(response.windows(12).any(|window| window == b"well-behaved"));
 }

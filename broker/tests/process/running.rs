@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use crate::raw::Raw;
 use crate::requests::create_topic;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A process with its log; killed when dropped.
 pub struct Running {
@@ -136,7 +136,7 @@ impl Running {
 
     /// The next line of its log that contains `text`.
     pub fn wait_for_line(&mut self, text: &str) -> String {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             let Ok(line) = self.lines.recv_timeout(left) else {
@@ -151,8 +151,8 @@ impl Running {
 
     /// Creates a topic of one partition, and waits for its leader.
     pub fn topic(&self, name: &str) {
-        let answer = self.connect().ask(&create_topic(name));
-        let error = &answer[4 + 4 + 4 + 2 + name.len()..][..2];
+        let response = self.connect().round_trip(&create_topic(name));
+        let error = &response[4 + 4 + 4 + 2 + name.len()..][..2];
         assert_eq!(error, [0, 0]);
         self.wait_until_led(name);
     }
@@ -160,9 +160,9 @@ impl Running {
     /// Waits until a fetch of the topic succeeds.
     pub fn wait_until_led(&self, topic: &str) {
         wait_until("the topic is led", || {
-            let answer = self.connect().ask(&crate::requests::fetch(topic));
+            let response = self.connect().round_trip(&crate::requests::fetch(topic));
             let at = 4 + 4 + 4 + 2 + topic.len() + 4 + 4;
-            answer[at..at + 2] == [0, 0]
+            response[at..at + 2] == [0, 0]
         });
     }
 
@@ -173,12 +173,12 @@ impl Running {
     /// Returns the status line and body of a response from the admin listener.
     pub fn get(&self, path: &str) -> (String, String) {
         let mut stream = TcpStream::connect(self.admin).expect("it listens");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
         let request = format!("GET {path} HTTP/1.1\r\nhost: broker\r\nconnection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).expect("it is read");
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).expect("an answer");
-        let (head, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
+        let mut response = String::new();
+        stream.read_to_string(&mut response).expect("an answer");
+        let (head, body) = response.split_once("\r\n\r\n").expect("a head and a body");
         let status = head.lines().next().expect("a status").to_owned();
         (status, body.to_owned())
     }
@@ -319,7 +319,7 @@ fn own_disk(
 
 /// Waits for a condition.
 pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !condition() {
         assert!(Instant::now() < deadline, "not in time: {what}");
         // The pause of a poll.

@@ -122,7 +122,7 @@ fn a_certificate_is_renewed_without_a_restart_and_clients_need_theirs() {
 /// Authenticates with SaslHandshake v0, after which messages are raw frames.
 fn log_in(broker: &Running, name: &str, password: &str) -> Option<Raw> {
     let mut connection = broker.connect();
-    connection.ask(&hex(&["0011 0000 00000001 ffff 0005", "'PLAIN'"]));
+    connection.round_trip(&hex(&["0011 0000 00000001 ffff 0005", "'PLAIN'"]));
     connection.send(format!("\0{name}\0{password}").as_bytes());
     connection.try_receive().ok().map(|_| connection)
 }
@@ -135,16 +135,16 @@ fn users_are_kept_by_the_cluster_and_nothing_is_served_before_a_login() {
     let mut broker = start(dir.path(), flags);
     for handshake in [false, true] {
         let mut stranger = broker.connect();
-        stranger.ask(&hex(&["0012 0000 00000001 ffff"]));
+        stranger.round_trip(&hex(&["0012 0000 00000001 ffff"]));
         if handshake {
-            stranger.ask(&hex(&["0011 0001 00000001 ffff 0005", "'PLAIN'"]));
+            stranger.round_trip(&hex(&["0011 0001 00000001 ffff 0005", "'PLAIN'"]));
         }
         stranger.send(&create_topic("t"));
         assert!(stranger.is_closed());
     }
     let mut admin = log_in(&broker, "old", "first").unwrap();
     // Deletes both credentials of "old"; "new" gets PBKDF2-SHA-256("password", "salt", 4096).
-    let altered = admin.ask(&hex(&[
+    let altered = admin.round_trip(&hex(&[
         "0033 0000 00000001 ffff 00",
         "03 04 6f6c64 01 00 04 6f6c64 02 00",
         "02 04 6e6577 01 00001000 05 73616c74 21",
@@ -156,7 +156,7 @@ fn users_are_kept_by_the_cluster_and_nothing_is_served_before_a_login() {
     broker.wait_for_line("this line has no effect");
     assert!(log_in(&broker, "old", "first").is_none());
     let mut admin = log_in(&broker, "new", "password").unwrap();
-    let described = admin.ask(&hex(&["0032 0000 00000001 ffff 00 00 00"]));
+    let described = admin.round_trip(&hex(&["0032 0000 00000001 ffff 00 00 00"]));
     assert!(described.ends_with(&hex(&["02 04 6e6577 0000 00 02 01 00001000 00 00 00"])));
 }
 
@@ -166,7 +166,7 @@ fn a_file_that_cannot_be_used_is_named_and_not_quoted() {
     certify(dir.path(), "a");
     certify(dir.path(), "b");
     fs::write(dir.path().join("users"), "app:secret").unwrap();
-    for (flags, said) in [
+    for (flags, expected) in [
         (
             "--sasl-users-file users",
             "users, line 1: write name=password",
@@ -189,7 +189,10 @@ fn a_file_that_cannot_be_used_is_named_and_not_quoted() {
             .output()
             .unwrap();
         let text = String::from_utf8(output.stderr).unwrap();
-        assert!(text.contains(said) && !text.contains("secret"), "{text}");
+        assert!(
+            text.contains(expected) && !text.contains("secret"),
+            "{text}"
+        );
         assert_eq!(output.status.code(), Some(broker::config::cli::EXIT_CONFIG));
     }
 }

@@ -187,13 +187,13 @@ pub async fn list_offsets(
     partition: i32,
     timestamp: i64,
 ) -> (i16, i64) {
-    let asked = ListOffsetsPartition::default()
+    let requested = ListOffsetsPartition::default()
         .with_partition_index(partition)
         .with_current_leader_epoch(-1)
         .with_timestamp(timestamp);
     let topic = ListOffsetsTopic::default()
         .with_name(name())
-        .with_partitions(vec![asked]);
+        .with_partitions(vec![requested]);
     let request = ListOffsetsRequest::default()
         .with_replica_id(BrokerId(-1))
         .with_topics(vec![topic]);

@@ -13,8 +13,8 @@ use broker::log::{LogConfig, LogStore, OpenError};
 use broker::meta::command::{Applied, Command, LogClaim, Rejected};
 use broker::meta::handle::{MetadataHandle, Proposal, ProposeError};
 use broker::meta::image::{Endpoint, MetadataImage};
+use broker::meta::latest;
 use broker::meta::state::MetadataState;
-use broker::meta::told;
 use broker::replica::manager::{Found, ReplicaManager};
 use broker::replica::view::PartitionView;
 use broker::types::{BrokerEpoch, BrokerId, Offset, TopicId};
@@ -30,16 +30,16 @@ use tokio::time::Instant;
 use crate::client::TOPIC;
 
 /// How long a condition may take to come true.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub const LAG_MAX: Duration = Duration::from_millis(600);
 
 /// The controller: applies commands in order, and publishes images to every connected broker.
 pub struct Controller {
     state: Mutex<(MetadataState, u64)>,
-    images: Mutex<BTreeMap<i32, told::Teller<Arc<MetadataImage>>>>,
+    images: Mutex<BTreeMap<i32, latest::Publisher<Arc<MetadataImage>>>>,
     cut: Mutex<BTreeSet<i32>>,
-    granted: Mutex<BTreeMap<i32, told::Teller<Option<BrokerEpoch>>>>,
+    granted: Mutex<BTreeMap<i32, latest::Publisher<Option<BrokerEpoch>>>>,
 }
 
 impl Controller {
@@ -229,9 +229,9 @@ impl Cluster {
             ..BrokerConfig::default()
         });
         let (proposals, inbox) = mpsc::channel(64);
-        let (image, images) = told::channel(self.controller.image());
-        let (granted, epochs) = told::channel(Some(epoch));
-        let (_, controllers) = told::channel(None);
+        let (image, images) = latest::channel(self.controller.image());
+        let (granted, epochs) = latest::channel(Some(epoch));
+        let (_, controllers) = latest::channel(None);
         self.controller
             .granted
             .lock()
@@ -329,7 +329,7 @@ fn rand_like(id: i32, index: u64) -> u128 {
 
 /// Polls until `condition` holds.
 pub async fn wait_for(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !condition() {
         assert!(Instant::now() < deadline, "waited too long for {what}");
         // poll again soon
@@ -352,7 +352,7 @@ async fn propose(controller: Arc<Controller>, id: i32, mut inbox: mpsc::Receiver
 
 /// Opens the log once the broker's previous incarnation has released it.
 async fn open_store(config: &BrokerConfig) -> LogStore {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         match LogStore::open(LogConfig::new(config.data_dir.clone())) {
             Ok(store) => return store,
@@ -388,15 +388,15 @@ async fn serve_one(mut stream: TcpStream, ctx: Arc<Context>, gate: Arc<AtomicBoo
         let Reply::Body(body) = replica_fetch::handle(&ctx, version, request).await else {
             return;
         };
-        let mut answer = BytesMut::zeroed(4);
+        let mut response = BytesMut::zeroed(4);
         ResponseHeader::default()
             .with_correlation_id(header.correlation_id)
-            .encode(&mut answer, 1)
+            .encode(&mut response, 1)
             .expect("a header");
-        answer.put(body.into_bytes());
-        let length = u32::try_from(answer.len() - 4).expect("small");
-        answer[..4].copy_from_slice(&length.to_be_bytes());
-        if gate.load(Ordering::Acquire) || stream.write_all(&answer).await.is_err() {
+        response.put(body.into_bytes());
+        let length = u32::try_from(response.len() - 4).expect("small");
+        response[..4].copy_from_slice(&length.to_be_bytes());
+        if gate.load(Ordering::Acquire) || stream.write_all(&response).await.is_err() {
             return;
         }
     }

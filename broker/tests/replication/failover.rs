@@ -12,13 +12,13 @@ use crate::cluster::{Cluster, wait_for};
 async fn a_dead_leader_is_replaced_without_loss_and_comes_back_as_a_follower() {
     let mut cluster = Cluster::start(1).await;
     let old = cluster.wait_leader(0).await;
-    let answer = produce(cluster.ctx(old), 0, -1, batch(&numbered("h", 10), None)).await;
-    assert_eq!(answer.error_code, 0);
+    let response = produce(cluster.ctx(old), 0, -1, batch(&numbered("h", 10), None)).await;
+    assert_eq!(response.error_code, 0);
     cluster.stop(old).await;
     cluster.controller.fence(old);
     let new = cluster.wait_leader(0).await;
-    let answer = produce(cluster.ctx(new), 0, -1, batch(&numbered("i", 5), None)).await;
-    assert_eq!((answer.error_code, answer.base_offset), (0, 10));
+    let response = produce(cluster.ctx(new), 0, -1, batch(&numbered("i", 5), None)).await;
+    assert_eq!((response.error_code, response.base_offset), (0, 10));
     cluster.restart(old).await;
     wait_for("the restarted broker to be in the ISR again", || {
         cluster.controller.isr(0) == [1, 2, 3]
@@ -39,8 +39,8 @@ async fn a_dead_leader_is_replaced_without_loss_and_comes_back_as_a_follower() {
 async fn an_isolated_leader_loses_its_tail_and_acknowledges_nothing_of_it() {
     let cluster = Cluster::start(1).await;
     let old = cluster.wait_leader(0).await;
-    let answer = produce(cluster.ctx(old), 0, -1, batch(&numbered("j", 4), None)).await;
-    assert_eq!(answer.error_code, 0);
+    let response = produce(cluster.ctx(old), 0, -1, batch(&numbered("j", 4), None)).await;
+    assert_eq!(response.error_code, 0);
     cluster.gate(old, true);
     cluster.controller.cut(old);
     // Each of these is in the old leader's log only.
@@ -59,8 +59,8 @@ async fn an_isolated_leader_loses_its_tail_and_acknowledges_nothing_of_it() {
     cluster.controller.fence(old);
     let new = cluster.wait_leader(0).await;
     assert_ne!(new, old);
-    let answer = produce(cluster.ctx(new), 0, -1, batch(&numbered("kept", 2), None)).await;
-    assert_eq!((answer.error_code, answer.base_offset), (0, 4));
+    let response = produce(cluster.ctx(new), 0, -1, batch(&numbered("kept", 2), None)).await;
+    assert_eq!((response.error_code, response.base_offset), (0, 4));
     assert_eq!(
         cluster.view(old, 0).expect("a replica").hw.get(),
         4,
@@ -119,8 +119,8 @@ async fn a_dead_follower_leaves_the_isr_and_a_lone_leader_refuses_acks_all() {
     cluster.stop(followers[1]).await;
     let records = batch(&numbered("m", 1), None);
     let request = produce_request(0, -1, 300, records);
-    let answer = produced(produce_api::handle(&ctx, 9, request)).await;
-    assert_eq!(answer.error_code, 7, "it may be committed later");
+    let response = produced(produce_api::handle(&ctx, 9, request)).await;
+    assert_eq!(response.error_code, 7, "it may be committed later");
     wait_for("the leader to be alone", || {
         cluster.controller.isr(0) == [leader]
     })
@@ -130,11 +130,11 @@ async fn a_dead_follower_leaves_the_isr_and_a_lone_leader_refuses_acks_all() {
         view.leadership.as_ref().is_some_and(|l| l.isr.len() == 1)
     })
     .await;
-    let answer = produce(&ctx, 0, -1, batch(&numbered("n", 1), None)).await;
+    let response = produce(&ctx, 0, -1, batch(&numbered("n", 1), None)).await;
     assert_eq!(
-        answer.error_code, 19,
+        response.error_code, 19,
         "NOT_ENOUGH_REPLICAS: {:?}",
-        answer.error_message
+        response.error_message
     );
     assert_eq!(
         produce(&ctx, 0, 1, batch(&numbered("o", 1), None))
@@ -161,11 +161,11 @@ async fn a_dead_follower_leaves_the_isr_and_a_lone_leader_refuses_acks_all() {
 
 /// A new leader whose watermark is stale does not let the latest offset go backwards.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_leader_does_not_tell_a_stale_end() {
+async fn a_new_leader_does_not_report_a_stale_latest_offset() {
     let mut cluster = Cluster::start(1).await;
     let old = cluster.wait_leader(0).await;
-    let answer = produce(cluster.ctx(old), 0, -1, batch(&numbered("p", 3), None)).await;
-    assert_eq!(answer.error_code, 0);
+    let response = produce(cluster.ctx(old), 0, -1, batch(&numbered("p", 3), None)).await;
+    assert_eq!(response.error_code, 0);
     // The followers have the records but cannot report it, so they are not committed.
     let successor = (1..=3).find(|id| *id != old).expect("another");
     let request = produce_request(0, -1, 60_000, batch(&numbered("q", 2), None));
@@ -211,8 +211,8 @@ async fn acknowledged_records_survive_a_chain_of_failovers_under_load() {
             let values = numbered(&format!("r{round}-{at}"), 3);
             at += 1;
             let request = produce_request(0, -1, 3_000, batch(&values, None));
-            let answer = produced(produce_api::handle(&ctx, 9, request));
-            pending.push((values, tokio::spawn(answer)));
+            let response = produced(produce_api::handle(&ctx, 9, request));
+            pending.push((values, tokio::spawn(response)));
         }
         if round % 2 == 0 {
             cluster.stop(leader).await;
@@ -220,10 +220,10 @@ async fn acknowledged_records_survive_a_chain_of_failovers_under_load() {
             cluster.gate(leader, true);
         }
         cluster.controller.fence(leader);
-        for (values, answer) in pending {
-            let answer = answer.await.expect("no panic");
-            if answer.error_code == 0 {
-                acknowledged.extend((answer.base_offset..).zip(values));
+        for (values, response) in pending {
+            let response = response.await.expect("no panic");
+            if response.error_code == 0 {
+                acknowledged.extend((response.base_offset..).zip(values));
             }
         }
         drop(ctx);
@@ -259,11 +259,11 @@ async fn acknowledged_records_survive_a_chain_of_failovers_under_load() {
 /// A leader with a corrupt log has no source for repair. It hands over to another replica and
 /// fetches the records from there.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_with_a_damaged_log_hands_over_and_is_mended() {
+async fn a_leader_with_a_damaged_log_hands_over_and_is_repaired() {
     let cluster = Cluster::start(1).await;
     let old = cluster.wait_leader(0).await;
-    let answer = produce(cluster.ctx(old), 0, -1, batch(&numbered("h", 10), None)).await;
-    assert_eq!(answer.error_code, 0);
+    let response = produce(cluster.ctx(old), 0, -1, batch(&numbered("h", 10), None)).await;
+    assert_eq!(response.error_code, 0);
     cluster.flip_a_bit(old, b"h-5");
     cluster.damaged_at(old, 0, Offset(0));
     wait_for("another leader, and everybody in sync again", || {

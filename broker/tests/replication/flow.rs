@@ -18,19 +18,19 @@ async fn acks_all_means_that_every_replica_has_it_and_watermarks_do_not_wait_for
     let cluster = Cluster::start_with(3, Default::default(), wait).await;
     for partition in 0..3 {
         let leader = cluster.wait_leader(partition).await;
-        let begun = Instant::now();
-        let answer = produce(
+        let started = Instant::now();
+        let response = produce(
             cluster.ctx(leader),
             partition,
             -1,
             batch(&numbered("a", 5), None),
         );
-        let answer = answer.await;
+        let response = response.await;
         assert_eq!(
-            (answer.error_code, answer.base_offset),
+            (response.error_code, response.base_offset),
             (0, 0),
             "{:?}",
-            answer.error_message
+            response.error_message
         );
         for id in 1..=3 {
             let view = cluster.view(id, partition).expect("a replica");
@@ -44,7 +44,7 @@ async fn acks_all_means_that_every_replica_has_it_and_watermarks_do_not_wait_for
             (1..=3).all(|id| cluster.view(id, partition).expect("a replica").hw.get() == 5)
         })
         .await;
-        assert!(begun.elapsed() < Duration::from_secs(10));
+        assert!(started.elapsed() < Duration::from_secs(10));
         assert_eq!(
             list_offsets(cluster.ctx(leader), 7, partition, -1).await,
             (0, 5)
@@ -84,10 +84,10 @@ async fn pipelined_batches_keep_their_order_and_pages_of_any_size_skip_nothing()
     }
     let mut expected = Vec::new();
     for (at, pending) in pending.into_iter().enumerate() {
-        let answer = produced(pending).await;
-        assert_eq!(answer.error_code, 0);
+        let response = produced(pending).await;
+        assert_eq!(response.error_code, 0);
         assert_eq!(
-            answer.base_offset,
+            response.base_offset,
             i64::try_from(expected.len()).expect("small")
         );
         expected.extend(numbered(&format!("b{at}"), 1 + at % 7));
@@ -125,7 +125,7 @@ async fn a_fetch_at_the_end_waits_and_is_woken_by_the_commit() {
         1,
         "beyond the end"
     );
-    let begun = Instant::now();
+    let started = Instant::now();
     let waiting = tokio::spawn({
         let ctx = ctx.clone();
         async move { read(&ctx, at_end(0, 30_000)).await }
@@ -143,7 +143,7 @@ async fn a_fetch_at_the_end_waits_and_is_woken_by_the_commit() {
     );
     let woken = waiting.await.expect("no panic");
     assert_eq!(values(&woken), vec![(0, "c-0".to_owned())]);
-    assert!(begun.elapsed() < Duration::from_secs(20));
+    assert!(started.elapsed() < Duration::from_secs(20));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -160,8 +160,8 @@ async fn a_repeated_batch_gets_its_first_offset_also_from_the_next_leader() {
     let first = batch(&numbered("d", 3), producer(0));
     let second = batch(&numbered("e", 2), producer(3));
     for records in [&first, &second, &first] {
-        let answer = produce(cluster.ctx(old), 0, -1, records.clone()).await;
-        assert_eq!(answer.error_code, 0);
+        let response = produce(cluster.ctx(old), 0, -1, records.clone()).await;
+        assert_eq!(response.error_code, 0);
     }
     let gap = produce(
         cluster.ctx(old),
@@ -192,7 +192,7 @@ async fn a_repeated_batch_gets_its_first_offset_also_from_the_next_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_wrong_with_a_request_is_said_and_costs_nobody_else_anything() {
+async fn an_invalid_request_gets_its_error_and_affects_no_other() {
     let cluster = Cluster::start(2).await;
     let leader = cluster.wait_leader(0).await;
     let ctx = cluster.ctx(leader);
@@ -217,6 +217,6 @@ async fn what_is_wrong_with_a_request_is_said_and_costs_nobody_else_anything() {
     let follower = leader % 3 + 1;
     let misled = produce(cluster.ctx(follower), 0, -1, sound.clone()).await;
     assert_eq!(misled.error_code, 6, "NOT_LEADER_OR_FOLLOWER");
-    let answer = produce(ctx, 0, -1, sound).await;
-    assert_eq!((answer.error_code, answer.base_offset), (0, 0));
+    let response = produce(ctx, 0, -1, sound).await;
+    assert_eq!((response.error_code, response.base_offset), (0, 0));
 }

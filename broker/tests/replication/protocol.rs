@@ -71,10 +71,10 @@ async fn follow(ctx: &Arc<Context>, replica: i32, broker_epoch: i64, epoch: i32)
     FetchResponse::decode(&mut body, 18).expect("a Fetch response")
 }
 
-async fn epoch_end(ctx: &Arc<Context>, current: i32, asked: i32) -> (i16, i32, i64) {
+async fn epoch_end(ctx: &Arc<Context>, current: i32, requested: i32) -> (i16, i32, i64) {
     let partition = OffsetForLeaderPartition::default()
         .with_current_leader_epoch(current)
-        .with_leader_epoch(asked);
+        .with_leader_epoch(requested);
     let topic = OffsetForLeaderTopic::default()
         .with_topic(name())
         .with_partitions(vec![partition]);
@@ -93,16 +93,16 @@ async fn consumers_learn_of_elections_by_epochs() {
     let mut cluster = Cluster::start(1).await;
     let old = cluster.wait_leader(0).await;
     let first = cluster.view(old, 0).expect("leads").epoch.get();
-    let answer = produced(cluster.ctx(old), 0, -1, batch(&numbered("a", 4), None)).await;
-    assert_eq!(answer.error_code, 0);
+    let response = produced(cluster.ctx(old), 0, -1, batch(&numbered("a", 4), None)).await;
+    assert_eq!(response.error_code, 0);
     cluster.stop(old).await;
     cluster.controller.fence(old);
     let new = cluster.wait_leader(0).await;
     let ctx = cluster.ctx(new).clone();
     let second = cluster.view(new, 0).expect("leads").epoch.get();
     assert!(second > first);
-    let answer = produced(&ctx, 0, -1, batch(&numbered("b", 3), None)).await;
-    assert_eq!((answer.error_code, answer.base_offset), (0, 4));
+    let response = produced(&ctx, 0, -1, batch(&numbered("b", 3), None)).await;
+    assert_eq!((response.error_code, response.base_offset), (0, 4));
 
     assert_eq!(epoch_end(&ctx, second, first).await, (0, first, 4));
     assert_eq!(epoch_end(&ctx, second, second).await, (0, second, 7));
@@ -150,7 +150,7 @@ async fn consumers_learn_of_elections_by_epochs() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn followers_are_judged_by_epoch_and_incarnation_at_their_own_door() {
+async fn followers_are_fenced_by_epoch_and_incarnation_on_their_own_listener() {
     let cluster = Cluster::start(1).await;
     let leader = cluster.wait_leader(0).await;
     let ctx = cluster.ctx(leader);
@@ -194,7 +194,7 @@ async fn followers_are_judged_by_epoch_and_incarnation_at_their_own_door() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn acks_0_is_not_answered_and_closes_the_connection_when_it_fails() {
+async fn acks_0_has_no_response_and_closes_the_connection_when_it_fails() {
     let cluster = Cluster::start(1).await;
     let leader = cluster.wait_leader(0).await;
     let ctx = cluster.ctx(leader);
@@ -215,7 +215,7 @@ async fn acks_0_is_not_answered_and_closes_the_connection_when_it_fails() {
 
 /// Every version that is served can be encoded, errors included.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_version_of_an_answer_can_be_encoded() {
+async fn every_version_of_a_response_can_be_encoded() {
     let cluster = Cluster::start(1).await;
     let leader = cluster.wait_leader(0).await;
     for ctx in [cluster.ctx(leader), cluster.ctx(leader % 3 + 1)] {

@@ -21,7 +21,7 @@ async fn locks_of<T>(work: impl Future<Output = T>) -> (T, u64) {
 
 /// `block_on` polls a test's own future on the test's thread, where nothing else runs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn fetching_and_asking_for_offsets_and_metadata_take_no_lock() {
+async fn fetch_list_offsets_and_metadata_take_no_lock() {
     let cluster = Cluster::start(1).await;
     let leader = cluster.wait_leader(0).await;
     let ctx = cluster.ctx(leader);
@@ -66,12 +66,12 @@ async fn watermarks_move_with_batches_of_5000_on_many_partitions_and_wait_for_no
     for partition in 0..PARTITIONS {
         cluster.wait_leader(partition).await;
     }
-    let begun = Instant::now();
+    let started = Instant::now();
     for partition in 0..PARTITIONS {
         let leader = cluster.wait_leader(partition).await;
         let ctx = cluster.ctx(leader);
-        let answer = produce(ctx, partition, -1, records.clone()).await;
-        assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
+        let response = produce(ctx, partition, -1, records.clone()).await;
+        assert_eq!(response.error_code, 0, "{:?}", response.error_message);
         // Acknowledged records are readable at once.
         let end = i64::try_from(BATCH).expect("small");
         assert_eq!(list_offsets(ctx, 7, partition, -1).await, (0, end));
@@ -83,7 +83,7 @@ async fn watermarks_move_with_batches_of_5000_on_many_partitions_and_wait_for_no
         };
         assert_eq!(values(&read(ctx, last).await).len(), BATCH, "one batch");
     }
-    let each = begun.elapsed() / u32::try_from(PARTITIONS).expect("small");
+    let each = started.elapsed() / u32::try_from(PARTITIONS).expect("small");
     assert!(
         each < Duration::from_millis(100),
         "half a tick; it took {each:?}"
@@ -92,7 +92,7 @@ async fn watermarks_move_with_batches_of_5000_on_many_partitions_and_wait_for_no
 
 /// No follower can fetch from the leader, and it cannot reach the controller to shrink the ISR.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_watermark_that_stands_still_and_a_follower_far_behind_ring_until_they_are_well() {
+async fn a_stalled_watermark_and_a_lagging_follower_fire_alarms_until_they_recover() {
     let cluster = Cluster::start(1).await;
     let leader = cluster.wait_leader(0).await;
     let ctx = cluster.ctx(leader);

@@ -102,18 +102,18 @@ fn produce(mut client: Client, load: &Load) {
         for partition in 0..PARTITIONS {
             let records = idempotent(&batch(&values(round)), round * RECORDS);
             let request = produce_request("load", partition, records);
-            let answer = client.until("an acknowledgement", |client, _| {
+            let response = client.until("an acknowledgement", |client, _| {
                 let leader = client.leader("load", partition)?;
-                let mut answer = client.call(leader, 9, &request)?;
-                answer.responses[0]
+                let mut response = client.call(leader, 9, &request)?;
+                response.responses[0]
                     .partition_responses
                     .pop()
-                    .filter(|answer| answer.error_code != NOT_LEADER)
+                    .filter(|response| response.error_code != NOT_LEADER)
             });
             assert_eq!(
-                (answer.error_code, answer.base_offset),
+                (response.error_code, response.base_offset),
                 (0, i64::from(round * RECORDS)),
-                "{answer:?}"
+                "{response:?}"
             );
         }
         load.rounds.store(round + 1, Ordering::Relaxed);

@@ -4,7 +4,7 @@
 #[derive(Clone, Copy)]
 pub struct Producer(pub i64, pub i16, pub i32);
 
-pub const NOBODY: Producer = Producer(-1, -1, -1);
+pub const NO_PRODUCER: Producer = Producer(-1, -1, -1);
 
 /// A batch of format 2 with one record for each value.
 pub fn batch(producer: Producer, values: &[&[u8]]) -> Vec<u8> {

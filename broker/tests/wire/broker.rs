@@ -11,8 +11,8 @@ use broker::log::{LogConfig, LogStore};
 use broker::meta::command::{Applied, Command, LogClaim};
 use broker::meta::handle::{MetadataHandle, Proposal, ProposeError};
 use broker::meta::image::{Endpoint, MetadataImage, Profile};
+use broker::meta::latest::Publisher;
 use broker::meta::state::MetadataState;
-use broker::meta::told::Teller;
 use broker::metrics::RequestMetrics;
 use broker::net::connection::{Budget, Limits};
 use broker::net::listener::{Listener, ListenerCounts};
@@ -25,7 +25,7 @@ use tokio::sync::{mpsc, watch};
 
 use crate::raw::Raw;
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Identity of the topic that [`Single::topic`] makes.
 pub const TOPIC_ID: uuid::Uuid = uuid::Uuid::from_u128(0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10);
@@ -33,9 +33,9 @@ pub const TOPIC_ID: uuid::Uuid = uuid::Uuid::from_u128(0x0102_0304_0506_0708_090
 /// The metadata log of a cluster of one.
 struct Controller {
     state: Mutex<(MetadataState, u64)>,
-    images: Teller<Arc<MetadataImage>>,
-    epoch: Teller<Option<BrokerEpoch>>,
-    active: Teller<Option<BrokerId>>,
+    images: Publisher<Arc<MetadataImage>>,
+    epoch: Publisher<Option<BrokerEpoch>>,
+    active: Publisher<Option<BrokerId>>,
 }
 
 impl Controller {
@@ -71,9 +71,9 @@ impl Single {
         let address = socket.local_addr().expect("bound");
         let controller = Arc::new(Controller {
             state: Mutex::default(),
-            images: Teller::default(),
-            epoch: Teller::default(),
-            active: Teller::default(),
+            images: Publisher::default(),
+            epoch: Publisher::default(),
+            active: Publisher::default(),
         });
         let (meta, mut inbox) = register(&controller);
         let decide = controller.clone();
@@ -96,10 +96,10 @@ impl Single {
             limits: Limits {
                 max_frame_bytes: 2 << 20,
                 max_in_flight: 64,
-                first_request: PATIENCE,
-                idle: PATIENCE,
-                write_stall: PATIENCE,
-                after_end: PATIENCE,
+                first_request: TIMEOUT,
+                idle: TIMEOUT,
+                write_stall: TIMEOUT,
+                after_end: TIMEOUT,
                 budget: Budget::new(64 << 20),
                 bugs: broker::chaos::seeded_bug::BugSet::NONE,
             },
@@ -133,18 +133,18 @@ impl Single {
 
     fn wait_for_leader(&self) {
         use super::hex::hex;
-        let ask = hex(&[
+        let round_trip = hex(&[
             "0002 0001 00000000 ffff", // ListOffsets v1
             "ffffffff",                // replica: none
             "00000001 0001",
             "'t'",
             "00000001 00000000 ffffffffffffffff", // partition 0, latest
         ]);
-        let deadline = std::time::Instant::now() + PATIENCE;
+        let deadline = std::time::Instant::now() + TIMEOUT;
         loop {
-            let answer = self.connect().ask(&ask);
+            let response = self.connect().round_trip(&round_trip);
             // correlation id, one topic "t", one partition 0, then the error.
-            if answer[4 + 4 + 3 + 4 + 4..][..2] == [0, 0] {
+            if response[4 + 4 + 3 + 4 + 4..][..2] == [0, 0] {
                 return;
             }
             assert!(std::time::Instant::now() < deadline, "nobody leads t-0");

@@ -1,6 +1,6 @@
 //! Produce, Fetch, ListOffsets, OffsetForLeaderEpoch: records in, the same bytes out.
 
-use crate::batch::{NOBODY, Producer, batch, stored};
+use crate::batch::{NO_PRODUCER, Producer, batch, stored};
 use crate::broker::Single;
 use crate::hex::{hex, show};
 use crate::raw::Raw;
@@ -74,15 +74,15 @@ fn fetch(version: i16, offset: i64, max_bytes: i32) -> Vec<u8> {
 }
 
 #[track_caller]
-fn expect(connection: &mut Raw, request: &[u8], answer: &[&str]) {
-    assert_eq!(show(&connection.ask(request)), show(&hex(answer)));
+fn expect(connection: &mut Raw, request: &[u8], response: &[&str]) {
+    assert_eq!(show(&connection.round_trip(request)), show(&hex(response)));
 }
 
 #[test]
-fn produce_answers_in_every_version() {
+fn produce_responds_in_every_version() {
     let broker = Single::start();
     let mut connection = broker.topic().connect();
-    let records = batch(NOBODY, &[b"a", b"b"]);
+    let records = batch(NO_PRODUCER, &[b"a", b"b"]);
     let mut base = 0_i64;
     for version in 3..=11_i16 {
         for acks in [1, -1] {
@@ -95,7 +95,7 @@ fn produce_answers_in_every_version() {
             .concat();
             let throttle: &[&str] = &["00000000"];
             let log_start: &[&str] = &["0000000000000000"];
-            let answer: Vec<&str> = match version {
+            let response: Vec<&str> = match version {
                 3 | 4 => [&v3[..], throttle].concat(),
                 5..=7 => [&v3[..], log_start, throttle].concat(),
                 8 => [&v3[..], log_start, &["00000000 ffff"], throttle].concat(),
@@ -105,7 +105,11 @@ fn produce_answers_in_every_version() {
                     [&head[..], &partition, log_start, &tail].concat()
                 }
             };
-            expect(&mut connection, &produce(version, acks, &records), &answer);
+            expect(
+                &mut connection,
+                &produce(version, acks, &records),
+                &response,
+            );
             base += 2;
         }
     }
@@ -115,24 +119,24 @@ fn produce_answers_in_every_version() {
 fn records_come_back_byte_for_byte_but_for_offset_and_epoch() {
     let broker = Single::start();
     let mut connection = broker.topic().connect();
-    let first = batch(NOBODY, &[b"a", b"b", b"c"]);
-    let second = batch(NOBODY, &[b"d"]);
+    let first = batch(NO_PRODUCER, &[b"a", b"b", b"c"]);
+    let second = batch(NO_PRODUCER, &[b"d"]);
     for records in [&first, &second] {
-        connection.ask(&produce(7, -1, records));
+        connection.round_trip(&produce(7, -1, records));
     }
     let stored = [stored(&first, 0, 0), stored(&second, 3, 0)];
     for version in 4..=12 {
         // Offset 1 is inside the first batch, which comes whole; so does the second.
-        let answer = connection.ask(&fetch(version, 1, 1 << 20));
+        let response = connection.round_trip(&fetch(version, 1, 1 << 20));
         assert!(
-            answer.ends_with_records(&stored.concat(), version),
+            response.ends_with_records(&stored.concat(), version),
             "{version}"
         );
         // A first batch that exceeds the limit is still returned, alone.
-        let answer = connection.ask(&fetch(version, 0, 1));
-        assert!(answer.ends_with_records(&stored[0], version), "{version}");
-        let answer = connection.ask(&fetch(version, 3, 1));
-        assert!(answer.ends_with_records(&stored[1], version), "{version}");
+        let response = connection.round_trip(&fetch(version, 0, 1));
+        assert!(response.ends_with_records(&stored[0], version), "{version}");
+        let response = connection.round_trip(&fetch(version, 3, 1));
+        assert!(response.ends_with_records(&stored[1], version), "{version}");
     }
 }
 
@@ -165,7 +169,7 @@ impl EndsWithRecords for Vec<u8> {
 fn a_fetch_at_the_watermark_is_empty_and_one_beyond_the_log_is_an_error() {
     let broker = Single::start();
     let mut connection = broker.topic().connect();
-    connection.ask(&produce(7, -1, &batch(NOBODY, &[b"a"])));
+    connection.round_trip(&produce(7, -1, &batch(NO_PRODUCER, &[b"a"])));
     let v4 = [
         "00000001",
         "00000000", // throttle time
@@ -187,21 +191,21 @@ fn a_fetch_at_the_watermark_is_empty_and_one_beyond_the_log_is_an_error() {
     ];
     expect(&mut connection, &fetch(12, 1, 1 << 20), &v12);
     for offset in [2, -1, i64::MAX] {
-        let answer = connection.ask(&fetch(4, offset, 1 << 20));
-        let error = &answer[4 + 4 + 4 + 3 + 4 + 4..][..2];
+        let response = connection.round_trip(&fetch(4, offset, 1 << 20));
+        let error = &response[4 + 4 + 4 + 3 + 4 + 4..][..2];
         assert_eq!(error, [0, 1], "OFFSET_OUT_OF_RANGE at {offset}");
     }
 }
 
 #[test]
-fn acks_0_has_no_answer_and_keeps_its_place() {
+fn acks_0_has_no_response_and_keeps_its_order() {
     let broker = Single::start();
     let mut connection = broker.topic().connect();
-    connection.send(&produce(7, 0, &batch(NOBODY, &[b"a"])));
-    connection.send(&produce(7, 1, &batch(NOBODY, &[b"b"])));
-    let answer = connection.receive();
+    connection.send(&produce(7, 0, &batch(NO_PRODUCER, &[b"a"])));
+    connection.send(&produce(7, 1, &batch(NO_PRODUCER, &[b"b"])));
+    let response = connection.receive();
     // The offset after the record that was sent with acks=0.
-    let offset = &answer[4 + 4 + 3 + 4 + 4 + 2..][..8];
+    let offset = &response[4 + 4 + 3 + 4 + 4 + 2..][..8];
     assert_eq!(offset, 1_i64.to_be_bytes());
 }
 
@@ -210,16 +214,16 @@ fn a_timeout_is_for_acks_all_only() {
     let broker = Single::start();
     let mut connection = broker.topic().connect();
     let with_timeout = |acks, timeout: i32| {
-        let mut request = produce(7, acks, &batch(NOBODY, &[b"a"]));
+        let mut request = produce(7, acks, &batch(NO_PRODUCER, &[b"a"]));
         request[14..18].copy_from_slice(&timeout.to_be_bytes());
         request
     };
     for offset in 0..10_u8 {
         connection.send(&with_timeout(0, 0));
         let timeout = if offset % 2 == 0 { 0 } else { -1 };
-        let answer = connection.ask(&with_timeout(1, timeout));
+        let response = connection.round_trip(&with_timeout(1, timeout));
         // Correlation id, one topic "t", one partition 0; then the error and the base offset.
-        let outcome = &answer[4 + 4 + 3 + 4 + 4..][..10];
+        let outcome = &response[4 + 4 + 3 + 4 + 4..][..10];
         assert_eq!(outcome, [0, 0, 0, 0, 0, 0, 0, 0, 0, 2 * offset + 1]);
     }
 }
@@ -228,12 +232,12 @@ fn a_timeout_is_for_acks_all_only() {
 fn a_corrupt_batch_is_refused_alone_and_with_acks_0_it_closes() {
     let broker = Single::start();
     let mut connection = broker.topic().connect();
-    let mut corrupt = batch(NOBODY, &[b"a"]);
+    let mut corrupt = batch(NO_PRODUCER, &[b"a"]);
     *corrupt.last_mut().unwrap() ^= 1;
-    let answer = connection.ask(&produce(3, 1, &corrupt));
-    let error = &answer[4 + 4 + 3 + 4 + 4..][..2];
+    let response = connection.round_trip(&produce(3, 1, &corrupt));
+    let error = &response[4 + 4 + 3 + 4 + 4..][..2];
     assert_eq!(error, [0, 2], "CORRUPT_MESSAGE");
-    connection.ask(&produce(3, 1, &batch(NOBODY, &[b"a"])));
+    connection.round_trip(&produce(3, 1, &batch(NO_PRODUCER, &[b"a"])));
     connection.send(&produce(3, 0, &corrupt));
     assert!(connection.is_closed());
 }
@@ -242,27 +246,27 @@ fn a_corrupt_batch_is_refused_alone_and_with_acks_0_it_closes() {
 fn a_repeated_batch_gets_its_first_offset_and_a_gap_error_45() {
     let broker = Single::start();
     let mut connection = broker.topic().connect();
-    let outcome = |answer: Vec<u8>| -> (u16, i64) {
+    let outcome = |response: Vec<u8>| -> (u16, i64) {
         let at = 4 + 4 + 3 + 4 + 4;
-        let error = u16::from_be_bytes(answer[at..at + 2].try_into().unwrap());
+        let error = u16::from_be_bytes(response[at..at + 2].try_into().unwrap());
         (
             error,
-            i64::from_be_bytes(answer[at + 2..at + 10].try_into().unwrap()),
+            i64::from_be_bytes(response[at + 2..at + 10].try_into().unwrap()),
         )
     };
     let idempotent = |sequence| produce(7, -1, &batch(Producer(0, 0, sequence), &[b"a", b"b"]));
-    assert_eq!(outcome(connection.ask(&idempotent(0))), (0, 0));
-    assert_eq!(outcome(connection.ask(&idempotent(2))), (0, 2));
-    assert_eq!(outcome(connection.ask(&idempotent(0))), (0, 0));
-    assert_eq!(outcome(connection.ask(&idempotent(5))).0, 45);
-    assert_eq!(outcome(connection.ask(&idempotent(4))), (0, 4));
+    assert_eq!(outcome(connection.round_trip(&idempotent(0))), (0, 0));
+    assert_eq!(outcome(connection.round_trip(&idempotent(2))), (0, 2));
+    assert_eq!(outcome(connection.round_trip(&idempotent(0))), (0, 0));
+    assert_eq!(outcome(connection.round_trip(&idempotent(5))).0, 45);
+    assert_eq!(outcome(connection.round_trip(&idempotent(4))), (0, 4));
 }
 
 #[test]
 fn list_offsets_of_a_partition_named_twice_is_refused() {
     let broker = Single::start();
     let mut connection = broker.topic().connect();
-    connection.ask(&produce(7, -1, &batch(NOBODY, &[b"a", b"b"])));
+    connection.round_trip(&produce(7, -1, &batch(NO_PRODUCER, &[b"a", b"b"])));
     // v1, by a timestamp that no record has: one partition three times, and an unknown one.
     let same = ["00000000 7ffffffffffffffe"; 3].concat();
     let request = [
@@ -276,7 +280,7 @@ fn list_offsets_of_a_partition_named_twice_is_refused() {
     ];
     let nothing = "ffffffffffffffff ffffffffffffffff";
     let refused = ["00000000 002a", nothing].concat().repeat(3);
-    let answer = [
+    let response = [
         "00000002",
         "00000001 0001",
         "'t'",
@@ -285,16 +289,16 @@ fn list_offsets_of_a_partition_named_twice_is_refused() {
         "00000001 0003",
         nothing,
     ];
-    expect(&mut connection, &hex(&request), &answer);
+    expect(&mut connection, &hex(&request), &response);
 }
 
 #[test]
 fn list_offsets_and_epochs() {
     let broker = Single::start();
     let mut connection = broker.topic().connect();
-    connection.ask(&produce(7, -1, &batch(NOBODY, &[b"a", b"b"])));
+    connection.round_trip(&produce(7, -1, &batch(NO_PRODUCER, &[b"a", b"b"])));
     // v1, latest.
-    let ask = |timestamp: &str| {
+    let round_trip = |timestamp: &str| {
         let front = [
             "0002 0001 00000002 ffff",
             "ffffffff",
@@ -303,7 +307,7 @@ fn list_offsets_and_epochs() {
         ];
         hex(&[&front[..], &["00000001 00000000", timestamp]].concat())
     };
-    let answer = |time: &'static str, offset: &'static str| {
+    let response = |time: &'static str, offset: &'static str| {
         [
             "00000002",
             "00000001 0001",
@@ -316,13 +320,13 @@ fn list_offsets_and_epochs() {
     let none = "ffffffffffffffff";
     expect(
         &mut connection,
-        &ask(none),
-        &answer(none, "0000000000000002"),
+        &round_trip(none),
+        &response(none, "0000000000000002"),
     );
     expect(
         &mut connection,
-        &ask("fffffffffffffffe"),
-        &answer(none, "0000000000000000"),
+        &round_trip("fffffffffffffffe"),
+        &response(none, "0000000000000000"),
     );
     // v7, latest, flexible: with the leader's epoch.
     let request = [

@@ -5,9 +5,9 @@ use crate::hex::{hex, show};
 
 /// Sends `request` on a new connection and compares the whole response.
 #[track_caller]
-fn expect(broker: &Single, request: &[&str], answer: &[&str]) {
-    let got = broker.connect().ask(&hex(request));
-    let want = hex(answer);
+fn expect(broker: &Single, request: &[&str], response: &[&str]) {
+    let got = broker.connect().round_trip(&hex(request));
+    let want = hex(response);
     assert_eq!(show(&got), show(&want));
 }
 
@@ -87,22 +87,22 @@ fn api_versions() {
 }
 
 #[test]
-fn api_versions_of_an_unknown_version_is_answered_in_v0_with_error_35() {
+fn api_versions_of_an_unknown_version_gets_v0_with_error_35() {
     let broker = Single::start();
-    let answer = [&["00000007", "0023", "00000029"][..], &LIST].concat();
+    let response = [&["00000007", "0023", "00000029"][..], &LIST].concat();
     let mut connection = broker.connect();
     // Everything after the correlation id is ignored, because its format is unknown.
-    let got = connection.ask(&hex(&["0012 0063 00000007", "deadbeef"]));
-    assert_eq!(show(&got), show(&hex(&answer)));
+    let got = connection.round_trip(&hex(&["0012 0063 00000007", "deadbeef"]));
+    assert_eq!(show(&got), show(&hex(&response)));
     // The connection stays usable, as KIP-511 requires.
-    let got = connection.ask(&hex(&["0012 0000 00000008 ffff"]));
+    let got = connection.round_trip(&hex(&["0012 0000 00000008 ffff"]));
     assert_eq!(got[..6], [0, 0, 0, 8, 0, 0]);
 }
 
 #[test]
 fn api_versions_with_a_bad_software_name_is_refused() {
     let broker = Single::start();
-    let got = broker.connect().ask(&hex(&[
+    let got = broker.connect().round_trip(&hex(&[
         "0012 0003 00000007 ffff 00",
         "02",
         "'-'",
@@ -153,7 +153,7 @@ fn metadata_v1_empty_means_none_and_null_all() {
 #[test]
 fn metadata_v4_of_an_unknown_topic() {
     let broker = Single::start();
-    let answer = [
+    let response = [
         "00000003",
         "00000000", // throttle time
         "00000001",
@@ -167,14 +167,14 @@ fn metadata_v4_of_an_unknown_topic() {
         "00 00000000",
     ];
     let request = ["0003 0004 00000003 ffff", "00000001 0001", "'u'", "01"];
-    expect(&broker, &request, &answer);
+    expect(&broker, &request, &response);
 }
 
 #[test]
 fn metadata_v12_by_id_and_all() {
     let broker = Single::start();
     broker.topic();
-    let answer = [
+    let response = [
         "00000003 00", // header v1
         "00000000",
         "02",
@@ -195,7 +195,7 @@ fn metadata_v12_by_id_and_all() {
     expect(
         &broker,
         &["0003 000c 00000003 ffff 00", "00 01 00 00"],
-        &answer,
+        &response,
     );
     // By id, the name being null.
     let by_id = [
@@ -204,7 +204,7 @@ fn metadata_v12_by_id_and_all() {
         "0102030405060708090a0b0c0d0e0f10",
     ];
     let by_id = [&by_id[..], &["00 00", "01 00 00"]].concat();
-    expect(&broker, &by_id, &answer);
+    expect(&broker, &by_id, &response);
     // An unknown id: UNKNOWN_TOPIC_ID, and a null name.
     let other = [
         "0003 000c 00000003 ffff 00",
@@ -213,7 +213,7 @@ fn metadata_v12_by_id_and_all() {
     ];
     let other = [&other[..], &["00 00", "01 00 00"]].concat();
     let unknown = [
-        &answer[..7],
+        &response[..7],
         &[
             "02 0064 00",
             "ff02030405060708090a0b0c0d0e0f10",
@@ -225,7 +225,7 @@ fn metadata_v12_by_id_and_all() {
 }
 
 #[test]
-fn find_coordinator_names_a_broker_for_groups_and_nobody_for_transactions() {
+fn find_coordinator_finds_a_broker_for_groups_and_none_for_transactions() {
     let broker = Single::start();
     let v0 = ["0000000a", "0000", "00000001 0005", "'kafka'", "00002384"];
     expect(&broker, &["000a 0000 0000000a ffff", "0001", "'g'"], &v0);

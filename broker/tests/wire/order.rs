@@ -1,12 +1,12 @@
 //! Pipelined requests start in order, and get their responses in order (invariant I25).
 
-use crate::batch::{NOBODY, batch};
+use crate::batch::{NO_PRODUCER, batch};
 use crate::broker::Single;
 use crate::hex::hex;
 
 /// Produce v3, acks=1 or all, one record.
 fn produce(correlation_id: i32, acks: i16) -> Vec<u8> {
-    let records = batch(NOBODY, &[b"x"]);
+    let records = batch(NO_PRODUCER, &[b"x"]);
     let mut request = hex(&["0000 0003"]);
     request.extend_from_slice(&correlation_id.to_be_bytes());
     request.extend_from_slice(&hex(&["ffff ffff"]));
@@ -38,9 +38,9 @@ fn two_hundred_pipelined_produces_get_rising_offsets_in_order() {
         }
     }
     for id in 0..COUNT {
-        let answer = connection.receive();
-        assert_eq!(answer[..4], id.to_be_bytes());
-        let offset = &answer[4 + 4 + 3 + 4 + 4 + 2..][..8];
+        let response = connection.receive();
+        assert_eq!(response[..4], id.to_be_bytes());
+        let offset = &response[4 + 4 + 3 + 4 + 4 + 2..][..8];
         assert_eq!(offset, i64::from(id).to_be_bytes());
         if id % 10 == 0 {
             assert_eq!(connection.receive()[..4], (10_000 + id).to_be_bytes());
@@ -49,7 +49,7 @@ fn two_hundred_pipelined_produces_get_rising_offsets_in_order() {
 }
 
 #[test]
-fn what_is_not_served_closes_the_connection_after_earlier_answers() {
+fn an_unsupported_request_closes_the_connection_after_earlier_responses() {
     let broker = Single::start();
     broker.topic();
     let refused: [&[&str]; 6] = [

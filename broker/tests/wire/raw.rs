@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// One connection, with a timeout on every operation.
 pub struct Raw {
@@ -14,8 +14,8 @@ pub struct Raw {
 impl Raw {
     pub fn connect(address: SocketAddr) -> Self {
         let stream = TcpStream::connect(address).expect("it listens");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
-        stream.set_write_timeout(Some(PATIENCE)).expect("a timeout");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
+        stream.set_write_timeout(Some(TIMEOUT)).expect("a timeout");
         Self { stream }
     }
 
@@ -36,12 +36,12 @@ impl Raw {
         let mut length = [0; 4];
         self.stream.read_exact(&mut length)?;
         let length = usize::try_from(i32::from_be_bytes(length)).expect("a length");
-        let mut answer = vec![0; length];
-        self.stream.read_exact(&mut answer)?;
-        Ok(answer)
+        let mut response = vec![0; length];
+        self.stream.read_exact(&mut response)?;
+        Ok(response)
     }
 
-    pub fn ask(&mut self, request: &[u8]) -> Vec<u8> {
+    pub fn round_trip(&mut self, request: &[u8]) -> Vec<u8> {
         self.send(request);
         self.receive()
     }
@@ -49,7 +49,7 @@ impl Raw {
     /// Whether the broker closes the connection without another response.
     pub fn is_closed(&mut self) -> bool {
         match self.try_receive() {
-            Ok(answer) => panic!("an answer instead: {}", crate::hex::show(&answer)),
+            Ok(response) => panic!("an answer instead: {}", crate::hex::show(&response)),
             Err(error) => error.kind() != std::io::ErrorKind::WouldBlock,
         }
     }

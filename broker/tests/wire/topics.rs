@@ -14,17 +14,17 @@ fn create_topics_v4_has_not_one_byte_too_many() {
         "00000002 0001 00000000 00000000", // 2 partitions, 1 replica, no assignments, no settings
         "00002710 00",                     // 10 s, for real
     ];
-    let made = connection.ask(&hex(&request));
-    let answer = [
+    let made = connection.round_trip(&hex(&request));
+    let response = [
         "00000013",
         "00000000",
         "00000001 0003",
         "'new'",
         "0000 ffff",
     ];
-    assert_eq!(show(&made), show(&hex(&answer)));
-    let again = connection.ask(&hex(&request));
-    let answer = [
+    assert_eq!(show(&made), show(&hex(&response)));
+    let again = connection.round_trip(&hex(&request));
+    let response = [
         "00000013",
         "00000000",
         "00000001 0003",
@@ -32,11 +32,11 @@ fn create_topics_v4_has_not_one_byte_too_many() {
         "0024 0018",
         "'topic new exists already'",
     ];
-    assert_eq!(show(&again), show(&hex(&answer)));
+    assert_eq!(show(&again), show(&hex(&response)));
 }
 
 #[test]
-fn create_topics_v7_tells_id_numbers_and_settings() {
+fn create_topics_v7_returns_id_counts_and_configs() {
     let broker = Single::start();
     let request = [
         "0013 0007 00000013 ffff 00",
@@ -50,7 +50,7 @@ fn create_topics_v7_tells_id_numbers_and_settings() {
         "00 00",
         "00002710 00 00",
     ];
-    let made = broker.connect().ask(&hex(&request));
+    let made = broker.connect().round_trip(&hex(&request));
     let front = hex(&["00000013 00", "00000000", "02 04", "'new'"]);
     assert_eq!(show(&made[..front.len()]), show(&front));
     let (id, rest) = made[front.len()..].split_at(16);
@@ -66,7 +66,7 @@ fn create_topics_v7_tells_id_numbers_and_settings() {
 }
 
 #[test]
-fn create_topics_refusals_come_with_a_sentence() {
+fn create_topics_errors_have_a_message() {
     let broker = Single::start();
     let request = [
         "0013 0002 00000013 ffff",
@@ -75,7 +75,7 @@ fn create_topics_refusals_come_with_a_sentence() {
         "00000001 0001 00000000 00000000",
         "00002710 00",
     ];
-    let answer = [
+    let response = [
         "00000013",
         "00000000",
         "00000001 0002",
@@ -83,8 +83,8 @@ fn create_topics_refusals_come_with_a_sentence() {
         "0011 001b",
         "'\"..\" cannot be a topic name'",
     ];
-    let got = broker.connect().ask(&hex(&request));
-    assert_eq!(show(&got), show(&hex(&answer)));
+    let got = broker.connect().round_trip(&hex(&request));
+    assert_eq!(show(&got), show(&hex(&response)));
 }
 
 #[test]
@@ -93,23 +93,29 @@ fn init_producer_id_counts_up_and_refuses_transactions() {
     let mut connection = broker.connect();
     let request = hex(&["0016 0000 00000016 ffff", "ffff 0000ea60"]);
     let first = ["00000016", "00000000 0000 0000000000000000 0000"];
-    assert_eq!(show(&connection.ask(&request)), show(&hex(&first)));
+    assert_eq!(show(&connection.round_trip(&request)), show(&hex(&first)));
     let second = ["00000016", "00000000 0000 0000000000000001 0000"];
-    assert_eq!(show(&connection.ask(&request)), show(&hex(&second)));
+    assert_eq!(show(&connection.round_trip(&request)), show(&hex(&second)));
     // v4: flexible; with a producer id and an epoch of its own, which do not matter.
     let request = [
         "0016 0004 00000016 ffff 00",
         "00 0000ea60 0000000000000005 0003 00",
     ];
     let third = ["00000016 00", "00000000 0000 0000000000000002 0000 00"];
-    assert_eq!(show(&connection.ask(&hex(&request))), show(&hex(&third)));
+    assert_eq!(
+        show(&connection.round_trip(&hex(&request))),
+        show(&hex(&third))
+    );
     let request = ["0016 0001 00000016 ffff", "0001", "'x'", "0000ea60"];
     let refused = ["00000016", "00000000 002a ffffffffffffffff ffff"];
-    assert_eq!(show(&connection.ask(&hex(&request))), show(&hex(&refused)));
+    assert_eq!(
+        show(&connection.round_trip(&hex(&request))),
+        show(&hex(&refused))
+    );
 }
 
 #[test]
-fn describe_configs_shows_what_acts_and_where_it_comes_from() {
+fn describe_configs_returns_effective_values_and_their_sources() {
     let broker = Single::start();
     broker.topic();
     let mut connection = broker.connect();
@@ -121,7 +127,7 @@ fn describe_configs_shows_what_acts_and_where_it_comes_from() {
         "'min.insync.replicas'",
         "01", // with synonyms
     ];
-    let answer = [
+    let response = [
         "00000020",
         "00000000",
         "00000001 0000 ffff 02 0001",
@@ -141,7 +147,10 @@ fn describe_configs_shows_what_acts_and_where_it_comes_from() {
         "'2'",
         "05", // else the default
     ];
-    assert_eq!(show(&connection.ask(&hex(&request))), show(&hex(&answer)));
+    assert_eq!(
+        show(&connection.round_trip(&hex(&request))),
+        show(&hex(&response))
+    );
     // v4, broker 1, one setting, types and documentation.
     let request = [
         "0020 0004 00000020 ffff 00",
@@ -152,7 +161,7 @@ fn describe_configs_shows_what_acts_and_where_it_comes_from() {
         "00",
         "00 01 00",
     ];
-    let got = connection.ask(&hex(&request));
+    let got = connection.round_trip(&hex(&request));
     let front = [
         "00000020 00",
         "00000000",
@@ -173,7 +182,7 @@ fn describe_configs_shows_what_acts_and_where_it_comes_from() {
         "'2'",
         "ffffffff 00",
     ];
-    let got = connection.ask(&hex(&request));
+    let got = connection.round_trip(&hex(&request));
     assert_eq!(show(&got[8..14]), show(&hex(&["00000001 002a"])));
 }
 
@@ -190,7 +199,7 @@ fn describe_configs_describes_each_resource_once() {
     // Broker 1 three times, with two different keys: one result with both.
     let id = "04 0001 31 00000001 0009 62726f6b65722e6964"; // broker.id
     let partitions = "04 0001 31 00000001 000e 6e756d2e706172746974696f6e73"; // num.partitions
-    let got = connection.ask(&describe("00000003", &[id, partitions, id].concat()));
+    let got = connection.round_trip(&describe("00000003", &[id, partitions, id].concat()));
     let front = [
         "00000020",
         "00000000",
@@ -201,16 +210,16 @@ fn describe_configs_describes_each_resource_once() {
     assert_eq!(show(&got[..front.len()]), show(&front));
     // All settings, ten thousand times: no more than once.
     let all = "04 0001 31 ffffffff";
-    let once = connection.ask(&describe("00000001", all));
-    let often = connection.ask(&describe("00002710", &all.repeat(10_000)));
+    let once = connection.round_trip(&describe("00000001", all));
+    let often = connection.round_trip(&describe("00002710", &all.repeat(10_000)));
     assert_eq!(show(&often), show(&once));
     // The same broker, written in another way.
-    let got = connection.ask(&describe("00000001", "04 0002 3031 ffffffff"));
+    let got = connection.round_trip(&describe("00000001", "04 0002 3031 ffffffff"));
     assert_eq!(show(&got[8..14]), show(&hex(&["00000001 002a"])));
 }
 
 #[test]
-fn delete_records_tells_the_low_watermark() {
+fn delete_records_returns_the_low_watermark() {
     let broker = Single::start();
     let mut connection = broker.topic().connect();
     let request = [
@@ -222,7 +231,7 @@ fn delete_records_tells_the_low_watermark() {
         "00000009 0000000000000000", // no such partition
         "000003e8",
     ];
-    let answer = [
+    let response = [
         "00000015",
         "00000000",
         "00000001 0001",
@@ -231,7 +240,10 @@ fn delete_records_tells_the_low_watermark() {
         "00000000 0000000000000000 0000",
         "00000009 ffffffffffffffff 0003",
     ];
-    assert_eq!(show(&connection.ask(&hex(&request))), show(&hex(&answer)));
+    assert_eq!(
+        show(&connection.round_trip(&hex(&request))),
+        show(&hex(&response))
+    );
     // v2 is flexible. Above the watermark: OFFSET_OUT_OF_RANGE.
     let request = [
         "0015 0002 00000015 ffff 00",
@@ -240,7 +252,7 @@ fn delete_records_tells_the_low_watermark() {
         "02 00000000 0000000000000001 00",
         "00 000003e8 00",
     ];
-    let answer = [
+    let response = [
         "00000015 00",
         "00000000",
         "02 02",
@@ -248,5 +260,8 @@ fn delete_records_tells_the_low_watermark() {
         "02 00000000 ffffffffffffffff 0001 00",
         "00 00",
     ];
-    assert_eq!(show(&connection.ask(&hex(&request))), show(&hex(&answer)));
+    assert_eq!(
+        show(&connection.round_trip(&hex(&request))),
+        show(&hex(&response))
+    );
 }

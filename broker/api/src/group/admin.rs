@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::{AT_ONCE, code, distinct};
+use super::{MAX_CONCURRENT, code, distinct};
 use crate::{Context, Pending, encode, operations};
 
 /// Runs `decide` on the coordinator of each group.
@@ -26,15 +26,17 @@ async fn each<T: Send + 'static>(
     decide: fn(&mut Groups, &str, &mut Turn) -> Outcome<T>,
 ) -> Vec<(GroupId, Outcome<T>)> {
     let one = |id: GroupId| {
-        let asked = id.clone();
-        let outcome = ctx.groups.ask(ctx.groups.place(&id), move |groups, turn| {
-            decide(groups, &asked, turn)
-        });
+        let requested = id.clone();
+        let outcome = ctx
+            .groups
+            .submit(ctx.groups.partition_for(&id), move |groups, turn| {
+                decide(groups, &requested, turn)
+            });
         async { (id, outcome.await.flatten()) }
     };
     stream::iter(distinct(ids))
         .map(one)
-        .buffered(AT_ONCE)
+        .buffered(MAX_CONCURRENT)
         .collect()
         .await
 }
@@ -44,11 +46,12 @@ async fn each<T: Send + 'static>(
 pub fn list(ctx: &Arc<Context>, version: i16, request: ListGroupsRequest) -> Pending {
     let ctx = ctx.clone();
     Box::pin(async move {
-        let of_partition = |place| {
-            ctx.groups
-                .ask(place, |groups, _| groups.list().collect::<Vec<_>>())
+        let of_partition = |group_partition| {
+            ctx.groups.submit(group_partition, |groups, _| {
+                groups.list().collect::<Vec<_>>()
+            })
         };
-        let listed = try_join_all(ctx.groups.led().into_iter().map(of_partition)).await;
+        let listed = try_join_all(ctx.groups.led_partitions().into_iter().map(of_partition)).await;
         // A partial list would look complete. Clients retry after this error.
         let listed = listed.map_err(|_| ResponseError::CoordinatorLoadInProgress);
         let filter = |wanted: &[StrBytes]| {

@@ -42,12 +42,14 @@ pub fn join(
     }
     let member_id = text(&request.member_id);
     let joiner = joiner(ctx, client, version, &member_id);
-    let place = ctx.groups.place(&request.group_id);
-    let answer = ctx.groups.wait(place, move |groups, ticket, turn| {
-        groups.join(&request, &joiner, ticket, turn)
-    });
+    let group_partition = ctx.groups.partition_for(&request.group_id);
+    let reply = ctx
+        .groups
+        .wait(group_partition, move |groups, ticket, turn| {
+            groups.join(&request, &joiner, ticket, turn)
+        });
     Box::pin(async move {
-        let mut response = match answer.await {
+        let mut response = match reply.await {
             Answer::Joined(response) => response,
             Answer::Refused(error) => JoinGroupResponse::default()
                 .with_error_code(error.code())
@@ -64,12 +66,14 @@ pub fn join(
 /// SyncGroup. v3 adds static members, v5 the protocol.
 #[must_use]
 pub fn sync(ctx: &Arc<Context>, version: i16, request: SyncGroupRequest) -> Pending {
-    let place = ctx.groups.place(&request.group_id);
-    let answer = ctx.groups.wait(place, move |groups, ticket, turn| {
-        groups.sync(&request, ticket, turn)
-    });
+    let group_partition = ctx.groups.partition_for(&request.group_id);
+    let reply = ctx
+        .groups
+        .wait(group_partition, move |groups, ticket, turn| {
+            groups.sync(&request, ticket, turn)
+        });
     Box::pin(async move {
-        let response = match answer.await {
+        let response = match reply.await {
             Answer::Synced(response) => response,
             Answer::Refused(error) => SyncGroupResponse::default().with_error_code(error.code()),
             Answer::Joined(_) => unreachable!("a SyncGroup was answered as a JoinGroup"),
@@ -81,14 +85,14 @@ pub fn sync(ctx: &Arc<Context>, version: i16, request: SyncGroupRequest) -> Pend
 /// Heartbeat. v3 adds static members.
 #[must_use]
 pub fn heartbeat(ctx: &Arc<Context>, version: i16, request: HeartbeatRequest) -> Pending {
-    let place = ctx.groups.place(&request.group_id);
-    let outcome = ctx.groups.ask(place, move |groups, turn| {
-        let who = Identity {
+    let group_partition = ctx.groups.partition_for(&request.group_id);
+    let outcome = ctx.groups.submit(group_partition, move |groups, turn| {
+        let identity = Identity {
             member: &request.member_id,
             instance: request.group_instance_id.as_deref(),
             generation: request.generation_id,
         };
-        groups.heartbeat(&request.group_id, who, turn)
+        groups.heartbeat(&request.group_id, identity, turn)
     });
     Box::pin(async move {
         let response = HeartbeatResponse::default().with_error_code(code(&outcome.await.flatten()));
@@ -102,18 +106,18 @@ pub fn leave(ctx: &Arc<Context>, version: i16, mut request: LeaveGroupRequest) -
     if version < 3 {
         request.members = vec![MemberIdentity::default().with_member_id(request.member_id.clone())];
     }
-    let place = ctx.groups.place(&request.group_id);
-    let left = ctx.groups.ask(place, move |groups, turn| {
-        let one = |who: MemberIdentity| {
+    let group_partition = ctx.groups.partition_for(&request.group_id);
+    let left = ctx.groups.submit(group_partition, move |groups, turn| {
+        let one = |identity: MemberIdentity| {
             let outcome = groups.leave(
                 &request.group_id,
-                &who.member_id,
-                who.group_instance_id.as_deref(),
+                &identity.member_id,
+                identity.group_instance_id.as_deref(),
                 turn,
             );
             MemberResponse::default()
-                .with_member_id(who.member_id)
-                .with_group_instance_id(who.group_instance_id)
+                .with_member_id(identity.member_id)
+                .with_group_instance_id(identity.group_instance_id)
                 .with_error_code(code(&outcome))
         };
         request.members.into_iter().map(one).collect::<Vec<_>>()
@@ -138,8 +142,8 @@ pub fn consumer_heartbeat(
     request: ConsumerGroupHeartbeatRequest,
 ) -> Pending {
     let joiner = joiner(ctx, client, version, &request.member_id);
-    let place = ctx.groups.place(&request.group_id);
-    let outcome = ctx.groups.ask(place, move |groups, turn| {
+    let group_partition = ctx.groups.partition_for(&request.group_id);
+    let outcome = ctx.groups.submit(group_partition, move |groups, turn| {
         groups.consumer_heartbeat(&request, &joiner, turn)
     });
     Box::pin(async move {

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use broker_group::groups::Outcome;
 
 /// Maximum concurrent coordinator calls per request.
-const AT_ONCE: usize = 64;
+const MAX_CONCURRENT: usize = 64;
 
 fn code<T>(outcome: &Outcome<T>) -> i16 {
     outcome.as_ref().err().map_or(0, |error| error.code())

@@ -25,7 +25,7 @@ use kafka_protocol::messages::{
     OffsetFetchRequest, OffsetFetchResponse,
 };
 
-use super::{AT_ONCE, code, distinct};
+use super::{MAX_CONCURRENT, code, distinct};
 use crate::{Context, Pending, encode};
 
 /// The name is copied for each partition, so an overlong one is truncated to a length that is still
@@ -55,14 +55,14 @@ pub fn commit(ctx: &Arc<Context>, version: i16, mut request: OffsetCommitRequest
     });
     let positions: Vec<_> = positions.collect();
     let count = positions.len();
-    let place = ctx.groups.place(&request.group_id);
-    let outcomes = ctx.groups.ask(place, move |groups, turn| {
-        let who = Identity {
+    let group_partition = ctx.groups.partition_for(&request.group_id);
+    let outcomes = ctx.groups.submit(group_partition, move |groups, turn| {
+        let identity = Identity {
             member: &request.member_id,
             instance: request.group_instance_id.as_deref(),
             generation: request.generation_id_or_member_epoch,
         };
-        groups.commit(&request.group_id, who, positions, turn)
+        groups.commit(&request.group_id, identity, positions, turn)
     });
     Box::pin(async move {
         let outcomes = outcomes
@@ -99,7 +99,7 @@ pub fn fetch(ctx: &Arc<Context>, version: i16, mut request: OffsetFetchRequest) 
                 .retain(|group| seen.insert(group.group_id.clone()));
             let groups =
                 stream::iter(request.groups).map(|group| fetch_group(&ctx, version, group));
-            let groups = groups.buffered(AT_ONCE).collect().await;
+            let groups = groups.buffered(MAX_CONCURRENT).collect().await;
             return encode(&OffsetFetchResponse::default().with_groups(groups), version);
         }
         let topics = request.topics.map(|topics| {
@@ -155,14 +155,16 @@ async fn fetch_group(
         .cloned()
         .unwrap_or_default();
     let id = group.group_id.clone();
-    let found = ctx.groups.ask(ctx.groups.place(&id), move |groups, turn| {
-        let who = Identity {
-            member: group.member_id.as_deref().unwrap_or_default(),
-            instance: None,
-            generation: group.member_epoch,
-        };
-        groups.fetch(&group.group_id, who, wanted, turn)
-    });
+    let found = ctx
+        .groups
+        .submit(ctx.groups.partition_for(&id), move |groups, turn| {
+            let identity = Identity {
+                member: group.member_id.as_deref().unwrap_or_default(),
+                instance: None,
+                generation: group.member_epoch,
+            };
+            groups.fetch(&group.group_id, identity, wanted, turn)
+        });
     let found = found.await.flatten();
     let response = OffsetFetchResponseGroup::default()
         .with_group_id(id)
@@ -202,8 +204,8 @@ pub fn delete(ctx: &Arc<Context>, version: i16, request: OffsetDeleteRequest) ->
             .map(|one| named(&topic.name, one.partition_index))
     });
     let partitions: Vec<_> = partitions.collect();
-    let place = ctx.groups.place(&group_id);
-    let outcomes = ctx.groups.ask(place, move |groups, turn| {
+    let group_partition = ctx.groups.partition_for(&group_id);
+    let outcomes = ctx.groups.submit(group_partition, move |groups, turn| {
         groups.delete_offsets(&group_id, &partitions, turn)
     });
     Box::pin(async move {

@@ -18,9 +18,9 @@ use tokio::time::{Instant, timeout_at};
 use crate::Context;
 
 /// Upper limit on a request's timeout.
-const PATIENCE_MAX: Duration = Duration::from_secs(60);
+const MAX_TIMEOUT: Duration = Duration::from_secs(60);
 /// Used when a request has no timeout. Clients send 0 by default, and expect completion.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The error code and message of a failed operation.
 pub(super) type Refusal = (ResponseError, String);
@@ -41,21 +41,21 @@ pub(super) fn code_and_message(outcome: Result<(), Refusal>) -> (i16, Option<Str
 pub(super) fn deadline(timeout_ms: i32) -> Instant {
     Instant::now()
         + match u64::try_from(timeout_ms) {
-            Ok(0) | Err(_) => PATIENCE,
-            Ok(millis) => Duration::from_millis(millis).min(PATIENCE_MAX),
+            Ok(0) | Err(_) => TIMEOUT,
+            Ok(millis) => Duration::from_millis(millis).min(MAX_TIMEOUT),
         }
 }
 
 /// Keeps the first item of each key, paired with an error if the key is duplicated.
-pub(super) fn once_each<T, K: Ord>(
+pub(super) fn deduplicate<T, K: Ord>(
     items: Vec<T>,
     key: impl Fn(&T) -> K,
 ) -> Vec<(T, Result<(), Refusal>)> {
-    let mut places: BTreeMap<K, usize> = BTreeMap::new();
+    let mut positions: BTreeMap<K, usize> = BTreeMap::new();
     let mut firsts: Vec<(T, Result<(), Refusal>)> = Vec::new();
     for item in items {
-        let place = *places.entry(key(&item)).or_insert(firsts.len());
-        match firsts.get_mut(place) {
+        let position = *positions.entry(key(&item)).or_insert(firsts.len());
+        match firsts.get_mut(position) {
             Some((_, once)) => {
                 *once = Err(refuse(
                     ResponseError::InvalidRequest,
@@ -70,7 +70,7 @@ pub(super) fn once_each<T, K: Ord>(
 
 /// Runs `decisions` with limited concurrency and returns the results in order. Hundreds at once
 /// would time out at the controller, be proposed again, and delay leader elections.
-pub(super) async fn few_at_a_time<F: Future>(decisions: Vec<F>) -> Vec<F::Output> {
+pub(super) async fn run_bounded<F: Future>(decisions: Vec<F>) -> Vec<F::Output> {
     const AT_A_TIME: usize = 8;
     stream::iter(decisions).buffered(AT_A_TIME).collect().await
 }
@@ -163,7 +163,7 @@ pub(super) async fn decision(
 }
 
 /// Applies `command` to a copy of the current metadata (`validate_only`).
-pub(super) async fn rehearse(ctx: &Context, command: Command) -> Result<(), Refusal> {
+pub(super) async fn dry_run(ctx: &Context, command: Command) -> Result<(), Refusal> {
     // This copies the image, and one request may contain thousands of commands.
     tokio::task::consume_budget().await;
     command.check_size().map_err(translate)?;
