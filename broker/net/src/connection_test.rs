@@ -449,7 +449,8 @@ proptest! {
     ) {
         let all: Vec<u8> = (0..lengths.iter().sum::<usize>()).map(|i| i as u8).collect();
         let mut rest = Bytes::from(all.clone());
-        let mut buffers: VecDeque<_> = lengths.iter().map(|length| rest.split_to(*length)).collect();
+        let mut buffers: VecDeque<_> =
+            lengths.iter().map(|length| rest.split_to(*length)).collect();
         let written = cut.index(all.len() + 1);
         advance(&mut buffers, written);
         let left: Vec<u8> = buffers.iter().flatten().copied().collect();
