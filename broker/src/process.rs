@@ -1,6 +1,6 @@
-//! The broker as a process: reads settings, starts a [`Node`], waits for a signal or a failure, and
-//! ends with an exit code that says which it was. `broker` is nothing else, and the harness is it,
-//! too, in its nodes.
+//! The broker as a process: reads the configuration, starts a [`Node`], waits for a signal or a
+//! failure, and exits with the matching code. Both the `broker` binary and the harness's nodes run
+//! this.
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -19,17 +19,17 @@ use crate::meta::image::Endpoint;
 use crate::net::contain;
 use crate::node::{self, Node, NodeError};
 
-/// What the shell would report of a process that this signal ended.
+/// The exit code that a shell reports for SIGTERM.
 const EXIT_SECOND_SIGNAL: u8 = 128 + 15;
-/// Signals within this time are one.
-const ONE_WISH: Duration = Duration::from_millis(300);
-/// What a broker that is told to stop while it starts gets to finish that.
-const START_PATIENCE: Duration = Duration::from_secs(1);
+/// Signals within this interval count as one.
+const SIGNAL_DEBOUNCE: Duration = Duration::from_millis(300);
+/// How long startup may continue after a stop signal.
+const START_GRACE: Duration = Duration::from_secs(1);
 
-/// Does what the arguments say, the program's name first.
+/// Runs the command line, whose first argument is the program's name.
 #[must_use]
 pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
-    // A variable that is no text is no setting either.
+    // A variable that is not UTF-8 cannot be a setting.
     let text = |(name, value): (OsString, OsString)| {
         Some((name.into_string().ok()?, value.into_string().ok()?))
     };
@@ -38,7 +38,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Ok(Invocation::DumpLog { dir, records }) => dump_log(&dir, DumpOptions { records }),
         Ok(Invocation::ElectUnclean { admin, order }) => elect_unclean(&admin, &order),
         Ok(Invocation::Print(text)) => {
-            // Whoever closed the pipe has read enough.
+            // A closed pipe is not an error.
             let _ = std::io::stdout().write_all(text.as_bytes());
             ExitCode::SUCCESS
         }
@@ -55,7 +55,7 @@ fn dump_log(dir: &Path, options: DumpOptions) -> ExitCode {
     let mut out = std::io::BufWriter::new(std::io::stdout().lock());
     match dump::dump_log(dir, options, &mut out) {
         Ok(()) => ExitCode::SUCCESS,
-        // Whoever reads the dump has had enough of it.
+        // A closed pipe is not an error.
         Err(DumpError::Write(error)) if error.kind() == std::io::ErrorKind::BrokenPipe => {
             ExitCode::SUCCESS
         }
@@ -72,9 +72,9 @@ fn elect_unclean(admin: &Endpoint, order: &Order) -> ExitCode {
         Err(error) => Err(error.to_string()),
     };
     match sent {
-        Ok(answer) => {
-            // Whoever closed the pipe has read enough.
-            let _ = std::io::stdout().write_all(answer.as_bytes());
+        Ok(response) => {
+            // A closed pipe is not an error.
+            let _ = std::io::stdout().write_all(response.as_bytes());
             ExitCode::SUCCESS
         }
         Err(why) => fail(&format!("broker elect-unclean: {why}"), EXIT_IO),
@@ -92,8 +92,8 @@ fn serve(mut settings: Serve) -> ExitCode {
     for warning in settings.warnings.iter().chain(&fitted).chain(&open) {
         tracing::warn!("{warning}");
     }
-    // Two workers: the data path is not made faster by more on the machines that this is for,
-    // and the log and the metadata quorum have threads of their own.
+    // More than two workers do not speed up the data path on the target machines, and the log and
+    // the metadata quorum have their own threads.
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .thread_name("data")
@@ -108,8 +108,8 @@ fn serve(mut settings: Serve) -> ExitCode {
     code
 }
 
-/// As many open files as the system lets us have: a limit of 1024, usual in a shell, is less than
-/// the connections that are served. Returns the limit in force, if it can be told.
+/// Raises the open files limit to its hard limit, because a shell's usual 1024 is too low for the
+/// connection limit. Returns the effective limit, if known.
 fn raise_open_files_limit() -> Option<usize> {
     let mut limit = libc::rlimit {
         rlim_cur: 0,
@@ -143,11 +143,11 @@ async fn run(settings: Serve) -> ExitCode {
             return fail(&format!("cannot watch for signals: {error}"), EXIT_IO);
         }
     };
-    let (node, told) = match start(settings.config, &mut terminate, &mut interrupt).await {
+    let (node, signalled) = match start(settings.config, &mut terminate, &mut interrupt).await {
         Ok(started) => started,
         Err(code) => return code,
     };
-    if !told {
+    if !signalled {
         tokio::select! {
             biased;
             () = either(&mut terminate, &mut interrupt) => {}
@@ -155,8 +155,8 @@ async fn run(settings: Serve) -> ExitCode {
         }
     }
     let second = async {
-        // Some senders signal a process and then its group: that is one wish, not two.
-        tokio::time::sleep(ONE_WISH).await;
+        // Some senders signal a process and then its group. That is one request to stop.
+        tokio::time::sleep(SIGNAL_DEBOUNCE).await;
         let _ = either(&mut terminate, &mut interrupt).now_or_never();
         either(&mut terminate, &mut interrupt).await;
     };
@@ -173,8 +173,8 @@ async fn run(settings: Serve) -> ExitCode {
     }
 }
 
-/// The broker, and whether it was told to stop while it started: most are as good as started then,
-/// and stop in order; one may wait for room on its disk.
+/// Starts the broker, and returns whether a stop signal arrived meanwhile. After a signal, startup
+/// usually completes and the broker shuts down gracefully; but it may be waiting for disk space.
 async fn start(
     config: BrokerConfig,
     terminate: &mut Signal,
@@ -182,15 +182,15 @@ async fn start(
 ) -> Result<(Node, bool), ExitCode> {
     let start = Node::start(config);
     tokio::pin!(start);
-    let (started, told) = tokio::select! {
+    let (started, signalled) = tokio::select! {
         biased;
         started = &mut start => (Ok(started), false),
         () = either(terminate, interrupt) => {
-            (tokio::time::timeout(START_PATIENCE, start).await, true)
+            (tokio::time::timeout(START_GRACE, start).await, true)
         }
     };
     match started {
-        Ok(Ok(node)) => Ok((node, told)),
+        Ok(Ok(node)) => Ok((node, signalled)),
         Ok(Err(error)) => Err(end_with(&error, "the broker does not start")),
         Err(_) => {
             tracing::info!("stopped before it had started");

@@ -1,5 +1,5 @@
-//! AlterUserScramCredentials (51): users are made, changed and deleted (KIP-554). All changes of
-//! one user take effect together, or none.
+//! AlterUserScramCredentials (51): creates, updates and deletes users (KIP-554). The changes to one
+//! user are atomic.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,15 +16,15 @@ use kafka_protocol::messages::{
 };
 use tokio::time::Instant;
 
-use crate::deciding::{self, Refusal, refuse};
+use crate::proposal::{self, Refusal, refuse};
 use crate::{Context, Pending, encode};
 
 const MAX_SALT_BYTES: usize = 256;
 
-/// A mechanism's number, and what it is to be; `None` deletes it.
+/// A mechanism's id and its new credential; `None` deletes it.
 type Change = (i8, Option<ScramCredentialUpsertion>);
 
-/// Answers once for each user.
+/// Returns one result per user.
 #[must_use]
 pub fn handle(
     ctx: &Arc<Context>,
@@ -42,11 +42,11 @@ pub fn handle(
     }
     let ctx = ctx.clone();
     Box::pin(async move {
-        let deadline = deciding::deadline(0);
+        let deadline = proposal::deadline(0);
         let mut results = Vec::new();
         for (name, changes) in by_user {
             let (code, message) =
-                deciding::code_and_message(alter(&ctx, &name, changes, deadline).await);
+                proposal::code_and_message(alter(&ctx, &name, changes, deadline).await);
             results.push(
                 AlterUserScramCredentialsResult::default()
                     .with_user(name.into())
@@ -91,8 +91,8 @@ async fn alter(
             ));
         }
     }
-    // The user may have been made through another broker a moment ago.
-    deciding::catch_up(ctx, deadline).await?;
+    // The user may have just been created through another broker.
+    proposal::catch_up(ctx, deadline).await?;
     loop {
         let mut user = ctx
             .meta
@@ -116,9 +116,9 @@ async fn alter(
             seen: user.index,
             credentials: user.credentials,
         };
-        let decision = deciding::decision(ctx, command, deadline).await?;
+        let decision = proposal::decision(ctx, command, deadline).await?;
         if decision != Err(Rejected::ConfigsChanged) {
-            return decision.map_err(deciding::translate);
+            return decision.map_err(proposal::translate);
         }
     }
 }

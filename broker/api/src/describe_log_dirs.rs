@@ -1,6 +1,6 @@
-//! DescribeLogDirs (35): this broker's one data directory, and the bytes of each replica in it.
+//! DescribeLogDirs (35): this broker's only log directory, and the size of each replica in it.
 //!
-//! Version notes: v2 is flexible, v4 tells the size of the disk and what is free of it.
+//! Version notes: v2 is flexible, v4 adds the disk's total and usable bytes.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -13,15 +13,15 @@ use kafka_protocol::messages::describe_log_dirs_response::{
 use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::{Context, Pending, encode, in_turn};
+use crate::{Context, Pending, deferred, encode};
 
-/// Answers from the partitions' views.
+/// Responds from the partitions' views.
 #[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: DescribeLogDirsRequest) -> Pending {
     let ctx = Arc::clone(ctx);
-    in_turn(move || {
-        let asked = request.topics.iter().flatten();
-        let asked: BTreeSet<(&str, i32)> = asked
+    deferred(move || {
+        let requested = request.topics.iter().flatten();
+        let requested: BTreeSet<(&str, i32)> = requested
             .flat_map(|topic| {
                 topic
                     .partitions
@@ -34,7 +34,7 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: DescribeLogDirsRequest)
         let mut topics: Vec<DescribeLogDirsTopic> = Vec::new();
         for partition in ctx.replicas.routing().partitions() {
             let (name, index) = (partition.topic(), partition.tp().partition);
-            if request.topics.is_some() && !asked.contains(&(name, index)) {
+            if request.topics.is_some() && !requested.contains(&(name, index)) {
                 continue;
             }
             let replica = DescribeLogDirsPartition::default()
@@ -64,7 +64,7 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: DescribeLogDirsRequest)
     })
 }
 
-/// The directory as clients are told of it.
+/// Returns the directory's path as reported to clients.
 pub(super) fn log_dir(config: &BrokerConfig) -> PathBuf {
     std::path::absolute(&config.data_dir).unwrap_or_else(|_| config.data_dir.clone())
 }

@@ -1,11 +1,10 @@
 //! FindCoordinator (10): a group's coordinator is the leader of its partition of the offsets topic,
-//! which is made when it is first asked for.
+//! which the first such request creates.
 //!
-//! There are no transactions. Of the errors that could say so, only
-//! TRANSACTIONAL_ID_AUTHORIZATION_FAILED ends every client at once; after the others librdkafka
-//! asks again for ever.
+//! Transactions are not supported. TRANSACTIONAL_ID_AUTHORIZATION_FAILED is the only error that
+//! stops every client at once; librdkafka retries the others forever.
 //!
-//! Version notes: v1 adds the key type, v4 asks for several keys at once.
+//! Version notes: v1 adds the key type, v4 batches keys.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,17 +21,17 @@ use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::{Context, Pending, deciding, encode};
+use crate::{Context, Pending, encode, proposal};
 
-const NOBODY: i32 = -1;
+const NO_NODE: i32 = -1;
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
-/// For the offsets topic to be made; clients ask again.
-const PATIENCE: Duration = Duration::from_secs(3);
-/// Copies of the offsets topic, where there are so many brokers.
+/// Timeout for creating the offsets topic. Clients retry.
+const TIMEOUT: Duration = Duration::from_secs(3);
+/// Replication factor of the offsets topic, if there are enough brokers.
 const REPLICAS: i16 = 3;
 
-/// Names the coordinator of each key.
+/// Responds with the coordinator of each key.
 #[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: FindCoordinatorRequest) -> Pending {
     let ctx = ctx.clone();
@@ -57,16 +56,16 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: FindCoordinatorRequest)
                 let why = || format!("the group's partition of {OFFSETS_TOPIC} has no leader");
                 broker.ok_or_else(|| (ResponseError::CoordinatorNotAvailable, why()))
             });
-            let answer = Coordinator::default().with_key(key);
+            let entry = Coordinator::default().with_key(key);
             match found {
-                Ok(broker) => answer
+                Ok(broker) => entry
                     .with_node_id(broker.id.get().into())
                     .with_host(text(&broker.client.host))
                     .with_port(broker.client.port.into())
                     .with_error_message(None),
-                Err((error, why)) => answer
-                    .with_node_id(NOBODY.into())
-                    .with_port(NOBODY)
+                Err((error, why)) => entry
+                    .with_node_id(NO_NODE.into())
+                    .with_port(NO_NODE)
                     .with_error_code(error.code())
                     .with_error_message(Some(why.into())),
             }
@@ -95,8 +94,8 @@ async fn make_offsets_topic(ctx: &Context) -> Result<(), String> {
         return Err(format!("the disk of broker {} is full", ctx.config.id));
     }
     if !ctx.meta.image().all_upgraded() {
-        // An older broker would lead partitions of it, and coordinate nothing.
-        let upgraded = deciding::catch_up(ctx, tokio::time::Instant::now() + PATIENCE).await;
+        // An older broker would lead some of its partitions without running a coordinator.
+        let upgraded = proposal::catch_up(ctx, tokio::time::Instant::now() + TIMEOUT).await;
         upgraded.map_err(|(_, why)| why)?;
     }
     let replicas = i16::try_from(ctx.config.voters.len()).map_or(REPLICAS, |all| all.min(REPLICAS));
@@ -107,14 +106,14 @@ async fn make_offsets_topic(ctx: &Context) -> Result<(), String> {
         replication_factor: replicas,
         configs: BTreeMap::from([
             ("cleanup.policy".to_owned(), "compact".to_owned()),
-            // A majority, whatever users' topics make do with: an offset outlives any one disk.
+            // A majority, whatever other topics use, so that offsets survive the loss of one disk.
             (
                 MIN_INSYNC_REPLICAS.to_owned(),
                 (replicas / 2 + 1).to_string(),
             ),
         ]),
     };
-    match tokio::time::timeout(PATIENCE, ctx.meta.propose(command)).await {
+    match tokio::time::timeout(TIMEOUT, ctx.meta.propose(command)).await {
         Ok(Ok(_) | Err(ProposeError::Rejected(Rejected::TopicExists(_)))) => Ok(()),
         Ok(Err(error)) => Err(error.to_string()),
         Err(_) => Err("the controller does not answer".to_owned()),

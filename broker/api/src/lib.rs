@@ -1,10 +1,11 @@
-//! One file per Kafka API, named as in the protocol's documentation; version notes on top of each.
+//! The Kafka request handlers: one file per API, named as in the protocol guide, with version notes
+//! at the top.
 //!
-//! A handler has two halves. The first runs at once, on the connection's task, in the order in
-//! which requests came: it does everything whose order matters (hands batches to the partitions).
-//! What it returns is the second half, a future that waits (for the high watermark, for more
-//! bytes) and ends in a [`Reply`]; the connection awaits these in order, so that answers leave in
-//! the order of their requests (invariant I25) while later requests are already being worked on.
+//! A handler has two phases. The first runs synchronously on the connection's task, in request
+//! order, and does everything order-sensitive, such as handing batches to the partitions. It
+//! returns the second phase: a future that waits (for the high watermark, for more bytes) and
+//! yields a [`Reply`]. The connection awaits these futures in order, so responses are sent in
+//! request order (invariant I25) while later requests are already in progress.
 
 pub mod alter_configs;
 pub mod alter_partition_reassignments;
@@ -14,7 +15,6 @@ pub mod api_versions;
 pub mod body;
 pub mod create_partitions;
 pub mod create_topics;
-mod deciding;
 pub mod delete_records;
 pub mod delete_topics;
 pub mod describe_client_quotas;
@@ -42,6 +42,7 @@ pub mod offset_for_leader_epoch;
 pub mod operations;
 pub mod produce;
 pub mod producer_ids;
+mod proposal;
 mod recently_live;
 pub mod replica_fetch;
 mod resource;
@@ -51,51 +52,160 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use broker_base::types::ListenerKind;
 use broker_config::BrokerConfig;
 use broker_controller::image::MetadataImage;
 use broker_coordinator::router::Router;
+use broker_group::Client;
 use broker_meta::handle::MetadataHandle;
-use broker_net::budget::AnswerBudget;
+use broker_net::budget::ResponseBudget;
 use broker_replica::manager::ReplicaManager;
 use broker_runtime::locks::{Lock, Mutex};
+use broker_wire::header::{RequestError, RequestHead};
+use broker_wire::shape::Api;
 use bytes::Bytes;
-use kafka_protocol::protocol::Encodable;
+use kafka_protocol::messages::ApiKey;
+use kafka_protocol::protocol::{Decodable, Encodable};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{RngCore, SeedableRng};
 use uuid::Uuid;
 
 use crate::body::Body;
+use crate::group::{admin, members, offsets};
 use crate::producer_ids::ProducerIds;
 pub use crate::recently_live::RecentlyLive;
 
-/// Records in unwritten answers, over all consumers, and again over all followers.
-const ANSWER_BYTES: usize = 256 << 20;
+/// Memory for records in unsent responses: this much for all consumers, and again for all
+/// followers.
+const RESPONSE_BYTES: usize = 256 << 20;
 
-/// What every handler sees.
+/// Decodes a request and starts its handler. The match has no wildcard arm, so that an API without
+/// a handler does not compile.
+fn route(
+    ctx: &Arc<Context>,
+    listener: ListenerKind,
+    head: &RequestHead,
+    body: Bytes,
+    client: impl FnOnce() -> Client,
+) -> Result<Pending, RequestError> {
+    let RequestHead { key, version, .. } = *head;
+    let api = Api::from_key(key).ok_or(RequestError::UnknownApi {
+        key: key as i16,
+        listener,
+    })?;
+    Ok(match api {
+        Api::Produce => produce::handle(ctx, version, decode(key, version, body)?),
+        Api::Fetch => {
+            let request = decode(key, version, body)?;
+            match listener {
+                ListenerKind::Client => fetch::handle(ctx, version, request),
+                ListenerKind::Replication => replica_fetch::handle(ctx, version, request),
+            }
+        }
+        Api::ListOffsets => list_offsets::handle(ctx, version, decode(key, version, body)?),
+        Api::OffsetForLeaderEpoch => {
+            offset_for_leader_epoch::handle(ctx, version, decode(key, version, body)?)
+        }
+        Api::Metadata => metadata::handle(ctx, version, decode(key, version, body)?),
+        Api::ApiVersions => {
+            let request = decode(key, version, body)?;
+            api_versions::handle(ctx, listener, version, request)
+        }
+        Api::FindCoordinator => find_coordinator::handle(ctx, version, decode(key, version, body)?),
+        Api::OffsetCommit => offsets::commit(ctx, version, decode(key, version, body)?),
+        Api::OffsetFetch => offsets::fetch(ctx, version, decode(key, version, body)?),
+        Api::JoinGroup => members::join(ctx, client(), version, decode(key, version, body)?),
+        Api::Heartbeat => members::heartbeat(ctx, version, decode(key, version, body)?),
+        Api::LeaveGroup => members::leave(ctx, version, decode(key, version, body)?),
+        Api::SyncGroup => members::sync(ctx, version, decode(key, version, body)?),
+        Api::DescribeGroups => admin::describe(ctx, version, decode(key, version, body)?),
+        Api::ListGroups => admin::list(ctx, version, decode(key, version, body)?),
+        Api::DeleteGroups => admin::delete(ctx, version, decode(key, version, body)?),
+        Api::OffsetDelete => offsets::delete(ctx, version, decode(key, version, body)?),
+        Api::ConsumerGroupHeartbeat => {
+            members::consumer_heartbeat(ctx, client(), version, decode(key, version, body)?)
+        }
+        Api::ConsumerGroupDescribe => {
+            admin::describe_consumer(ctx, version, decode(key, version, body)?)
+        }
+        Api::CreateTopics => create_topics::handle(ctx, version, decode(key, version, body)?),
+        Api::DeleteRecords => delete_records::handle(ctx, version, decode(key, version, body)?),
+        Api::InitProducerId => init_producer_id::handle(ctx, version, decode(key, version, body)?),
+        Api::DescribeConfigs => describe_configs::handle(ctx, version, decode(key, version, body)?),
+        Api::DescribeCluster => describe_cluster::handle(ctx, version, decode(key, version, body)?),
+        Api::DeleteTopics => delete_topics::handle(ctx, version, decode(key, version, body)?),
+        Api::AlterConfigs => alter_configs::handle(ctx, version, decode(key, version, body)?),
+        Api::AlterReplicaLogDirs => {
+            alter_replica_log_dirs::handle(ctx, version, decode(key, version, body)?)
+        }
+        Api::DescribeLogDirs => {
+            describe_log_dirs::handle(ctx, version, decode(key, version, body)?)
+        }
+        Api::CreatePartitions => {
+            create_partitions::handle(ctx, version, decode(key, version, body)?)
+        }
+        Api::ElectLeaders => elect_leaders::handle(ctx, version, decode(key, version, body)?),
+        Api::IncrementalAlterConfigs => {
+            alter_configs::handle_incremental(ctx, version, decode(key, version, body)?)
+        }
+        Api::AlterPartitionReassignments => {
+            alter_partition_reassignments::handle(ctx, version, decode(key, version, body)?)
+        }
+        Api::ListPartitionReassignments => {
+            list_partition_reassignments::handle(ctx, version, decode(key, version, body)?)
+        }
+        Api::DescribeQuorum => describe_quorum::handle(ctx, version, decode(key, version, body)?),
+        Api::ListConfigResources => {
+            list_config_resources::handle(ctx, version, decode(key, version, body)?)
+        }
+        Api::DescribeTopicPartitions => {
+            describe_topic_partitions::handle(ctx, version, decode(key, version, body)?)
+        }
+        Api::SaslHandshake => sasl::unexpected_handshake(version),
+        Api::SaslAuthenticate => sasl::unexpected_authenticate(version),
+        Api::DescribeUserScramCredentials => {
+            describe_user_scram_credentials::handle(ctx, version, decode(key, version, body)?)
+        }
+        Api::AlterUserScramCredentials => {
+            alter_user_scram_credentials::handle(ctx, version, decode(key, version, body)?)
+        }
+        Api::DescribeClientQuotas => describe_client_quotas::handle(version),
+    })
+}
+
+fn decode<R: Decodable>(key: ApiKey, version: i16, mut body: Bytes) -> Result<R, RequestError> {
+    R::decode(&mut body, version).map_err(|error| RequestError::Body {
+        key,
+        version,
+        what: error.to_string(),
+    })
+}
+
+/// The broker state that all handlers share.
 pub struct Context {
-    /// Settings.
+    /// The broker's configuration.
     pub config: Arc<BrokerConfig>,
     /// Cluster metadata.
     pub meta: MetadataHandle,
     /// The partitions that this broker holds.
     pub replicas: Arc<ReplicaManager>,
-    /// The coordinators of groups.
+    /// The group coordinators.
     pub groups: Arc<Router>,
-    /// Brokers that clients are told of.
+    /// The brokers that Metadata responses list.
     pub named: Arc<RecentlyLive>,
     /// Ids for idempotent producers.
     pub producer_ids: ProducerIds,
-    /// Memory for records that consumers are sent.
-    pub answers: AnswerBudget,
-    /// Memory for records that followers are sent: consumers that do not read are not in their
-    /// way.
-    pub replica_answers: AnswerBudget,
-    /// Draws ids of topics and of members of groups. A lock: held for one draw.
+    /// Memory budget for records in responses to consumers.
+    pub answers: ResponseBudget,
+    /// Memory budget for records in responses to followers. It is separate, so that stalled
+    /// consumers cannot block replication.
+    pub replica_answers: ResponseBudget,
+    /// Generates topic ids and member ids. The lock is held for one draw.
     random: Mutex<Option<ChaCha8Rng>>,
 }
 
 impl Context {
-    /// Ties together what handlers see.
+    /// Creates the context, with its group coordinators.
     #[must_use]
     pub fn new(
         config: Arc<BrokerConfig>,
@@ -110,14 +220,14 @@ impl Context {
             replicas,
             named: Arc::default(),
             producer_ids,
-            answers: AnswerBudget::new(ANSWER_BYTES),
-            replica_answers: AnswerBudget::new(ANSWER_BYTES),
+            answers: ResponseBudget::new(RESPONSE_BYTES),
+            replica_answers: ResponseBudget::new(RESPONSE_BYTES),
             random: Mutex::new(Lock::TopicIds, None),
         }
     }
 
-    /// A new identity. What is drawn depends on the seed and on this registration of the broker,
-    /// so that a restart with the same seed draws others.
+    /// Draws a new UUID. The sequence depends on the seed and the broker epoch, so a restart with
+    /// the same seed draws different ones.
     fn draw_uuid(&self) -> Uuid {
         let mut random = self.random.lock();
         let random = random.get_or_insert_with(|| {
@@ -134,49 +244,49 @@ impl Context {
     }
 }
 
-/// The active controller's number if it is alive, else -1.
+/// Returns the active controller's id if it is alive, else -1.
 fn live_controller(ctx: &Context, image: &MetadataImage) -> i32 {
     let controller = ctx.meta.controller();
     let alive = controller.filter(|id| image.live_broker(*id).is_some());
     alive.map_or(-1, |id| id.get())
 }
 
-/// How a request ends.
+/// The result of a handler.
 #[derive(Debug)]
 pub enum Reply {
     /// The encoded body of the response, without its header.
     Body(Body),
-    /// acks=0: nothing is written.
+    /// No response is sent (acks=0).
     NoAnswer,
-    /// The connection is closed; why goes to the log.
+    /// The connection is closed, and the reason is logged.
     Close(String),
 }
 
-/// The second half of a request.
+/// The second, asynchronous phase of a handler.
 pub type Pending = Pin<Box<dyn Future<Output = Reply> + Send>>;
 
-/// A request that is answered without waiting.
+/// Wraps a response that is already complete.
 #[must_use]
 pub fn ready(reply: Reply) -> Pending {
     Box::pin(std::future::ready(reply))
 }
 
-/// A request that is answered without waiting, by work that is done when its answer is next to be
-/// written: answers that nobody reads do not pile up.
+/// Defers `work` until its response is next to be written, so that responses do not pile up for a
+/// client that does not read.
 #[must_use]
-pub fn in_turn(work: impl FnOnce() -> Reply + Send + 'static) -> Pending {
+pub fn deferred(work: impl FnOnce() -> Reply + Send + 'static) -> Pending {
     Box::pin(async move { work() })
 }
 
-/// Encodes a response of `version`. A response that cannot be encoded is our bug, not the
-/// client's: the connection is closed and the log says so.
+/// Encodes a response of `version`. A failure is a broker bug: it is logged and closes the
+/// connection.
 #[must_use]
 pub fn encode<R: Encodable>(response: &R, version: i16) -> Reply {
     encode_sharing(response, version, &[])
 }
 
-/// As [`encode`], for a response that carries record batches: those in `shared` (handles on the
-/// same memory as fields of `response`) are sent from where they are instead of being copied.
+/// Like [`encode`], but sends the record batches in `shared` without copying them. They must be
+/// handles on the same memory as fields of `response`.
 #[must_use]
 pub fn encode_sharing<R: Encodable>(response: &R, version: i16, shared: &[Bytes]) -> Reply {
     match body::encode_sharing(response, version, shared) {
@@ -184,3 +294,7 @@ pub fn encode_sharing<R: Encodable>(response: &R, version: i16, shared: &[Bytes]
         Err(error) => Reply::Close(format!("response of version {version}: {error}")),
     }
 }
+
+#[doc(hidden)]
+#[deprecated = "renamed to `deferred`"]
+pub use deferred as in_turn;

@@ -1,14 +1,14 @@
 //! ListOffsets (key 2): versions 1 to 10.
 //!
-//! Version notes: 2 adds the isolation level, 4 leader epochs in request and answer, 5 the error
-//! OFFSET_NOT_AVAILABLE, 7 the offset of the largest timestamp (KIP-734). Timestamps: -1 latest,
-//! -2 earliest, -3 largest timestamp, else the first record of that time (ms since 1970) or later.
-//! 8 adds -4, the earliest offset on this broker's disk, and 9 adds -5, the latest in tiered
-//! storage: all records are local, and none is tiered. 10 adds a timeout for that storage.
+//! Version notes: 2 adds the isolation level, 4 leader epochs in request and response, 5 the error
+//! OFFSET_NOT_AVAILABLE, 7 the offset of the largest timestamp (KIP-734). Timestamps: -1 latest, -2
+//! earliest, -3 largest timestamp, else the first record of that time (ms since 1970) or later. 8
+//! adds -4, the earliest local offset, and 9 adds -5, the latest in tiered storage: all records are
+//! local, and none is tiered. 10 adds a timeout for that storage.
 //!
-//! A new leader whose high watermark has not reached the start of its epoch does not know the
-//! latest offset: an earlier leader may have told a higher one. It says so (78; 5 before
-//! version 5), rather than let the latest offset go backwards.
+//! A new leader does not know the latest offset until its high watermark reaches the start of its
+//! epoch, because an earlier leader may have reported a higher one. It returns error 78 (5 before
+//! version 5) rather than let the latest offset go backwards.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 
-/// Answers a ListOffsets request.
+/// Handles ListOffsets.
 #[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: ListOffsetsRequest) -> Pending {
     let isolation = match request.isolation_level {
@@ -43,44 +43,44 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: ListOffsetsRequest) -> 
     let ctx = Arc::clone(ctx);
     Box::pin(async move {
         let routing = ctx.replicas.routing();
-        let twice = asked_twice(&request);
+        let twice = duplicates(&request);
         let mut response = ListOffsetsResponse::default();
         for topic in request.topics {
             let mut parts = Vec::with_capacity(topic.partitions.len());
-            for asked in &topic.partitions {
-                let found = match twice.contains(&(topic.name.clone(), asked.partition_index)) {
+            for requested in &topic.partitions {
+                let found = match twice.contains(&(topic.name.clone(), requested.partition_index)) {
                     true => Err(ResponseError::InvalidRequest),
-                    false => look_up(&routing, version, isolation, &topic.name, asked),
+                    false => look_up(&routing, version, isolation, &topic.name, requested),
                 };
-                parts.push(respond(version, asked.partition_index, found));
-                if asked.timestamp != LATEST && asked.timestamp != EARLIEST {
-                    // It was a search: others have their turn before the next one.
+                parts.push(respond(version, requested.partition_index, found));
+                if requested.timestamp != LATEST && requested.timestamp != EARLIEST {
+                    // This may have searched the log, so yield before the next lookup.
                     tokio::task::yield_now().await;
                 }
             }
-            let answer = ListOffsetsTopicResponse::default().with_name(topic.name);
-            response.topics.push(answer.with_partitions(parts));
+            let entry = ListOffsetsTopicResponse::default().with_name(topic.name);
+            response.topics.push(entry.with_partitions(parts));
         }
         encode(&response, version)
     })
 }
 
-/// Partitions that occur more than once, which Kafka refuses: what a request costs is bound by
-/// the partitions that there are.
-fn asked_twice(request: &ListOffsetsRequest) -> BTreeSet<(TopicName, i32)> {
+/// Returns the duplicated partitions. Kafka rejects them too, and so the number of partitions
+/// bounds a request's cost.
+fn duplicates(request: &ListOffsetsRequest) -> BTreeSet<(TopicName, i32)> {
     let mut seen = BTreeSet::new();
     let mut twice = BTreeSet::new();
     for topic in &request.topics {
-        for asked in &topic.partitions {
-            if !seen.insert((&topic.name, asked.partition_index)) {
-                twice.insert((topic.name.clone(), asked.partition_index));
+        for requested in &topic.partitions {
+            if !seen.insert((&topic.name, requested.partition_index)) {
+                twice.insert((topic.name.clone(), requested.partition_index));
             }
         }
     }
     twice
 }
 
-/// What was found: timestamp (-1: does not apply), offset and leader epoch (-1: unknown).
+/// A lookup's result: timestamp (-1 if not applicable), offset and leader epoch (-1 if unknown).
 struct FoundOffset {
     timestamp: i64,
     offset: Offset,
@@ -92,21 +92,21 @@ fn look_up(
     version: i16,
     isolation: Isolation,
     topic: &str,
-    asked: &ListOffsetsPartition,
+    requested: &ListOffsetsPartition,
 ) -> Result<Option<FoundOffset>, ResponseError> {
-    let partition = match routing.by_name(topic, asked.partition_index) {
+    let partition = match routing.by_name(topic, requested.partition_index) {
         Found::Here(partition) => partition,
         Found::Elsewhere => return Err(ResponseError::NotLeaderOrFollower),
         Found::Unknown => return Err(ResponseError::UnknownTopicOrPartition),
     };
     let view = partition.view();
     let known_epoch = if version >= 4 {
-        asked.current_leader_epoch
+        requested.current_leader_epoch
     } else {
         -1
     };
     view.check_leader(known_epoch)?;
-    find(&view, version, isolation, asked.timestamp)
+    find(&view, version, isolation, requested.timestamp)
 }
 
 fn find(

@@ -1,14 +1,13 @@
 //! Produce (key 0): versions 3 to 11.
 //!
 //! Version notes: 0 to 2 carry message formats that are not stored; they are advertised (see
-//! `wire::versions`) and refused. 5 adds the log start offset to the answer, 8 an error message,
-//! 10 the current leader beside NOT_LEADER_OR_FOLLOWER (KIP-951). 12 (KIP-890) and 13 (topic ids)
-//! are not served yet.
+//! `wire::versions`) but rejected. 5 adds the log start offset to the response, 8 an error message,
+//! 10 the current leader with NOT_LEADER_OR_FOLLOWER (KIP-951). 12 (KIP-890) and 13 (topic ids) are
+//! not served yet.
 //!
-//! The first half hands every batch to its partition, in the order of the request; what it is
-//! worth is checked there (CRC, records) or by the partition's writer (epoch, ISR, sequences). The
-//! second half waits as `acks` says. acks=0 is never answered; what fails closes the connection,
-//! which is the only way to tell.
+//! The first phase validates each batch (CRC, records) and hands it to its partition's actor, in
+//! request order. The actor checks the epoch, ISR and sequences. The second phase waits as `acks`
+//! requires. acks=0 has no response, so a failure is signalled by closing the connection.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,23 +32,23 @@ use kafka_protocol::protocol::StrBytes;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::{Context, Pending, Reply, deciding, encode, ready};
+use crate::{Context, Pending, Reply, encode, proposal, ready};
 
 /// The first version that may carry zstd (KIP-110).
 const ZSTD_SINCE: i16 = 7;
-/// For this broker's own log to hold what acks=0 and acks=1 ask for.
-const OWN_LOG_PATIENCE: Duration = Duration::from_secs(60);
-/// No client waits longer than this, whatever it asks for.
-const PATIENCE_MAX: Duration = Duration::from_secs(300);
+/// Timeout for the local append with acks=0 and acks=1.
+const LOCAL_APPEND_TIMEOUT: Duration = Duration::from_secs(60);
+/// Upper limit on a request's timeout.
+const MAX_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// One partition of the request, under way.
+/// One partition of an in-flight request.
 struct Part {
     index: i32,
     state: State,
-    /// The topic's records have the time of their append.
+    /// Whether the topic uses `LogAppendTime`.
     append_time: bool,
-    /// What is wrong with its records.
-    blamed: Option<Inadmissible>,
+    /// Why the topic's validation rejected the records.
+    rejection: Option<Inadmissible>,
 }
 
 impl Part {
@@ -58,7 +57,7 @@ impl Part {
             index,
             state: State::Ended(Err(failure)),
             append_time: false,
-            blamed: None,
+            rejection: None,
         }
     }
 }
@@ -73,7 +72,7 @@ struct Topic {
     parts: Vec<Part>,
 }
 
-/// Answers a Produce request.
+/// Handles Produce.
 #[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: ProduceRequest) -> Pending {
     let acks = match request.acks {
@@ -82,7 +81,7 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: ProduceRequest) -> Pend
         -1 => Acks::All,
         other => return refuse_all(version, &request, other),
     };
-    let deadline = Instant::now() + patience(acks, request.timeout_ms);
+    let deadline = Instant::now() + timeout(acks, request.timeout_ms);
     let mut intake = Intake {
         routing: ctx.replicas.routing(),
         version,
@@ -96,7 +95,7 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: ProduceRequest) -> Pend
             started.unwrap_or_else(|failure| Part::refused(data.index, failure))
         });
         let parts = parts.collect();
-        // A copy: the name in the request would keep all of the request's memory.
+        // Copy the name: a slice of the request would keep all of it in memory.
         let name = StrBytes::from_string(topic.name.to_string()).into();
         Topic { name, parts }
     };
@@ -105,30 +104,29 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: ProduceRequest) -> Pend
     Box::pin(async move {
         let topics = wait(topics, deadline).await;
         if acks == Acks::Zero {
-            return without_answer(&topics);
+            return without_response(&topics);
         }
-        answer(&ctx, version, &topics)
+        respond(&ctx, version, &topics)
     })
 }
 
-/// A request's timeout is for what its followers take: acks=all only. Nobody waits longer than
-/// a while, whatever it asks for.
-fn patience(acks: Acks, timeout_ms: i32) -> Duration {
+/// The request's timeout covers replication, so it applies only to acks=all, and is capped.
+fn timeout(acks: Acks, timeout_ms: i32) -> Duration {
     match acks {
-        Acks::Zero | Acks::One => OWN_LOG_PATIENCE,
+        Acks::Zero | Acks::One => LOCAL_APPEND_TIMEOUT,
         Acks::All => {
-            let asked = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
-            asked.min(PATIENCE_MAX)
+            let requested = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
+            requested.min(MAX_TIMEOUT)
         }
     }
 }
 
-/// What the batches of one request share.
+/// State shared by the batches of one request.
 struct Intake {
     routing: Arc<Routing>,
     version: i16,
     acks: Acks,
-    /// Time of day.
+    /// Wall-clock time, in Unix milliseconds.
     now: i64,
     /// Bytes that may still be decompressed.
     room: usize,
@@ -141,7 +139,7 @@ impl Intake {
             error,
             message: format!("{topic}-{index}: {what}"),
         };
-        deciding::not_internal(topic).map_err(|(error, what)| failure(error, &what))?;
+        proposal::not_internal(topic).map_err(|(error, what)| failure(error, &what))?;
         let partition = match self.routing.by_name(topic, index) {
             Found::Here(partition) => partition,
             Found::Elsewhere => {
@@ -153,7 +151,7 @@ impl Intake {
                 return Err(failure(ResponseError::UnknownTopicOrPartition, what));
             }
         };
-        // The size is judged with the rest of what the topic asks for.
+        // The size is checked below, with the topic's other limits.
         let batch = ProducedBatch::validate(records, usize::MAX).map_err(|error| {
             let code = error.code().err().unwrap_or(ResponseError::InvalidRecord);
             failure(code, &error.to_string())
@@ -171,7 +169,7 @@ impl Intake {
             .topic(topic)
             .expect("it has a partition")
             .admission;
-        let (waiting, blamed) = match admission.admit(&batch, self.now, &mut self.room) {
+        let (waiting, rejection) = match admission.admit(&batch, self.now, &mut self.room) {
             Ok(batch) => (partition.append(batch, self.acks), None),
             Err(refusal) => {
                 let failure = failure(refusal.error, &refusal.reason);
@@ -185,7 +183,7 @@ impl Intake {
             index,
             state: State::Waiting(waiting),
             append_time: admission.append_time,
-            blamed,
+            rejection,
         })
     }
 }
@@ -230,16 +228,16 @@ fn failures(topics: &[Topic]) -> impl Iterator<Item = &ProduceFailure> {
     })
 }
 
-fn without_answer(topics: &[Topic]) -> Reply {
+fn without_response(topics: &[Topic]) -> Reply {
     match failures(topics).next() {
         None => Reply::NoAnswer,
         Some(failure) => Reply::Close(format!("acks=0 and {failure}")),
     }
 }
 
-fn answer(ctx: &Context, version: i16, topics: &[Topic]) -> Reply {
-    let misled = failures(topics).any(|f| f.error == ResponseError::NotLeaderOrFollower);
-    let image = (misled && version >= 10).then(|| ctx.meta.image());
+fn respond(ctx: &Context, version: i16, topics: &[Topic]) -> Reply {
+    let wrong_leader = failures(topics).any(|f| f.error == ResponseError::NotLeaderOrFollower);
+    let image = (wrong_leader && version >= 10).then(|| ctx.meta.image());
     let mut endpoints = Vec::new();
     let responses = topics.iter().map(|topic| {
         let parts = topic.parts.iter().map(|part| {
@@ -300,12 +298,12 @@ fn partition_response(version: i16, part: &Part) -> PartitionProduceResponse {
             let response = response.with_error_code(failure.error.code());
             if version >= 8 {
                 let message = StrBytes::from_string(failure.message.clone());
-                let blamed = part
-                    .blamed
+                let rejection = part
+                    .rejection
                     .iter()
-                    .filter(|blamed| blamed.error == failure.error);
-                let culprits = blamed
-                    .flat_map(|blamed| &blamed.culprits)
+                    .filter(|rejection| rejection.error == failure.error);
+                let culprits = rejection
+                    .flat_map(|rejection| &rejection.culprits)
                     .map(|place| BatchIndexAndErrorMessage::default().with_batch_index(*place));
                 response
                     .with_error_message(Some(message))
@@ -318,7 +316,7 @@ fn partition_response(version: i16, part: &Part) -> PartitionProduceResponse {
     }
 }
 
-/// INVALID_REQUIRED_ACKS for every partition.
+/// Responds with INVALID_REQUIRED_ACKS for every partition.
 fn refuse_all(version: i16, request: &ProduceRequest, acks: i16) -> Pending {
     let refused = request.topic_data.iter().map(|topic| {
         let parts = topic.partition_data.iter().map(|data| {

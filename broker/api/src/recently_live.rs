@@ -1,10 +1,9 @@
-//! Brokers that are alive, or were a moment ago: those that clients are told the addresses of.
+//! The brokers that Metadata responses list: those that are alive, or were a moment ago.
 //!
-//! A client that finds out that a leader died asks who leads now, and is told that in an answer
-//! that may not name the dead broker any more. librdkafka then gives up what it has for that broker
-//! in the same moment in which it moves partitions away from it, and it often takes it another
-//! second to find the new leader. So a broker that was fenced is named for a little longer; it
-//! leads nothing.
+//! A client whose leader has died refreshes its metadata. If the response omits the dead broker,
+//! librdkafka tears down its state for that broker while it is moving partitions away from it, and
+//! often needs another second to find the new leader. So a fenced broker stays listed a little
+//! longer, without leading any partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,21 +15,21 @@ use broker_controller::image::{BrokerImage, MetadataImage};
 use broker_meta::handle::MetadataHandle;
 use tokio::time::Instant;
 
-/// For how long a fenced broker is named.
-const STAY: Duration = Duration::from_secs(5);
+/// How long a fenced broker stays listed.
+const LINGER: Duration = Duration::from_secs(5);
 
-/// See the module. Read without a lock.
+/// The set of recently live brokers. Reads take no lock.
 #[derive(Default)]
 pub struct RecentlyLive(ArcSwap<BTreeSet<BrokerId>>);
 
 impl RecentlyLive {
-    /// Whether clients are told where this broker is.
+    /// Whether Metadata responses list `broker`.
     #[must_use]
-    pub fn names(&self, broker: &BrokerImage) -> bool {
+    pub fn is_listed(&self, broker: &BrokerImage) -> bool {
         !broker.fenced || self.0.load().contains(&broker.id)
     }
 
-    /// Follows the images until nobody sends any more.
+    /// Tracks metadata images until their channel closes.
     pub async fn follow(self: Arc<Self>, meta: MetadataHandle) {
         let mut images = meta.watch_image();
         let mut seen = BTreeMap::new();
@@ -57,15 +56,15 @@ impl RecentlyLive {
     }
 }
 
-/// Keeps in `seen` who is alive, and until when those are named who are not any more. Returns when
-/// the first of them is to go.
+/// Updates `seen` with the live brokers and the expiry times of the fenced ones. Returns the
+/// earliest expiry.
 fn note(
     seen: &mut BTreeMap<BrokerId, Option<Instant>>,
     image: &MetadataImage,
     now: Instant,
 ) -> Option<Instant> {
     for (id, until) in seen.iter_mut() {
-        until.get_or_insert(now + STAY);
+        until.get_or_insert(now + LINGER);
         if image.live_broker(*id).is_some() {
             *until = None;
         }
@@ -75,6 +74,14 @@ fn note(
         seen.entry(broker.id).or_default();
     }
     seen.values().flatten().min().copied()
+}
+
+impl RecentlyLive {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `is_listed`"]
+    pub fn names(&self, broker: &BrokerImage) -> bool {
+        self.is_listed(broker)
+    }
 }
 
 #[cfg(test)]
@@ -104,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fenced_broker_is_named_for_a_little_longer() {
+    fn a_fenced_broker_stays_listed_briefly() {
         let (mut seen, start) = (BTreeMap::new(), Instant::now());
         let at = |seconds| start + Duration::from_secs(seconds);
         assert_eq!(note(&mut seen, &image(true), at(0)), None);
@@ -118,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_is_back_is_alive_again() {
+    fn an_unfenced_broker_is_live_again() {
         let (mut seen, now) = (BTreeMap::new(), Instant::now());
         note(&mut seen, &image(false), now);
         note(&mut seen, &image(true), now);

@@ -1,11 +1,11 @@
-//! Memory for large requests ([`Budget`]) and for records on their way out ([`AnswerBudget`]),
-//! over all connections of a listener.
+//! Memory limits for large requests ([`Budget`]) and for records in responses ([`ResponseBudget`]),
+//! shared by all connections of a listener.
 //!
-//! What a request takes grows with what has arrived of it: a length alone costs nothing. Who
-//! finds the budget used up waits, and reads no more from its socket. Two rules keep the waiting
-//! short. One request at a time may go beyond the budget, so that requests which each hold a part
-//! never wait for one another; and while somebody waits, a request that holds memory and does not
-//! arrive at a fair pace ([`Scarcity`]) is given up.
+//! A request is charged for the bytes that have arrived, not for its announced length. When the
+//! budget is exhausted, a connection stops reading from its socket and waits. Two rules keep the
+//! wait short. One request at a time may exceed the budget, so partly received requests cannot
+//! deadlock. And while any request waits, one that holds memory and arrives below [`MinReadRate`]
+//! is aborted.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -16,19 +16,19 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Requests up to this size are not counted.
 const UNCOUNTED: usize = 64 << 10;
-/// The unit in which is counted.
+/// Granularity of the accounting, in bytes.
 const UNIT: usize = 1 << 10;
 
-/// The pace that a request has to keep while others wait for the memory that it holds.
+/// The minimum rate at which a request must arrive while others wait for its memory.
 #[derive(Clone, Copy, Debug)]
-pub struct Scarcity {
-    /// In each period of this length ...
+pub struct MinReadRate {
+    /// The length of each measuring period.
     pub period: Duration,
-    /// ... this many bytes have to come.
+    /// The bytes that must arrive in each period.
     pub bytes: usize,
 }
 
-impl Default for Scarcity {
+impl Default for MinReadRate {
     fn default() -> Self {
         Self {
             period: Duration::from_secs(2),
@@ -37,76 +37,76 @@ impl Default for Scarcity {
     }
 }
 
-/// What all requests of a listener may take together, but for one request more.
+/// The memory that all requests of a listener share. One request at a time may exceed it.
 #[derive(Clone, Debug)]
 pub struct Budget {
     units: Arc<Semaphore>,
-    /// The one that may go beyond.
-    beyond: Arc<Semaphore>,
+    /// The single permit to exceed the budget.
+    overdraft: Arc<Semaphore>,
     waiting: Arc<AtomicUsize>,
-    scarcity: Scarcity,
+    min_read_rate: MinReadRate,
 }
 
 impl Budget {
     /// A budget of `bytes`.
     #[must_use]
     pub fn new(bytes: usize) -> Self {
-        Self::with_scarcity(bytes, Scarcity::default())
+        Self::with_min_read_rate(bytes, MinReadRate::default())
     }
 
-    /// A budget of `bytes`, with this pace when it is used up.
+    /// A budget of `bytes` that enforces the given read rate when it is exhausted.
     #[must_use]
-    pub fn with_scarcity(bytes: usize, scarcity: Scarcity) -> Self {
+    pub fn with_min_read_rate(bytes: usize, min_read_rate: MinReadRate) -> Self {
         let units = (bytes / UNIT).clamp(1, Semaphore::MAX_PERMITS);
         Self {
             units: Arc::new(Semaphore::new(units)),
-            beyond: Arc::new(Semaphore::new(1)),
+            overdraft: Arc::new(Semaphore::new(1)),
             waiting: Arc::default(),
-            scarcity,
+            min_read_rate,
         }
     }
 
-    /// For a request of which nothing has arrived.
+    /// Returns an empty reservation for a new request.
     #[must_use]
-    pub fn open(&self) -> Held {
-        Held {
+    pub fn open(&self) -> Reservation {
+        Reservation {
             budget: self.clone(),
             units: None,
-            beyond: None,
+            overdraft: None,
         }
     }
 
-    /// Bytes that are free.
+    /// Returns the unreserved bytes.
     #[must_use]
     pub fn free_bytes(&self) -> usize {
         self.units.available_permits() * UNIT
     }
 
-    /// Whether a request goes beyond it.
+    /// Whether a request is exceeding the budget.
     #[must_use]
     pub fn is_exceeded(&self) -> bool {
-        self.beyond.available_permits() == 0
+        self.overdraft.available_permits() == 0
     }
 
-    /// The pace that is asked for when the budget is used up.
+    /// Returns the read rate that is enforced when the budget is exhausted.
     #[must_use]
-    pub const fn scarcity(&self) -> Scarcity {
-        self.scarcity
+    pub const fn min_read_rate(&self) -> MinReadRate {
+        self.min_read_rate
     }
 }
 
-/// What one request holds; given back when it is dropped.
+/// The memory reserved for one request; released on drop.
 #[derive(Debug)]
-pub struct Held {
+pub struct Reservation {
     budget: Budget,
     units: Option<OwnedSemaphorePermit>,
-    beyond: Option<OwnedSemaphorePermit>,
+    overdraft: Option<OwnedSemaphorePermit>,
 }
 
-impl Held {
-    /// Waits until `bytes` may be held in all. What is held already counts.
+impl Reservation {
+    /// Waits until the reservation has grown to `bytes` in total.
     pub async fn grow(&mut self, bytes: usize) {
-        if bytes <= UNCOUNTED || self.beyond.is_some() {
+        if bytes <= UNCOUNTED || self.overdraft.is_some() {
             return;
         }
         let held = self.units.as_ref().map_or(0, |units| units.num_permits());
@@ -117,22 +117,22 @@ impl Held {
             return;
         }
         let _waiting = Waiting::new(&self.budget.waiting);
-        let (units, beyond) = (self.budget.units.clone(), self.budget.beyond.clone());
+        let (units, overdraft) = (self.budget.units.clone(), self.budget.overdraft.clone());
         tokio::select! {
             biased;
             permit = units.acquire_many_owned(more) => {
                 self.add(permit.expect("this semaphore is never closed"));
             }
-            permit = beyond.acquire_owned() => {
-                self.beyond = Some(permit.expect("this semaphore is never closed"));
+            permit = overdraft.acquire_owned() => {
+                self.overdraft = Some(permit.expect("this semaphore is never closed"));
             }
         }
     }
 
-    /// Whether somebody waits while this holds something.
+    /// Whether this holds memory while another request waits.
     #[must_use]
-    pub fn is_wanted(&self) -> bool {
-        let holds = self.units.is_some() || self.beyond.is_some();
+    pub fn is_contended(&self) -> bool {
+        let holds = self.units.is_some() || self.overdraft.is_some();
         holds && self.budget.waiting.load(Ordering::Acquire) > 0
     }
 
@@ -144,7 +144,7 @@ impl Held {
     }
 }
 
-/// One who waits, as long as this lives.
+/// Counts as one waiting request until it is dropped.
 struct Waiting(Arc<AtomicUsize>);
 
 impl Waiting {
@@ -160,14 +160,14 @@ impl Drop for Waiting {
     }
 }
 
-/// What the records in all answers may take together until they are written. Nobody waits for
-/// it: who reads records takes no more than there is room for.
+/// The memory for records in all unsent responses. It never blocks: a fetch reads only as much as
+/// it could reserve.
 #[derive(Clone, Debug)]
-pub struct AnswerBudget {
+pub struct ResponseBudget {
     units: Arc<Semaphore>,
 }
 
-impl AnswerBudget {
+impl ResponseBudget {
     /// A budget of `bytes`.
     #[must_use]
     pub fn new(bytes: usize) -> Self {
@@ -177,43 +177,43 @@ impl AnswerBudget {
         }
     }
 
-    /// Bytes that are free.
+    /// Returns the unreserved bytes.
     #[must_use]
     pub fn free_bytes(&self) -> usize {
         self.units.available_permits() * UNIT
     }
 
-    /// Room for `bytes`, or for as much as there is.
+    /// Reserves `bytes`, or as much as is available.
     #[must_use]
-    pub fn reserve(&self, bytes: usize) -> Room {
+    pub fn reserve(&self, bytes: usize) -> ResponseReservation {
         let mut wanted = bytes.div_ceil(UNIT);
         loop {
             wanted = wanted.min(self.units.available_permits());
             let units = u32::try_from(wanted).unwrap_or(u32::MAX);
-            // Somebody may have been faster: then there is less.
+            // A concurrent reservation may have won; retry with less.
             match self.units.clone().try_acquire_many_owned(units) {
-                Ok(units) => return Room { units },
+                Ok(units) => return ResponseReservation { units },
                 Err(_) => wanted /= 2,
             }
         }
     }
 }
 
-/// Room for records in one answer; given back when it is dropped.
+/// The memory reserved for the records of one response; released on drop.
 #[derive(Debug)]
-pub struct Room {
+pub struct ResponseReservation {
     units: OwnedSemaphorePermit,
 }
 
-impl Room {
-    /// How much is left of it.
+impl ResponseReservation {
+    /// Returns the unused bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.units.num_permits() * UNIT
     }
 
-    /// The same bytes, with the room that they take: it is free again when the last handle on
-    /// them is dropped. Bytes beyond the room (the one batch that always comes) take what is left.
+    /// Charges `bytes` to this reservation until the last handle on the result is dropped.
+    /// Oversized bytes (the first batch is always sent) take whatever is left.
     #[must_use]
     pub fn fill(&mut self, bytes: Bytes) -> Bytes {
         let units = bytes.len().div_ceil(UNIT).min(self.units.num_permits());
@@ -227,7 +227,7 @@ impl Room {
     }
 }
 
-/// Bytes and the room that they take.
+/// Bytes with the permits that they are charged to.
 struct Counted {
     bytes: Bytes,
     _units: OwnedSemaphorePermit,
@@ -236,6 +236,44 @@ struct Counted {
 impl AsRef<[u8]> for Counted {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
+    }
+}
+
+#[doc(hidden)]
+#[deprecated = "renamed to `ResponseBudget`"]
+pub type AnswerBudget = ResponseBudget;
+
+#[doc(hidden)]
+#[deprecated = "renamed to `Reservation`"]
+pub type Held = Reservation;
+
+#[doc(hidden)]
+#[deprecated = "renamed to `ResponseReservation`"]
+pub type Room = ResponseReservation;
+
+#[doc(hidden)]
+#[deprecated = "renamed to `MinReadRate`"]
+pub type Scarcity = MinReadRate;
+
+impl Budget {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `with_min_read_rate`"]
+    pub fn with_scarcity(bytes: usize, rate: MinReadRate) -> Self {
+        Self::with_min_read_rate(bytes, rate)
+    }
+
+    #[doc(hidden)]
+    #[deprecated = "renamed to `min_read_rate`"]
+    pub const fn scarcity(&self) -> MinReadRate {
+        self.min_read_rate()
+    }
+}
+
+impl Reservation {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `is_contended`"]
+    pub fn is_wanted(&self) -> bool {
+        self.is_contended()
     }
 }
 
@@ -248,7 +286,7 @@ mod tests {
     const MIB: usize = 1 << 20;
 
     #[test]
-    fn what_is_small_is_not_counted_and_what_grows_is_counted_once() {
+    fn small_requests_are_free_and_growth_is_charged_once() {
         let budget = Budget::new(MIB);
         let mut held = budget.open();
         held.grow(UNCOUNTED).now_or_never().expect("at once");
@@ -264,20 +302,21 @@ mod tests {
     #[test]
     fn parts_that_wait_for_one_another_are_let_through_one_by_one() {
         let budget = Budget::new(MIB);
-        let mut parts: Vec<Held> = (0..4).map(|_| budget.open()).collect();
+        let mut parts: Vec<Reservation> = (0..4).map(|_| budget.open()).collect();
         for part in &mut parts {
             part.grow(MIB / 4).now_or_never().expect("there is room");
         }
-        assert!(!parts[0].is_wanted());
-        // Nobody has what the others need: one goes beyond, the next waits for its end.
+        assert!(!parts[0].is_contended());
+        // No request can complete within the budget: one exceeds it, and the next waits for that
+        // one.
         while let Some(mut first) = parts.pop() {
             first.grow(MIB).now_or_never().expect("the one beyond");
             if let Some(next) = parts.last_mut() {
                 let mut waits = Box::pin(next.grow(MIB));
                 assert!(waits.as_mut().now_or_never().is_none());
-                assert!(first.is_wanted());
+                assert!(first.is_contended());
             }
-            assert!(!first.is_wanted(), "who gave up no longer waits");
+            assert!(!first.is_contended(), "who gave up no longer waits");
         }
         assert_eq!(budget.free_bytes(), MIB);
     }
@@ -291,8 +330,8 @@ mod tests {
     }
 
     #[test]
-    fn records_take_room_until_the_last_handle_on_them_is_gone() {
-        let budget = AnswerBudget::new(MIB);
+    fn records_are_charged_until_their_last_handle_is_dropped() {
+        let budget = ResponseBudget::new(MIB);
         let mut room = budget.reserve(600 << 10);
         assert_eq!(room.bytes(), 600 << 10);
         let records = room.fill(Bytes::from(vec![7; 100 << 10]));
@@ -307,17 +346,17 @@ mod tests {
     }
 
     #[test]
-    fn who_comes_when_there_is_little_room_gets_little_and_then_none() {
-        let budget = AnswerBudget::new(MIB);
+    fn a_nearly_exhausted_budget_grants_little_and_then_nothing() {
+        let budget = ResponseBudget::new(MIB);
         let first = budget.reserve(MIB - UNIT);
         let mut second = budget.reserve(MIB);
         assert_eq!((first.bytes(), second.bytes()), (MIB - UNIT, UNIT));
-        let beyond = second.fill(Bytes::from(vec![7; 10 * UNIT]));
+        let overdraft = second.fill(Bytes::from(vec![7; 10 * UNIT]));
         assert_eq!(second.bytes(), 0);
         let mut third = budget.reserve(MIB);
         assert_eq!(third.bytes(), 0);
-        assert_eq!(third.fill(beyond.clone()), beyond);
-        drop((first, second, third, beyond));
+        assert_eq!(third.fill(overdraft.clone()), overdraft);
+        drop((first, second, third, overdraft));
         assert_eq!(budget.free_bytes(), MIB);
     }
 }

@@ -1,13 +1,13 @@
-//! One connection: requests are read and begun in the order in which they come, and answered in
-//! that order (invariant I25), several being in progress at once.
+//! Serves one connection with pipelining: requests start in arrival order, several are in flight at
+//! once, and responses are sent in request order (invariant I25).
 //!
-//! The reader takes a frame, hands it to the [`Service`], whose call does at once everything
-//! whose order matters, and queues the rest, a future. The writer awaits these futures one after
-//! the other. Bounds: the queue's length, the size of a frame, the memory of large frames over
-//! all connections ([`Budget`]), and a deadline for everything that the peer may be slow at.
+//! The reader passes each frame to the [`Service`], which does the order-sensitive work at once and
+//! returns a future for the rest. The writer awaits these futures in order. There are limits on the
+//! queue length, the frame size and the memory of large frames over all connections ([`Budget`]),
+//! and a timeout for every wait on the peer.
 //!
-//! Whatever goes wrong ends this connection and nothing else: a malformed frame, a peer that
-//! stops reading, a panic in a handler.
+//! A failure closes only this connection, be it a malformed frame, a peer that stops reading, or a
+//! panic in a handler.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -30,109 +30,108 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
 pub use crate::budget::Budget;
-use crate::budget::Held;
+use crate::budget::Reservation;
 use crate::frame::FrameError;
 use crate::{TcpStream, frame};
 
-/// What is buffered of small requests, so that one system call brings many.
+/// Read buffer size, so that one system call reads many small requests.
 const READ_BUFFER: usize = 16 << 10;
-/// A frame may take this long, and ...
-const FRAME_PATIENCE: Duration = Duration::from_secs(10);
-/// ... in addition this many bytes a second have to come.
+/// Base timeout for receiving a frame.
+const FRAME_TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout grows by one second per this many bytes.
 const FRAME_BYTES_PER_SECOND: usize = 1 << 20;
-/// Answers that are ready together are written together, up to this many pieces ...
-const PIECES_PER_WRITE: usize = 64;
-/// ... and this many bytes: beyond that the next answer is not begun before these are written,
-/// so that who does not read costs one answer and not all that it asked for.
+/// Maximum buffers per write. Responses that are ready together are written together.
+const BUFFERS_PER_WRITE: usize = 64;
+/// Once this many bytes are buffered, they are written before the next response is built. A client
+/// that does not read thus costs one response, not all that it requested.
 const BYTES_PER_WRITE: usize = 1 << 20;
 
-/// What serves requests.
+/// Handles the requests of a listener.
 pub trait Service: Send + Sync + 'static {
-    /// Waits until there is room for the request in `frame`; meanwhile nothing more is read from
-    /// its connection.
+    /// Waits until the request in `frame` can be accepted. Meanwhile its connection is not read.
     fn admit(&self, frame: &Bytes) -> impl Future<Output = ()> + Send {
         let _ = frame;
         std::future::ready(())
     }
 
-    /// Whether the bytes of the request in `frame` are needed until it is answered. If not, its
-    /// memory is free for others as soon as it was begun.
+    /// Whether the request in `frame` needs its bytes until the response. If not, its memory is
+    /// released as soon as it has started.
     fn keeps(&self, frame: &Bytes) -> bool {
         let _ = frame;
         true
     }
 
-    /// Begins the request in `frame` (without its length field): what matters in order is done
-    /// when this returns, the future is the rest.
-    fn call(&self, frame: Bytes) -> PendingAnswer;
+    /// Starts the request in `frame` (without its length field). The order-sensitive work is done
+    /// when this returns; the future does the rest.
+    fn call(&self, frame: Bytes) -> PendingResponse;
 
-    /// [`Service::call`], for a service that cares where the request comes from.
-    fn call_from(&self, frame: Bytes, peer: Option<IpAddr>) -> PendingAnswer {
+    /// Like [`Service::call`], with the peer's address.
+    fn call_from(&self, frame: Bytes, peer: Option<IpAddr>) -> PendingResponse {
         let _ = peer;
         self.call(frame)
     }
 }
 
-/// The rest of a request.
-pub type PendingAnswer = Pin<Box<dyn Future<Output = Answer> + Send>>;
+/// The asynchronous part of a request, which yields its response.
+pub type PendingResponse = Pin<Box<dyn Future<Output = Response> + Send>>;
 
-/// What leaves the connection for one request.
+/// What the connection sends for one request.
 #[derive(Debug)]
-pub enum Answer {
-    /// These pieces, one after the other, length field included.
+pub enum Response {
+    /// A frame as a sequence of buffers, including the length field.
     Frame(Vec<Bytes>),
-    /// Nothing (acks=0).
+    /// No response (acks=0).
     Silence,
-    /// The connection is closed; why.
+    /// Close the connection, for this reason.
     Close(String),
 }
 
-/// What one connection may take up.
+/// The resource limits and timeouts of one connection.
 #[derive(Clone)]
 pub struct Limits {
     /// Largest frame, in bytes.
     pub max_frame_bytes: usize,
-    /// Requests in progress at once.
+    /// Maximum in-flight requests.
     pub max_in_flight: usize,
-    /// Until the first request is here; keeps those out who only hold a place.
+    /// Timeout for the first request, so that silent peers do not hold connection slots.
     pub first_request: Duration,
-    /// Between two requests (`connections.max.idle.ms`).
+    /// Timeout between requests (`connections.max.idle.ms`).
     pub idle: Duration,
-    /// For which a peer may not read its answers.
+    /// Timeout for a write to a peer that does not read.
     pub write_stall: Duration,
-    /// For answers that are not ready when the peer has ended its side: it may have gone
-    /// altogether, which nothing tells before something is written.
+    /// Timeout for pending responses after the peer has half-closed. The peer may be gone entirely,
+    /// which only a write would reveal.
     pub after_end: Duration,
-    /// Shared by all connections.
+    /// Request memory, shared by all connections.
     pub budget: Budget,
-    /// Rules that are switched off.
+    /// The enabled seeded bugs.
     pub bugs: BugSet,
 }
 
-/// How a connection ended.
+/// Why a connection closed.
 #[derive(Debug, thiserror::Error)]
 pub enum End {
-    /// The peer closed it between requests, or was told to go because the broker stops.
+    /// The peer closed it between requests, or the broker is shutting down.
     #[error("closed")]
     Closed,
-    /// The peer was silent.
+    /// The idle timeout expired.
     #[error("no request for {0:?}")]
     Idle(Duration),
     /// A frame did not arrive in time.
     #[error("a request of {length} bytes did not arrive within {patience:?}")]
     SlowFrame {
-        /// Its length.
+        /// The frame's length.
         length: usize,
-        /// The deadline.
+        /// The timeout that expired.
         patience: Duration,
     },
-    /// A frame came so slowly that others, who waited for the memory it held, went first.
+    /// A frame arrived too slowly while other requests waited for its memory.
     #[error(
         "a request came too slowly while memory was short: {received} of {length} bytes are here; \
          send smaller batches, or give more max-queued-request-bytes"
     )]
     Displaced {
-        /// Bytes that came.
+        /// Bytes received.
         received: usize,
         /// Bytes announced.
         length: usize,
@@ -140,13 +139,13 @@ pub enum End {
     /// The peer does not read.
     #[error("the peer read nothing for {0:?}")]
     WriteStall(Duration),
-    /// Not a frame, or the socket failed.
+    /// An invalid frame, or a failed read.
     #[error(transparent)]
     Frame(#[from] FrameError),
-    /// The socket failed while an answer was written.
+    /// Writing a response failed.
     #[error("cannot write: {0}")]
     Write(#[source] io::Error),
-    /// A request that is not served.
+    /// A request was rejected.
     #[error("{0}")]
     Refused(String),
     /// A handler panicked.
@@ -155,9 +154,9 @@ pub enum End {
 }
 
 impl End {
-    /// Whether it is worth a line at a higher level than debug.
+    /// Whether it counts as faulty, and is logged above debug level.
     #[must_use]
-    pub fn is_complaint(&self) -> bool {
+    pub fn is_fault(&self) -> bool {
         match self {
             End::Closed | End::Idle(_) | End::Write(_) => false,
             End::Frame(FrameError::Io(_)) => false,
@@ -168,17 +167,17 @@ impl End {
     }
 }
 
-/// One request in progress.
-struct Begun {
-    /// How many came before it on this connection.
+/// One in-flight request.
+struct InFlight {
+    /// Its sequence number on this connection.
     number: u64,
-    answer: PendingAnswer,
-    /// Given back when the answer is written.
-    memory: Option<Held>,
+    response: PendingResponse,
+    /// Released when the response is written.
+    memory: Option<Reservation>,
 }
 
-/// Serves `stream` until either side ends it. `stop` turning true ends it after the requests that
-/// were begun have been answered.
+/// Serves `stream` until either side closes it. When `stop` turns true, in-flight requests get
+/// their responses and the connection closes.
 pub async fn serve<S: Service>(
     stream: TcpStream,
     service: Arc<S>,
@@ -187,24 +186,24 @@ pub async fn serve<S: Service>(
 ) -> End {
     let (read_half, write_half) = stream.into_split();
     let peer = read_half.peer();
-    let served = both_ways((read_half, write_half), peer, &*service, &limits, stop);
+    let served = serve_halves((read_half, write_half), peer, &*service, &limits, stop);
     match Contained::new(served).await {
         Ok(end) => end,
         Err(panic) => End::Panic(contain::message(&*panic)),
     }
 }
 
-pub(crate) async fn both_ways<S: Service>(
+pub(crate) async fn serve_halves<S: Service>(
     (read_half, write_half): (impl AsyncRead + Unpin, impl AsyncWrite + Unpin),
     peer: Option<IpAddr>,
     service: &S,
     limits: &Limits,
     stop: watch::Receiver<bool>,
 ) -> End {
-    let (begun, in_progress) = mpsc::channel(limits.max_in_flight);
-    let mut reader = pin!(read_requests(read_half, peer, begun, service, limits, stop));
+    let (queue, in_progress) = mpsc::channel(limits.max_in_flight);
+    let mut reader = pin!(read_requests(read_half, peer, queue, service, limits, stop));
     let read_ended = watch::Sender::new(None);
-    let mut writer = pin!(write_answers(
+    let mut writer = pin!(write_responses(
         write_half,
         in_progress,
         limits,
@@ -214,8 +213,7 @@ pub(crate) async fn both_ways<S: Service>(
     loop {
         tokio::select! {
             biased;
-            // Ends when everything begun was answered or given up, or at once when it cannot go
-            // on.
+            // Ends when every in-flight request is completed or abandoned, or on the first error.
             written = &mut writer => {
                 return match (written, why_read_ended) {
                     (Ok(()), Some(end)) => end,
@@ -231,36 +229,36 @@ pub(crate) async fn both_ways<S: Service>(
     }
 }
 
-/// Reads until there is no more to read. What was begun is answered nevertheless, within
+/// Reads requests until the input ends. In-flight requests still get their responses, within
 /// [`Limits::after_end`].
 async fn read_requests<S: Service>(
     read_half: impl AsyncRead + Unpin,
     peer: Option<IpAddr>,
-    begun: mpsc::Sender<Begun>,
+    queue: mpsc::Sender<InFlight>,
     service: &S,
     limits: &Limits,
     mut stop: watch::Receiver<bool>,
 ) -> End {
     let mut reader = BufReader::with_capacity(READ_BUFFER, read_half);
-    let mut patience = limits.first_request;
+    let mut idle_timeout = limits.first_request;
     let mut number = 0;
     loop {
-        // A place in the queue first: while it is full nothing is read, and TCP holds the peer.
-        let Ok(place) = begun.reserve().await else {
+        // Reserve a queue slot first: while the queue is full, TCP applies backpressure.
+        let Ok(slot) = queue.reserve().await else {
             return End::Closed;
         };
         let frame = tokio::select! {
             biased;
             () = crate::stopped(&mut stop) => return End::Closed,
-            frame = next_frame(&mut reader, limits, patience) => frame,
+            frame = next_frame(&mut reader, limits, idle_timeout) => frame,
         };
         match frame {
             Ok(Some((frame, memory))) => {
                 service.admit(&frame).await;
                 let memory = service.keeps(&frame).then_some(memory);
-                place.send(Begun {
+                slot.send(InFlight {
                     number,
-                    answer: service.call_from(frame, peer),
+                    response: service.call_from(frame, peer),
                     memory,
                 });
                 number += 1;
@@ -268,40 +266,45 @@ async fn read_requests<S: Service>(
             Ok(None) => return End::Closed,
             Err(end) => return end,
         }
-        patience = limits.idle;
+        idle_timeout = limits.idle;
     }
 }
 
 async fn next_frame(
     reader: &mut (impl AsyncRead + Unpin),
     limits: &Limits,
-    patience: Duration,
-) -> Result<Option<(Bytes, Held)>, End> {
-    let length = match timeout(patience, frame::read_length(reader, limits.max_frame_bytes)).await {
+    idle_timeout: Duration,
+) -> Result<Option<(Bytes, Reservation)>, End> {
+    let length = match timeout(
+        idle_timeout,
+        frame::read_length(reader, limits.max_frame_bytes),
+    )
+    .await
+    {
         Ok(Ok(Some(length))) => length,
         Ok(Ok(None)) => return Ok(None),
         Ok(Err(error)) => return Err(error.into()),
-        Err(_) => return Err(End::Idle(patience)),
+        Err(_) => return Err(End::Idle(idle_timeout)),
     };
     let mut memory = limits.budget.open();
     let frame = read_body(reader, length, &mut memory, &limits.budget).await?;
     Ok(Some((frame, memory)))
 }
 
-/// Reads `length` bytes, taking memory for them as they come. Time spent waiting for memory is
-/// not the peer's.
+/// Reads `length` bytes, reserving memory as they arrive. Time spent waiting for memory does not
+/// count against the peer.
 async fn read_body(
     reader: &mut (impl AsyncRead + Unpin),
     length: usize,
-    memory: &mut Held,
+    memory: &mut Reservation,
     budget: &Budget,
 ) -> Result<Bytes, End> {
     let seconds = u64::try_from(length / FRAME_BYTES_PER_SECOND).unwrap_or(u64::MAX);
-    let patience = FRAME_PATIENCE + Duration::from_secs(seconds);
-    let scarcity = budget.scarcity();
+    let patience = FRAME_TIMEOUT + Duration::from_secs(seconds);
+    let min_read_rate = budget.min_read_rate();
     let mut now = Instant::now();
     let mut deadline = now + patience;
-    let mut period = (now + scarcity.period, 0);
+    let mut period = (now + min_read_rate.period, 0);
     let mut body = BytesMut::new();
     while body.len() < length {
         if body.len() == body.capacity() {
@@ -322,104 +325,106 @@ async fn read_body(
         }
         if now >= period.0 {
             let received = body.len();
-            if received < length && memory.is_wanted() && received - period.1 < scarcity.bytes {
+            if received < length
+                && memory.is_contended()
+                && received - period.1 < min_read_rate.bytes
+            {
                 return Err(End::Displaced { received, length });
             }
-            period = (now + scarcity.period, received);
+            period = (now + min_read_rate.period, received);
         }
     }
     Ok(body.freeze())
 }
 
-/// Writes answers in the order of their requests until the reader has ended and all are written
-/// or given up.
-async fn write_answers<W: AsyncWrite + Unpin>(
+/// Writes responses in request order, until the reader has ended and all are written or abandoned.
+async fn write_responses<W: AsyncWrite + Unpin>(
     mut writer: W,
-    mut in_progress: mpsc::Receiver<Begun>,
+    mut in_progress: mpsc::Receiver<InFlight>,
     limits: &Limits,
     mut read_ended: ReadEnded,
 ) -> Result<(), End> {
     if limits.bugs.has(SeededBug::ResponseOutOfOrder) {
         return write_as_ready(writer, in_progress, limits).await;
     }
-    let mut pieces = VecDeque::new();
-    // Given back after the answers are written.
+    let mut buffers = VecDeque::new();
+    // Released after the responses are written.
     let mut memory = Vec::new();
     let mut turn = 0..;
     while let Some(mut next) = in_progress.recv().await {
-        let Some(mut answer) = wait_for(&mut next.answer, limits, &mut read_ended).await else {
+        let Some(mut response) = wait_for(&mut next.response, limits, &mut read_ended).await else {
             return Ok(());
         };
         loop {
             let in_order = turn.next() == Some(next.number);
             uphold(Invariant::AnswersInOrder, limits.bugs, in_order);
             memory.push(next.memory);
-            match answer {
-                Answer::Frame(parts) => pieces.extend(parts),
-                Answer::Silence => {}
-                Answer::Close(why) => {
-                    write_pieces(&mut writer, &mut pieces, limits.write_stall).await?;
+            match response {
+                Response::Frame(parts) => buffers.extend(parts),
+                Response::Silence => {}
+                Response::Close(why) => {
+                    write_buffers(&mut writer, &mut buffers, limits.write_stall).await?;
                     return Err(End::Refused(why));
                 }
             }
-            if is_much(&pieces) {
+            if should_flush(&buffers) {
                 break;
             }
-            // What is ready goes with it; what is not is waited for after the write.
+            // Batch the responses that are ready; wait for the others after the write.
             match in_progress.try_recv() {
                 Err(_) => break,
-                Ok(begun) => next = begun,
+                Ok(request) => next = request,
             }
-            answer = match poll_once(&mut next.answer).await {
-                Poll::Ready(answer) => answer,
+            response = match poll_once(&mut next.response).await {
+                Poll::Ready(response) => response,
                 Poll::Pending => {
-                    write_pieces(&mut writer, &mut pieces, limits.write_stall).await?;
+                    write_buffers(&mut writer, &mut buffers, limits.write_stall).await?;
                     memory.clear();
-                    match wait_for(&mut next.answer, limits, &mut read_ended).await {
-                        Some(answer) => answer,
+                    match wait_for(&mut next.response, limits, &mut read_ended).await {
+                        Some(response) => response,
                         None => return Ok(()),
                     }
                 }
             };
         }
-        write_pieces(&mut writer, &mut pieces, limits.write_stall).await?;
+        write_buffers(&mut writer, &mut buffers, limits.write_stall).await?;
         memory.clear();
     }
     Ok(())
 }
 
-/// M46: writes answers as they are ready.
+/// Seeded bug M46: writes responses in completion order.
 async fn write_as_ready<W: AsyncWrite + Unpin>(
     mut writer: W,
-    mut in_progress: mpsc::Receiver<Begun>,
+    mut in_progress: mpsc::Receiver<InFlight>,
     limits: &Limits,
 ) -> Result<(), End> {
     let mut ready = FuturesUnordered::new();
     let mut turn = 0..;
     loop {
-        let (number, answer) = tokio::select! {
+        let (number, response) = tokio::select! {
             biased;
-            Some(answered) = ready.next(), if !ready.is_empty() => answered,
-            begun = in_progress.recv() => match begun {
-                Some(begun) => {
-                    ready.push(async move { (begun.number, begun.answer.await) });
+            Some(completed) = ready.next(), if !ready.is_empty() => completed,
+            request = in_progress.recv() => match request {
+                Some(request) => {
+                    ready.push(async move { (request.number, request.response.await) });
                     continue;
                 }
                 None => match ready.next().await {
-                    Some(answered) => answered,
+                    Some(completed) => completed,
                     None => return Ok(()),
                 },
             },
         };
         let in_order = turn.next() == Some(number);
         uphold(Invariant::AnswersInOrder, limits.bugs, in_order);
-        match answer {
-            Answer::Frame(parts) => {
-                let mut pieces = VecDeque::from(parts);
-                write_pieces(&mut writer, &mut pieces, limits.write_stall).await?;
+        match response {
+            Response::Frame(parts) => {
+                let mut buffers = VecDeque::from(parts);
+                write_buffers(&mut writer, &mut buffers, limits.write_stall).await?;
             }
-            Answer::Silence => {}
-            Answer::Close(why) => return Err(End::Refused(why)),
+            Response::Silence => {}
+            Response::Close(why) => return Err(End::Refused(why)),
         }
     }
 }
@@ -427,16 +432,16 @@ async fn write_as_ready<W: AsyncWrite + Unpin>(
 /// When the read half ended, once it has.
 type ReadEnded = watch::Receiver<Option<Instant>>;
 
-/// The answer, unless it takes too long and nobody may be there to read it.
+/// Waits for a response. Returns `None` if [`Limits::after_end`] expires first.
 async fn wait_for(
-    answer: &mut PendingAnswer,
+    response: &mut PendingResponse,
     limits: &Limits,
     read_ended: &mut ReadEnded,
-) -> Option<Answer> {
-    let given_up = async {
+) -> Option<Response> {
+    let abandoned = async {
         let ended = match read_ended.wait_for(Option::is_some).await {
             Ok(ended) => *ended,
-            // Only when this connection is dropped as a whole.
+            // Happens only when the whole connection is dropped.
             Err(_) => None,
         };
         match ended {
@@ -446,33 +451,33 @@ async fn wait_for(
     };
     tokio::select! {
         biased;
-        answer = answer.as_mut() => Some(answer),
-        () = given_up => None,
+        response = response.as_mut() => Some(response),
+        () = abandoned => None,
     }
 }
 
-/// Whether it is time to write.
-fn is_much(pieces: &VecDeque<Bytes>) -> bool {
-    let bytes = || pieces.iter().map(Bytes::len).sum::<usize>();
-    pieces.len() >= PIECES_PER_WRITE || bytes() >= BYTES_PER_WRITE
+/// Whether enough is buffered for a write.
+fn should_flush(buffers: &VecDeque<Bytes>) -> bool {
+    let bytes = || buffers.iter().map(Bytes::len).sum::<usize>();
+    buffers.len() >= BUFFERS_PER_WRITE || bytes() >= BYTES_PER_WRITE
 }
 
-async fn poll_once(answer: &mut PendingAnswer) -> Poll<Answer> {
-    std::future::poll_fn(|context| Poll::Ready(answer.as_mut().poll(context))).await
+async fn poll_once(response: &mut PendingResponse) -> Poll<Response> {
+    std::future::poll_fn(|context| Poll::Ready(response.as_mut().poll(context))).await
 }
 
-/// Writes all pieces without joining them first.
-async fn write_pieces<W: AsyncWrite + Unpin>(
+/// Writes all buffers with vectored I/O.
+async fn write_buffers<W: AsyncWrite + Unpin>(
     writer: &mut W,
-    pieces: &mut VecDeque<Bytes>,
+    buffers: &mut VecDeque<Bytes>,
     stall: Duration,
 ) -> Result<(), End> {
-    while !pieces.is_empty() {
+    while !buffers.is_empty() {
         let written = {
-            let slices: Vec<_> = pieces
+            let slices: Vec<_> = buffers
                 .iter()
-                .take(PIECES_PER_WRITE)
-                .map(|piece| io::IoSlice::new(piece))
+                .take(BUFFERS_PER_WRITE)
+                .map(|buffer| io::IoSlice::new(buffer))
                 .collect();
             match timeout(stall, writer.write_vectored(&slices)).await {
                 Ok(Ok(0)) => return Err(End::Write(io::ErrorKind::WriteZero.into())),
@@ -481,24 +486,40 @@ async fn write_pieces<W: AsyncWrite + Unpin>(
                 Err(_) => return Err(End::WriteStall(stall)),
             }
         };
-        advance(pieces, written);
+        advance(buffers, written);
     }
-    // TLS keeps what the socket did not take at once.
+    // TLS buffers whatever the socket did not accept at once.
     let flushed = timeout(stall, writer.flush()).await;
     flushed
         .map_err(|_| End::WriteStall(stall))?
         .map_err(End::Write)
 }
 
-/// Takes `written` bytes off the front.
-fn advance(pieces: &mut VecDeque<Bytes>, mut written: usize) {
-    while let Some(front) = pieces.front_mut() {
+/// Removes `written` bytes from the front.
+fn advance(buffers: &mut VecDeque<Bytes>, mut written: usize) {
+    while let Some(front) = buffers.front_mut() {
         if written < front.len() {
             front.advance(written);
             return;
         }
         written -= front.len();
-        pieces.pop_front();
+        buffers.pop_front();
+    }
+}
+
+#[doc(hidden)]
+#[deprecated = "renamed to `Response`"]
+pub use Response as Answer;
+
+#[doc(hidden)]
+#[deprecated = "renamed to `PendingResponse`"]
+pub type PendingAnswer = PendingResponse;
+
+impl End {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `is_fault`"]
+    pub fn is_complaint(&self) -> bool {
+        self.is_fault()
     }
 }
 

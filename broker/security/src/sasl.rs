@@ -1,6 +1,6 @@
-//! The server's side of one login, message by message: PLAIN (RFC 4616) and SCRAM (RFC 5802).
+//! The server side of a SASL exchange: PLAIN (RFC 4616) and SCRAM (RFC 5802).
 //!
-//! PLAIN is verified against a user's SCRAM credential, so no password is ever kept.
+//! PLAIN is verified against a user's SCRAM credential, so no password is ever stored.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -9,15 +9,15 @@ use broker_controller::users::{Credential, ScramHash, Users};
 
 use crate::scram;
 
-/// What comes of a client's message.
+/// The server's next step after a client message.
 pub enum Step {
-    /// Send this, and give the answer to [`Challenge::finish`].
+    /// Send this challenge, and pass the client's response to [`Challenge::finish`].
     Challenge(String, Challenge),
-    /// Send this: the client has logged in.
+    /// Send this final message: the client is authenticated.
     Done(String),
 }
 
-/// SCRAM between the client's two messages.
+/// The state of a SCRAM exchange between the client's two messages.
 pub struct Challenge {
     hash: ScramHash,
     name: String,
@@ -28,7 +28,7 @@ pub struct Challenge {
     messages: String,
 }
 
-/// Takes the client's first message. `None` is a refusal, whose reason nobody is to learn.
+/// Handles the client's first message. `None` means failure, deliberately without a reason.
 #[must_use]
 pub fn begin(mechanism: Mechanism, users: &Users, message: &[u8]) -> Option<Step> {
     let message = str::from_utf8(message).ok()?;
@@ -49,22 +49,22 @@ fn credential(users: &Users, name: &str, hash: ScramHash) -> Credential {
 }
 
 fn plain(users: &Users, message: &str) -> Option<Step> {
-    let [acts_as, name, password] = message.split('\0').collect::<Vec<_>>()[..] else {
+    let [authzid, name, password] = message.split('\0').collect::<Vec<_>>()[..] else {
         return None;
     };
     let fits = |hash| scram::is_password(hash, &credential(users, name, hash), password);
-    let proven = (acts_as.is_empty() || acts_as == name) && ScramHash::ALL.into_iter().any(fits);
+    let proven = (authzid.is_empty() || authzid == name) && ScramHash::ALL.into_iter().any(fits);
     proven.then(|| Step::Done(String::new()))
 }
 
 fn challenge(hash: ScramHash, users: &Users, message: &str, server_nonce: &str) -> Option<Step> {
-    let ["n" | "y", acts_as, bare] = message.splitn(3, ',').collect::<Vec<_>>()[..] else {
+    let ["n" | "y", authzid, bare] = message.splitn(3, ',').collect::<Vec<_>>()[..] else {
         return None;
     };
     let mut attributes = bare.split(',');
     let name = attributes.next()?.strip_prefix("n=")?;
     let client_nonce = attributes.next()?.strip_prefix("r=")?.to_owned();
-    if !acts_as.is_empty() && acts_as.strip_prefix("a=") != Some(name) {
+    if !authzid.is_empty() && authzid.strip_prefix("a=") != Some(name) {
         return None;
     }
     let name = name.replace("=2C", ",").replace("=3D", "=");
@@ -72,20 +72,20 @@ fn challenge(hash: ScramHash, users: &Users, message: &str, server_nonce: &str) 
         salt, iterations, ..
     } = credential(users, &name, hash);
     let nonce = format!("{client_nonce}{server_nonce}");
-    let answer = format!("r={nonce},s={},i={iterations}", STANDARD.encode(salt));
+    let server_first = format!("r={nonce},s={},i={iterations}", STANDARD.encode(salt));
     let challenge = Challenge {
         hash,
         name,
         gs2_header: STANDARD.encode(message.strip_suffix(bare)?),
         client_nonce,
         nonce,
-        messages: format!("{bare},{answer}"),
+        messages: format!("{bare},{server_first}"),
     };
-    Some(Step::Challenge(answer, challenge))
+    Some(Step::Challenge(server_first, challenge))
 }
 
 impl Challenge {
-    /// Takes the client's proof, and holds it against the users as they are now.
+    /// Verifies the client's proof against the current credentials.
     #[must_use]
     pub fn finish(self, users: &Users, message: &[u8]) -> Option<Step> {
         let (signed, proof) = str::from_utf8(message).ok()?.rsplit_once(",p=")?;
@@ -140,10 +140,10 @@ mod tests {
         else {
             panic!("everybody is challenged");
         };
-        let Step::Done(answer) = asked.finish(users, last)? else {
+        let Step::Done(server_first) = asked.finish(users, last)? else {
             panic!("there are two messages");
         };
-        Some(answer)
+        Some(server_first)
     }
 
     #[test]
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn plain_wants_the_password_of_whom_it_acts_as() {
+    fn plain_requires_the_password_of_the_authorization_id() {
         let users = users();
         for right in ["\0user\0pencil", "user\0user\0pencil"] {
             assert!(plain(&users, right).is_some());

@@ -1,17 +1,20 @@
-//! Unclean election by order of an operator: `POST /elect-unclean/TOPIC/PARTITION/BROKER`,
-//! and the command of the broker's binary that sends it.
+//! Manual unclean leader election: `POST /elect-unclean/TOPIC/PARTITION/BROKER`, and the client
+//! that `broker elect-unclean` uses.
 //!
-//! A partition whose in-sync logs are all gone (disks that were replaced) has no leader: whoever
-//! led would decide which of the acknowledged records never were. Only somebody who has looked at
-//! what the replicas hold (`broker dump-log`) can choose, and say so. Elections by themselves stay
-//! clean (invariant I15).
+//! A partition whose in-sync logs are all gone (replaced disks) has no leader, because any choice
+//! would decide which acknowledged records are lost. Only an operator who has inspected the
+//! replicas (`broker dump-log`) can make that choice. Automatic elections stay clean (invariant
+//! I15).
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::BoxError;
+use axum::body::{Body, to_bytes};
 use axum::extract::{Path, State};
-use axum::http::StatusCode;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use axum::http::{Request, StatusCode, header};
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
 
 use super::Shared;
 use crate::meta::command::{Applied, Command};
@@ -19,21 +22,21 @@ use crate::meta::image::Endpoint;
 use crate::net;
 use crate::types::{BrokerId, TopicPartition};
 
-/// What is to be elected.
+/// A request for an unclean election.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Order {
     /// The topic's name.
     pub topic: String,
     /// Partition number.
     pub partition: i32,
-    /// Broker that is to lead.
+    /// Id of the new leader.
     pub leader: i32,
 }
 
-/// For the decision, wherever the controller is.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// An answer is a few lines.
-const MAX_ANSWER: u64 = 64 << 10;
+/// Timeout for the controller's decision, and for connecting.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// Limit on a response, which is only a few lines.
+const MAX_RESPONSE_BYTES: usize = 64 << 10;
 
 pub(super) async fn handle(
     State(shared): State<Arc<Shared>>,
@@ -57,7 +60,7 @@ pub(super) async fn handle(
         },
         leader: BrokerId(order.leader),
     };
-    match tokio::time::timeout(PATIENCE, meta.propose(command)).await {
+    match tokio::time::timeout(TIMEOUT, meta.propose(command)).await {
         Ok(Ok(Applied::PartitionAltered { .. })) => {
             tracing::warn!(?order, "unclean election by order of an operator");
             (StatusCode::OK, lost(&order))
@@ -66,7 +69,7 @@ pub(super) async fn handle(
         Ok(Err(error)) => (StatusCode::CONFLICT, format!("{error}\n")),
         Err(_) => (
             StatusCode::GATEWAY_TIMEOUT,
-            format!("no decision within {PATIENCE:?}: look at the partition before trying again\n"),
+            format!("no decision within {TIMEOUT:?}: look at the partition before trying again\n"),
         ),
     }
 }
@@ -85,43 +88,44 @@ fn lost(order: &Order) -> String {
     )
 }
 
-/// Sends the order to the admin listener of any broker. The words of its answer; an error when
-/// nobody was elected.
+/// Sends the request to the admin listener of any broker, and returns the response's body.
 ///
 /// # Errors
-/// What went wrong, in words.
+/// A message for the operator, if no election was confirmed.
 pub async fn send(admin: &Endpoint, order: &Order) -> Result<String, String> {
-    let exchange = async {
-        let stream = net::connect(admin, PATIENCE).await;
-        let mut stream = stream.map_err(|error| error.to_string())?;
-        let Order {
-            topic,
-            partition,
-            leader,
-        } = order;
-        let request = format!(
-            "POST /elect-unclean/{topic}/{partition}/{leader} HTTP/1.1\r\n\
-             host: {}\r\nconnection: close\r\ncontent-length: 0\r\n\r\n",
-            admin.host
-        );
-        let sent = stream.write_all(request.as_bytes()).await;
-        sent.map_err(|error| error.to_string())?;
-        let mut answer = String::new();
-        let read = stream.take(MAX_ANSWER).read_to_string(&mut answer).await;
-        read.map_err(|error| error.to_string())?;
-        let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((&answer, ""));
-        match head.split(' ').nth(1) {
-            Some("200") => Ok(body.to_owned()),
-            _ => Err(format!("{}{body}", head.lines().next().unwrap_or(""))),
-        }
-    };
-    match tokio::time::timeout(PATIENCE * 2, exchange).await {
-        Ok(answer) => answer,
-        Err(_) => Err(format!("no answer within {:?}", PATIENCE * 2)),
+    match tokio::time::timeout(TIMEOUT * 2, post(admin, order)).await {
+        Ok(response) => response.map_err(|error| error.to_string()),
+        Err(_) => Err(format!("no answer within {:?}", TIMEOUT * 2)),
     }
 }
 
-/// A topic's name as it may stand in a request without quoting.
+async fn post(admin: &Endpoint, order: &Order) -> Result<String, BoxError> {
+    let Order {
+        topic,
+        partition,
+        leader,
+    } = order;
+    let stream = net::connect(admin, TIMEOUT).await?;
+    let request = Request::post(format!("/elect-unclean/{topic}/{partition}/{leader}"))
+        .header(header::HOST, &admin.host)
+        .header(header::CONNECTION, "close")
+        .header(header::CONTENT_LENGTH, 0)
+        .body(Body::empty())?;
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+    let exchange = async move {
+        let (head, body) = sender.send_request(request).await?.into_parts();
+        let body = to_bytes(Body::new(body), MAX_RESPONSE_BYTES).await?;
+        let body = String::from_utf8(body.into())?;
+        match head.status {
+            StatusCode::OK => Ok(body),
+            status => Err(format!("{:?} {status}{body}", head.version).into()),
+        }
+    };
+    // The connection needs no task: it ends with `sender`, which also reports its errors.
+    tokio::join!(exchange, connection).0
+}
+
+/// Whether a topic name can appear in a URL without escaping.
 #[must_use]
 pub fn is_plain(topic: &str) -> bool {
     let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');

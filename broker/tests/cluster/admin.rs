@@ -1,4 +1,4 @@
-//! What an administrator asks, each request of one broker and with the answer as it came.
+//! Admin requests, each sent to one broker and returning the raw response.
 
 use bytes::Bytes;
 use kafka_protocol::messages::*;
@@ -42,8 +42,8 @@ pub fn produce_request(topic: &str, index: i32, records: Bytes) -> ProduceReques
 }
 
 impl Client {
-    /// Asks broker `id` until it answers.
-    pub fn ask<R: Request>(&mut self, id: i32, version: i16, request: &R) -> R::Response {
+    /// Retries the request on broker `id` until it responds.
+    pub fn round_trip<R: Request>(&mut self, id: i32, version: i16, request: &R) -> R::Response {
         let what = format!("an answer to API {} in version {version}", R::KEY);
         self.until(&what, |client, _| client.call(id, version, request))
     }
@@ -54,15 +54,15 @@ impl Client {
         let request = MetadataRequest::default()
             .with_topics(Some(vec![topic]))
             .with_include_topic_authorized_operations(true);
-        self.ask(id, 12, &request).topics.remove(0)
+        self.round_trip(id, 12, &request).topics.remove(0)
     }
 
     pub fn delete_topic(&mut self, id: i32, topic: &str) -> i16 {
         let request = DeleteTopicsRequest::default().with_topic_names(vec![topic_name(topic)]);
-        self.ask(id, 5, &request).responses[0].error_code
+        self.round_trip(id, 5, &request).responses[0].error_code
     }
 
-    /// One change, at broker 1.
+    /// Alters one config through broker 1.
     pub fn alter(&mut self, resource: Resource<'_>, name: &str, operation: i8, value: &str) -> i16 {
         use incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
         let change = AlterableConfig::default()
@@ -74,17 +74,17 @@ impl Client {
             .with_resource_name(text(resource.1))
             .with_configs(vec![change]);
         let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-        self.ask(1, 1, &request).responses[0].error_code
+        self.round_trip(1, 1, &request).responses[0].error_code
     }
 
-    /// `VALUE from SOURCE`, at broker 1. It asks with an empty list of keys, which means all.
+    /// Returns `VALUE from SOURCE` from broker 1. It sends an empty list of keys, which means all.
     pub fn setting(&mut self, resource: Resource<'_>, name: &str) -> String {
         let resource = describe_configs_request::DescribeConfigsResource::default()
             .with_resource_type(resource.0)
             .with_resource_name(text(resource.1))
             .with_configuration_keys(Some(Vec::new()));
         let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-        let all = self.ask(1, 4, &request).results.remove(0).configs;
+        let all = self.round_trip(1, 4, &request).results.remove(0).configs;
         let found = all
             .iter()
             .find(|one| one.name.as_str() == name)
@@ -93,14 +93,14 @@ impl Client {
         format!("{value} from {}", found.config_source)
     }
 
-    /// One batch for partition 0, at broker 1.
+    /// Produces one batch to partition 0 on broker 1.
     pub fn offer(
         &mut self,
         version: i16,
         topic: &str,
         records: Bytes,
     ) -> produce_response::PartitionProduceResponse {
-        let mut answer = self.ask(1, version, &produce_request(topic, 0, records));
-        answer.responses[0].partition_responses.remove(0)
+        let mut response = self.round_trip(1, version, &produce_request(topic, 0, records));
+        response.responses[0].partition_responses.remove(0)
     }
 }

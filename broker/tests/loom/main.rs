@@ -1,7 +1,7 @@
-//! Every interleaving of publishing and waiting, by loom: no wake-up is lost.
+//! Uses loom to check that no interleaving of publishing and waiting loses a wake-up.
 //!
-//! What is checked is the shipped file, `replica/src/publication.rs`, compiled a second time over
-//! the primitives of [`sync`].
+//! It checks the shipped file, `replica/src/publication.rs`, compiled a second time against the
+//! primitives of [`sync`].
 
 #[path = "../../replica/src/publication.rs"]
 mod publication;
@@ -10,7 +10,7 @@ mod sync;
 use publication::{Publication, Shows, Wake};
 use std::sync::Arc;
 
-/// What is published: a number that grows.
+/// The published value: an increasing number.
 struct End(u32);
 
 impl Shows for End {
@@ -21,24 +21,24 @@ impl Shows for End {
     }
 }
 
-struct Bell(loom::sync::Notify);
+struct Notifier(loom::sync::Notify);
 
-impl Wake for Bell {
+impl Wake for Notifier {
     fn wake(&self) {
         self.0.notify();
     }
 }
 
-type Published = Arc<Publication<End, Bell>>;
+type Published = Arc<Publication<End, Notifier>>;
 
 fn published(sweep_from: usize) -> Published {
     Arc::new(Publication::new(Arc::new(End(0)), sweep_from))
 }
 
-/// As a long poll does: looks, registers, looks, waits; until `end` is published.
+/// Waits like a long poll until `end` is published: check, register, check again, sleep.
 fn wait_for(published: &Published, end: u32) {
-    // One bell for all rounds: loom lets each wake without need once, and not for ever.
-    let wake = Arc::new(Bell(loom::sync::Notify::new()));
+    // One notifier for all rounds: loom allows each only one spurious wake-up.
+    let wake = Arc::new(Notifier(loom::sync::Notify::new()));
     loop {
         let seen = published.load().0;
         if seen >= end {
@@ -58,7 +58,7 @@ fn explore(test: impl Fn() + Sync + Send + 'static) {
 }
 
 #[test]
-fn who_waits_hears_of_every_publication() {
+fn a_waiter_sees_every_publication() {
     explore(|| {
         let published = published(8);
         let reader = published.clone();
@@ -70,7 +70,7 @@ fn who_waits_hears_of_every_publication() {
 }
 
 #[test]
-fn two_who_wait_at_once_are_both_woken() {
+fn two_concurrent_waiters_are_both_woken() {
     explore(|| {
         let published = published(8);
         let waits = [(); 2].map(|()| {
@@ -85,11 +85,11 @@ fn two_who_wait_at_once_are_both_woken() {
 }
 
 #[test]
-fn sweeping_the_dead_loses_nobody() {
+fn sweeping_dead_waiters_loses_no_live_one() {
     explore(|| {
         // Every second registration sweeps.
         let published = published(2);
-        let gone = Arc::new(Bell(loom::sync::Notify::new()));
+        let gone = Arc::new(Notifier(loom::sync::Notify::new()));
         published.park(0, &gone);
         drop(gone);
         let waits = [(); 2].map(|()| {
@@ -109,8 +109,8 @@ fn sweeping_the_dead_loses_nobody() {
     });
 }
 
-/// The negative control, M45: who looks before it registers sleeps for ever in some interleaving,
-/// and loom finds it.
+/// The negative control, M45: a waiter that checks before it registers sleeps forever in some
+/// interleaving, and loom finds it.
 #[test]
 #[should_panic(expected = "deadlock")]
 fn looking_before_registering_loses_a_wake_up() {
@@ -120,7 +120,7 @@ fn looking_before_registering_loses_a_wake_up() {
         let waits = loom::thread::spawn(move || {
             let seen = reader.load().0;
             if seen == 0 {
-                let wake = Arc::new(Bell(loom::sync::Notify::new()));
+                let wake = Arc::new(Notifier(loom::sync::Notify::new()));
                 let _ = reader.park(seen, &wake);
                 wake.0.wait();
             }

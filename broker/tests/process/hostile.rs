@@ -1,4 +1,4 @@
-//! Bad company: whatever comes over one connection costs the others nothing.
+//! Hostile clients: nothing sent on one connection affects the others.
 
 use std::io::Write;
 use std::net::Shutdown;
@@ -53,7 +53,7 @@ fn garbage_from_a_thousand_connections_is_survived_with_little_memory_and_few_li
         let mut garbage = vec![0; (random.next_u32() % 3000) as usize + 1];
         random.fill_bytes(&mut garbage);
         if round % 2 == 0 {
-            // A length that fits, an API that exists: the garbage reaches the decoder.
+            // A valid length and API key, so that the garbage reaches the decoder.
             let length = u32::try_from(garbage.len() + 10).expect("small");
             let key = [0_u8, 1, 2, 3, 10, 18, 19, 22, 23, 32, 60][round / 2 % 11];
             let mut frame = length.to_be_bytes().to_vec();
@@ -82,10 +82,10 @@ fn garbage_from_a_thousand_connections_is_survived_with_little_memory_and_few_li
 }
 
 #[test]
-fn announced_but_unsent_bytes_cost_nothing_and_half_frames_hold_up_nobody() {
+fn unsent_bytes_cost_nothing_and_partial_frames_block_no_other_client() {
     let (running, _dir) = started(&[]);
     let before = running.resident_bytes();
-    // 150 frames of 100 MB each, of which 1 KB comes: 15 GB if it were believed.
+    // 150 frames that announce 100 MB and send 1 KB: 15 GB if the lengths were trusted.
     let held: Vec<Raw> = (0..150)
         .map(|_| {
             let mut slow = running.connect();
@@ -107,7 +107,7 @@ fn announced_but_unsent_bytes_cost_nothing_and_half_frames_hold_up_nobody() {
 }
 
 #[test]
-fn connections_beyond_the_limit_are_closed_and_places_are_given_again() {
+fn connections_beyond_the_limit_are_closed_and_slots_are_reused() {
     let (running, _dir) = started(&["--max-connections", "200"]);
     wait_until("nobody is connected", || running.metric(OPEN) == 0.0);
     let mut good = running.connect();
@@ -151,28 +151,28 @@ fn lengths_alone_leave_large_produces_their_memory() {
         .collect();
     let mut good = running.connect();
     for _ in 0..10 {
-        good.ask(&produce("t", &one_record(&vec![b'x'; 900_000])));
+        good.round_trip(&produce("t", &one_record(&vec![b'x'; 900_000])));
     }
     is_served(&mut good, "t");
 }
 
 #[test]
-fn who_does_not_read_answers_holds_up_nobody() {
+fn a_client_that_does_not_read_blocks_no_other() {
     let (running, _dir) = started(&[]);
     let mut good = running.connect();
     for _ in 0..20 {
-        good.ask(&produce("t", &one_record(&vec![b'x'; 500_000])));
+        good.round_trip(&produce("t", &one_record(&vec![b'x'; 500_000])));
     }
     let mut deaf: Vec<Raw> = (0..3).map(|_| running.connect()).collect();
-    // 10 MB an answer, none of which is read: 2 GB if all were made.
+    // 10 MB per response, and none is read: 2 GB if all were built.
     for _ in 0..64 {
         for deaf in &mut deaf {
             deaf.send(&fetch("t"));
         }
     }
     for _ in 0..10 {
-        let answer = good.ask(&fetch("t"));
-        assert!(answer.len() > 9 << 20, "{}", answer.len());
+        let response = good.round_trip(&fetch("t"));
+        assert!(response.len() > 9 << 20, "{}", response.len());
     }
     let resident = running.resident_bytes();
     assert!(resident < 500 << 20, "{resident} bytes");
@@ -181,7 +181,7 @@ fn who_does_not_read_answers_holds_up_nobody() {
 #[test]
 fn a_closed_socket_does_not_spin() {
     let (running, _dir) = started(&[]);
-    // A request under way, then gone without a word, in both directions or in one.
+    // Close or half-close with a request in flight.
     let mut gone: Vec<Raw> = Vec::new();
     for number in 0..100 {
         let mut raw = running.connect();
@@ -218,7 +218,7 @@ fn a_closed_socket_does_not_spin() {
 fn bad_lengths_within_a_request_are_refused_in_every_api() {
     let (running, _dir) = started(&[]);
     let mut good = running.connect();
-    // Each API's body as a claim of as many elements, or bytes, as can be said.
+    // For each API, a body that claims the maximum number of elements or bytes.
     for key in [
         "0000", "0001", "0002", "0003", "000a", "0013", "0016", "0017", "0020", "003c",
     ] {
@@ -233,9 +233,13 @@ fn bad_lengths_within_a_request_are_refused_in_every_api() {
                 "7fffffff",
                 "7fffffff",
             ]));
-            // Refused, or a request that can be answered: then with a few bytes.
-            if let Ok(answer) = bad.try_receive() {
-                assert!(answer.len() < 10_000, "{key} {version}: {}", show(&answer));
+            // Either rejected, or valid and with a small response.
+            if let Ok(response) = bad.try_receive() {
+                assert!(
+                    response.len() < 10_000,
+                    "{key} {version}: {}",
+                    show(&response)
+                );
             }
         }
     }

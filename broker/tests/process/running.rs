@@ -1,4 +1,4 @@
-//! A broker process of a cluster of one, on ports that are free.
+//! Runs a single-broker cluster as a child process, on free ports.
 
 use std::ffi::{CStr, CString};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use crate::raw::Raw;
 use crate::requests::create_topic;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A process with its log; killed when dropped.
 pub struct Running {
@@ -77,26 +77,12 @@ impl Running {
         })
     }
 
-    /// Starts on a disk of its own: a tmpfs of `bytes` at `dir`, which only this process and
-    /// [`Self::disk`] see. It is gone with the process.
+    /// Starts with a private tmpfs of `bytes` at `dir`, visible only to the process and through
+    /// [`Self::disk`]. It disappears with the process.
     pub fn start_on_small_disk(dir: &Path, bytes: u64, more: &[&str]) -> Self {
         let any = SocketAddr::from(([127, 0, 0, 1], 0));
-        let at = CString::new(dir.as_os_str().as_bytes()).expect("a path");
-        let size = CString::new(format!("size={bytes}")).expect("a number");
-        // SAFETY: a question.
-        let (user, group) = unsafe { (libc::geteuid(), libc::getegid()) };
-        let maps = [
-            (c"/proc/self/setgroups", "deny".to_owned()),
-            (c"/proc/self/uid_map", format!("0 {user} 1")),
-            (c"/proc/self/gid_map", format!("0 {group} 1")),
-        ];
         Self::launch(dir, (any, any), more, |command| {
-            let mount = move || match user {
-                0 => own_disk(libc::CLONE_NEWNS, &[], &at, &size),
-                _ => own_disk(libc::CLONE_NEWNS | libc::CLONE_NEWUSER, &maps, &at, &size),
-            };
-            // SAFETY: between fork and exec there are system calls and no allocations.
-            unsafe { command.pre_exec(mount) };
+            mount_before_exec(command, dir, bytes);
         })
     }
 
@@ -150,7 +136,7 @@ impl Running {
 
     /// The next line of its log that contains `text`.
     pub fn wait_for_line(&mut self, text: &str) -> String {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             let Ok(line) = self.lines.recv_timeout(left) else {
@@ -163,20 +149,20 @@ impl Running {
         }
     }
 
-    /// A topic of one partition, ready to be used.
+    /// Creates a topic of one partition, and waits for its leader.
     pub fn topic(&self, name: &str) {
-        let answer = self.connect().ask(&create_topic(name));
-        let error = &answer[4 + 4 + 4 + 2 + name.len()..][..2];
+        let response = self.connect().round_trip(&create_topic(name));
+        let error = &response[4 + 4 + 4 + 2 + name.len()..][..2];
         assert_eq!(error, [0, 0]);
         self.wait_until_led(name);
     }
 
-    /// Waits until a fetch of the topic is answered without an error.
+    /// Waits until a fetch of the topic succeeds.
     pub fn wait_until_led(&self, topic: &str) {
         wait_until("the topic is led", || {
-            let answer = self.connect().ask(&crate::requests::fetch(topic));
+            let response = self.connect().round_trip(&crate::requests::fetch(topic));
             let at = 4 + 4 + 4 + 2 + topic.len() + 4 + 4;
-            answer[at..at + 2] == [0, 0]
+            response[at..at + 2] == [0, 0]
         });
     }
 
@@ -184,15 +170,15 @@ impl Running {
         Raw::connect(self.client)
     }
 
-    /// Status line and body of an answer of the admin listener.
+    /// Returns the status line and body of a response from the admin listener.
     pub fn get(&self, path: &str) -> (String, String) {
         let mut stream = TcpStream::connect(self.admin).expect("it listens");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
         let request = format!("GET {path} HTTP/1.1\r\nhost: broker\r\nconnection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).expect("it is read");
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).expect("an answer");
-        let (head, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
+        let mut response = String::new();
+        stream.read_to_string(&mut response).expect("an answer");
+        let (head, body) = response.split_once("\r\n\r\n").expect("a head and a body");
         let status = head.lines().next().expect("a status").to_owned();
         (status, body.to_owned())
     }
@@ -224,7 +210,7 @@ impl Running {
         ticks(11) + ticks(12)
     }
 
-    /// Asks it to stop.
+    /// Sends SIGTERM.
     pub fn terminate(&self) {
         let pid = libc::pid_t::try_from(self.child.id()).expect("a process id");
         // SAFETY: a signal to a child that has not been waited for.
@@ -246,7 +232,7 @@ impl Running {
         self.child.try_wait().expect("it can be waited for")
     }
 
-    /// Waits for its end.
+    /// Waits for the process to exit.
     pub fn ended(&mut self) -> ExitStatus {
         let mut status = None;
         wait_until("the process ends", || {
@@ -259,7 +245,7 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // An error says that it has ended already.
+        // An error means that it has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
         if std::thread::panicking() {
@@ -275,7 +261,26 @@ fn field(line: &str, name: &str) -> SocketAddr {
     value.parse().expect("an address")
 }
 
-/// In a new process: its own mounts, and a tmpfs among them.
+/// Gives the process of `command` a private tmpfs of `bytes` at `dir`.
+fn mount_before_exec(command: &mut Command, dir: &Path, bytes: u64) {
+    let at = CString::new(dir.as_os_str().as_bytes()).expect("a path");
+    let size = CString::new(format!("size={bytes}")).expect("a number");
+    // SAFETY: these calls take no arguments and cannot fail.
+    let (user, group) = unsafe { (libc::geteuid(), libc::getegid()) };
+    let maps = [
+        (c"/proc/self/setgroups", "deny".to_owned()),
+        (c"/proc/self/uid_map", format!("0 {user} 1")),
+        (c"/proc/self/gid_map", format!("0 {group} 1")),
+    ];
+    let mount = move || match user {
+        0 => own_disk(libc::CLONE_NEWNS, &[], &at, &size),
+        _ => own_disk(libc::CLONE_NEWNS | libc::CLONE_NEWUSER, &maps, &at, &size),
+    };
+    // SAFETY: between fork and exec there are system calls and no allocations.
+    unsafe { command.pre_exec(mount) };
+}
+
+/// Runs in the child: creates a mount namespace, and mounts a tmpfs in it.
 fn own_disk(
     namespaces: libc::c_int,
     maps: &[(&CStr, String)],
@@ -314,7 +319,7 @@ fn own_disk(
 
 /// Waits for a condition.
 pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !condition() {
         assert!(Instant::now() < deadline, "not in time: {what}");
         // The pause of a poll.
@@ -322,20 +327,38 @@ pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     }
 }
 
-/// Says aloud when it is missing.
+/// Whether kcat is installed. If not, reports a skipped test.
 pub fn has_kcat() -> bool {
-    if Command::new("kcat").arg("-V").output().is_err() {
-        assert_ne!(
-            std::env::var("REQUIRE_CLIENTS").as_deref(),
-            Ok("1"),
-            "no kcat"
-        );
-        // Past the capture of a test's output.
-        let _ = writeln!(
-            std::io::stderr(),
-            "SKIPPED: no kcat (Debian: apt install kcat)"
-        );
-        return false;
+    let found = Command::new("kcat").arg("-V").output().is_ok();
+    if !found {
+        skip("REQUIRE_CLIENTS", "no kcat (Debian: apt install kcat)");
     }
-    true
+    found
+}
+
+/// Whether [`Running::start_on_small_disk`] works here. If not, reports a skipped test.
+///
+/// This tries the mount itself: on Ubuntu 24.04 an ordinary user can create a user namespace, but
+/// AppArmor denies every capability inside it.
+pub fn can_mount_small_disk() -> bool {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut probe = Command::new("true");
+    mount_before_exec(&mut probe, dir.path(), 1 << 20);
+    let Err(error) = probe.status() else {
+        return true;
+    };
+    let why = format!(
+        "cannot mount a tmpfs in a private namespace: {error} \
+         (Ubuntu: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0)"
+    );
+    skip("REQUIRE_NAMESPACES", &why);
+    false
+}
+
+/// Reports a skipped test, or fails it if the environment variable `required_by` is 1.
+fn skip(required_by: &str, why: &str) {
+    let required = std::env::var(required_by).is_ok_and(|value| value == "1");
+    assert!(!required, "{required_by}=1, but {why}");
+    // Unlike `eprintln!`, this bypasses the test runner's output capture.
+    let _ = writeln!(std::io::stderr(), "SKIPPED: {why}");
 }

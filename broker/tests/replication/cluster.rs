@@ -13,8 +13,8 @@ use broker::log::{LogConfig, LogStore, OpenError};
 use broker::meta::command::{Applied, Command, LogClaim, Rejected};
 use broker::meta::handle::{MetadataHandle, Proposal, ProposeError};
 use broker::meta::image::{Endpoint, MetadataImage};
+use broker::meta::latest;
 use broker::meta::state::MetadataState;
-use broker::meta::told;
 use broker::replica::manager::{Found, ReplicaManager};
 use broker::replica::view::PartitionView;
 use broker::types::{BrokerEpoch, BrokerId, Offset, TopicId};
@@ -30,16 +30,16 @@ use tokio::time::Instant;
 use crate::client::TOPIC;
 
 /// How long a condition may take to come true.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub const LAG_MAX: Duration = Duration::from_millis(600);
 
-/// The controller: decides in order, tells everybody who is not cut off.
+/// The controller: applies commands in order, and publishes images to every connected broker.
 pub struct Controller {
     state: Mutex<(MetadataState, u64)>,
-    images: Mutex<BTreeMap<i32, told::Teller<Arc<MetadataImage>>>>,
+    images: Mutex<BTreeMap<i32, latest::Publisher<Arc<MetadataImage>>>>,
     cut: Mutex<BTreeSet<i32>>,
-    granted: Mutex<BTreeMap<i32, told::Teller<Option<BrokerEpoch>>>>,
+    granted: Mutex<BTreeMap<i32, latest::Publisher<Option<BrokerEpoch>>>>,
 }
 
 impl Controller {
@@ -73,7 +73,7 @@ impl Controller {
         self.state.lock().expect("no panic").0.image()
     }
 
-    /// No images to broker `id`, and no answers to its proposals.
+    /// Cuts broker `id` off from images and from responses to its proposals.
     pub fn cut(&self, id: i32) {
         self.cut.lock().expect("no panic").insert(id);
     }
@@ -90,7 +90,7 @@ impl Controller {
         self.image().brokers[&BrokerId(id)].epoch
     }
 
-    /// The broker's session ended: leaders move away from it.
+    /// Fences the broker as if its session had expired, which moves its leaderships away.
     pub fn fence(&self, id: i32) {
         let epoch = self.epoch(id);
         self.apply(Command::FenceBroker {
@@ -141,7 +141,7 @@ pub struct Cluster {
     brokers: BTreeMap<i32, Broker>,
     dirs: BTreeMap<i32, tempfile::TempDir>,
     ports: BTreeMap<i32, u16>,
-    /// `true`: nobody can fetch from this broker.
+    /// `true` blocks all fetches from this broker.
     gates: BTreeMap<i32, Arc<AtomicBool>>,
     bugs: BugSet,
     fetch_wait: Duration,
@@ -229,9 +229,9 @@ impl Cluster {
             ..BrokerConfig::default()
         });
         let (proposals, inbox) = mpsc::channel(64);
-        let (image, images) = told::channel(self.controller.image());
-        let (granted, epochs) = told::channel(Some(epoch));
-        let (_, controllers) = told::channel(None);
+        let (image, images) = latest::channel(self.controller.image());
+        let (granted, epochs) = latest::channel(Some(epoch));
+        let (_, controllers) = latest::channel(None);
         self.controller
             .granted
             .lock()
@@ -249,7 +249,7 @@ impl Cluster {
         Arc::new(Context::new(config, meta, replicas))
     }
 
-    /// Stops broker `id`; the controller does not hear of it.
+    /// Stops broker `id` without notifying the controller.
     pub async fn stop(&mut self, id: i32) {
         let broker = self.brokers.remove(&id).expect("it runs");
         broker.ctx.replicas.stop();
@@ -271,7 +271,7 @@ impl Cluster {
         }
     }
 
-    /// Flips a bit of the first `bytes` like these in the log of broker `id`, which runs on.
+    /// Flips a bit in the first occurrence of `bytes` in the log of the running broker `id`.
     pub fn flip_a_bit(&self, id: i32, bytes: &[u8]) {
         let files = std::fs::read_dir(self.dirs[&id].path()).expect("a directory");
         for path in files.map(|file| file.expect("a file").path()) {
@@ -286,7 +286,7 @@ impl Cluster {
         panic!("broker {id} has no such bytes");
     }
 
-    /// Somebody could not read there.
+    /// Reports a failed read at `offset`.
     pub fn damaged_at(&self, id: i32, partition: i32, offset: Offset) {
         match self.ctx(id).replicas.routing().by_name(TOPIC, partition) {
             Found::Here(partition) => partition.damaged_at(offset),
@@ -294,12 +294,12 @@ impl Cluster {
         }
     }
 
-    /// Nobody can fetch from broker `id` (`true`), or everybody can.
+    /// Blocks (`true`) or allows all fetches from broker `id`.
     pub fn gate(&self, id: i32, closed: bool) {
         self.gates[&id].store(closed, Ordering::Release);
     }
 
-    /// Until the controller's leader of `partition` knows that it leads.
+    /// Waits until the elected leader of `partition` knows that it leads.
     pub async fn wait_leader(&self, partition: i32) -> i32 {
         let index = usize::try_from(partition).expect("positive");
         let mut leader = 0;
@@ -329,7 +329,7 @@ fn rand_like(id: i32, index: u64) -> u128 {
 
 /// Polls until `condition` holds.
 pub async fn wait_for(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !condition() {
         assert!(Instant::now() < deadline, "waited too long for {what}");
         // poll again soon
@@ -350,9 +350,9 @@ async fn propose(controller: Arc<Controller>, id: i32, mut inbox: mpsc::Receiver
     }
 }
 
-/// The log, once the broker's last incarnation has let go of it.
+/// Opens the log once the broker's previous incarnation has released it.
 async fn open_store(config: &BrokerConfig) -> LogStore {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         match LogStore::open(LogConfig::new(config.data_dir.clone())) {
             Ok(store) => return store,
@@ -388,15 +388,15 @@ async fn serve_one(mut stream: TcpStream, ctx: Arc<Context>, gate: Arc<AtomicBoo
         let Reply::Body(body) = replica_fetch::handle(&ctx, version, request).await else {
             return;
         };
-        let mut answer = BytesMut::zeroed(4);
+        let mut response = BytesMut::zeroed(4);
         ResponseHeader::default()
             .with_correlation_id(header.correlation_id)
-            .encode(&mut answer, 1)
+            .encode(&mut response, 1)
             .expect("a header");
-        answer.put(body.into_bytes());
-        let length = u32::try_from(answer.len() - 4).expect("small");
-        answer[..4].copy_from_slice(&length.to_be_bytes());
-        if gate.load(Ordering::Acquire) || stream.write_all(&answer).await.is_err() {
+        response.put(body.into_bytes());
+        let length = u32::try_from(response.len() - 4).expect("small");
+        response[..4].copy_from_slice(&length.to_be_bytes());
+        if gate.load(Ordering::Acquire) || stream.write_all(&response).await.is_err() {
             return;
         }
     }

@@ -1,4 +1,4 @@
-//! What operators ask of groups: DescribeGroups (15), ListGroups (16), DeleteGroups (42) and
+//! Group administration: DescribeGroups (15), ListGroups (16), DeleteGroups (42) and
 //! ConsumerGroupDescribe (69).
 
 use std::sync::Arc;
@@ -16,40 +16,43 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::{AT_ONCE, code, distinct};
+use super::{MAX_CONCURRENT, code, distinct};
 use crate::{Context, Pending, encode, operations};
 
-/// Asks the coordinator of each group.
+/// Runs `decide` on the coordinator of each group.
 async fn each<T: Send + 'static>(
     ctx: Arc<Context>,
     ids: Vec<GroupId>,
     decide: fn(&mut Groups, &str, &mut Turn) -> Outcome<T>,
 ) -> Vec<(GroupId, Outcome<T>)> {
     let one = |id: GroupId| {
-        let asked = id.clone();
-        let outcome = ctx.groups.ask(ctx.groups.place(&id), move |groups, turn| {
-            decide(groups, &asked, turn)
-        });
+        let requested = id.clone();
+        let outcome = ctx
+            .groups
+            .submit(ctx.groups.partition_for(&id), move |groups, turn| {
+                decide(groups, &requested, turn)
+            });
         async { (id, outcome.await.flatten()) }
     };
     stream::iter(distinct(ids))
         .map(one)
-        .buffered(AT_ONCE)
+        .buffered(MAX_CONCURRENT)
         .collect()
         .await
 }
 
-/// ListGroups: those of this broker. v4 chooses by state, v5 by type.
+/// ListGroups: the groups that this broker coordinates. v4 filters by state, v5 by type.
 #[must_use]
 pub fn list(ctx: &Arc<Context>, version: i16, request: ListGroupsRequest) -> Pending {
     let ctx = ctx.clone();
     Box::pin(async move {
-        let of_partition = |place| {
-            ctx.groups
-                .ask(place, |groups, _| groups.list().collect::<Vec<_>>())
+        let of_partition = |group_partition| {
+            ctx.groups.submit(group_partition, |groups, _| {
+                groups.list().collect::<Vec<_>>()
+            })
         };
-        let listed = try_join_all(ctx.groups.led().into_iter().map(of_partition)).await;
-        // A list that lacks groups would pass for the whole; after this error clients ask again.
+        let listed = try_join_all(ctx.groups.led_partitions().into_iter().map(of_partition)).await;
+        // A partial list would look complete. Clients retry after this error.
         let listed = listed.map_err(|_| ResponseError::CoordinatorLoadInProgress);
         let filter = |wanted: &[StrBytes]| {
             let wanted: std::collections::BTreeSet<_> = wanted
@@ -98,7 +101,7 @@ pub fn describe(ctx: &Arc<Context>, version: i16, request: DescribeGroupsRequest
     })
 }
 
-/// ConsumerGroupDescribe: groups of the consumer protocol. v1 tells which members are classic.
+/// ConsumerGroupDescribe: groups of the consumer protocol. v1 marks classic members.
 #[must_use]
 pub fn describe_consumer(
     ctx: &Arc<Context>,
@@ -127,7 +130,7 @@ pub fn describe_consumer(
     })
 }
 
-/// DeleteGroups: groups without members, and their offsets.
+/// DeleteGroups: deletes empty groups and their offsets.
 #[must_use]
 pub fn delete(ctx: &Arc<Context>, version: i16, request: DeleteGroupsRequest) -> Pending {
     let deleted = each(ctx.clone(), request.groups_names, Groups::delete);

@@ -1,5 +1,5 @@
-//! What members send: JoinGroup (11), Heartbeat (12), LeaveGroup (13) and SyncGroup (14) of the
-//! classic protocol, and ConsumerGroupHeartbeat (68), which is all of the consumer protocol.
+//! Group membership: JoinGroup (11), Heartbeat (12), LeaveGroup (13) and SyncGroup (14) of the
+//! classic protocol, and ConsumerGroupHeartbeat (68), the only request of the consumer protocol.
 
 use std::sync::Arc;
 
@@ -28,8 +28,8 @@ fn joiner(ctx: &Context, client: Client, version: i16, member_id: &str) -> Joine
     }
 }
 
-/// JoinGroup. v1 adds the rebalance timeout, v4 the round for a member id, v5 static members; from
-/// v7 the protocol's name may be null.
+/// JoinGroup. v1 adds the rebalance timeout, v4 the MEMBER_ID_REQUIRED round trip, v5 static
+/// members; from v7 the protocol name may be null.
 #[must_use]
 pub fn join(
     ctx: &Arc<Context>,
@@ -42,12 +42,14 @@ pub fn join(
     }
     let member_id = text(&request.member_id);
     let joiner = joiner(ctx, client, version, &member_id);
-    let place = ctx.groups.place(&request.group_id);
-    let answer = ctx.groups.wait(place, move |groups, ticket, turn| {
-        groups.join(&request, &joiner, ticket, turn)
-    });
+    let group_partition = ctx.groups.partition_for(&request.group_id);
+    let reply = ctx
+        .groups
+        .wait(group_partition, move |groups, ticket, turn| {
+            groups.join(&request, &joiner, ticket, turn)
+        });
     Box::pin(async move {
-        let mut response = match answer.await {
+        let mut response = match reply.await {
             Answer::Joined(response) => response,
             Answer::Refused(error) => JoinGroupResponse::default()
                 .with_error_code(error.code())
@@ -64,12 +66,14 @@ pub fn join(
 /// SyncGroup. v3 adds static members, v5 the protocol.
 #[must_use]
 pub fn sync(ctx: &Arc<Context>, version: i16, request: SyncGroupRequest) -> Pending {
-    let place = ctx.groups.place(&request.group_id);
-    let answer = ctx.groups.wait(place, move |groups, ticket, turn| {
-        groups.sync(&request, ticket, turn)
-    });
+    let group_partition = ctx.groups.partition_for(&request.group_id);
+    let reply = ctx
+        .groups
+        .wait(group_partition, move |groups, ticket, turn| {
+            groups.sync(&request, ticket, turn)
+        });
     Box::pin(async move {
-        let response = match answer.await {
+        let response = match reply.await {
             Answer::Synced(response) => response,
             Answer::Refused(error) => SyncGroupResponse::default().with_error_code(error.code()),
             Answer::Joined(_) => unreachable!("a SyncGroup was answered as a JoinGroup"),
@@ -81,14 +85,14 @@ pub fn sync(ctx: &Arc<Context>, version: i16, request: SyncGroupRequest) -> Pend
 /// Heartbeat. v3 adds static members.
 #[must_use]
 pub fn heartbeat(ctx: &Arc<Context>, version: i16, request: HeartbeatRequest) -> Pending {
-    let place = ctx.groups.place(&request.group_id);
-    let outcome = ctx.groups.ask(place, move |groups, turn| {
-        let who = Identity {
+    let group_partition = ctx.groups.partition_for(&request.group_id);
+    let outcome = ctx.groups.submit(group_partition, move |groups, turn| {
+        let identity = Identity {
             member: &request.member_id,
             instance: request.group_instance_id.as_deref(),
             generation: request.generation_id,
         };
-        groups.heartbeat(&request.group_id, who, turn)
+        groups.heartbeat(&request.group_id, identity, turn)
     });
     Box::pin(async move {
         let response = HeartbeatResponse::default().with_error_code(code(&outcome.await.flatten()));
@@ -96,24 +100,24 @@ pub fn heartbeat(ctx: &Arc<Context>, version: i16, request: HeartbeatRequest) ->
     })
 }
 
-/// LeaveGroup. From v3 it names several members, each with an outcome of its own.
+/// LeaveGroup. From v3 it lists several members, each with its own error code.
 #[must_use]
 pub fn leave(ctx: &Arc<Context>, version: i16, mut request: LeaveGroupRequest) -> Pending {
     if version < 3 {
         request.members = vec![MemberIdentity::default().with_member_id(request.member_id.clone())];
     }
-    let place = ctx.groups.place(&request.group_id);
-    let left = ctx.groups.ask(place, move |groups, turn| {
-        let one = |who: MemberIdentity| {
+    let group_partition = ctx.groups.partition_for(&request.group_id);
+    let left = ctx.groups.submit(group_partition, move |groups, turn| {
+        let one = |identity: MemberIdentity| {
             let outcome = groups.leave(
                 &request.group_id,
-                &who.member_id,
-                who.group_instance_id.as_deref(),
+                &identity.member_id,
+                identity.group_instance_id.as_deref(),
                 turn,
             );
             MemberResponse::default()
-                .with_member_id(who.member_id)
-                .with_group_instance_id(who.group_instance_id)
+                .with_member_id(identity.member_id)
+                .with_group_instance_id(identity.group_instance_id)
                 .with_error_code(code(&outcome))
         };
         request.members.into_iter().map(one).collect::<Vec<_>>()
@@ -129,7 +133,7 @@ pub fn leave(ctx: &Arc<Context>, version: i16, mut request: LeaveGroupRequest) -
     })
 }
 
-/// ConsumerGroupHeartbeat. v1 adds regular expressions, and has members choose their ids.
+/// ConsumerGroupHeartbeat. v1 adds regex subscriptions and client-generated member ids.
 #[must_use]
 pub fn consumer_heartbeat(
     ctx: &Arc<Context>,
@@ -138,8 +142,8 @@ pub fn consumer_heartbeat(
     request: ConsumerGroupHeartbeatRequest,
 ) -> Pending {
     let joiner = joiner(ctx, client, version, &request.member_id);
-    let place = ctx.groups.place(&request.group_id);
-    let outcome = ctx.groups.ask(place, move |groups, turn| {
+    let group_partition = ctx.groups.partition_for(&request.group_id);
+    let outcome = ctx.groups.submit(group_partition, move |groups, turn| {
         groups.consumer_heartbeat(&request, &joiner, turn)
     });
     Box::pin(async move {
