@@ -1,19 +1,14 @@
-//! The seeded bugs as data: which rule each one removes, where that is decided, what breaks, what
-//! a black-box checker should see, under which faults, and which tests show it.
+//! The catalogue of seeded bugs: for each, the rule it removes and where, the invariants it breaks,
+//! the anomalies a black-box checker should report, the faults that expose it, and its tests.
+//! The entries are generated from `broker/base/src/seeded_bug/list.rs`.
 //!
-//! A bug is [`Fate::Found`] only with a test that sees the wrong outcome with it and the right one
-//! without. What is not built says why. Numbers are those of the catalogue: M31 to M37 are rules
-//! of transactions, which this broker does not have yet.
-
-mod groups;
-mod replication;
-mod storage_and_clients;
-mod topics;
+//! A bug is [`Fate::Found`] only if a test sees the wrong outcome with it and the right one without
+//! it. M31 to M37 are reserved for transactions, which this broker does not have yet.
 
 use std::fmt::Write;
 
 use super::seeded_bug::SeededBug;
-use crate::invariants::Link;
+use crate::invariants::{Link, link};
 
 /// The durability mode in which users can see the damage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,7 +58,7 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// `M01` to `M58`.
+    /// The id, such as `M01`.
     #[must_use]
     pub fn id(&self) -> String {
         format!("M{:02}", self.number)
@@ -82,29 +77,120 @@ impl Entry {
     }
 }
 
-/// Every seeded bug of the catalogue, by number; M31 to M37 are absent.
-#[must_use]
-pub fn entries() -> Vec<&'static Entry> {
-    let parts = [
-        groups::GROUPS,
-        replication::REPLICATION,
-        storage_and_clients::STORAGE_AND_CLIENTS,
-        topics::TOPICS,
-    ];
-    let mut all: Vec<_> = parts.into_iter().flatten().collect();
-    all.sort_by_key(|entry| entry.number);
-    all
+/// The settings that `harness matrix` needs to reproduce a bug, in addition to its [`Entry`].
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Reproduction {
+    /// Whether the workload needs a consumer group.
+    pub with_group: bool,
+    /// Extra flags of `harness run`, on every runtime.
+    pub flags: &'static [&'static str],
+    /// Extra flags in a simulation: the timing or the clients that expose the bug.
+    pub sim_flags: &'static [&'static str],
+    /// Faults that replace [`Entry::nemeses`] in a simulation.
+    pub sim_nemeses: Option<&'static [&'static str]>,
+    /// The reason, if only a simulation can expose the bug.
+    pub sim_only: Option<&'static str>,
+    /// The reason, if the bug is hard to observe from outside although its own tests find it.
+    pub why_hidden: Option<&'static str>,
 }
 
-/// What is known of a bug that is built.
-///
-/// # Panics
-/// Never: a test checks that every bug has an entry.
+impl Reproduction {
+    const DEFAULT: Reproduction = Reproduction {
+        with_group: false,
+        flags: &[],
+        sim_flags: &[],
+        sim_nemeses: None,
+        sim_only: None,
+        why_hidden: None,
+    };
+}
+
+macro_rules! define_catalogue {
+    ($($(#[$doc:meta])* $number:literal $bug:ident $name:literal {
+        rule: $rule:literal,
+        decided: $decided:literal, breaks: $breaks:expr, needs: $needs:ident,
+        anomalies: $anomalies:expr, nemeses: $nemeses:expr,
+        shown: [$($file:literal: $symbol:literal),+],
+        $($field:ident: $value:expr,)*
+    })*) => {
+        /// Returns the catalogue entry of `bug`.
+        #[must_use]
+        pub fn entry(bug: SeededBug) -> &'static Entry {
+            match bug {
+                $(SeededBug::$bug => &const {
+                    Entry {
+                        number: $number,
+                        bug: Some(SeededBug::$bug),
+                        rule: $rule,
+                        decided: $decided,
+                        breaks: &$breaks,
+                        anomalies: &$anomalies,
+                        nemeses: &$nemeses,
+                        needs: Needs::$needs,
+                        fate: Fate::Found,
+                        shown: &const { [$(link($file, $symbol)),+] },
+                    }
+                },)*
+            }
+        }
+
+        /// Returns the settings that reproduce `bug`.
+        #[must_use]
+        pub fn reproduction(bug: SeededBug) -> Reproduction {
+            match bug {
+                $(SeededBug::$bug => Reproduction { $($field: $value,)* ..Reproduction::DEFAULT },)*
+            }
+        }
+    };
+}
+broker_base::with_seeded_bugs!(define_catalogue);
+
+/// Catalogue entries that have no [`SeededBug`], each with the reason.
+const NOT_IMPLEMENTED: &[Entry] = &[
+    Entry {
+        number: 6,
+        bug: None,
+        rule: "acks=all waits for the last record of a batch.",
+        decided: "replica/src/actor.rs",
+        breaks: &["I17"],
+        anomalies: &[],
+        nemeses: &["kill"],
+        needs: Needs::Any,
+        fate: Fate::Equivalent(
+            "An equivalent mutant: a produce request holds one batch, which is \
+                appended, fetched and cut as a whole, so no watermark lies within one.",
+        ),
+        shown: &[link(
+            "replica/src/actor_test.rs",
+            "m06_is_no_bug_here_because_a_watermark_never_lies_within_a_batch",
+        )],
+    },
+    Entry {
+        number: 47,
+        bug: None,
+        rule: "A broker acts on committed metadata only.",
+        decided: "meta/src/raft_machine.rs",
+        breaks: &["I14"],
+        anomalies: &["dual-leader"],
+        nemeses: &["partition", "kill"],
+        needs: Needs::Any,
+        fate: Fate::NotBuilt(
+            "openraft hands out committed entries only, and images are published from \
+                there and nowhere else: acting on others needs a second way into the \
+                state machine, not one rule less.",
+        ),
+        shown: &[],
+    },
+];
+
+/// Returns all entries, ordered by number; M31 to M37 are absent.
 #[must_use]
-pub fn entry(bug: SeededBug) -> &'static Entry {
-    let mut all = entries().into_iter();
-    let found = all.find(|entry| entry.bug == Some(bug));
-    found.expect("every seeded bug has an entry")
+pub fn entries() -> Vec<&'static Entry> {
+    let implemented = SeededBug::ALL.iter().map(|&bug| entry(bug));
+    let mut all: Vec<_> = implemented.chain(NOT_IMPLEMENTED).collect();
+    all.sort_by_key(|entry| entry.number);
+    all
 }
 
 /// The catalogue as a Markdown table.
@@ -140,21 +226,15 @@ pub fn markdown() -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use super::*;
     use crate::invariants::links;
 
     #[test]
-    fn every_seeded_bug_has_one_entry_and_every_entry_a_place() {
-        let entries = entries();
-        let numbers: BTreeSet<u8> = entries.iter().map(|entry| entry.number).collect();
-        let expected: BTreeSet<u8> = (1..=30).chain(38..=58).collect();
+    fn numbers_are_unique_consecutive_and_listed_in_order() {
+        let numbers: Vec<u8> = entries().iter().map(|entry| entry.number).collect();
+        let expected: Vec<u8> = (1..=30).chain(38..).take(numbers.len()).collect();
         assert_eq!(numbers, expected);
-        assert_eq!(entries.len(), expected.len(), "once each");
-        for bug in SeededBug::ALL {
-            assert_eq!(entry(*bug).number, *bug as u8, "{}", bug.name());
-        }
+        assert!(SeededBug::ALL.is_sorted());
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use broker::chaos::catalogue::{Entry, Needs};
+use broker::chaos::catalogue::{Entry, Needs, reproduction};
 use broker::chaos::seeded_bug::SeededBug;
 use nemesis::{FaultKind, Platform, Schedule, ScheduleSpec};
 
@@ -25,126 +25,19 @@ const WITH_GROUP: [&str; 2] = ["--members", "2"];
 /// Other bugs show at leaders, and runs are quicker without.
 const WITHOUT_GROUP: [&str; 2] = ["--members", "0"];
 
-fn is_of_groups(bug: SeededBug) -> bool {
-    matches!(
-        bug,
-        SeededBug::OffsetCommitUnreplicated
-            | SeededBug::GenerationUnfenced
-            | SeededBug::ServeWhileLoading
-            | SeededBug::DualOwner
-    )
-}
-
-/// What a bug needs beside faults.
-fn special(bug: SeededBug) -> &'static [&'static str] {
-    match bug {
-        // Only acks=1 is answered before the record is held.
-        SeededBug::AckBeforeAppend => &["--acks", "1", "--replication-factor", "1"],
-        // Replicas that are always on brokers 1, 2 and 3 show where there is no third.
-        SeededBug::HardcodedAssignment => &["--brokers", "2", "--min-insync-replicas", "1"],
-        // Only an ISR of one leaves two brokers to elect another.
-        SeededBug::UncleanElection => &["--min-insync-replicas", "1"],
-        SeededBug::DeletedTopicReturns | SeededBug::SettingsForgotten => &["--change-topics"],
-        _ => &[],
-    }
-}
-
-/// Where time is simulated: the moment that a bug needs, or the clients that it shows to.
-fn simulated(bug: SeededBug) -> &'static [&'static str] {
-    match bug {
-        SeededBug::TruncateToHw | SeededBug::EpochEndOffByOne => &["--ambush", "blips"],
-        SeededBug::ExpandAfterCommit | SeededBug::RollbackOnUnknown => &["--ambush", "joiner"],
-        SeededBug::ExpandWithoutLeso => &["--ambush", "fenced-joiner"],
-        SeededBug::StaleBrokerEpoch => &["--ambush", "reborn-joiner"],
-        SeededBug::LastReplicaStanding => &["--ambush", "last-standing"],
-        // Copies of a batch come together where a producer does not wait for the first.
-        SeededBug::CheckThenActSequences => &["--ambush", "stutter", "--request-timeout", "120"],
-        SeededBug::DuplicateAckedEarly => &["--request-timeout", "300"],
-        // The oldest of several batches is sent again.
-        SeededBug::DedupeWindow1 => &["--request-timeout", "500", "--pipeline", "4"],
-        // Requests wait behind each other on one connection.
-        SeededBug::ResponseOutOfOrder => &["--pipeline", "4", "--partitions", "9", "--batch", "40"],
-        SeededBug::NoProducerEpochFence => &["--zombies"],
-        // What is out of range is told by where its consumers go on.
-        SeededBug::RangeErrorAboveHw => &["--ambush", "blips", "--offset-reset", "earliest"],
-        SeededBug::TimeIndexStrict => &["--seek-by-time"],
-        // Nobody else wakes a fetch that has missed its records.
-        SeededBug::LostWakeup => &[
-            "--messages",
-            "600",
-            "--partitions",
-            "9",
-            "--fetch-wait",
-            "20000",
-        ],
-        // The tail that is torn has to be long.
-        SeededBug::TornTailAccepted => &["--ambush", "torn"],
-        _ => &[],
-    }
-}
-
 /// Why a bug that its own tests see is hard to see from outside.
 pub fn why_hidden(bug: SeededBug) -> Option<&'static str> {
-    Some(match bug {
-        SeededBug::NoEpochFence => {
-            "a fetch would have to be under way for two elections, arrive at a process that leads \
-             again, and name a position that the divergence check (R3) lets pass; the model finds \
-             it with a delayed message and three epochs"
-        }
-        SeededBug::IsrNeverShrinks => {
-            "writes wait for as long as the follower is cut off and are acknowledged when it is \
-             back: slow, which no profile forbids while a fault holds"
-        }
-        SeededBug::StickyControllerClock => {
-            "whoever is fenced too soon is back with its next heartbeat: some more elections, and \
-             nothing that a history forbids"
-        }
-        SeededBug::RollbackOnUnknown => {
-            "a leader that hears nothing of its proposal is fenced, and its followers leave it, \
-             before it gives the proposal up"
-        }
-        SeededBug::ExpandAfterCommit => {
-            "a joiner has caught up: it would have to lack a record that is committed between the \
-             controller's decision and its answer, and to lead next; random walks over the same \
-             code get there"
-        }
-        SeededBug::ExpandWithoutLeso => {
-            "a new leader's watermark is stale for one round of fetches, in which somebody would \
-             have to come back, join and lead; random walks over the same code get there"
-        }
-        SeededBug::TornTailAccepted => {
-            "what is torn was acknowledged to nobody, and a batch's own CRC is checked whenever it \
-             is read from a disk: such a replica fetches it again"
-        }
-        SeededBug::CheckThenActSequences => {
-            "both copies of a batch have to be taken out of a partition's mailbox at once, within \
-             microseconds"
-        }
-        SeededBug::LostWakeup => {
-            "tasks of a simulation change places only where one waits, and between the look and the \
-             registration nobody does"
-        }
-        SeededBug::TornView => {
-            "with one writer a partition the next publication follows within the same group \
-             commit, and what consumers are promised is bounded by the log beside it"
-        }
-        _ => return None,
-    })
+    reproduction(bug).why_hidden
 }
 
 /// The faults of the catalogue, or others: an ambush brings its own.
 fn nemeses(entry: &Entry, bug: SeededBug, runtime: RuntimeName) -> Vec<&'static str> {
-    let in_simulation: Option<&[&str]> = match bug {
-        _ if runtime != RuntimeName::Sim => None,
-        _ if simulated(bug).contains(&"--ambush") => Some(&[]),
-        // What is acknowledged and not yet written is lost with the power.
-        SeededBug::AckBeforeAppend => Some(&["slow-disk", "lose-unsynced"]),
-        SeededBug::DedupeWindow1 => Some(&["delay-watermark", "kill"]),
-        // The leader's port of replication is cut off alone, so that the ISR shrinks to it.
-        SeededBug::UncleanElection => Some(&["port-partition", "kill"]),
-        _ => None,
-    };
-    in_simulation.map_or_else(|| entry.nemeses.to_vec(), <[&str]>::to_vec)
+    let settings = reproduction(bug);
+    match runtime {
+        RuntimeName::Sim if settings.sim_flags.contains(&"--ambush") => Vec::new(),
+        RuntimeName::Sim => settings.sim_nemeses.unwrap_or(entry.nemeses).to_vec(),
+        _ => entry.nemeses.to_vec(),
+    }
 }
 
 /// The runs of one bug.
@@ -152,10 +45,11 @@ fn nemeses(entry: &Entry, bug: SeededBug, runtime: RuntimeName) -> Vec<&'static 
 /// # Errors
 /// Says why there are none: what it needs the runtime does not have.
 pub fn of(entry: &Entry, bug: SeededBug, runtime: RuntimeName) -> Result<Experiment, String> {
+    let settings = reproduction(bug);
     if runtime != RuntimeName::Sim
-        && matches!(bug, SeededBug::GenerationUnfenced | SeededBug::DualOwner)
+        && let Some(reason) = settings.sim_only
     {
-        return Err("needs simulated members, which tell their generation".to_owned());
+        return Err(reason.to_owned());
     }
     let named = nemeses(entry, bug, runtime).into_iter();
     let named = named.filter(|name| *name != "none");
@@ -178,15 +72,15 @@ pub fn of(entry: &Entry, bug: SeededBug, runtime: RuntimeName) -> Result<Experim
     if overlaps(&kinds) {
         flags.push("--overlap".to_owned());
     }
-    let group = if is_of_groups(bug) {
+    let group = if settings.with_group {
         WITH_GROUP
     } else {
         WITHOUT_GROUP
     };
     flags.extend(group.map(str::to_owned));
-    flags.extend(special(bug).iter().map(|&flag| flag.to_owned()));
+    flags.extend(settings.flags.iter().map(|&flag| flag.to_owned()));
     if runtime == RuntimeName::Sim {
-        flags.extend(simulated(bug).iter().map(|&flag| flag.to_owned()));
+        flags.extend(settings.sim_flags.iter().map(|&flag| flag.to_owned()));
     }
     Ok(Experiment {
         bug: Some(bug),
