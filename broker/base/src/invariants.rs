@@ -1,17 +1,17 @@
-//! The safety invariants by name, and the one way to assert them.
+//! The named safety invariants, and the functions that assert them.
 //!
-//! Assertions stay on in release builds: a broker that has lost the thread stops, it does not
-//! answer. They are suspended only where a rule was switched off on purpose (a seeded bug), so
-//! that the anomaly shows where users would see it; [`tripped`] then says which would have failed.
+//! Assertions stay on in release builds: a broker in an inconsistent state stops instead of
+//! responding. They are suspended only under a seeded bug, so that the anomaly reaches clients;
+//! [`tripped`] then returns the ones that would have failed.
 //!
-//! Where each one is asserted and checked, and which seeded bug trips it, is told by
-//! `broker::invariants::TABLE`.
+//! `broker::invariants::TABLE` lists where each is asserted and checked, and which seeded bugs trip
+//! it.
 
 use std::fmt;
 
 use crate::seeded_bug::BugSet;
 
-/// What is asserted while a broker runs.
+/// A safety invariant that a running broker asserts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum Invariant {
@@ -21,70 +21,71 @@ pub enum Invariant {
     HwWithinMaximalIsr = 2,
     /// I3: the high watermark rises only while the ISR has at least `min.insync.replicas` members.
     HwNeedsMinIsr = 3,
-    /// I4: log start <= LSO <= high watermark <= own end <= log end.
+    /// I4: log start offset <= LSO <= high watermark <= held end <= log end offset.
     ViewOrdered = 4,
-    /// I5: no byte above a reader's bound reaches it.
+    /// I5: a read never returns data above its bound.
     ReadWithinBound = 5,
-    /// I6: a leader's log holds every committed offset; it knows at least of its own watermark.
+    /// I6: a leader's log contains every committed offset; a leader asserts this up to its own high
+    /// watermark.
     LeaderComplete = 6,
-    /// I7: so does the log of everybody who may be elected.
+    /// I7: the log of every electable replica contains every committed offset.
     CandidatesComplete = 7,
-    /// I8: two logs are equal below the lesser of their watermarks.
+    /// I8: two logs are equal below the lower of their high watermarks.
     LogsMatch = 8,
-    /// I9: whoever may be elected counts for the high watermark.
+    /// I9: every electable replica counts for the high watermark.
     QuorumsOverlap = 9,
-    /// I10: a message of another leader epoch changes nothing.
+    /// I10: a message from another leader epoch changes nothing.
     EpochFenced = 10,
     /// I11: a follower truncates before its first append in an epoch, and never below what it
     /// knows to be committed.
     TruncateFirst = 11,
-    /// I12: a joiner of the ISR has fetched in this epoch, at or above the high watermark and the
-    /// epoch's start, and is the incarnation that is registered.
+    /// I12: a replica joining the ISR has fetched in this epoch, at or above both the high
+    /// watermark and the epoch start offset, and is the registered incarnation.
     JoinerComplete = 12,
     /// I13: a shrink counts after the controller has committed it, an expansion at once.
     MaximalIsr = 13,
-    /// I14: leader epochs, partition epochs and broker epochs grow with every committed change.
+    /// I14: leader, partition and broker epochs increase with every committed change.
     EpochsGrow = 14,
     /// I15: a leader is elected from the ISR, else from the ELR, else there is none.
     CleanElection = 15,
     /// I16: a broker whose log may lack acknowledged records leaves every ISR and ELR.
     LostLogsLeave = 16,
-    /// I17: acks=all succeeds below the high watermark, acks=1 below the own end.
+    /// I17: acks=all succeeds only below the high watermark, acks=1 only below the held end.
     AckedIsHeld = 17,
-    /// I18: what counts as durable was synced.
+    /// I18: data counts as durable only after it was synced.
     SyncedBeforeDurable = 18,
-    /// I19: what is remembered of producers is the fold over the log.
+    /// I19: producer state is a fold over the log.
     ProducersAreFolded = 19,
-    /// I20: sequence numbers are contiguous, and a duplicate keeps its first offset.
+    /// I20: sequence numbers are contiguous, and a duplicate keeps its original offset.
     SequencesContiguous = 20,
-    /// I22: a coordinator serves once it has replayed its log to the epoch's end.
+    /// I22: a coordinator serves requests only after replaying its log to the end of the epoch.
     CoordinatorLoaded = 22,
-    /// I23: a committed group offset is committed in the log, by a current member.
+    /// I23: a group's committed offset is committed in the log, and came from a current member.
     OffsetsCommitted = 23,
     /// I24: within one generation a partition has at most one owner.
     OneOwner = 24,
-    /// I25: answers leave a connection in the order of their requests.
+    /// I25: a connection sends responses in request order.
     AnswersInOrder = 25,
-    /// I26: a stored batch is what was admitted, but for base offset and leader epoch.
+    /// I26: a stored batch equals the admitted one, except for base offset and leader epoch.
     BatchesUntouched = 26,
-    /// I27: a deleted topic stays deleted and an altered setting altered, also after a restart.
+    /// I27: topic deletions and config changes survive a restart.
     DecisionsLast = 27,
 }
 
-/// Stops the process when `holds` is false.
+/// Asserts an invariant.
 ///
 /// # Panics
-/// When the invariant does not hold and no rule was switched off on purpose.
+/// If `holds` is false and no seeded bug is enabled.
 #[track_caller]
 #[inline]
 pub fn uphold(which: Invariant, bugs: BugSet, holds: bool) {
     uphold_that(which, bugs, holds, || "no more is known");
 }
 
-/// [`uphold`] with what is known about it, which is put into words only when it does not hold.
+/// Like [`uphold`], with a description that is computed only on a violation.
 ///
 /// # Panics
-/// When the invariant does not hold and no rule was switched off on purpose.
+/// If `holds` is false and no seeded bug is enabled.
 #[track_caller]
 #[inline]
 pub fn uphold_that<T: fmt::Display>(
@@ -120,7 +121,7 @@ mod tripped {
         TRIPPED.with_borrow_mut(|tripped| tripped.insert(which));
     }
 
-    /// What did not hold on this thread since it was asked last, seeded bugs being in force.
+    /// Returns the invariants violated on this thread, under seeded bugs, since the last call.
     pub fn tripped() -> BTreeSet<Invariant> {
         TRIPPED.take()
     }

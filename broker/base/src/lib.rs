@@ -1,5 +1,5 @@
-//! What every floor of the broker speaks of: the field's quantities, the invariants by name, and
-//! the switches of seeded bugs. Pure.
+//! Definitions shared by all broker crates: offsets, epochs and other basic types, the named
+//! invariants, and the seeded bugs. Pure.
 
 pub mod invariants;
 pub mod log_facts;

@@ -1,32 +1,32 @@
-//! What the pure cores may know of a log: its ends and its leader epochs, never its bytes.
+//! The pure cores' view of a log: its offsets and leader epochs, but not its data.
 
 pub use crate::types::EpochEnd;
 use crate::types::{LeaderEpoch, Offset};
 
-/// The facts of one partition's log at the moment of an event.
+/// The state of one partition's log at the time of an event.
 pub trait LogFacts {
-    /// Offset of the first record that is kept.
+    /// The log start offset.
     fn log_start(&self) -> Offset;
-    /// Offset of the next record: LEO.
+    /// The log end offset (LEO): the offset of the next record.
     fn log_end(&self) -> Offset;
-    /// End of what this replica vouches for, by its durability mode; at most the log's end. It
-    /// feeds the high watermark (`own_end` of the rules).
+    /// The end of the data that this replica *holds*: synced in fsync mode, written in replicated
+    /// mode. At most the log end offset. The high watermark is computed from it.
     fn held_end(&self) -> Offset;
-    /// Whether everything that was done to the log, truncations included, is held.
+    /// Whether all changes to the log, including truncations, are held.
     fn is_settled(&self) -> bool;
-    /// Epoch of the last record; `None` when no record is kept.
+    /// The leader epoch of the last record; `None` if the log is empty.
     fn last_epoch(&self) -> Option<LeaderEpoch>;
-    /// Where a follower fetches next, and the epoch of the record before that: the log's end, or
-    /// else the first record that has to be fetched again, because it is not what was written.
+    /// A follower's next fetch offset, and the epoch of the record before it. This is the log end
+    /// offset, or the first corrupt record that must be fetched again.
     fn fetch_position(&self) -> (Offset, Option<LeaderEpoch>) {
         (self.log_end(), self.last_epoch())
     }
-    /// Whether the epoch of the last record that the log's start has passed is known. It is not
-    /// where a replica began at its leader's log start.
+    /// Whether the epoch of the record just before the log start offset is known. It is unknown if
+    /// the replica started at its leader's log start offset.
     fn knows_before_start(&self) -> bool {
         self.log_start() <= Offset::ZERO
     }
-    /// Where `epoch` ends (KIP-101, KIP-279).
+    /// Returns the end offset of `epoch` (KIP-101, KIP-279).
     fn end_offset_for(&self, epoch: LeaderEpoch) -> EpochEnd;
 }
 

@@ -1,10 +1,11 @@
-//! Seeded bugs: each removes one rule, so that an alarm can be shown to ring.
+//! Seeded bugs: each removes one rule, to show that the tests detect its absence. They are defined
+//! in `seeded_bug/list.rs`.
 //!
-//! A [`BugSet`] is part of the configuration of every pure core and shell, never a global: models
-//! and simulations run with and without a bug side by side. Without the feature `seeded-bugs`
-//! the set is a type of size zero that is always empty, and the compiler drops every branch on it.
+//! A [`BugSet`] is part of the configuration of every pure core and shell, never a global, so
+//! models and simulations can run with and without a bug side by side. Without the feature
+//! `seeded-bugs` it is zero-sized and always empty, and the compiler removes every branch on it.
 //!
-//! Use: `if cfg.bugs.has(SeededBug::HwIsLeo) { .. }` at the one place where the rule is decided.
+//! Use `if cfg.bugs.has(SeededBug::HwIsLeo) { .. }` at the one place where the rule is decided.
 
 mod list;
 
@@ -42,7 +43,7 @@ impl SeededBug {
         format!("M{:02}", self as u8)
     }
 
-    /// The bug of that name or catalogue number (`hw-is-leo`, `M01`), if there is one.
+    /// Looks up a bug by name or id (`hw-is-leo`, `M01`).
     #[must_use]
     pub fn by_name(name: &str) -> Option<SeededBug> {
         Self::ALL.iter().copied().find(|bug| {
@@ -51,7 +52,7 @@ impl SeededBug {
     }
 }
 
-/// The set of rules that are switched off: always empty without the feature `seeded-bugs`.
+/// The enabled seeded bugs. Always empty without the feature `seeded-bugs`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct BugSet {
     #[cfg(feature = "seeded-bugs")]
@@ -59,13 +60,13 @@ pub struct BugSet {
 }
 
 impl BugSet {
-    /// No bug.
+    /// The empty set.
     pub const NONE: BugSet = BugSet {
         #[cfg(feature = "seeded-bugs")]
         bits: 0,
     };
 
-    /// Whether every rule is on.
+    /// Whether no bug is enabled.
     #[inline]
     #[must_use]
     pub const fn is_empty(self) -> bool {
@@ -79,7 +80,7 @@ impl BugSet {
         }
     }
 
-    /// Whether the rule that `bug` removes is off.
+    /// Whether `bug` is enabled.
     #[inline]
     #[must_use]
     pub const fn has(self, bug: SeededBug) -> bool {
@@ -94,7 +95,7 @@ impl BugSet {
         }
     }
 
-    /// This set and `bug`.
+    /// Returns this set with `bug` added.
     #[cfg(feature = "seeded-bugs")]
     #[must_use]
     pub const fn with(self, bug: SeededBug) -> BugSet {

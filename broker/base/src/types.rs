@@ -1,6 +1,6 @@
-//! The field's quantities as types, so that an offset is never taken for an epoch.
+//! Newtypes for Kafka's offsets, epochs and ids, so that they cannot be mixed up.
 //!
-//! Every newtype here is a plain integer on the wire; `get()` is the only way back.
+//! Each is a plain integer on the wire; `get()` returns that integer.
 
 use std::fmt;
 
@@ -17,7 +17,7 @@ macro_rules! newtype {
         pub struct $name(pub $int);
 
         impl $name {
-            /// The bare integer, for the wire and for arithmetic.
+            /// The underlying integer.
             #[must_use]
             pub const fn get(self) -> $int {
                 self.0
@@ -33,7 +33,7 @@ macro_rules! newtype {
 }
 
 newtype! {
-    /// A broker's number, unique in the cluster and stable over restarts.
+    /// A broker's id, unique in the cluster and stable across restarts.
     BrokerId(i32)
 }
 newtype! {
@@ -41,20 +41,20 @@ newtype! {
     Offset(i64)
 }
 newtype! {
-    /// Number of a leadership of one partition (KIP-101); grows by one with every election.
+    /// A partition's leader epoch (KIP-101); incremented by every election.
     LeaderEpoch(i32)
 }
 newtype! {
-    /// Number of a committed change of one partition's leader or ISR (KIP-497): what
-    /// `AlterPartition` compares and swaps.
+    /// The version of a partition's leader and ISR (KIP-497). `AlterPartition` does a
+    /// compare-and-swap on it.
     PartitionEpoch(i32)
 }
 newtype! {
-    /// Number of one incarnation of a broker, granted at registration (KIP-380, KIP-903).
+    /// Identifies one incarnation of a broker; assigned at registration (KIP-380, KIP-903).
     BrokerEpoch(i64)
 }
 newtype! {
-    /// Identity of an idempotent or transactional producer (KIP-98).
+    /// The id of an idempotent or transactional producer (KIP-98).
     ProducerId(i64)
 }
 newtype! {
@@ -70,14 +70,14 @@ impl Offset {
     /// The first offset of every log.
     pub const ZERO: Offset = Offset(0);
 
-    /// The offset `records` further on.
+    /// Returns this offset plus `records`.
     #[must_use]
     pub const fn plus(self, records: i64) -> Offset {
         Offset(self.0 + records)
     }
 }
 
-/// Identity of a topic (KIP-516): a name can be deleted and made again, an id cannot.
+/// A topic id (KIP-516). Unlike a name, it is not reused after deletion.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -93,9 +93,9 @@ impl fmt::Display for TopicId {
 /// One partition of one topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TopicPartition {
-    /// The topic's identity, not its name.
+    /// The topic's id.
     pub topic: TopicId,
-    /// The partition's number in the topic, from 0.
+    /// The partition index, from 0.
     pub partition: i32,
 }
 
@@ -105,10 +105,10 @@ impl fmt::Display for TopicPartition {
     }
 }
 
-/// What a producer waits for (`acks`).
+/// A producer's `acks` setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Acks {
-    /// Nothing: there is no answer.
+    /// No response is sent.
     Zero,
     /// The record is in the leader's log (durable there in fsync mode).
     One,
@@ -116,7 +116,7 @@ pub enum Acks {
     All,
 }
 
-/// When a write counts as held by a replica.
+/// The point at which a replica counts a write as held.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Durability {
@@ -127,17 +127,17 @@ pub enum Durability {
     Replicated,
 }
 
-/// Answer to "where does that epoch end in your log?" (KIP-101, KIP-320).
+/// The end offset of a leader epoch in a log, as in OffsetForLeaderEpoch (KIP-101, KIP-320).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct EpochEnd {
-    /// Largest epoch in the log that is not above the one asked for; the one asked for if the
-    /// log has none that small.
+    /// The largest epoch in the log that is at most the requested one, or the requested one if
+    /// there is none.
     pub epoch: LeaderEpoch,
-    /// Where the next higher epoch begins, or the log's end.
+    /// The start offset of the next higher epoch, or the log end offset.
     pub end: Offset,
 }
 
-/// A topic's settings about it; -1 in the last two: without limit.
+/// A topic's retention settings. In the last two, -1 means unlimited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
     /// `segment.bytes`.
@@ -158,7 +158,7 @@ impl Retention {
     }
 }
 
-/// Host and port that other parties connect to.
+/// An advertised host and port.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Endpoint {
     /// Host name or address.
@@ -167,7 +167,7 @@ pub struct Endpoint {
     pub port: u16,
 }
 
-/// Which door a request came through: each serves its own APIs.
+/// The listener that received a request. Each serves its own set of APIs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum ListenerKind {
     /// Kafka clients.
@@ -177,7 +177,7 @@ pub enum ListenerKind {
 }
 
 impl ListenerKind {
-    /// For logs and metrics.
+    /// The name used in logs and metrics.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {

@@ -1,4 +1,4 @@
-//! Settings that are right one by one may be wrong together: checked as a whole, all at once.
+//! Validates combinations of settings, and reports all problems at once.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -6,8 +6,8 @@ use std::time::Duration;
 use crate::BrokerConfig;
 use crate::security::Mechanism;
 
-/// Everything that does not fit together in `config`, each with the mend. `given` says whether a
-/// setting was given (by name) or is a default.
+/// Returns every conflict in `config`, each with its fix. `given` returns whether the named setting
+/// was set explicitly.
 #[must_use]
 pub fn problems(config: &BrokerConfig, given: &dyn Fn(&str) -> bool) -> Vec<String> {
     let mut found = Vec::new();
@@ -27,7 +27,7 @@ pub fn problems(config: &BrokerConfig, given: &dyn Fn(&str) -> bool) -> Vec<Stri
     found
 }
 
-/// What other machines can reach without TLS or without logging in, in one sentence.
+/// Describes, in one sentence, what other machines can reach without TLS or authentication.
 #[must_use]
 pub fn exposure(config: &BrokerConfig) -> Option<String> {
     let security = &config.security;
@@ -128,7 +128,7 @@ fn listeners(config: &BrokerConfig, found: &mut Vec<String>) {
 }
 
 fn sizes(config: &BrokerConfig, given: &dyn Fn(&str) -> bool, found: &mut Vec<String>) {
-    /// Room for everything in a request that is not the batch.
+    /// Allowance for the parts of a request other than the batch.
     const REQUEST_OVERHEAD: usize = 1 << 10;
     if config.max_message_bytes + REQUEST_OVERHEAD > config.max_request_bytes {
         found.push(format!(

@@ -1,4 +1,4 @@
-//! What can be altered while brokers run, and what a change makes of a resource's settings.
+//! Dynamic configs: which settings can be altered at runtime, and how changes are applied.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use crate::settings::Kind;
 use crate::topic::{Allowed, TOPIC_SETTINGS, TopicSetting, items, shown};
 use crate::{BrokerConfig, settings, topic};
 
-/// The settings of a consumer group (KIP-848), within the bounds that Kafka has by default.
+/// Consumer group settings (KIP-848), with Kafka's default bounds.
 pub static GROUP_SETTINGS: &[TopicSetting] = &[
     TopicSetting {
         name: "consumer.heartbeat.interval.ms",
@@ -29,8 +29,8 @@ pub static GROUP_SETTINGS: &[TopicSetting] = &[
     },
 ];
 
-/// Numbers that tune parts of Kafka which do not exist here, and promise clients nothing. Tools set
-/// them as a matter of course, so they are kept and shown.
+/// Settings that tune parts of Kafka that do not exist here and guarantee nothing to clients. Tools
+/// set them routinely, so they are stored and described.
 const TUNING_NAMES: &[&str] = &[
     "background.threads",
     "log.cleaner.backoff.ms",
@@ -55,14 +55,14 @@ static TUNING: TopicSetting = TopicSetting {
     allowed: Allowed::Whole(0, i64::MAX),
 };
 
-/// How Kafka's own settings of a broker begin. Whoever alters one expects an effect.
+/// Prefixes of Kafka's own broker settings. A user who alters one expects an effect.
 const KAFKA_PREFIXES: &str = "advertised authorizer auto broker compression connection connections \
     controller default delegation delete fetch follower group inter leader listener listeners log \
     max message metadata metric min node num offset offsets principal producer queued quota remote \
     replica sasl security socket ssl transaction unclean";
 
-/// Whether Kafka would keep a broker's setting of that name for its plug-ins, and never show its
-/// value. There are none here, and the value may be a secret: only the name is kept.
+/// Whether Kafka would keep this broker setting for its plug-ins and hide its value. There are no
+/// plug-ins here and the value may be a secret, so only the name is stored.
 #[must_use]
 pub fn is_for_plugins(name: &str) -> bool {
     let prefix = name.split('.').next().unwrap_or_default();
@@ -72,20 +72,20 @@ pub fn is_for_plugins(name: &str) -> bool {
         && !KAFKA_PREFIXES.split(' ').any(|known| known == prefix)
 }
 
-/// What is done to one setting.
+/// An operation on one setting, as in IncrementalAlterConfigs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change<'a> {
-    /// It gets this value.
+    /// Sets the value.
     Set(&'a str),
-    /// It has no value of its own any more.
+    /// Removes the override.
     Delete,
-    /// A list gets these items, too.
+    /// Adds these items to a list.
     Append(&'a str),
-    /// A list loses these items.
+    /// Removes these items from a list.
     Subtract(&'a str),
 }
 
-/// Why settings stay as they are.
+/// The reason a config change is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Unalterable {
     /// INVALID_REQUEST.
@@ -94,7 +94,7 @@ pub enum Unalterable {
     Config(String),
 }
 
-/// The broker's setting of that name, if it can be altered.
+/// Looks up a broker setting that can be altered dynamically.
 #[must_use]
 pub fn of_brokers(name: &str) -> Option<&'static TopicSetting> {
     let default = TOPIC_SETTINGS
@@ -124,7 +124,7 @@ fn find(resource: &Resource, name: &str) -> Result<&'static TopicSetting, Unalte
     }
 }
 
-/// What `changes` make of the settings `own` of `resource`.
+/// Applies `changes` to `own`, the current overrides of `resource`.
 ///
 /// # Errors
 /// [`Unalterable`].
@@ -176,7 +176,7 @@ pub fn altered(
     Ok(own)
 }
 
-/// The list that is in force.
+/// Returns the effective value of a list setting.
 fn list(
     config: &BrokerConfig,
     image: &MetadataImage,

@@ -1,11 +1,11 @@
-//! What a broker's settings say of consumer groups. Names and meanings are in `settings`.
+//! The broker's consumer group settings. Names and help texts are in `settings`.
 
 use std::time::Duration;
 
 /// The settings of the group coordinator.
 #[derive(Clone, Debug)]
 pub struct GroupConfig {
-    /// `offsets.topic.num.partitions`; counts when that topic is made.
+    /// `offsets.topic.num.partitions`; used when that topic is created.
     pub partitions: i32,
     /// `offsets.retention.minutes`.
     pub retention_minutes: i64,

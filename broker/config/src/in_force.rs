@@ -1,5 +1,5 @@
-//! Which value of a topic's setting counts. As in Kafka: the topic's own, else what was altered for
-//! this broker, else for all brokers, else what the broker was started with, else the default.
+//! Resolves the effective value of a topic setting. Precedence is as in Kafka: topic override,
+//! dynamic broker config, dynamic cluster default, static broker config, default.
 
 use std::sync::LazyLock;
 
@@ -11,36 +11,36 @@ use broker_records::codec::Codec;
 use crate::topic::{TOPIC_SETTINGS, TopicSetting};
 use crate::{BrokerConfig, settings, topic};
 
-/// Where a value comes from, as the protocol counts it.
+/// The source of a value, numbered as in DescribeConfigs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// The topic's own.
+    /// A topic override.
     Topic = 1,
-    /// Altered for this broker.
+    /// A dynamic config of this broker.
     Broker = 2,
-    /// Altered for all brokers.
+    /// A dynamic default for all brokers.
     Cluster = 3,
-    /// Given to the broker when it was started.
+    /// The broker's static configuration.
     Static = 4,
-    /// Nobody gave it.
+    /// The built-in default.
     Default = 5,
-    /// The group's own.
+    /// A group override.
     Group = 8,
 }
 
-/// A value, with the name under which it was given.
+/// A setting's value from one source (a config synonym, in Kafka's terms).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Layer {
-    /// The topic's name for it, or the broker's.
+    /// The topic-level or broker-level name.
     pub name: String,
     /// The value.
     pub value: String,
-    /// Who gave it.
+    /// The source of the value.
     pub source: Source,
 }
 
 impl Layer {
-    /// What `source` says of `name`.
+    /// Creates a layer.
     #[must_use]
     pub fn new(name: &str, value: &str, source: Source) -> Self {
         Self {
@@ -50,13 +50,13 @@ impl Layer {
         }
     }
 
-    /// What `configs` say of `name`, if anything.
+    /// Returns the value of `name` in `configs`, if set.
     #[must_use]
     pub fn of(configs: Option<&Configs>, name: &str, source: Source) -> Option<Self> {
         Some(Self::new(name, configs?.get(name)?, source))
     }
 
-    /// What a broker was started with, where that is not the default; then the default.
+    /// Returns the static value, if it differs from the default, followed by the default.
     pub fn at_start(name: &str, value: &str, default: &str) -> impl Iterator<Item = Self> + use<> {
         let given = (value != default).then(|| Self::new(name, value, Source::Static));
         given
@@ -65,7 +65,7 @@ impl Layer {
     }
 }
 
-/// The defaults that `config` was begun from.
+/// Returns the defaults that `config` is based on.
 #[must_use]
 pub fn defaults_of(config: &BrokerConfig) -> &'static BrokerConfig {
     static BOTH: LazyLock<[BrokerConfig; 2]> =
@@ -73,7 +73,7 @@ pub fn defaults_of(config: &BrokerConfig) -> &'static BrokerConfig {
     &BOTH[usize::from(config.kafka_defaults)]
 }
 
-/// The settings of one topic on this broker.
+/// The effective settings of one topic on this broker.
 pub struct InForce<'a> {
     config: &'a BrokerConfig,
     image: &'a MetadataImage,
@@ -81,13 +81,13 @@ pub struct InForce<'a> {
 }
 
 impl<'a> InForce<'a> {
-    /// Of a topic that has these settings of its `own`.
+    /// `own` holds the topic's overrides.
     #[must_use]
     pub const fn new(config: &'a BrokerConfig, image: &'a MetadataImage, own: &'a Configs) -> Self {
         Self { config, image, own }
     }
 
-    /// What was altered of the broker's setting `name`, the value that counts first.
+    /// Returns the dynamic values of the broker setting `name`, highest precedence first.
     pub fn altered(&self, name: &str) -> impl Iterator<Item = Layer> + use<> {
         let here = Layer::of(
             self.image.broker_configs.get(&self.config.id),
@@ -98,7 +98,7 @@ impl<'a> InForce<'a> {
         here.into_iter().chain(everywhere)
     }
 
-    /// Every value that a setting is given, the one that counts first. Never empty.
+    /// Returns all values of a setting, highest precedence first. Never empty.
     #[must_use]
     pub fn layers(&self, setting: &TopicSetting) -> Vec<Layer> {
         let name = setting.broker_name.unwrap_or(setting.name);
@@ -120,7 +120,7 @@ impl<'a> InForce<'a> {
         self.layers(setting).swap_remove(0).value
     }
 
-    /// Values are checked before they are stored. One that is no number sets no limit.
+    /// Values are validated before they are stored. A non-numeric one means no limit.
     fn limit(&self, name: &str) -> i64 {
         self.value(name).parse().unwrap_or(i64::MAX)
     }
@@ -131,7 +131,7 @@ impl<'a> InForce<'a> {
         topic::items(&self.value("cleanup.policy")).any(|item| item == policy)
     }
 
-    /// What the topic of that name deletes, and when.
+    /// Returns the retention settings of the named topic.
     #[must_use]
     pub fn retention_of(&self, name: &str) -> Retention {
         let names = [
@@ -152,7 +152,7 @@ impl<'a> InForce<'a> {
         }
     }
 
-    /// What the topic asks of records.
+    /// Returns the topic's record validation settings.
     #[must_use]
     pub fn admission(&self) -> Admission {
         let codec = self.value("compression.type");
@@ -167,10 +167,10 @@ impl<'a> InForce<'a> {
         }
     }
 
-    /// Values that are right one by one may be wrong together.
+    /// Validates the combination of values.
     ///
     /// # Errors
-    /// Which, and why.
+    /// A description of the conflict.
     pub fn check(&self) -> Result<(), String> {
         let deadline = self.limit("max.compaction.lag.ms");
         if self.has_policy("compact") && deadline < i64::MAX {

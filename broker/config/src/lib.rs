@@ -1,7 +1,11 @@
-//! Every setting of a broker, with its default. The table of their names and meanings is in
-//! [`settings`]; `broker::config::cli` reads flags, environment and file; what fits together is
-//! in [`check`]; topics' own settings are in [`topic`]; what can be altered while brokers run is
-//! in [`dynamic`], and which of all these values counts in [`in_force`].
+//! The broker's configuration and its defaults.
+//!
+//! * [`settings`]: the table of names and help texts. `broker::config::cli` reads them from flags,
+//!   the environment and a file.
+//! * [`check`]: validation of combinations.
+//! * [`topic`]: topic settings.
+//! * [`dynamic`]: settings that can be altered at runtime.
+//! * [`in_force`]: precedence among all of these.
 
 pub mod check;
 pub mod dynamic;
@@ -18,7 +22,7 @@ use std::time::Duration;
 use broker_base::seeded_bug::BugSet;
 use broker_base::types::{BrokerId, Durability, Endpoint};
 
-/// One of the brokers that vote on metadata: who, and where its controller listener is.
+/// A voter of the metadata quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Voter {
     /// The broker.
@@ -32,9 +36,9 @@ pub struct Voter {
 pub struct BrokerConfig {
     /// `broker.id`.
     pub id: BrokerId,
-    /// All voters of the metadata quorum, this broker among them (one: a cluster of one).
+    /// All voters of the metadata quorum, including this broker, which may be the only one.
     pub voters: Vec<Voter>,
-    /// Whether what is not given is as in Apache Kafka ([`settings::KAFKA_DEFAULTS`]).
+    /// Whether unset settings take Apache Kafka's defaults ([`settings::KAFKA_DEFAULTS`]).
     pub kafka_defaults: bool,
     /// `broker.rack`.
     pub rack: Option<String>,
@@ -44,7 +48,7 @@ pub struct BrokerConfig {
     pub leader_imbalance_check_interval: Duration,
     /// `log.message.timestamp.after.max.ms`.
     pub log_timestamp_after_max_ms: i64,
-    /// Where everything on disk is.
+    /// The directory for all persistent data.
     pub data_dir: PathBuf,
     /// Listener for clients.
     pub client_listen: SocketAddr,
@@ -54,20 +58,20 @@ pub struct BrokerConfig {
     pub controller_listen: SocketAddr,
     /// `/healthz` and `/metrics`.
     pub admin_listen: SocketAddr,
-    /// What clients are told to connect to.
+    /// The address advertised to clients.
     pub client_advertised: Endpoint,
-    /// What followers are told to connect to.
+    /// The address advertised to followers.
     pub replication_advertised: Endpoint,
     /// When a write counts as held.
     pub durability: Durability,
-    /// A WAL file is closed and a new one begun at this size, in bytes.
+    /// The WAL rolls to a new file at this size, in bytes.
     pub wal_roll_bytes: u64,
-    /// A checkpoint of the log's index is made after this many bytes of the WAL.
+    /// The log index is checkpointed after this many bytes of WAL.
     pub log_checkpoint_bytes: u64,
-    /// Of what a checkpoint makes superfluous to replay, the newest bytes that are checked at
-    /// start all the same.
+    /// How many of the newest checkpointed bytes are verified at startup, although they need no
+    /// replay.
     pub log_verify_bytes: u64,
-    /// Bytes a second of the log on disk that are looked through for damage; 0: none.
+    /// The rate at which the log on disk is scanned for corruption; 0 disables it.
     pub log_scrub_bytes_per_second: usize,
     /// `log.segment.bytes`: `segment.bytes` of topics that do not set it.
     pub log_segment_bytes: i64,
@@ -83,17 +87,17 @@ pub struct BrokerConfig {
     pub max_request_bytes: usize,
     /// Largest record batch, in bytes (`message.max.bytes`).
     pub max_message_bytes: usize,
-    /// Client connections served at once.
+    /// The maximum number of client connections.
     pub max_connections: usize,
-    /// Requests of one connection in progress at once.
+    /// The maximum number of in-flight requests per connection.
     pub max_in_flight_per_connection: usize,
     /// `queued.max.request.bytes`: memory for requests in progress, over all connections.
     pub max_queued_request_bytes: usize,
-    /// `connections.max.idle.ms`: a client that asks nothing for this long is disconnected.
+    /// `connections.max.idle.ms`: a client that is idle for this long is disconnected.
     pub connections_max_idle: Duration,
     /// Bytes of recent batches kept in memory for tailing readers, over all partitions.
     pub log_cache_bytes: usize,
-    /// Bytes that may wait to be written to the WAL before produce requests wait.
+    /// Bytes that may be queued for the WAL before produce requests block.
     pub log_queue_bytes: usize,
     /// Appends are refused while the disk has less than this free, in bytes.
     pub log_min_free_bytes: u64,
@@ -107,9 +111,9 @@ pub struct BrokerConfig {
     pub auto_create_topics: bool,
     /// `replica.lag.time.max.ms`: a follower that is behind for longer leaves the ISR.
     pub replica_lag_time_max: Duration,
-    /// A leader's watermark that stands still below the log's end for longer raises an alarm.
+    /// An alarm fires if a leader's high watermark stalls below the log end offset for longer.
     pub watermark_alarm: Duration,
-    /// A follower that is behind by more records raises an alarm.
+    /// An alarm fires if a follower lags by more records than this.
     pub follower_lag_alarm: i64,
     /// `replica.fetch.wait.max.ms`: the long poll of an idle follower.
     pub replica_fetch_wait_max: Duration,
@@ -117,17 +121,17 @@ pub struct BrokerConfig {
     pub broker_session_timeout: Duration,
     /// `broker.heartbeat.interval.ms`.
     pub broker_heartbeat_interval: Duration,
-    /// Raft's heartbeat.
+    /// Raft's heartbeat interval.
     pub raft_heartbeat_interval: Duration,
     /// Raft's election timeout is drawn from this range.
     pub raft_election_timeout: (Duration, Duration),
-    /// Of consumer groups.
+    /// Consumer group settings.
     pub groups: group::GroupConfig,
-    /// Of the client port.
+    /// TLS and SASL settings of the client port.
     pub security: security::SecurityConfig,
     /// Seed of every random draw of this process.
     pub seed: u64,
-    /// Rules that are switched off; always empty in release builds.
+    /// Enabled seeded bugs; always empty in release builds.
     pub bugs: BugSet,
 }
 

@@ -1,21 +1,21 @@
-//! TLS and SASL of the client port. Settings name files: none of them holds a secret itself.
+//! TLS and SASL settings of the client port. They name files and never hold a secret themselves.
 
 use std::path::PathBuf;
 
 use broker_controller::users::ScramHash;
 
-/// By default the port has neither.
+/// TLS and SASL settings. Both are off by default.
 #[derive(Clone, Debug, Default)]
 pub struct SecurityConfig {
     /// The broker's certificate and its chain, as PEM.
     pub certificate_file: Option<PathBuf>,
     /// Its private key, as PEM.
     pub key_file: Option<PathBuf>,
-    /// Authorities, one of which must have signed a client's certificate.
+    /// CA certificates, one of which must have signed a client's certificate.
     pub client_ca_file: Option<PathBuf>,
-    /// `sasl.enabled.mechanisms`; with any, clients must log in.
+    /// `sasl.enabled.mechanisms`; if not empty, clients must authenticate.
     pub mechanisms: Vec<Mechanism>,
-    /// Users that are added unless the cluster has had them.
+    /// Initial users. Each is added unless the cluster has ever had that user.
     pub users_file: Option<PathBuf>,
 }
 
@@ -35,7 +35,7 @@ impl Mechanism {
         Self::Scram(ScramHash::Sha512),
     ];
 
-    /// As in the protocol.
+    /// The mechanism's name in the protocol.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {

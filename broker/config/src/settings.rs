@@ -1,8 +1,8 @@
-//! THE table of a broker's settings: name, meaning, how a value is read and shown. Flags,
-//! environment, file, `--help` and DescribeConfigs all come from it.
+//! The table of broker settings: name, help text, parser and formatter. Flags, environment
+//! variables, the config file, `--help` and DescribeConfigs are all derived from it.
 //!
-//! A name is a flag (`--wal-roll-bytes`), an environment variable (`BROKER_WAL_ROLL_BYTES`) and a
-//! key of the file (`wal-roll-bytes`, or Kafka's name where there is one).
+//! Each name is a flag (`--wal-roll-bytes`), an environment variable (`BROKER_WAL_ROLL_BYTES`) and
+//! a file key (`wal-roll-bytes`, or Kafka's name where there is one).
 
 use std::fmt::Display;
 use std::net::SocketAddr;
@@ -14,20 +14,20 @@ use broker_base::types::{BrokerId, Durability, Endpoint};
 
 use crate::{BrokerConfig, Voter, security};
 
-/// What a value is, as DescribeConfigs tells it.
+/// A setting's type, as reported by DescribeConfigs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// true or false.
     Boolean,
     /// Text.
     Text,
-    /// A number of 32 bits.
+    /// A 32-bit integer.
     Int,
-    /// A number of 64 bits.
+    /// A 64-bit integer.
     Long,
-    /// A number with a fraction.
+    /// A floating-point number.
     Double,
-    /// Several, separated by commas.
+    /// A comma-separated list.
     List,
 }
 
@@ -37,15 +37,15 @@ pub struct Setting {
     pub name: &'static str,
     /// Kafka's name, where Kafka has the same setting.
     pub kafka_name: Option<&'static str>,
-    /// What its values are.
+    /// The type of its values.
     pub kind: Kind,
-    /// What `--help` puts in place of a value.
+    /// The value placeholder in `--help`.
     pub placeholder: &'static str,
-    /// What it means, units and consequences.
+    /// The help text: meaning, units and consequences.
     pub help: &'static str,
-    /// Reads a value.
+    /// Parses and sets a value.
     pub set: fn(&mut BrokerConfig, &str) -> Result<(), String>,
-    /// Shows the value in force.
+    /// Formats the effective value.
     pub get: fn(&BrokerConfig) -> String,
 }
 
@@ -57,7 +57,7 @@ impl Setting {
     }
 }
 
-/// The setting of that name or Kafka's name; `_` and `-` are the same.
+/// Looks up a setting by its own name or Kafka's; `_` and `-` are equivalent.
 #[must_use]
 pub fn find(name: &str) -> Option<&'static Setting> {
     let dashed = name.replace('_', "-");
@@ -66,7 +66,7 @@ pub fn find(name: &str) -> Option<&'static Setting> {
         .find(|setting| setting.name == dashed || setting.kafka_name == Some(name))
 }
 
-/// The name that is most like `name`, for messages.
+/// Returns the closest known name, for error messages.
 #[must_use]
 pub fn nearest(name: &str) -> &'static str {
     let names = SETTINGS.iter().map(|setting| setting.name);
@@ -108,8 +108,8 @@ macro_rules! setting {
     };
 }
 
-/// What `--defaults kafka` sets. Durability is not among them: no switch for convenience weakens
-/// what an acknowledgement says of a disk.
+/// The values that `--defaults kafka` sets. Durability is not among them: a convenience flag must
+/// not weaken what an acknowledgement guarantees.
 pub static KAFKA_DEFAULTS: &[(&str, &str)] = &[
     ("auto-create-topics", "true"),
     ("default-replication-factor", "1"),
@@ -125,7 +125,7 @@ pub static KAFKA_DEFAULTS: &[(&str, &str)] = &[
     ("group-max-size", "2147483647"),
 ];
 
-/// The settings of a broker that is given nothing but whose defaults to take.
+/// Returns the default configuration: this broker's own, or Kafka's.
 #[must_use]
 pub fn defaults(kafka_defaults: bool) -> BrokerConfig {
     let mut config = BrokerConfig {
@@ -141,7 +141,7 @@ pub fn defaults(kafka_defaults: bool) -> BrokerConfig {
 
 /// Every setting, in the order of `--help`.
 pub static SETTINGS: &[Setting] = &[
-    // The first, because settings are read in this order and it replaces all.
+    // Must come first: settings are applied in this order, and this one resets all others.
     Setting {
         name: "defaults",
         kafka_name: None,
@@ -493,7 +493,7 @@ fn endpoint(value: &str) -> Result<Endpoint, String> {
     let (host, port) = value.rsplit_once(':').ok_or_else(expected)?;
     let port = port.parse().map_err(|_| expected())?;
     let host = host.trim_start_matches('[').trim_end_matches(']');
-    // What goes into a hosts file, an address, or a URL; and fits the protocol's strings.
+    // Characters valid in a hosts file, an address or a URL. The length fits a protocol string.
     let sane = |c: char| c.is_ascii_alphanumeric() || "-_.:".contains(c);
     if host.is_empty() || host.len() > 255 || !host.chars().all(sane) {
         return Err(expected());

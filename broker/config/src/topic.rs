@@ -1,7 +1,7 @@
-//! THE table of a topic's settings: all that Apache Kafka 4 has, and which values each takes.
+//! The table of topic settings: all those of Apache Kafka 4, with their allowed values.
 //!
-//! A setting of something that this broker lacks is taken at Kafka's default: a client that asks
-//! for anything else is told why not, instead of being lied to.
+//! A setting for a feature that this broker lacks accepts only Kafka's default. Any other value is
+//! rejected with the reason, instead of being silently ignored.
 
 use std::collections::BTreeMap;
 
@@ -28,23 +28,23 @@ const ONLY_CLEAN: &str = "A replica that may lack records leads only by an opera
 pub struct TopicSetting {
     /// Kafka's name.
     pub name: &'static str,
-    /// The broker's setting that a topic without a value of its own follows.
+    /// The broker setting that applies when the topic has no override.
     pub broker_name: Option<&'static str>,
-    /// What its values are.
+    /// The type of its values.
     pub kind: Kind,
-    /// Ours, too, unless the broker has a flag for it.
+    /// Kafka's default, which is also ours unless the broker has a flag for the setting.
     pub kafka_default: &'static str,
-    /// What it means.
+    /// The help text.
     pub help: &'static str,
-    /// What is allowed.
+    /// The allowed values.
     pub allowed: Allowed,
 }
 
 /// The values that a setting may have.
 pub enum Allowed {
-    /// A whole number between these, both included.
+    /// An integer in this inclusive range.
     Whole(i64, i64),
-    /// In fsync durability a whole number from this one on; else the default.
+    /// In fsync mode, an integer of at least this; otherwise only the default.
     WhenSynced(i64),
     /// A number from 0 to 1.
     Ratio,
@@ -52,22 +52,22 @@ pub enum Allowed {
     OneOf(&'static [&'static str]),
     /// A list of these.
     SomeOf(&'static [&'static str]),
-    /// Kafka's default; the help says why nothing else.
+    /// Only Kafka's default; the help text explains why.
     Default,
 }
 
 impl TopicSetting {
-    /// The value where a topic sets none, and nothing was altered since the broker started.
+    /// Returns the value that applies without a topic override or dynamic broker config.
     #[must_use]
     pub fn default(&self, config: &BrokerConfig) -> String {
         let flag = self.broker_name.and_then(settings::find);
         flag.map_or_else(|| self.kafka_default.to_owned(), |flag| (flag.get)(config))
     }
 
-    /// `value` as it is stored.
+    /// Validates `value` and returns its normalized form.
     ///
     /// # Errors
-    /// What would be allowed.
+    /// A description of the allowed values.
     pub fn read(&self, config: &BrokerConfig, value: &str) -> Result<String, String> {
         let (value, default) = (value.trim(), self.kafka_default);
         let whole = |least: i64, most: i64| match value.parse::<i64>() {
@@ -109,23 +109,23 @@ impl TopicSetting {
     }
 }
 
-/// What a value of [`Kind::List`] lists.
+/// Splits a value of [`Kind::List`] into its items.
 pub fn items(list: &str) -> impl Iterator<Item = &str> {
     list.split(',')
         .map(str::trim)
         .filter(|item| !item.is_empty())
 }
 
-/// As much of a client's text as a message repeats.
+/// Truncates a client's text for quoting in an error message.
 #[must_use]
 pub fn shown(text: &str) -> String {
     text.chars().take(100).collect()
 }
 
-/// The setting of that name in `table`.
+/// Looks up a setting in `table`.
 ///
 /// # Errors
-/// There is none; which is most like it.
+/// The name is unknown. The message suggests the closest one.
 pub fn find(table: &'static [TopicSetting], name: &str) -> Result<&'static TopicSetting, String> {
     table
         .iter()
@@ -411,7 +411,7 @@ pub static TOPIC_SETTINGS: &[TopicSetting] = &[
     ),
 ];
 
-/// Whether a broker of metadata format 1 would lead a topic with these settings as they say.
+/// Whether a broker of metadata format 1 would honor these topic settings.
 #[must_use]
 pub fn is_of_format_1(config: &BrokerConfig, given: &BTreeMap<String, String>) -> bool {
     const SERVED: [&str; 5] = [
@@ -431,7 +431,7 @@ pub fn is_of_format_1(config: &BrokerConfig, given: &BTreeMap<String, String>) -
     })
 }
 
-/// What a topic that was made with these settings deletes, and when.
+/// Returns the retention settings of a topic with these overrides.
 #[must_use]
 pub fn retention(config: &BrokerConfig, given: &BTreeMap<String, String>) -> Retention {
     let of = |name, default| {
@@ -446,10 +446,10 @@ pub fn retention(config: &BrokerConfig, given: &BTreeMap<String, String>) -> Ret
     }
 }
 
-/// Checks what a client wants to set.
+/// Validates the settings that a client requests.
 ///
 /// # Errors
-/// For INVALID_CONFIG: which setting, and what would be allowed.
+/// The message for INVALID_CONFIG: the setting, and its allowed values.
 pub fn check<'a>(
     config: &BrokerConfig,
     wanted: impl IntoIterator<Item = (&'a str, Option<&'a str>)>,

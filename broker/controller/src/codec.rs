@@ -1,38 +1,37 @@
-//! How metadata is written down: one version byte, then JSON.
+//! The serialization of metadata: one version byte, then JSON.
 //!
-//! The version says how to read what follows, so that a later format can be told from this one;
-//! an unknown version is an error, never a guess. JSON because the rate is tens of commands a
-//! second and a log that a person can read is worth more than bytes. Decoding never allocates
-//! more than a small multiple of its input.
+//! The version distinguishes later formats from this one; an unknown version is an error. JSON is
+//! used because there are only tens of commands per second, and a readable log is worth the space.
+//! Decoding never allocates more than a small multiple of its input.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Why bytes are not what they should be.
+/// The reason why metadata cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
-    /// Nothing there.
+    /// The input is empty.
     #[error("{what}: empty")]
     Empty {
-        /// What was to be read.
+        /// The kind of record.
         what: &'static str,
     },
-    /// Written by a newer (or no) broker.
+    /// Written by a newer broker, or not by a broker at all.
     #[error("{what}: version {found} is not known, this broker reads version {known}")]
     Version {
-        /// What was to be read.
+        /// The kind of record.
         what: &'static str,
-        /// In the first byte.
+        /// The version in the first byte.
         found: u8,
-        /// The one that this broker reads.
+        /// The version that this broker reads.
         known: u8,
     },
-    /// The version is right, the rest is not.
+    /// The version is known, but the JSON is invalid.
     #[error("{what}: {reason}")]
     Malformed {
-        /// What was to be read.
+        /// The kind of record.
         what: &'static str,
-        /// The parser's words.
+        /// The parser's error message.
         reason: String,
     },
 }
@@ -40,14 +39,14 @@ pub enum CodecError {
 /// A kind of record and the version in which it is written.
 #[derive(Clone, Copy, Debug)]
 pub struct Format {
-    /// For error messages.
+    /// The kind of record, for error messages.
     pub what: &'static str,
     /// The first byte.
     pub version: u8,
 }
 
 impl Format {
-    /// `value` in this format.
+    /// Encodes `value`.
     #[must_use]
     pub fn encode<T: Serialize>(self, value: &T) -> Vec<u8> {
         let mut bytes = vec![self.version];
@@ -56,7 +55,7 @@ impl Format {
         bytes
     }
 
-    /// The value that `bytes` hold.
+    /// Decodes `bytes`.
     ///
     /// # Errors
     /// [`CodecError`].

@@ -1,7 +1,7 @@
-//! What can be written into the metadata log, and what comes of it.
+//! The commands in the metadata log, and their results.
 //!
-//! Commands carry everything that their decision needs (ids, random draws, nothing of time), so
-//! that `apply` is a pure function of state and command and equal on every broker.
+//! A command carries every input that it needs (ids, random draws, but no time), so `apply` is a
+//! pure function of state and command, with the same result on every broker.
 
 use std::collections::BTreeMap;
 
@@ -18,8 +18,8 @@ use crate::users::Credentials;
 /// One entry of the metadata log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Command {
-    /// A process starts serving as broker `id` (KIP-631). It is fenced until its first heartbeat
-    /// that has caught up.
+    /// Registers a process as broker `id` (KIP-631). It stays fenced until a heartbeat shows that
+    /// it has caught up.
     RegisterBroker {
         /// The broker.
         id: BrokerId,
@@ -31,28 +31,29 @@ pub enum Command {
         client: Endpoint,
         /// Listener for followers.
         replication: Endpoint,
-        /// What it can say of the log that it starts with.
+        /// The broker's claim about the completeness of its log.
         log: LogClaim,
     },
-    /// The broker's heartbeats have caught up: it may lead and follow.
+    /// The broker has caught up, and may now lead and follow.
     UnfenceBroker {
         /// The broker.
         id: BrokerId,
-        /// Registration that this is about; another one is rejected.
+        /// The broker epoch; a stale one is rejected.
         epoch: BrokerEpoch,
     },
-    /// The broker's session ended.
+    /// The broker's session expired.
     FenceBroker {
         /// The broker.
         id: BrokerId,
-        /// Registration that this is about.
+        /// The broker epoch.
         epoch: BrokerEpoch,
     },
-    /// The broker wants to stop: move its leaderships, keep it out of ISRs (KIP-841).
+    /// Starts a controlled shutdown: moves the broker's leaderships and keeps it out of ISRs
+    /// (KIP-841).
     BeginControlledShutdown {
         /// The broker.
         id: BrokerId,
-        /// Registration that this is about.
+        /// The broker epoch.
         epoch: BrokerEpoch,
     },
     /// Create one topic.
@@ -70,41 +71,41 @@ pub enum Command {
     },
     /// A leader proposes a new ISR (KIP-497).
     AlterPartition(AlterPartition),
-    /// A leader wants another replica in sync to lead, so that it can fetch from there what its own
+    /// A leader hands over to another in-sync replica, so that it can refetch records that its own
     /// log has lost.
     Resign {
-        /// Which.
+        /// The partition.
         partition: TopicPartition,
-        /// Who leads it.
+        /// The resigning leader.
         leader: BrokerId,
-        /// Its registration.
+        /// Its broker epoch.
         leader_broker_epoch: BrokerEpoch,
-        /// The leadership that it gives up.
+        /// The leader epoch that it gives up.
         leader_epoch: LeaderEpoch,
     },
-    /// An operator orders that `leader` leads a partition that has no leader, whatever its log
-    /// lacks.
+    /// An operator's unclean election of `leader` for an offline partition, even if it lacks
+    /// records.
     ElectUnclean {
-        /// Which.
+        /// The partition.
         partition: TopicPartition,
         /// One of its replicas.
         leader: BrokerId,
     },
     /// A block of producer ids for one broker (KIP-730).
     AllocateProducerIds {
-        /// Who asks.
+        /// The requesting broker.
         id: BrokerId,
-        /// Its registration.
+        /// Its broker epoch.
         epoch: BrokerEpoch,
-        /// How many.
+        /// The size of the block.
         count: i32,
     },
-    /// What brokers have told the controller of themselves. The first one names all voters, and
-    /// begins metadata format 2: this command and those below.
+    /// Records the profiles that brokers reported to the controller. The first one covers all
+    /// voters and starts metadata format 2, which adds this command and those below.
     SetProfiles(Vec<(BrokerId, BrokerEpoch, Profile)>),
-    /// Changes nothing. Who has applied it knows all that was decided before it was proposed.
+    /// A no-op. A broker that has applied it has seen everything committed before it was proposed.
     Barrier,
-    /// Create one topic whose replicas were placed by hand.
+    /// Create one topic with a manual replica assignment.
     CreatePlacedTopic {
         /// Name.
         name: String,
@@ -115,87 +116,88 @@ pub enum Command {
         /// Topic settings.
         configs: Configs,
     },
-    /// Delete one topic, for good.
+    /// Delete one topic permanently.
     DeleteTopic(TopicId),
     /// Add partitions to a topic.
     CreatePartitions {
-        /// Which.
+        /// The topic.
         topic: TopicId,
-        /// How many it is to have in all.
+        /// The new total number of partitions.
         count: i32,
-        /// The replicas of each new one, where they are placed by hand.
+        /// The manual replica assignment of each new partition, if any.
         replicas: Option<Vec<Vec<BrokerId>>>,
     },
     /// Replace all settings of one resource.
     SetConfigs {
-        /// Whose.
+        /// The resource.
         resource: Resource,
-        /// The image that they were worked out from: compare-and-swap.
+        /// The index of the image that the new settings are based on, for compare-and-swap.
         seen: u64,
-        /// What it has from now on.
+        /// The new settings.
         configs: Configs,
     },
-    /// End these leaderships in favour of the preferred replica, where that is in sync.
+    /// Elect the preferred replica of each partition, if it is in sync and the leader epoch
+    /// matches.
     ElectPreferred(Vec<(TopicPartition, LeaderEpoch)>),
-    /// Put a partition's replicas into another order, and so prefer another leader.
+    /// Reorder a partition's replicas, which changes its preferred leader.
     ReorderReplicas {
-        /// Which.
+        /// The partition.
         partition: TopicPartition,
-        /// The state that the proposer saw: compare-and-swap.
+        /// The partition epoch that the proposer saw, for compare-and-swap.
         partition_epoch: PartitionEpoch,
-        /// The same replicas.
+        /// The same replicas, in the new order.
         replicas: Vec<BrokerId>,
     },
-    /// Replace all credentials of one user. Of metadata format 3.
+    /// Replace all credentials of one user. Requires metadata format 3.
     SetUser {
-        /// Whose.
+        /// The user name.
         name: String,
         /// The user's index as the proposer saw it, 0 for a new one: compare-and-swap.
         seen: u64,
-        /// None: the user is deleted.
+        /// The new credentials; empty deletes the user.
         credentials: Credentials,
     },
 }
 
-/// What a starting broker can say of its log (invariant I16).
+/// A starting broker's claim about the completeness of its log (invariant I16).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum LogClaim {
-    /// Fsync mode: recovery accepted the log, so everything that the broker ever vouched for is
-    /// in it. Membership in ISR and ELR keeps its worth.
+    /// Fsync mode: recovery accepted the log, so it contains everything that the broker ever
+    /// acknowledged. Its ISR and ELR memberships stay valid.
     Recovered,
-    /// Replicated mode: the clean-shutdown marker, and the broker epoch that it carries. It
-    /// counts only when that is the broker's last registration.
+    /// Replicated mode: the broker epoch in the clean-shutdown marker. It is valid only if it
+    /// matches the broker's last registration.
     CleanShutdown(BrokerEpoch),
     /// Acknowledged records may be missing: the broker leaves every ISR and ELR.
     Unclean,
-    /// Fsync mode: the log is not the one that the broker had. Like [`LogClaim::Unclean`], and
-    /// the broker is no heir of what it led last.
+    /// Fsync mode: the log was replaced. Like [`LogClaim::Unclean`], but the broker also stops
+    /// being the last known leader of its partitions.
     Lost,
 }
 
-/// The leader's proposal (KIP-497, with broker epochs of KIP-903).
+/// A leader's ISR proposal (KIP-497, with the broker epochs of KIP-903).
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct AlterPartition {
-    /// Who proposes.
+    /// The proposing leader.
     pub leader: BrokerId,
-    /// The proposer's registration.
+    /// The leader's broker epoch.
     pub leader_broker_epoch: BrokerEpoch,
-    /// Which partition.
+    /// The partition.
     pub partition: TopicPartition,
-    /// The leadership in which it proposes.
+    /// The leader's current leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// The committed state that it saw: compare-and-swap.
+    /// The partition epoch that the leader saw, for compare-and-swap.
     pub partition_epoch: PartitionEpoch,
-    /// The whole new ISR, each member with the broker epoch of its last fetch (the leader: its
-    /// own). The epoch of a member of the committed ISR is not looked at: a member that
-    /// registered anew has left the ISR, and the partition epoch has moved.
+    /// The whole new ISR, each member with the broker epoch of its last fetch (the leader with its
+    /// own). Epochs of current ISR members are not checked: a member that re-registered has left
+    /// the ISR, which changed the partition epoch.
     pub new_isr: Vec<(BrokerId, BrokerEpoch)>,
 }
 
-/// What an accepted command did.
+/// The result of an accepted command.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Applied {
-    /// Nothing to tell.
+    /// There is no result.
     Done,
     /// The registration's epoch (also for a retried registration of the same incarnation).
     Registered {
@@ -204,12 +206,12 @@ pub enum Applied {
     },
     /// The topic exists.
     TopicCreated {
-        /// Its identity.
+        /// The topic's id.
         id: TopicId,
     },
     /// The ISR was committed.
     PartitionAltered {
-        /// After the change.
+        /// The partition epoch after the change.
         partition_epoch: PartitionEpoch,
         /// Committed ISR.
         isr: Vec<BrokerId>,
@@ -223,11 +225,11 @@ pub enum Applied {
     },
 }
 
-/// Why a command was refused. Each maps to one Kafka error code. A refused command changes
-/// nothing, with one exception: see [`Rejected::IneligibleReplica`].
+/// The reason why a command was rejected. Each maps to one Kafka error code. A rejected command
+/// changes nothing, except for [`Rejected::IneligibleReplica`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, thiserror::Error)]
 pub enum Rejected {
-    /// DUPLICATE_BROKER_REGISTRATION and kin.
+    /// DUPLICATE_BROKER_REGISTRATION and related errors.
     #[error("broker {0} is not registered")]
     UnknownBroker(BrokerId),
     /// STALE_BROKER_EPOCH (77).
@@ -253,7 +255,7 @@ pub enum Rejected {
     /// INVALID_REPLICATION_FACTOR (38).
     #[error("replication factor {wanted}: {available} brokers are available")]
     InvalidReplicationFactor {
-        /// Asked for.
+        /// The requested replication factor.
         wanted: i16,
         /// Brokers that can be given replicas.
         available: usize,
@@ -273,11 +275,11 @@ pub enum Rejected {
         /// The current epoch.
         current: PartitionEpoch,
     },
-    /// INELIGIBLE_REPLICA (107): a proposed member is fenced, stopping or of an older incarnation.
+    /// INELIGIBLE_REPLICA (107): a proposed member is fenced, shutting down, or an old incarnation.
     ///
-    /// The one refusal after which a leader takes its proposal back, so it also raises the
-    /// partition epoch: no other copy of the proposal, still under way in the network, can be
-    /// committed behind the leader's back (M56 with a delayed copy).
+    /// This is the only rejection after which a leader rolls back its proposal, so it also bumps
+    /// the partition epoch. Then no copy of the proposal that is still in flight can be committed
+    /// without the leader's knowledge (M56 with a delayed copy).
     #[error("broker {0} may not be in the ISR")]
     IneligibleReplica(BrokerId),
     /// INVALID_REQUEST (42).
@@ -286,11 +288,11 @@ pub enum Rejected {
     /// POLICY_VIOLATION (44): more partitions than a cluster may have.
     #[error("{wanted} partitions more: the cluster has {existing}, and {limit} are allowed")]
     TooManyPartitions {
-        /// Asked for.
+        /// The number of new partitions requested.
         wanted: usize,
-        /// That there are.
+        /// The number of existing partitions.
         existing: usize,
-        /// In all topics together.
+        /// The limit over all topics.
         limit: usize,
     },
     /// INVALID_REPLICA_ASSIGNMENT (39).
@@ -299,24 +301,24 @@ pub enum Rejected {
     /// INVALID_PARTITIONS (37).
     #[error("the topic has {0} partitions already: ask for more than that, in all")]
     HasPartitions(usize),
-    /// The proposer has to look again.
+    /// The compare-and-swap failed; the proposer must read the settings again.
     #[error("the settings were altered by somebody else meanwhile")]
     ConfigsChanged,
-    /// UNSUPPORTED_VERSION (35). Said by the proposer: the command is in no log.
+    /// UNSUPPORTED_VERSION (35). Returned by the proposer; the command never reaches the log.
     #[error("not every broker of the cluster has run this version yet: finish the upgrade first")]
     NotUpgraded,
 }
 
-/// How a command is written down.
+/// The serialization format of a command.
 pub const FORMAT: Format = Format {
     what: "metadata command",
     version: 1,
 };
 
-/// Largest command, in bytes as written down. A larger one is refused before it is proposed.
+/// The maximum size of an encoded command. A larger one is rejected before it is proposed.
 pub const MAX_COMMAND_BYTES: usize = 64 << 10;
 
-/// Partitions in one [`Command::ElectPreferred`]: so many fit into [`MAX_COMMAND_BYTES`].
+/// The most partitions in one [`Command::ElectPreferred`], so that it fits [`MAX_COMMAND_BYTES`].
 pub const MAX_ELECTIONS: usize = 500;
 
 impl Command {
@@ -345,13 +347,13 @@ impl Command {
         }
     }
 
-    /// As written down: a version byte, then JSON.
+    /// Encodes the command: a version byte, then JSON.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         FORMAT.encode(self)
     }
 
-    /// The command that `bytes` hold.
+    /// Decodes a command.
     ///
     /// # Errors
     /// [`CodecError`], also for a command that is too large.
@@ -365,7 +367,7 @@ impl Command {
         FORMAT.decode(bytes)
     }
 
-    /// Refuses a command that no log should carry, whatever the state: called by the proposer.
+    /// Rejects a command that is too large for the log. Called by the proposer.
     ///
     /// # Errors
     /// [`Rejected::InvalidRequest`].

@@ -1,17 +1,17 @@
-//! PURE: the controller's decisions on one partition: who leads, who is in sync, who could lead.
+//! The controller's decisions for one partition: leader election, ISR and ELR. Pure.
 //!
-//! An ISR changes in one way only, [`change`]: given the ISR that is to be, it works out the
-//! ELR (KIP-966) and the leader, and raises the epochs. Its invariants hold after every change:
-//! * no fenced, stopping or unknown broker is in an ISR, and ISR and ELR are disjoint;
+//! Every ISR change goes through [`change`], which takes the new ISR, computes the ELR (KIP-966)
+//! and the leader, and bumps the epochs. After every change:
+//! * no fenced, stopping or unknown broker is in the ISR, and ISR and ELR are disjoint;
 //! * there is a leader if and only if the ISR is not empty, and the leader is in it;
-//! * I14: the partition epoch grows by one, the leader epoch by one if and only if the leader
-//!   changes (to nobody, too);
-//! * I15: a new leader comes from the ISR, else from the ELR, else, when both are empty, it is the
-//!   one who led last (I16: after unclean restarts in replicated durability), unless its log is
-//!   known to be gone while there are other replicas.
+//! * I14: the partition epoch is incremented; the leader epoch is incremented if and only if the
+//!   leader changes (including to none);
+//! * I15: a new leader comes from the ISR, else from the ELR. If both are empty it is the last
+//!   known leader (I16: after unclean restarts in replicated mode), unless its log is known to be
+//!   lost and there are other replicas.
 //!
-//! Unclean is only what an operator orders ([`elect_unclean`]). Shape: Kafka's
-//! `PartitionChangeBuilder`. Replicas do not move between brokers.
+//! Only an operator can trigger an unclean election ([`elect_unclean`]). The design follows Kafka's
+//! `PartitionChangeBuilder`. Replicas are never reassigned between brokers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,14 +23,14 @@ use broker_base::types::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch};
 use crate::command::{AlterPartition, Rejected};
 use crate::image::{BrokerImage, PartitionImage};
 
-/// What a decision on one partition rests on, besides the partition.
+/// The inputs to a decision, other than the partition itself.
 #[derive(Clone, Copy)]
 pub struct Rules<'a> {
     /// Every registered broker.
     pub brokers: &'a BTreeMap<BrokerId, Arc<BrokerImage>>,
     /// `min.insync.replicas` of the topic, capped at the number of replicas.
     pub min_isr: usize,
-    /// Rules that are switched off.
+    /// Enabled seeded bugs.
     pub bugs: BugSet,
 }
 
@@ -42,7 +42,7 @@ impl Rules<'_> {
     }
 }
 
-/// A partition that was just made: all replicas are live and in sync.
+/// Creates a partition whose replicas are all live and in sync.
 #[must_use]
 pub fn create(replicas: Vec<BrokerId>) -> PartitionImage {
     let leader = Some(replicas[0]);
@@ -57,8 +57,8 @@ pub fn create(replicas: Vec<BrokerId>) -> PartitionImage {
     }
 }
 
-/// A partition that was just made on brokers of which some may be away: those join the ISR as any
-/// follower does. At least one is `active`.
+/// Creates a partition whose replicas may include inactive brokers, which join the ISR later like
+/// any follower. At least one must be `active`.
 #[must_use]
 pub fn create_among(replicas: Vec<BrokerId>, active: impl Fn(BrokerId) -> bool) -> PartitionImage {
     let present = create(in_order_of(&replicas, active));
@@ -68,15 +68,15 @@ pub fn create_among(replicas: Vec<BrokerId>, active: impl Fn(BrokerId) -> bool) 
     }
 }
 
-/// Whether the preferred replica is in sync and does not lead.
+/// Whether the preferred replica is in sync but is not the leader.
 #[must_use]
 pub fn can_prefer(partition: &PartitionImage) -> bool {
     let preferred = partition.replicas[0];
     partition.leader != Some(preferred) && partition.isr.contains(&preferred)
 }
 
-/// The preferred replica takes over, if it can. Who led stays in the ISR: it commits nothing more,
-/// because the new leader, which it has to count, no longer fetches from it.
+/// Elects the preferred replica, if possible. The old leader stays in the ISR. It cannot commit
+/// more records, because it needs fetches from the new leader, which no longer sends any.
 #[must_use]
 pub fn elect_preferred(old: &PartitionImage, rules: Rules<'_>) -> Option<PartitionImage> {
     can_prefer(old).then(|| {
@@ -92,9 +92,9 @@ pub fn elect_preferred(old: &PartitionImage, rules: Rules<'_>) -> Option<Partiti
     })
 }
 
-/// `min.insync.replicas` is now `min_isr`. Where that lets the high watermark move again, the ELR's
-/// claim is void. And the partition epoch grows, so that a leader cannot shrink its ISR before it
-/// knows the new minimum: it would commit without a replica that the controller holds eligible.
+/// Applies a new `min.insync.replicas`. If the high watermark can now advance, the ELR is cleared.
+/// The partition epoch is bumped so that a leader cannot shrink its ISR before it knows the new
+/// minimum: it would commit without a replica that the controller considers eligible.
 #[must_use]
 pub fn change_min_isr(old: &PartitionImage, min_isr: usize) -> PartitionImage {
     let mut new = supersede(old);
@@ -104,10 +104,10 @@ pub fn change_min_isr(old: &PartitionImage, min_isr: usize) -> PartitionImage {
     new
 }
 
-/// The same replicas in another order. Who leads goes on until the next election.
+/// Reorders the replicas. The leader stays until the next election.
 ///
 /// # Errors
-/// They are not the same, or the partition has changed since `seen`.
+/// The set of replicas differs, or the partition has changed since `seen`.
 pub fn reorder(
     old: &PartitionImage,
     seen: PartitionEpoch,
@@ -132,9 +132,9 @@ pub fn reorder(
     })
 }
 
-/// `broker` was fenced, is stopping, or is a new incarnation: it leaves the ISR, and if it led,
-/// somebody else does from here on. `lost` says that its log may lack acknowledged records: then
-/// it leaves the ELR too. `None` when nothing changes. Call it after the broker's record changed.
+/// Removes `broker` from the ISR, electing a new leader if needed, because it was fenced, is
+/// shutting down or re-registered. If `lost`, its log may lack acknowledged records, and it leaves
+/// the ELR too. Returns `None` if nothing changes. Update the broker's record first.
 #[must_use]
 pub fn leave(
     old: &PartitionImage,
@@ -148,11 +148,10 @@ pub fn leave(
     concerned.then(|| change(old, isr, lost.then_some(broker), rules))
 }
 
-/// `broker` registered anew without the log that it had (fsync mode): it leaves like one that
-/// `lost` acknowledged records, and inherits nothing. If it led last, another replica, out of sync
-/// and so no member, may hold records that were committed and that it lacks: with ISR and ELR
-/// empty the partition stays without a leader rather than going on at an offset that was used.
-/// A partition of one replica has nobody to wait for.
+/// Handles a `broker` that re-registered without its log (fsync mode). It leaves the ISR and ELR,
+/// and stops being the last known leader: an out-of-sync replica may hold committed records that it
+/// lacks, so with both sets empty the partition stays offline rather than reuse offsets. A
+/// partition with a single replica has no other replica to wait for.
 #[must_use]
 pub fn lose(old: &PartitionImage, broker: BrokerId, rules: Rules<'_>) -> Option<PartitionImage> {
     if old.replicas.len() == 1 || old.last_known_leader != Some(broker) {
@@ -165,7 +164,7 @@ pub fn lose(old: &PartitionImage, broker: BrokerId, rules: Rules<'_>) -> Option<
     leave(&heirless, broker, true, rules).or_else(|| Some(supersede(&heirless)))
 }
 
-/// `broker` became active: it is elected where nobody leads and it is eligible.
+/// Handles `broker` becoming active: elects it if there is no leader and it is eligible.
 #[must_use]
 pub fn arrive(old: &PartitionImage, broker: BrokerId, rules: Rules<'_>) -> Option<PartitionImage> {
     if old.leader.is_some() || !old.replicas.contains(&broker) {
@@ -175,11 +174,11 @@ pub fn arrive(old: &PartitionImage, broker: BrokerId, rules: Rules<'_>) -> Optio
     new.leader.is_some().then_some(new)
 }
 
-/// The leader's proposal, validated in log order (Kafka's `validateAlterPartitionData`).
+/// Validates and applies a leader's proposal, in log order (Kafka's `validateAlterPartitionData`).
 ///
 /// # Errors
-/// The refusals of KIP-497 and KIP-903; which of them lets the leader take its proposal back is
-/// told at [`Rejected::IneligibleReplica`].
+/// The rejections of KIP-497 and KIP-903. The leader may roll back only after
+/// [`Rejected::IneligibleReplica`].
 pub fn alter(
     old: &PartitionImage,
     proposal: &AlterPartition,
@@ -226,10 +225,10 @@ pub fn alter(
     Ok(change(old, isr, None, rules))
 }
 
-/// `leader` gives up its leadership of `leader_epoch`: it leaves the ISR, and another member leads.
+/// Removes `leader` from the ISR at its own request, and elects another member.
 ///
 /// # Errors
-/// It does not lead (any more), or nobody else is in sync and active.
+/// It is not the leader in `leader_epoch`, or no other replica is in sync and active.
 pub fn resign(
     old: &PartitionImage,
     (leader, leader_epoch): (BrokerId, LeaderEpoch),
@@ -248,8 +247,8 @@ pub fn resign(
     Ok(new.expect("a leader is in the ISR"))
 }
 
-/// An operator has looked at what the replicas hold, and orders that `leader` leads. Only where
-/// nobody does: an order that was carried out, or is late, changes nothing.
+/// Elects `leader` on an operator's request. Applies only to a partition without a leader, so a
+/// repeated or late request changes nothing.
 ///
 /// # Errors
 /// [`Rejected::InvalidRequest`].
@@ -284,8 +283,7 @@ pub fn elect_unclean(
     })
 }
 
-/// The same partition under a new partition epoch: every proposal that names the old one will be
-/// refused.
+/// Bumps only the partition epoch, so that every proposal based on the old one is rejected.
 #[must_use]
 pub fn supersede(old: &PartitionImage) -> PartitionImage {
     PartitionImage {
@@ -294,8 +292,8 @@ pub fn supersede(old: &PartitionImage) -> PartitionImage {
     }
 }
 
-/// The one way in which an ISR changes: `isr` is the ISR to be, `lost` a replica whose log
-/// may lack acknowledged records.
+/// Performs every ISR change. `isr` is the new ISR, and `lost` a replica whose log may lack
+/// acknowledged records.
 #[must_use]
 fn change(
     old: &PartitionImage,
@@ -310,7 +308,7 @@ fn change(
         .filter(|leader| isr.contains(leader) && rules.active(*leader));
     let leader = stays.or_else(|| elect(old, &isr, &elr, rules));
     let (isr, elr) = match leader {
-        // Elected from outside the ISR, which was empty: it is the ISR now.
+        // Elected from outside the empty ISR, so it becomes the only member.
         Some(leader) if !isr.contains(&leader) => {
             let isr = vec![leader];
             let elr = eligible(old, &isr, lost, rules);
@@ -332,9 +330,9 @@ fn change(
     new
 }
 
-/// The ELR beside `isr`: who left the ISR while it was below its minimum. The high watermark
-/// stands still under the minimum, so each of them has every committed record; at the minimum it
-/// moves again, and their claim is void (KIP-966).
+/// Computes the ELR for `isr`: the replicas that left while the ISR was below its minimum. The high
+/// watermark is frozen then, so they have every committed record. At the minimum it advances again,
+/// and the ELR is cleared (KIP-966).
 fn eligible(
     old: &PartitionImage,
     isr: &[BrokerId],
@@ -349,8 +347,8 @@ fn eligible(
     })
 }
 
-/// Clean elections only (I15): an active member of the ISR, the preferred replica first; with
-/// the ISR empty, one of the ELR; with both empty, who led last (I16).
+/// Holds a clean election (I15): an active ISR member in replica order, else an ELR member, else,
+/// if both sets are empty, the last known leader (I16).
 fn elect(
     old: &PartitionImage,
     isr: &[BrokerId],
@@ -375,7 +373,7 @@ fn next_partition_epoch(old: &PartitionImage) -> PartitionEpoch {
     PartitionEpoch(old.partition_epoch.0 + 1)
 }
 
-/// The invariants of one change; a breach is a bug here, and going on would spread it.
+/// Asserts the invariants of one change. A violation is a bug here, and continuing would spread it.
 fn assert_legal(
     old: &PartitionImage,
     new: &PartitionImage,

@@ -11,18 +11,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::users::Users;
 
-/// One broker as the controller knows it.
+/// A broker's registration.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct BrokerImage {
-    /// The broker's number.
+    /// The broker's id.
     pub id: BrokerId,
     /// Epoch of its current registration.
     pub epoch: BrokerEpoch,
-    /// Drawn anew by the process at each start: tells a retried registration from a new one.
+    /// Random per process start. Distinguishes a retried registration from a new one.
     pub incarnation: uuid::Uuid,
-    /// Fenced brokers lead nothing, join no ISR and are left out of Metadata answers.
+    /// Fenced brokers lead nothing, join no ISR and are omitted from Metadata responses.
     pub fenced: bool,
-    /// It asked to stop: leaders move away and it may not join an ISR (KIP-841).
+    /// In controlled shutdown: its leaderships move away and it may not join an ISR (KIP-841).
     pub in_controlled_shutdown: bool,
     /// Listener for clients.
     pub client: Endpoint,
@@ -30,19 +30,20 @@ pub struct BrokerImage {
     pub replication: Endpoint,
 }
 
-/// What the cluster has to know of a broker's own settings. Brokers of metadata format 1 tell none.
+/// The static settings of a broker that the cluster needs. Brokers of metadata format 1 report
+/// none.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Profile {
     /// `broker.rack`.
     pub rack: Option<String>,
-    /// The `min.insync.replicas` that it was started with.
+    /// Its static `min.insync.replicas`.
     pub min_insync_replicas: usize,
 }
 
 /// Settings by name.
 pub type Configs = BTreeMap<String, String>;
 
-/// What has settings that can be altered.
+/// A config resource: something whose settings can be altered.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Resource {
     /// One topic.
@@ -64,32 +65,31 @@ pub struct PartitionImage {
     pub isr: Vec<BrokerId>,
     /// Eligible leader replicas (KIP-966): left the ISR cleanly while it was at its minimum.
     pub elr: Vec<BrokerId>,
-    /// Who led last (the current leader if there is one), for the case that ISR and ELR are both
-    /// empty (KIP-966).
+    /// The current or most recent leader, for when ISR and ELR are both empty (KIP-966).
     pub last_known_leader: Option<BrokerId>,
-    /// Who leads now, if anybody may.
+    /// The leader, if there is one.
     pub leader: Option<BrokerId>,
-    /// Grows with every election.
+    /// Incremented by every election.
     pub leader_epoch: LeaderEpoch,
-    /// Grows with every committed change.
+    /// Incremented by every committed change.
     pub partition_epoch: PartitionEpoch,
 }
 
 /// One topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TopicImage {
-    /// Identity.
+    /// The topic id.
     pub id: TopicId,
     /// Name.
     pub name: String,
-    /// By partition number.
+    /// Partitions, by index.
     pub partitions: Vec<Arc<PartitionImage>>,
-    /// Its own settings; for the rest it follows the brokers.
+    /// The topic's overrides; other settings come from the brokers.
     pub configs: Configs,
-    /// The entry that last altered them.
+    /// The log index of the last change to `configs`.
     #[serde(default)]
     pub configs_index: u64,
-    /// [`MetadataImage::default_min_isr`], as its partitions have been told.
+    /// The value of [`MetadataImage::default_min_isr`] that has been applied to its partitions.
     #[serde(default)]
     pub default_min_isr: usize,
 }
@@ -97,10 +97,10 @@ pub struct TopicImage {
 /// The one topic setting that the controller itself acts on.
 pub const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
-/// Where the coordinators of consumer groups keep their records.
+/// The topic in which group coordinators store their records.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
-/// Whether a topic of this name is the brokers' own: clients may read it, and nothing else.
+/// Whether the topic is internal. Clients may only read such a topic.
 #[must_use]
 pub fn is_internal(topic: &str) -> bool {
     topic == OFFSETS_TOPIC
@@ -115,8 +115,8 @@ impl TopicImage {
             .zip(&self.partitions)
     }
 
-    /// `min.insync.replicas` capped at the number of replicas of `partition`: the size below
-    /// which an ISR neither moves the high watermark nor takes acks=all.
+    /// `min.insync.replicas`, capped at the number of replicas of `partition`. With a smaller ISR,
+    /// the high watermark is frozen and acks=all is rejected.
     #[must_use]
     pub fn min_isr(&self, partition: &PartitionImage) -> usize {
         self.configs
@@ -136,61 +136,61 @@ impl BrokerImage {
     }
 }
 
-/// Everything that was committed up to `index`.
+/// The cluster metadata as committed up to `index`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct MetadataImage {
     /// Raft index of the last applied command; a leader ignores an image older than the one it has.
     pub index: u64,
-    /// Identity of the cluster, drawn at its first start.
+    /// The cluster id, generated at its first start.
     pub cluster_id: String,
     /// Every broker ever registered.
     pub brokers: BTreeMap<BrokerId, Arc<BrokerImage>>,
     /// Every topic.
     pub topics: BTreeMap<TopicId, Arc<TopicImage>>,
-    /// Topic names.
+    /// Topic ids by name.
     pub topic_ids: BTreeMap<String, TopicId>,
-    /// First producer id that was not handed out yet.
+    /// The first unallocated producer id.
     pub next_producer_id: i64,
-    /// Of all brokers, or of none: see [`Self::all_upgraded`].
+    /// The profiles of all brokers, or empty: see [`Self::all_upgraded`].
     #[serde(default)]
     pub profiles: BTreeMap<BrokerId, Profile>,
-    /// Topics that were deleted. A broker gives records up only for a topic that is named here,
-    /// never because it is unknown: lost metadata must not take the logs with it.
+    /// Deleted topics. A broker deletes a topic's data only if it is listed here, never because it
+    /// is unknown, so that losing metadata does not also lose the logs.
     #[serde(default)]
     pub deleted_topics: Arc<BTreeSet<TopicId>>,
-    /// Settings that were altered for all brokers.
+    /// Dynamic defaults for all brokers.
     #[serde(default)]
     pub cluster_configs: Configs,
-    /// Settings that were altered for one broker.
+    /// Dynamic settings of individual brokers.
     #[serde(default)]
     pub broker_configs: BTreeMap<BrokerId, Configs>,
-    /// Settings that were altered for a consumer group.
+    /// Settings of individual consumer groups.
     #[serde(default)]
     pub group_configs: BTreeMap<String, Configs>,
-    /// The entry that last altered one of these three.
+    /// The log index of the last change to cluster, broker or group settings.
     #[serde(default)]
     pub configs_index: u64,
-    /// Who may log in. The first one begins metadata format 3.
+    /// SCRAM users. Adding the first starts metadata format 3.
     #[serde(default, skip_serializing_if = "Users::is_empty")]
     pub users: Arc<Users>,
 }
 
 impl MetadataImage {
-    /// Whether every broker has said that it reads metadata format 2. Until then nothing is written
-    /// into the log, or decided, that a broker of format 1 would take otherwise. It stays true.
+    /// Whether every broker has reported support for metadata format 2. Until then, nothing is
+    /// logged or decided that a format 1 broker would interpret differently. Never reverts.
     #[must_use]
     pub fn all_upgraded(&self) -> bool {
         !self.profiles.is_empty()
     }
 
-    /// The rack that a broker says it is in.
+    /// The rack that a broker reported.
     #[must_use]
     pub fn rack(&self, id: BrokerId) -> Option<&str> {
         self.profiles.get(&id)?.rack.as_deref()
     }
 
-    /// The highest `min.insync.replicas` that a broker was started with. The rule decides safety,
-    /// so there is one value for all.
+    /// The highest static `min.insync.replicas` of any broker. Safety depends on it, so all brokers
+    /// use one value.
     #[must_use]
     pub fn static_min_isr(&self) -> Option<usize> {
         self.profiles
@@ -199,7 +199,7 @@ impl MetadataImage {
             .max()
     }
 
-    /// `min.insync.replicas` of topics that have none of their own; 0 before all are upgraded.
+    /// `min.insync.replicas` for topics without an override; 0 until all brokers are upgraded.
     #[must_use]
     pub fn default_min_isr(&self) -> usize {
         let altered = self.cluster_configs.get(MIN_INSYNC_REPLICAS);
@@ -207,7 +207,7 @@ impl MetadataImage {
         altered.or(self.static_min_isr()).unwrap_or(0)
     }
 
-    /// The settings that `resource` has of its own.
+    /// Returns the overrides of `resource`.
     #[must_use]
     pub fn configs(&self, resource: &Resource) -> Option<&Configs> {
         match resource {

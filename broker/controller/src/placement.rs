@@ -1,14 +1,13 @@
-//! PURE: which brokers hold the replicas of a new topic.
+//! Replica placement for new partitions. Pure.
 //!
-//! Replicas are dealt out like cards: preferred leaders go round over the live brokers, going on
-//! where the topic before left off, and the followers' order shifts with each round, so that the
-//! leaderships of a broker that dies spread over the others (Kafka's
-//! `AdminUtils.assignReplicasToBrokers`). Racks are deliberately absent.
+//! Preferred leaders are assigned round-robin over the live brokers, continuing from the previous
+//! topic. The followers' order shifts with each round, so a failed broker's leaderships spread over
+//! the others (Kafka's `AdminUtils.assignReplicasToBrokers`). Racks are deliberately ignored.
 
 use broker_base::types::BrokerId;
 
-/// The replicas of `partitions` partitions, preferred leader first. `dealt` is the number of
-/// partitions that were placed before. `brokers` are sorted and at least `replication_factor`.
+/// Assigns replicas to `partitions` partitions, preferred leader first. `existing` is the number of
+/// partitions placed before. `brokers` must be sorted and number at least `replication_factor`.
 #[must_use]
 pub fn assign(
     brokers: &[BrokerId],

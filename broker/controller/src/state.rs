@@ -1,19 +1,19 @@
-//! PURE: the metadata state machine. `apply` decides every command in log order; nothing is
-//! decided before. Equal on every broker, because it depends on nothing but the log.
+//! The metadata state machine. `apply` validates every command in log order, never earlier. The
+//! state depends only on the log, so it is equal on every broker. Pure.
 //!
-//! Every command may be applied twice (a proposer that heard no answer tries again), and a copy
-//! may come late. What makes that harmless, command by command:
-//! * `RegisterBroker`: the same incarnation gets the epoch that it has;
-//! * `Unfence`, `Fence`, `BeginControlledShutdown`: bound to one registration, and idempotent;
-//! * `CreateTopic`, `CreatePlacedTopic`: the same topic id is the same topic, also once deleted;
-//! * `DeleteTopic`: by id, which is never used again;
-//! * `CreatePartitions`: names how many there are to be in all;
-//! * `SetProfiles`, `ElectPreferred`: bound to registrations, and to leaderships;
+//! Any command may be applied twice (a proposer retries if it gets no response), and the duplicate
+//! may arrive late. This is harmless because:
+//! * `RegisterBroker`: the same incarnation gets its existing epoch;
+//! * `Unfence`, `Fence`, `BeginControlledShutdown`: tied to one broker epoch, and idempotent;
+//! * `CreateTopic`, `CreatePlacedTopic`: identified by topic id, even after deletion;
+//! * `DeleteTopic`: identified by topic id, which is never reused;
+//! * `CreatePartitions`: gives the total count;
+//! * `SetProfiles`, `ElectPreferred`: tied to broker epochs and leader epochs, respectively;
 //! * `SetConfigs`, `SetUser`, `ReorderReplicas`: compare-and-swap;
-//! * `AlterPartition`: compare-and-swap on the partition epoch, which also grows when a proposal
-//!   is refused in a way that lets the leader take it back;
-//! * `ElectUnclean`: only where nobody leads;
-//! * `AllocateProducerIds`: a copy burns a block.
+//! * `AlterPartition`: compare-and-swap on the partition epoch, which is also bumped by the one
+//!   rejection that lets the leader roll back;
+//! * `ElectUnclean`: applies only without a leader;
+//! * `AllocateProducerIds`: a duplicate wastes a block.
 
 use std::sync::Arc;
 
@@ -33,37 +33,37 @@ mod users;
 
 use topics::Layout;
 
-/// Most partitions of one topic.
+/// The maximum number of partitions per topic.
 pub const MAX_PARTITIONS: i32 = 10_000;
-/// Most partitions of all topics together: each costs its brokers a task, a log and a mailbox.
+/// The maximum number of partitions in all topics. Each costs a broker a task, a log and a mailbox.
 pub const MAX_CLUSTER_PARTITIONS: usize = 20_000;
-/// Most producer ids in one block.
+/// The maximum number of producer ids in one block.
 pub const MAX_PRODUCER_IDS: i32 = 100_000;
 
-/// How a snapshot of the state is written down.
+/// The serialization format of a snapshot.
 pub const SNAPSHOT_FORMAT: Format = Format {
     what: "metadata snapshot",
     version: 1,
 };
 
-/// The same once all brokers are upgraded: an older one must refuse it, not read half of it.
+/// The format once all brokers are upgraded. An older broker must reject it, not read part of it.
 const UPGRADED_SNAPSHOT_FORMAT: Format = Format {
     version: 2,
     ..SNAPSHOT_FORMAT
 };
 
-/// The same once there are users.
+/// The format once there are users.
 const USERS_SNAPSHOT_FORMAT: Format = Format {
     version: 3,
     ..SNAPSHOT_FORMAT
 };
 
-/// Everything that the commands up to `image().index` made.
+/// The state after applying all commands up to `image().index`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct MetadataState {
-    /// Published as it is; copied, and only along the changed paths, when it changes next.
+    /// Shared with readers; the next change copies only the modified paths.
     image: Arc<MetadataImage>,
-    /// Rules that are switched off.
+    /// Enabled seeded bugs.
     bugs: BugSet,
 }
 
@@ -75,19 +75,19 @@ impl MetadataState {
         Self { image, bugs }
     }
 
-    /// The same state, from here on without the rules that `bugs` switches off.
+    /// Returns the same state with `bugs` enabled.
     #[must_use]
     pub fn with_bugs(self, bugs: BugSet) -> Self {
         Self { bugs, ..self }
     }
 
-    /// What brokers act on. Costs one reference count.
+    /// Returns the current image. Only clones an `Arc`.
     #[must_use]
     pub fn image(&self) -> Arc<MetadataImage> {
         self.image.clone()
     }
 
-    /// As written down in a snapshot.
+    /// Encodes a snapshot.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         if !self.image.users.is_empty() {
@@ -99,7 +99,7 @@ impl MetadataState {
         }
     }
 
-    /// The state that a snapshot holds.
+    /// Decodes a snapshot.
     ///
     /// # Errors
     /// [`CodecError`].
@@ -110,15 +110,15 @@ impl MetadataState {
         Ok(Self::from_image(Arc::new(image)))
     }
 
-    /// Notes that the log went on to `index` without a command (a new Raft leader's blank entry).
+    /// Advances to `index` without a command (a new Raft leader's blank entry).
     pub fn skip(&mut self, index: u64) {
         self.advance(index);
     }
 
-    /// Decides `command`, which stands at `index` in the log.
+    /// Validates and applies `command`, the log entry at `index`.
     ///
     /// # Errors
-    /// [`Rejected`]; see there for what a refusal leaves behind.
+    /// [`Rejected`], which documents the effect of a rejection.
     pub fn apply(&mut self, index: u64, command: Command) -> Result<Applied, Rejected> {
         self.advance(index);
         match command {
@@ -258,7 +258,7 @@ impl MetadataState {
         Arc::make_mut(&mut self.image).index = index;
     }
 
-    /// The broker under that epoch; a newer registration or none is a refusal.
+    /// Returns the broker's registration, unless it is missing or `epoch` is stale.
     fn registered(&self, id: BrokerId, epoch: BrokerEpoch) -> Result<&BrokerImage, Rejected> {
         let broker = self.image.brokers.get(&id);
         let broker = broker.ok_or(Rejected::UnknownBroker(id))?;
@@ -269,9 +269,9 @@ impl MetadataState {
         Ok(broker)
     }
 
-    /// A new incarnation is fenced at first, so it leaves every ISR and each partition that it
-    /// led gets another leader, or none until it is unfenced, in a higher leader epoch: it may
-    /// have lost an un-fsynced tail and must not go on in the epoch that it had (KAFKA-18106).
+    /// A new incarnation starts fenced, so it leaves every ISR. Each partition that it led moves to
+    /// a higher leader epoch, with another leader or none: the broker may have lost an unsynced
+    /// tail, and must not resume in its old epoch (KAFKA-18106).
     fn register(&mut self, new: BrokerImage, cluster_id: String, log: LogClaim) -> Applied {
         let id = new.id;
         let current = self.image.brokers.get(&id);
@@ -307,8 +307,8 @@ impl MetadataState {
         Applied::Registered { epoch }
     }
 
-    /// I14 and I16: what a new incarnation led has another leader epoch, and where its log may
-    /// lack something it has no claim left.
+    /// I14 and I16: partitions that a re-registered broker led have a new leader epoch, and if its
+    /// log may be incomplete, it is in no ISR or ELR.
     fn uphold_new_incarnation(&self, before: &MetadataImage, id: BrokerId, lost: bool) {
         for (old, new) in before.topics.values().zip(self.image.topics.values()) {
             for (old, new) in old.partitions.iter().zip(&new.partitions) {
@@ -333,8 +333,8 @@ impl MetadataState {
         Ok(Applied::Done)
     }
 
-    /// The broker may no longer lead or be in sync: it leaves every ISR (into the ELR where that
-    /// falls below its minimum), and leadership moves.
+    /// Makes the broker inactive: it leaves every ISR (entering the ELR if the ISR falls below its
+    /// minimum), and its leaderships move.
     fn retire(&mut self, id: BrokerId, mark: impl Fn(&mut BrokerImage)) {
         self.update_broker(id, mark);
         self.update_partitions(|partition, rules| controller::leave(partition, id, false, rules));
@@ -347,7 +347,7 @@ impl MetadataState {
         })
     }
 
-    /// Changes one partition as `decide` says.
+    /// Updates one partition with the result of `decide`.
     fn alter(
         &mut self,
         at: TopicPartition,
@@ -435,7 +435,7 @@ impl MetadataState {
         }
     }
 
-    /// Lets `decide` change every partition of the cluster, in order.
+    /// Applies `decide` to every partition of the cluster, in order.
     fn update_partitions(
         &mut self,
         decide: impl Fn(&PartitionImage, Rules<'_>) -> Option<PartitionImage>,

@@ -1,4 +1,4 @@
-//! Decisions on topics, settings and preferred leaders, late copies of their commands included.
+//! Tests of commands for topics, configs and preferred leaders, including late duplicates.
 
 use broker_base::invariants::tripped;
 

@@ -1,4 +1,4 @@
-//! Changes of an ISR that a leader asks for: each is compared, then swapped.
+//! Tests of AlterPartition's compare-and-swap.
 
 use super::*;
 
@@ -120,7 +120,7 @@ fn a_refusal_that_lets_the_leader_take_back_also_voids_every_other_copy() {
             .apply(Command::AlterPartition(proposal.clone()))
             .is_err()
     );
-    // The leader has taken it back, and 3 becomes eligible again: a delayed copy arrives.
+    // The leader has rolled back, and 3 becomes eligible again. Then a delayed copy arrives.
     world.unfence(3);
     assert!(matches!(
         world.apply(Command::AlterPartition(proposal)),

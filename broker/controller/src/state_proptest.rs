@@ -1,4 +1,4 @@
-//! Invariants of the metadata state under random commands: right ones, stale ones, late copies.
+//! Invariants of the metadata state under random commands: valid, stale and duplicated.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::command::{AlterPartition, Applied, Command, LogClaim, Rejected};
 use crate::image::{MIN_INSYNC_REPLICAS, MetadataImage};
 use crate::state::MetadataState;
 
-/// A step whose epochs are taken from the state when it is carried out, `stale` below the truth.
+/// A step whose epochs are read from the state when it runs, minus `stale`.
 #[derive(Clone, Debug)]
 enum Step {
     Register(i32, u8),
@@ -60,7 +60,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// The command that `step` means in this state; `None` is a blank entry.
+/// Turns `step` into a command for this state; `None` is a blank entry.
 fn command(step: &Step, nth: usize, image: &MetadataImage, past: &[Command]) -> Option<Command> {
     let epoch = |id: i32, stale: i64| {
         let broker = image.brokers.get(&BrokerId(id));
@@ -158,7 +158,7 @@ fn topic_id(topic: u8) -> TopicId {
     TopicId(uuid::Uuid::from_u128(u128::from(topic) + 1))
 }
 
-/// What must hold in every state.
+/// Checks the invariants of a single state.
 fn check_state(image: &MetadataImage) {
     for topic in image.topics.values() {
         for p in &topic.partitions {
@@ -181,7 +181,7 @@ fn check_state(image: &MetadataImage) {
     }
 }
 
-/// What must hold between a state and the next.
+/// Checks the invariants between two consecutive states.
 fn check_change(old: &MetadataImage, new: &MetadataImage) {
     assert!(new.index > old.index);
     assert!(new.next_producer_id >= old.next_producer_id);
@@ -219,7 +219,7 @@ fn check_change(old: &MetadataImage, new: &MetadataImage) {
     }
 }
 
-/// Whether this refusal may leave a trace.
+/// Whether this rejection may change the state.
 fn voids_copies(decision: &Result<Applied, Rejected>) -> bool {
     matches!(decision, Err(Rejected::IneligibleReplica(_)))
 }

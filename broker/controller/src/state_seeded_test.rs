@@ -1,11 +1,11 @@
-//! Seeded bugs of the controller: what each one decides wrongly, and what the rule decides.
+//! The controller's seeded bugs: each test compares the behavior with and without one.
 
 use broker_base::invariants::{Invariant, tripped};
 use broker_base::seeded_bug::{BugSet, SeededBug};
 
 use super::*;
 
-/// Brokers 1 to 3 are live and hold one partition, at least two in sync, under these rules.
+/// Brokers 1 to 3 are live and host one partition with a minimum ISR of 2.
 fn world(bugs: BugSet) -> World {
     let mut world = World {
         state: MetadataState::default().with_bugs(bugs),
@@ -66,7 +66,7 @@ fn m20_elects_the_last_of_the_isr_again_though_it_lost_its_tail() {
         world.fence(3);
         world.fence(2);
         assert!(world.shape().starts_with("1/1/"));
-        // Broker 1 loses power; broker 2, who has everything, and 1, who has not, come back.
+        // Broker 1 loses power. Then broker 2 (complete) and broker 1 (incomplete) come back.
         world.start(1, LogClaim::Unclean);
         world.unfence(2);
         world.shape()

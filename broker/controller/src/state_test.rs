@@ -1,5 +1,4 @@
-//! Decisions of the controller, one rule a test; the invariants under random commands are in
-//! `state_proptest`.
+//! Tests of the controller, one per rule. Property tests are in `state_proptest`.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +7,7 @@ use broker_base::types::{Endpoint, LeaderEpoch, PartitionEpoch, TopicId, TopicPa
 use super::*;
 use crate::image::MIN_INSYNC_REPLICAS;
 
-/// A state with its log's end.
+/// A state with its last log index.
 struct World {
     state: MetadataState,
     index: u64,
@@ -85,7 +84,7 @@ impl World {
         self.state.image().topics[&TOPIC].partitions[0].clone()
     }
 
-    /// The leader's proposal of `isr`, right in every respect.
+    /// A valid proposal of `isr` from the leader.
     fn proposal(&self, isr: &[i32]) -> AlterPartition {
         let partition = self.partition();
         let leader = partition.leader.expect("there is a leader");
@@ -287,7 +286,7 @@ fn a_cluster_has_no_more_partitions_than_it_may() {
     };
     assert_eq!(create(3, 2), Err(refused));
     assert!(create(4, 1).is_ok());
-    // A copy of a command that was accepted is still accepted.
+    // A duplicate of an accepted command is still accepted.
     assert!(create(1, MAX_PARTITIONS).is_ok());
 }
 
@@ -418,7 +417,7 @@ fn when_everybody_lost_everything_the_last_leader_goes_on() {
 fn a_last_leader_without_its_log_is_no_heir_while_there_are_others() {
     let mut world = World::new(3);
     world.topic(3, 2);
-    // 3 lags and leaves; it holds most of what was committed, and is no member.
+    // 3 lags and leaves the ISR, although it holds most committed records.
     world.alter(&[1, 2]).expect("3 lags");
     world.fence(2);
     assert_eq!(world.shape(), "1/1/2");
@@ -431,7 +430,7 @@ fn a_last_leader_without_its_log_is_no_heir_while_there_are_others() {
         assert_eq!(world.shape(), "-//");
     }
 
-    // Known to be unclean first, and gone later: the same.
+    // The result is the same if the log is first reported unclean, and later lost.
     let mut world = World::new(2);
     world.topic(2, 2);
     world.register(2, LogClaim::Unclean);
@@ -545,7 +544,7 @@ fn the_log_is_applied_in_order() {
     world.register(2, LogClaim::Recovered);
 }
 
-/// Its log is damaged, and it wants to fetch from another what it lost.
+/// The leader's log is corrupt, and it needs to refetch the lost records from another replica.
 #[test]
 fn a_leader_that_resigns_leaves_the_isr_if_another_in_sync_can_lead() {
     let mut world = World::new(3);
@@ -583,8 +582,8 @@ fn a_leader_that_resigns_leaves_the_isr_if_another_in_sync_can_lead() {
     assert_eq!(world.partition().leader, Some(BrokerId(2)));
 }
 
-/// The logs of all in-sync replicas are gone: nobody leads until an operator says who, and then
-/// nobody else is elected.
+/// All ISR members lost their logs: the partition is offline until an operator picks a leader, and
+/// a second unclean election is then rejected.
 #[test]
 fn an_unclean_election_is_an_operators_and_only_where_nobody_leads() {
     let mut world = World::new(3);

@@ -1,4 +1,4 @@
-//! The cluster's users: for each, what SCRAM keeps in place of a password (RFC 5802).
+//! The cluster's users and their SCRAM credentials (RFC 5802).
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,42 +16,42 @@ pub enum ScramHash {
 }
 
 impl ScramHash {
-    /// Both.
+    /// All supported hashes.
     pub const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
 }
 
-/// Enough to verify a password, and not enough to log in.
+/// A SCRAM credential: enough to verify a password, but not to authenticate.
 #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Credential {
-    /// Of PBKDF2.
+    /// The PBKDF2 salt.
     pub salt: Vec<u8>,
-    /// Of PBKDF2.
+    /// The PBKDF2 iteration count.
     pub iterations: u16,
     /// Verifies the client.
     pub stored_key: Vec<u8>,
-    /// Proves the broker to the client.
+    /// Authenticates the broker to the client.
     pub server_key: Vec<u8>,
 }
 
-/// Commands appear in logs, and passwords can be guessed against these keys.
+/// Redacts the keys: commands are logged, and the keys allow offline password guessing.
 impl fmt::Debug for Credential {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Credential").finish_non_exhaustive()
     }
 }
 
-/// One user's.
+/// One user's credentials, by hash.
 pub type Credentials = BTreeMap<ScramHash, Credential>;
 
-/// A deleted user stays, without credentials: neither a late copy of a command nor a broker's
-/// file of first users brings it back.
+/// A user. A deleted one remains without credentials, so that neither a late duplicate command nor
+/// a broker's initial users file can recreate it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct User {
-    /// By mechanism.
+    /// Credentials by mechanism.
     pub credentials: Credentials,
-    /// The entry that last altered them.
+    /// The log index of the last change.
     pub index: u64,
 }
 
-/// By name.
+/// Users by name.
 pub type Users = BTreeMap<String, User>;

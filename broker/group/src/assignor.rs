@@ -1,4 +1,4 @@
-//! The assignors of the consumer protocol (KIP-848): who is to have which partition.
+//! The server-side partition assignors of the consumer protocol (KIP-848).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,22 +6,22 @@ use broker_base::types::{TopicId, TopicPartition};
 
 use crate::member::Partitions;
 
-/// Topics with their numbers of partitions.
+/// Topics with their partition counts.
 pub type Topics = BTreeMap<TopicId, i32>;
 
-/// A member, as far as an assignor cares.
+/// An assignor's view of a member.
 pub struct Subscriber<'a> {
     pub topics: &'a Topics,
-    /// Its target until now.
+    /// Its previous target assignment.
     pub had: &'a Partitions,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Assignor {
-    /// As even as subscriptions allow, moving little.
+    /// As balanced as the subscriptions allow, while moving few partitions.
     #[default]
     Uniform,
-    /// Partitions of the same number go to the same member, for joins of topics.
+    /// Partitions with the same index go to the same member, for joining co-partitioned topics.
     Range,
 }
 
@@ -39,7 +39,7 @@ impl Assignor {
             .find(|assignor| assignor.name() == name)
     }
 
-    /// A target for each member, in their order.
+    /// Returns a target assignment for each member, in the same order.
     pub fn assign(self, members: &[Subscriber]) -> Vec<Partitions> {
         let mut readers = Readers::new();
         for (at, member) in members.iter().enumerate() {
@@ -54,7 +54,7 @@ impl Assignor {
     }
 }
 
-/// Who subscribes to each topic.
+/// The indexes of the members that subscribe to each topic.
 type Readers = BTreeMap<(TopicId, i32), Vec<usize>>;
 
 fn partitions(&(topic, count): &(TopicId, i32)) -> impl ExactSizeIterator<Item = TopicPartition> {
@@ -91,12 +91,13 @@ fn uniform(members: &[Subscriber], readers: &Readers) -> Vec<Partitions> {
             by_load.insert((load + 1, at));
         }
     }
-    // Each move lessens the sum of the squares of loads, so this ends.
+    // Terminates, because each move reduces the sum of squared loads.
     while level(members, &mut targets) {}
     targets
 }
 
-/// Moves partitions from who has most to who has least and may take them. Whether any moved.
+/// Moves partitions from the most loaded members to the least loaded subscribers. Returns whether
+/// any moved.
 fn level(members: &[Subscriber], targets: &mut [Partitions]) -> bool {
     let mut by_load: BTreeSet<_> = targets.iter().map(BTreeSet::len).zip(0..).collect();
     let mut moved = false;

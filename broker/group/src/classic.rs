@@ -1,12 +1,12 @@
-//! A group of the classic protocol: all members join, one of them assigns, all sync.
+//! A classic-protocol group: all members join, the leader assigns, and all sync.
 //!
 //! ```text
-//! Empty ─join─▶ Preparing ─all joined, or time is up─▶ Completing ─the leader syncs─▶ Stable
-//!                   ▲────────── somebody joins, leaves, changes or falls silent ──────────┘
+//! Empty ─join─▶ Preparing ─all joined, or timeout─▶ Completing ─the leader syncs─▶ Stable
+//!                   ▲────────── a member joins, leaves, changes or expires ──────────┘
 //! ```
 //!
-//! The group is stored when a generation begins and when it has its assignment, so that no
-//! coordinator gives a generation's number a second time.
+//! The group is persisted when a generation starts and when it gets its assignment, so no
+//! coordinator reuses a generation id.
 
 mod stored;
 
@@ -34,9 +34,9 @@ pub enum Phase {
     #[default]
     Empty,
     Preparing {
-        /// Who has not joined by then is left out.
+        /// The rebalance deadline. Members that have not joined by then are left out.
         until: Duration,
-        /// A group that was empty waits for more members, who tend to start together.
+        /// The initial rebalance delay: an empty group waits, since members often start together.
         not_before: Duration,
     },
     Completing,
@@ -51,12 +51,12 @@ pub struct Member {
     pub rebalance_timeout: Duration,
     pub protocols: Protocols,
     pub assignment: Bytes,
-    /// Its last sign of life.
+    /// The time of its last heartbeat or other request.
     pub heard: Duration,
-    /// Its JoinGroup while the group prepares, its SyncGroup while it completes. Who waits cannot
-    /// send heartbeats, and does not expire.
+    /// Its pending JoinGroup (while preparing) or SyncGroup (while completing). A waiting member
+    /// cannot send heartbeats, so it does not expire.
     pub waiting: Option<Ticket>,
-    /// Until when it has to ask for its assignment: heartbeats alone consume nothing.
+    /// The deadline for its SyncGroup: a member that only sends heartbeats consumes nothing.
     pub sync_by: Option<Duration>,
 }
 
@@ -86,12 +86,12 @@ pub struct ClassicGroup {
     pub id: String,
     pub phase: Phase,
     pub generation: i32,
-    /// Empty for a group that only keeps offsets.
+    /// Empty for a group that only stores offsets.
     pub protocol_type: String,
     pub protocol: Option<String>,
     pub leader: Option<String>,
     pub members: BTreeMap<String, Member>,
-    /// Ids that were told and not used yet, each with its end; no rebalance waits for them.
+    /// Member ids that were issued but not used yet, with their expiry. Rebalances ignore them.
     pub promised: VecDeque<(String, Duration)>,
     /// When it was last stored, in milliseconds since 1970.
     pub changed: i64,
@@ -106,7 +106,7 @@ impl ClassicGroup {
         }
     }
 
-    /// JoinGroup. Unless it is refused here, the ticket is answered now or later.
+    /// Handles JoinGroup. Unless this returns an error, the ticket gets a response now or later.
     pub fn join(
         &mut self,
         request: &JoinGroupRequest,
@@ -171,7 +171,7 @@ impl ClassicGroup {
         }
         let goes_on = match self.phase {
             Phase::Stable if restarted => same_topics && self.choose_protocol() == self.protocol,
-            // A leader joins again to have the group rebalanced, as when a topic has grown.
+            // A leader rejoins to trigger a rebalance, for example after partitions were added.
             Phase::Stable => same_offer && !leads,
             Phase::Completing => same_offer && !restarted,
             Phase::Empty | Phase::Preparing { .. } => false,
@@ -185,7 +185,7 @@ impl ClassicGroup {
         let mut response = self.joined(&id);
         if restarted {
             self.store(turn);
-            // A leader that comes back must not assign: nobody would hear of it (KIP-814).
+            // A restarted static leader must not assign: no member would receive it (KIP-814).
             response.skip_assignment = leads && joiner.version >= 9;
             if leads && !response.skip_assignment {
                 response.leader = text(&former.unwrap_or_default());
@@ -196,7 +196,7 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// The id under which a joiner is a member already.
+    /// Returns the joiner's existing member id, if any.
     fn former_id(&self, request: &JoinGroupRequest) -> Result<Option<String>, ResponseError> {
         let (id, instance) = (&*request.member_id, request.group_instance_id.as_deref());
         if id.is_empty() {
@@ -208,7 +208,7 @@ impl ClassicGroup {
         member::identify(&self.members, id, instance).map(|_| Some(id.to_owned()))
     }
 
-    /// SyncGroup. Unless it is refused here, the ticket is answered now or later.
+    /// Handles SyncGroup. Unless this returns an error, the ticket gets a response now or later.
     pub fn sync(
         &mut self,
         who: Identity,
@@ -271,8 +271,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether it may commit. While the group prepares it may: that is when members give up their
-    /// partitions. While it completes nobody knows what is whose.
+    /// Checks that a member may commit offsets. It may while the group prepares, when members
+    /// revoke their partitions, but not while it completes, when ownership is undefined.
     pub fn admit_commit(&mut self, who: Identity, turn: &Turn) -> Result<(), ResponseError> {
         self.hear(who, turn)?;
         match self.phase {
@@ -310,7 +310,7 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// Time has passed.
+    /// Expires members and unused ids, and completes a rebalance that is due.
     pub fn tick(&mut self, turn: &mut Turn) {
         self.promised.retain(|(_, until)| turn.now < *until);
         for id in self.ids(|member| member.is_overdue(turn.now)) {
@@ -350,7 +350,7 @@ impl ClassicGroup {
         self.phase = Phase::Preparing { until, not_before };
     }
 
-    /// Begins the next generation when all have joined, or the time for it is up.
+    /// Starts the next generation once all members have joined or the rebalance times out.
     fn complete_if_due(&mut self, turn: &mut Turn) {
         let Phase::Preparing { until, not_before } = self.phase else {
             return;
@@ -359,7 +359,7 @@ impl ClassicGroup {
         if !(self.members.is_empty() || all && turn.now >= not_before || turn.now >= until) {
             return;
         }
-        // Static members keep their place until their session ends.
+        // Static members remain until their session expires.
         self.members
             .retain(|_, member| member.waiting.is_some() || member.instance.is_some());
         let joined = self.ids(|member| member.waiting.is_some());
@@ -394,7 +394,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Of the protocols that all offer, each member votes for the one that it prefers.
+    /// Chooses a protocol: each member votes for its favorite among those that all support.
     pub fn choose_protocol(&self) -> Option<String> {
         let offers = || self.members.values().map(|member| &member.protocols);
         let shared = offers().next()?.shared_with(offers());
@@ -423,7 +423,7 @@ impl ClassicGroup {
             .with_members(members.collect())
     }
 
-    /// What a member offers for the group's protocol; before there is one, for its preferred.
+    /// Returns a member's metadata for the group's protocol, or else for its preferred one.
     pub fn metadata(&self, offer: &Protocols) -> Bytes {
         let names = self.protocol.as_deref().into_iter();
         let found = names
@@ -432,13 +432,13 @@ impl ClassicGroup {
         found.cloned().unwrap_or_default()
     }
 
-    /// `None`: its bytes are not a consumer's.
+    /// Returns the subscribed topics; `None` if the metadata is not a consumer subscription.
     fn topics_of(&self, offer: &Protocols, turn: &Turn) -> Option<BTreeSet<String>> {
         let metadata = (self.protocol_type == CONSUMER).then(|| self.metadata(offer))?;
         Some(embedded::subscription(&metadata, turn.image)?.topics)
     }
 
-    /// What any member subscribes to; `None` where that cannot be known.
+    /// Returns the topics that any member subscribes to; `None` if that is unknown.
     pub fn subscribed(&self, turn: &Turn) -> Option<BTreeSet<String>> {
         let mut topics = BTreeSet::new();
         for member in self.members.values() {

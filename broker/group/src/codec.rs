@@ -1,12 +1,12 @@
-//! Kafka's primitive types, for what kafka-protocol has no schemas of (the coordinator's records)
-//! or decodes with more trust than a client's bytes deserve (subscriptions and assignments).
+//! Kafka's primitive types, for messages that kafka-protocol has no schema for (coordinator
+//! records) or does not decode safely from untrusted input (subscriptions and assignments).
 
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
 use uuid::Uuid;
 
-/// Milliseconds of the protocol; less than none are none.
+/// Converts protocol milliseconds; negative values become zero.
 pub fn millis(ms: i32) -> Duration {
     Duration::from_millis(u64::try_from(ms).unwrap_or(0))
 }
@@ -18,7 +18,7 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// A message with lengths of fixed size, after its version or type.
+    /// Starts a message with fixed-size lengths, prefixed by its version or type.
     pub fn plain(version: i16) -> Self {
         Self {
             bytes: version.to_be_bytes().to_vec(),
@@ -26,7 +26,7 @@ impl Writer {
         }
     }
 
-    /// A message with compact lengths and tagged fields (KIP-482), after its version.
+    /// Starts a message with compact lengths and tagged fields (KIP-482), prefixed by its version.
     pub fn flexible(version: i16) -> Self {
         Self {
             flexible: true,
@@ -113,7 +113,7 @@ impl Writer {
         self.varint(0)
     }
 
-    /// Ends a flexible struct with the field of tag 0: no record of groups has another.
+    /// Ends a flexible struct with tagged field 0, the only tag that group records use.
     pub fn first_tag(&mut self, field: impl FnOnce(&mut Self) -> &mut Self) -> &mut Self {
         let mut inner = Self {
             bytes: Vec::new(),
@@ -127,14 +127,14 @@ impl Writer {
     }
 }
 
-/// Reads one message; `None` says that it is malformed. Nothing is reserved on a length's word.
+/// Reads one message; `None` means that it is malformed. Never preallocates from a length field.
 pub struct Reader<'a> {
     rest: &'a [u8],
     flexible: bool,
 }
 
 impl<'a> Reader<'a> {
-    /// The version or type of what [`Writer::plain`] wrote, and the rest.
+    /// Opens the output of [`Writer::plain`]. Returns its version or type, and a reader.
     pub fn plain(bytes: &'a [u8]) -> Option<(i16, Self)> {
         let mut reader = Self {
             rest: bytes,
@@ -143,7 +143,7 @@ impl<'a> Reader<'a> {
         Some((i16::from_be_bytes(reader.fixed()?), reader))
     }
 
-    /// What [`Writer::flexible`] wrote with this version.
+    /// Opens the output of [`Writer::flexible`], if it has this version.
     pub fn flexible(bytes: &'a [u8], version: i16) -> Option<Self> {
         let (found, reader) = Self::plain(bytes)?;
         (found == version).then_some(Self {
@@ -192,7 +192,7 @@ impl<'a> Reader<'a> {
         None
     }
 
-    /// Of bytes or an array; null is empty.
+    /// Reads the length of bytes or an array; null counts as empty.
     fn length(&mut self) -> Option<usize> {
         Some(match self.flexible {
             true => self.varint()?.saturating_sub(1),
@@ -229,7 +229,7 @@ impl<'a> Reader<'a> {
         (0..self.length()?).map(|_| each(self)).collect()
     }
 
-    /// Reads the end of a flexible struct, and gives the field of tag 0 if it is there.
+    /// Reads the end of a flexible struct, and returns tagged field 0 if present.
     pub fn tags(&mut self) -> Option<Option<Self>> {
         let mut first = None;
         for _ in 0..self.varint()? {

@@ -1,9 +1,9 @@
-//! A group of the consumer protocol (KIP-848): the coordinator assigns, and each member moves to
-//! its target by itself, heartbeat by heartbeat.
+//! A consumer-protocol group (KIP-848): the coordinator computes target assignments, and each
+//! member reconciles independently, through its heartbeats.
 //!
-//! Every change of members, subscriptions or topics begins a group epoch with a target for each
-//! member. A member reaches that epoch when it has given up what it is not to have, and it is given
-//! a partition only when nobody else holds it.
+//! Every change of members, subscriptions or topics starts a new group epoch with a target for each
+//! member. A member reaches that epoch once it has revoked the partitions outside its target, and
+//! receives a partition only when no other member owns it.
 
 mod classic_members;
 mod heartbeat;
@@ -23,10 +23,10 @@ use crate::member;
 use crate::member::{Client, Identity, Instance, OVERHEAD, Partitions, Protocols};
 use crate::turn::{Turn, text};
 
-/// Member epochs with a meaning of their own.
+/// Member epochs with a special meaning.
 pub const JOINING: i32 = 0;
 const LEAVING: i32 = -1;
-/// A static member that will be back.
+/// A static member that is leaving temporarily.
 const AWAY: i32 = -2;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -61,14 +61,14 @@ impl Subscription {
     }
 }
 
-/// An expression has to match a whole name.
+/// Compiles a subscription regex, which must match a whole topic name.
 fn compile(regex: &str) -> Result<Regex, regex_lite::Error> {
     let build = |regex: &str| RegexBuilder::new(regex).size_limit(256 << 10).build();
-    // By itself first: the brackets would make `a)(b` an expression.
+    // Compile it alone first: the added parentheses would make `a)(b` valid.
     build(regex).and_then(|_| build(&format!("^(?:{regex})$")))
 }
 
-/// What a member has said of itself.
+/// The metadata that a member reported.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Profile {
     pub instance: Option<String>,
@@ -76,18 +76,18 @@ pub struct Profile {
     pub client: Client,
     pub subscription: Subscription,
     pub rebalance_timeout: Duration,
-    /// Session timeout and protocols of a member that speaks the classic protocol.
+    /// Session timeout and protocols of a member that uses the classic protocol.
     pub classic: Option<(Duration, Protocols)>,
 }
 
-/// How far a member has come.
+/// A member's current assignment and epoch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Current {
     pub epoch: i32,
-    /// Still accepted, as the answer that told the new one may be lost.
+    /// Still accepted, because the response with the new epoch may have been lost.
     pub previous_epoch: i32,
     pub assigned: Partitions,
-    /// Taken from it, but its own until it says that it has let go.
+    /// Partitions pending revocation. The member owns them until it confirms their release.
     pub revoking: Partitions,
 }
 
@@ -96,9 +96,9 @@ pub struct Member {
     pub profile: Profile,
     pub current: Current,
     pub target: Partitions,
-    /// Its last sign of life.
+    /// The time of its last heartbeat or other request.
     pub heard: Duration,
-    /// Until when it has to revoke; a classic member, to join or to sync.
+    /// The deadline to revoke or, for a classic member, to join or sync.
     pub act_by: Option<Duration>,
 }
 
@@ -136,7 +136,7 @@ pub struct ConsumerGroup {
     pub id: String,
     pub epoch: i32,
     pub members: BTreeMap<String, Member>,
-    /// The metadata that targets were last held against.
+    /// The index of the metadata image that the targets were last checked against.
     pub image_index: Option<u64>,
     /// When its epoch began or it was restored, in milliseconds since 1970.
     pub changed: i64,
@@ -152,8 +152,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Takes in a member, new or known, and moves it towards its target. `owned` is what it says
-    /// that it has.
+    /// Adds or updates a member, and reconciles it. `owned` is what it reports owning.
     fn update(&mut self, id: &str, profile: Profile, owned: Option<&Partitions>, turn: &mut Turn) {
         let before = self.members.get(id).map(|member| &member.profile);
         let resubscribed = before.is_none_or(|before| before.subscription != profile.subscription);
@@ -169,7 +168,7 @@ impl ConsumerGroup {
         self.reconcile(id, owned, turn);
     }
 
-    /// Begins an epoch if topics were made, deleted or given more partitions.
+    /// Starts a new epoch if subscribed topics were created, deleted or given more partitions.
     fn follow_topics(&mut self, turn: &mut Turn) {
         if self.image_index.replace(turn.image.index) == Some(turn.image.index) {
             return;
@@ -183,7 +182,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Once for each subscription: most members have the same.
+    /// Resolves each distinct subscription once, since most members share one.
     fn resolve(&self, image: &MetadataImage) -> BTreeMap<&Subscription, Topics> {
         let all: BTreeSet<_> = self
             .members
@@ -197,7 +196,7 @@ impl ConsumerGroup {
 
     pub fn begin_epoch(&mut self, turn: &mut Turn) {
         let resolved = self.resolve(turn.image);
-        // By instance id, so that a static member's range does not depend on its restarts.
+        // Sort by instance id, so that a static member's range survives its restarts.
         let mut members: Vec<_> = self.members.iter().collect();
         members.sort_by_key(|(_, member)| member.instance());
         let subscribers = members.iter().map(|(_, member)| Subscriber {
@@ -230,7 +229,7 @@ impl ConsumerGroup {
         member::elect(votes).unwrap_or_default()
     }
 
-    /// One step of a member towards its target.
+    /// Moves a member one step towards its target assignment.
     fn reconcile(&mut self, id: &str, owned: Option<&Partitions>, turn: &mut Turn) {
         let member = &self.members[id];
         let Member {
@@ -270,7 +269,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Of a member's target, what no other member holds.
+    /// Returns the partitions in a member's target that no other member owns.
     fn released_to(&self, id: &str) -> Partitions {
         let mut free = self.members[id].target.clone();
         for (_, other) in self.members.iter().filter(|(other, _)| *other != id) {
@@ -281,7 +280,7 @@ impl ConsumerGroup {
         free
     }
 
-    /// A static member is back, under a new member id.
+    /// Moves a returning static member to its new member id.
     fn rename(&mut self, former: &str, id: &str, turn: &mut Turn) {
         if let Some(member) = self.members.remove(former) {
             self.erase_member(former, turn);
@@ -295,8 +294,8 @@ impl ConsumerGroup {
             self.members.remove(id);
             self.erase_member(id, turn);
         }
-        // A group that turns classic keeps its epoch as generation, so that its members can still
-        // commit before they join again.
+        // A group that is downgraded keeps its epoch as the generation, so that its members can
+        // still commit before they rejoin.
         if !ids.is_empty() && !self.is_all_classic() {
             self.begin_epoch(turn);
         }
@@ -310,7 +309,7 @@ impl ConsumerGroup {
                 .all(|member| member.profile.classic.is_some())
     }
 
-    /// LeaveGroup: of a classic member, or an operator's for any.
+    /// Handles LeaveGroup, from a classic member or from an operator for any member.
     pub fn leave(
         &mut self,
         id: &str,
@@ -322,7 +321,7 @@ impl ConsumerGroup {
         Ok(())
     }
 
-    /// Time has passed.
+    /// Removes members whose session or rebalance timeout has expired.
     pub fn tick(&mut self, turn: &mut Turn) {
         let usual = turn.session_timeout(&self.id);
         let overdue = self.members.iter().filter(|(_, member)| {
@@ -337,7 +336,7 @@ impl ConsumerGroup {
         self.remove(&overdue, turn);
     }
 
-    /// The member, if it knows its epoch: only then it may commit and fetch offsets.
+    /// Returns the member if `who` has its current epoch, as needed to commit or fetch offsets.
     pub fn current_member(&self, who: Identity) -> Result<&Member, ResponseError> {
         let member = member::identify(&self.members, who.member, who.instance)?;
         match member.profile.classic {
@@ -347,7 +346,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// What any member subscribes to.
+    /// Returns the topics that any member subscribes to.
     pub fn subscribed(&self, turn: &Turn) -> BTreeSet<String> {
         let topics = self.resolve(turn.image).into_values().flatten();
         topics

@@ -1,5 +1,5 @@
-//! What consumers put into the opaque bytes of the classic protocol: subscriptions and assignments.
-//! Later versions only add fields, so every version is read as far as it is known.
+//! The consumer protocol embedded in the classic protocol's opaque bytes: subscriptions and
+//! assignments. Later versions only add fields, so the known prefix of any version is read.
 
 use std::collections::BTreeSet;
 
@@ -9,13 +9,13 @@ use bytes::Bytes;
 use crate::codec::{Reader, Writer};
 use crate::member::{Partitions, by_topic, flatten};
 
-/// The protocol type whose bytes these are.
+/// The protocol type that uses this format.
 pub const CONSUMER: &str = "consumer";
 
 /// `ConsumerProtocolSubscription`.
 pub struct Subscription {
     pub topics: BTreeSet<String>,
-    /// What a cooperative member keeps while it joins (KIP-429).
+    /// The partitions that a cooperative member keeps while it rejoins (KIP-429).
     pub owned: Partitions,
 }
 
@@ -23,13 +23,13 @@ pub fn subscription(bytes: &[u8], image: &MetadataImage) -> Option<Subscription>
     let (version, mut reader) = Reader::plain(bytes)?;
     let topics = reader.array(Reader::text)?;
     reader.blob()?;
-    // Some clients name version 1 and write version 0.
+    // Some clients declare version 1 but write version 0.
     let owned = (version >= 1).then(|| partitions(&mut reader, image));
     let owned = owned.flatten().unwrap_or_default();
     Some(Subscription { topics, owned })
 }
 
-/// `ConsumerProtocolAssignment`: the partitions, and the assignor's own data.
+/// Parses `ConsumerProtocolAssignment`: the partitions, and the assignor's user data.
 pub fn assignment(bytes: &[u8], image: &MetadataImage) -> Option<(Partitions, Bytes)> {
     if bytes.is_empty() {
         return Some(Default::default());
@@ -49,7 +49,7 @@ pub fn write_assignment(assigned: &Partitions, image: &MetadataImage) -> Bytes {
         .finish()
 }
 
-/// Without those of topics that are gone.
+/// Reads a list of partitions, omitting those of deleted topics.
 fn partitions(reader: &mut Reader, image: &MetadataImage) -> Option<Partitions> {
     let topics: Vec<_> =
         reader.array(|reader| Some((reader.text()?, reader.array(Reader::int32)?)))?;

@@ -1,5 +1,5 @@
-//! The groups of one partition of the offsets topic: which there are, what they may cost, and when
-//! they go. Every request of a coordinator comes in here.
+//! The groups of one offsets topic partition, with their memory limits and expiry. This is the
+//! entry point for every coordinator request.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,19 +27,19 @@ use crate::record::{Key, Subject};
 use crate::turn::{Refusal, Ticket, Turn};
 use crate::{consumer, offsets};
 
-/// How often offsets and groups are looked through for what is to go.
+/// The interval between scans for expired offsets and groups.
 const SWEEP_EVERY: Duration = Duration::from_secs(5);
-/// For so long a group without members and offsets can still be described, as in Kafka.
+/// How long a group without members or offsets can still be described, as in Kafka.
 const LINGER_MS: i64 = 600_000;
 
-/// Of a request, or of one of its parts.
+/// The result of a request, or of one of its parts.
 pub type Outcome<T = ()> = Result<T, ResponseError>;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Group {
     membership: Membership,
     offsets: Offsets,
-    /// Of the membership, as of its last change: heartbeats and commits need not count again.
+    /// The cached size of `membership`, so that heartbeats and commits need not recompute it.
     membership_size: usize,
 }
 
@@ -66,7 +66,7 @@ impl Group {
         self.membership_size = self.membership.size();
     }
 
-    /// Counts again only if `act` did more than to note a sign of life.
+    /// Runs `act`, and recomputes the size only if it did more than renew a session.
     fn routine<T>(
         &mut self,
         turn: &mut Turn,
@@ -91,10 +91,11 @@ pub struct Groups {
 }
 
 impl Groups {
-    /// What the newest record of each key says. Groups may take about `max_size` bytes.
+    /// Rebuilds the state from the latest record of each key. Groups may use about `max_size`
+    /// bytes.
     ///
     /// # Errors
-    /// The key of a record that cannot be understood.
+    /// The key of a record that cannot be parsed.
     pub fn restore(
         records: &BTreeMap<Key, Bytes>,
         max_size: usize,
@@ -104,7 +105,7 @@ impl Groups {
         for (key, value) in records {
             let id = &key.group;
             let group = groups.entry(id.clone()).or_insert_with(|| Group {
-                // If it never had members, its offsets' own times say when they expire.
+                // If it never had members, its offsets expire by their commit times.
                 membership: Membership::Classic(ClassicGroup {
                     changed: 0,
                     ..ClassicGroup::new(id, turn)
@@ -140,13 +141,13 @@ impl Groups {
         })
     }
 
-    /// About how many bytes all groups take.
+    /// The approximate size of all groups, in bytes.
     #[must_use]
     pub fn size(&self) -> usize {
         self.size
     }
 
-    /// Does something to a group. One that is not there is empty, and is kept if that changes.
+    /// Runs `act` on a group. A missing group starts empty, and is kept only if `act` fills it.
     fn with<T>(
         &mut self,
         id: &str,
@@ -155,7 +156,7 @@ impl Groups {
     ) -> T {
         let for_new = (self.max_size / 4 * 3).saturating_sub(self.size);
         if let Some(group) = self.groups.get_mut(id) {
-            // No group takes more than a quarter, so that one client does not use up everybody's.
+            // Cap each group at a quarter, so that one client cannot starve the others.
             let own = (self.max_size / 4).saturating_sub(group.size());
             let room = Room {
                 for_new: for_new.min(own),
@@ -183,7 +184,7 @@ impl Groups {
         result
     }
 
-    /// JoinGroup; the ticket is answered in this turn or a later one.
+    /// Handles JoinGroup. The ticket gets a response in this turn or a later one.
     pub fn join(
         &mut self,
         request: &JoinGroupRequest,
@@ -209,7 +210,7 @@ impl Groups {
         }
     }
 
-    /// SyncGroup; the ticket is answered in this turn or a later one.
+    /// Handles SyncGroup. The ticket gets a response in this turn or a later one.
     pub fn sync(&mut self, request: &SyncGroupRequest, ticket: Ticket, turn: &mut Turn) {
         let outcome = self.with(&request.group_id, turn, |group, room, turn| {
             check_id(&request.group_id)?;
@@ -309,7 +310,7 @@ impl Groups {
             let most = group.offsets.size() + room.to_grow;
             let one = |(named, position): (Named, Position)| {
                 let topic = topic_of(&named, turn)?;
-                // The empty id is good for offsets: old clients have it by default.
+                // The empty group id is valid for offsets: it is the default of old clients.
                 if id.len() > NAME_MAX {
                     return Err(ResponseError::InvalidGroupId);
                 }
@@ -334,7 +335,7 @@ impl Groups {
         })
     }
 
-    /// OffsetFetch, of the partitions that are named or of all that have an offset.
+    /// OffsetFetch, for the `wanted` partitions or else all that have an offset.
     pub fn fetch(
         &self,
         id: &str,
@@ -392,7 +393,8 @@ impl Groups {
 
     /// DeleteGroups, for one group.
     pub fn delete(&mut self, id: &str, turn: &mut Turn) -> Outcome {
-        // Who has waited out the members' sessions must not have to wait for the next tick, too.
+        // Expire members first, so that a caller who waited out their sessions need not also wait
+        // for the next tick.
         self.with(id, turn, |group, _, turn| {
             group.routine(turn, Membership::tick)
         });
@@ -440,7 +442,7 @@ impl Groups {
             .ok_or(ResponseError::GroupIdNotFound)
     }
 
-    /// Time has passed: sessions and rebalances end, offsets and groups expire.
+    /// Handles a timer tick: times out sessions and rebalances, and expires offsets and groups.
     pub fn tick(&mut self, turn: &mut Turn) {
         let sweep = turn.now >= self.swept + SWEEP_EVERY;
         if sweep {
@@ -476,7 +478,7 @@ fn check_id(id: &str) -> Outcome {
     }
 }
 
-/// What is wrong with a request whatever its group is like; else the bytes that it would have kept.
+/// Validates a request independently of its group. Returns the size of the data to retain.
 fn check_join(request: &JoinGroupRequest, turn: &Turn) -> Outcome<usize> {
     check_id(&request.group_id)?;
     let allowed = turn.config.min_session_timeout..=turn.config.max_session_timeout;

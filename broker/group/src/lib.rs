@@ -1,8 +1,8 @@
 //! Consumer groups and their committed offsets.
 //!
-//! A group belongs to one partition of `__consumer_offsets`, and that partition's leader is its
-//! coordinator. The rules are pure: [`groups::Groups`] takes a request and a [`turn::Turn`], and
-//! leaves records and answers in the turn. `broker-coordinator` is the shell around them.
+//! A group belongs to one partition of `__consumer_offsets`, whose leader is its coordinator. The
+//! logic is pure: [`groups::Groups`] takes a request and a [`turn::Turn`], and adds records and
+//! responses to the turn. `broker-coordinator` is the shell that runs it.
 
 mod assignor;
 mod classic;

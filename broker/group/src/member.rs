@@ -1,4 +1,4 @@
-//! What members of both protocols have in common: who they say they are, and what they may cost.
+//! Member identity and size limits, shared by both group protocols.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,19 +9,19 @@ use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 
 use crate::turn::{Answer, text};
 
-/// Longest id of a group, member or instance, name of a protocol, or regular expression, in bytes.
+/// The maximum length of a group, member or instance id, protocol name or regex, in bytes.
 pub const NAME_MAX: usize = 8 << 10;
 /// Largest subscription of one member, in bytes.
 pub const SUBSCRIPTION_MAX: usize = 1 << 20;
-/// All members of one group, in bytes; their assignments, and one commit, may take as much. A
-/// classic group is one record, which followers have to fetch whole.
+/// The maximum size of a group's members, of their assignments, and of one commit, in bytes. A
+/// classic group is a single record, which followers must fetch whole.
 pub const GROUP_MAX: usize = 8 << 20;
-/// Counted for the structures around a group, a member or an offset.
+/// The estimated memory overhead of a group, member or offset.
 pub const OVERHEAD: usize = 256;
-/// Protocols that one member may offer: choosing one takes their square.
+/// The maximum number of protocols per member, since choosing one takes quadratic time.
 pub const PROTOCOLS_MAX: usize = 32;
 
-/// Where a request comes from.
+/// The client that sent a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Client {
     /// `client.id`.
@@ -31,7 +31,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// From a request's header, whose client id may be any bytes.
+    /// Takes the client id from a request header, where it may be arbitrary bytes.
     #[must_use]
     pub fn new(id: &[u8], host: Option<String>) -> Self {
         let id = String::from_utf8_lossy(&id[..id.len().min(NAME_MAX)]).into_owned();
@@ -42,19 +42,19 @@ impl Client {
     }
 }
 
-/// What is known of somebody who may be joining, beside the request.
+/// The context of a request that may add a member.
 #[derive(Clone, Debug)]
 pub struct Joiner {
-    /// Where it comes from.
+    /// The client that sent it.
     pub client: Client,
     /// Version of the request.
     pub version: i16,
-    /// Never used before: a new member's id is made of it.
+    /// A unique string from which to build a new member id.
     pub unique: String,
 }
 
 impl Joiner {
-    /// The id under which it joins by the classic protocol.
+    /// Returns its member id in the classic protocol.
     pub(super) fn classic_id(&self, request: &JoinGroupRequest) -> String {
         if !request.member_id.is_empty() {
             return request.member_id.to_string();
@@ -67,7 +67,7 @@ impl Joiner {
         format!("{name}-{}", self.unique)
     }
 
-    /// KIP-394: a new member is first only told its id, so that retries leave no members behind.
+    /// KIP-394: a new member first only gets its id, so that retries leave no orphaned members.
     pub(super) fn id_required(&self, request: &JoinGroupRequest) -> Option<Answer> {
         let nameless = request.member_id.is_empty() && request.group_instance_id.is_none();
         (nameless && self.version >= 4).then(|| {
@@ -79,14 +79,14 @@ impl Joiner {
     }
 }
 
-/// Who a request says it is from.
+/// The member identity that a request claims.
 #[derive(Clone, Copy, Debug)]
 pub struct Identity<'a> {
-    /// The member's id; empty for who is none.
+    /// The member id; empty for a non-member.
     pub member: &'a str,
     /// `group.instance.id` of a static member (KIP-345).
     pub instance: Option<&'a str>,
-    /// Its generation, or its member epoch; negative for who is no member.
+    /// The generation or member epoch; negative for a non-member.
     pub generation: i32,
 }
 
@@ -95,7 +95,7 @@ pub trait Instance {
     fn instance(&self) -> Option<&str>;
 }
 
-/// The member id that a static member has now.
+/// Returns the current member id of a static member.
 pub fn holder<M: Instance>(
     members: &BTreeMap<String, M>,
     instance: Option<&str>,
@@ -121,7 +121,7 @@ pub fn identify<'a, M: Instance>(
     })
 }
 
-/// Whom a LeaveGroup means: an operator may name a static member by its instance id alone.
+/// Resolves the target of a LeaveGroup. An operator may give only a static member's instance id.
 pub fn leaver<M: Instance>(
     members: &BTreeMap<String, M>,
     id: &str,
@@ -139,7 +139,7 @@ pub fn leaver<M: Instance>(
 pub struct Protocols(pub Vec<(String, Bytes)>);
 
 impl Protocols {
-    /// Copies: a part of the request would keep all of the request's memory.
+    /// Copies the metadata, because a slice would keep the whole request buffer alive.
     pub fn of(request: &JoinGroupRequest) -> Self {
         let offered = request.protocols.iter();
         Self(
@@ -160,7 +160,7 @@ impl Protocols {
         self.0.iter().map(|(name, _)| name.as_str())
     }
 
-    /// Those of them that all `others` offer, too.
+    /// Returns the protocols that all `others` also support.
     pub fn shared_with<'a>(&self, others: impl Iterator<Item = &'a Self>) -> Vec<&str> {
         let mut shared: Vec<_> = self.names().collect();
         for other in others {
@@ -180,7 +180,7 @@ impl Protocols {
 /// An assignment.
 pub type Partitions = BTreeSet<TopicPartition>;
 
-/// As the protocol lists them.
+/// Groups partitions by topic, as the protocol lists them.
 pub fn by_topic(partitions: &Partitions) -> BTreeMap<TopicId, Vec<i32>> {
     let mut topics = BTreeMap::<_, Vec<_>>::new();
     for tp in partitions {
@@ -199,7 +199,7 @@ pub fn flatten(topics: impl IntoIterator<Item = (TopicId, Vec<i32>)>) -> Partiti
     topics.into_iter().flat_map(of_topic).collect()
 }
 
-/// The choice with most votes; of several, the first by name.
+/// Returns the choice with the most votes; the first by name wins a tie.
 pub fn elect<T: Ord>(votes: impl Iterator<Item = T>) -> Option<T> {
     let mut counts = BTreeMap::<T, usize>::new();
     for vote in votes {

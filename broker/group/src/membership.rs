@@ -1,4 +1,4 @@
-//! The members of one group, of whichever protocol: each request goes to the rules that apply.
+//! A group's members under either protocol. Dispatches each request to that protocol's logic.
 
 use std::collections::BTreeSet;
 
@@ -91,7 +91,7 @@ impl Membership {
     ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
         match self {
             Self::Consumer(group) => group.heartbeat(request, joiner, turn),
-            // Clients join again after this error; GROUP_ID_NOT_FOUND would end them.
+            // Clients rejoin after this error, whereas GROUP_ID_NOT_FOUND is fatal to them.
             Self::Classic(group) if request.member_epoch != JOINING => {
                 let why = format!(
                     "{} is not a member of group {}",
@@ -114,7 +114,7 @@ impl Membership {
         }
     }
 
-    /// Whether `who` may commit: a current member, or anybody while there are no members.
+    /// Checks that `who` may commit: a current member, or any client while the group is empty.
     pub fn admit_commit(&mut self, who: Identity, turn: &Turn) -> Result<(), ResponseError> {
         if who.generation < 0 && self.is_empty() {
             return Ok(());
@@ -132,7 +132,7 @@ impl Membership {
         }
     }
 
-    /// After whatever may have removed or replaced a member.
+    /// Call after anything that may have removed or replaced a member.
     pub fn downgrade_if_due(&mut self, turn: &mut Turn) {
         if let Self::Consumer(group) = self
             && group.is_all_classic()
@@ -152,7 +152,7 @@ impl Membership {
         self.entries().0 == 0
     }
 
-    /// How many members it has, and how many ids it has promised.
+    /// Returns the numbers of members and of pending member ids.
     pub fn entries(&self) -> (usize, usize) {
         match self {
             Self::Classic(group) => (group.members.len(), group.promised.len()),
@@ -160,7 +160,7 @@ impl Membership {
         }
     }
 
-    /// Since when an empty group has been so, in milliseconds since 1970.
+    /// For an empty group, when it became empty, in milliseconds since 1970.
     pub fn changed(&self) -> i64 {
         match self {
             Self::Classic(group) => group.changed,
@@ -168,7 +168,7 @@ impl Membership {
         }
     }
 
-    /// What any member subscribes to; `None` where that cannot be known.
+    /// Returns the topics that any member subscribes to; `None` if that is unknown.
     pub fn subscribed(&self, turn: &Turn) -> Option<BTreeSet<String>> {
         match self {
             Self::Classic(group) => group.subscribed(turn),
@@ -197,7 +197,7 @@ impl Membership {
         more <= free.min(GROUP_MAX.saturating_sub(all))
     }
 
-    /// About how many bytes it takes.
+    /// The approximate size, in bytes.
     pub fn size(&self) -> usize {
         match self {
             Self::Classic(group) => {
@@ -233,16 +233,16 @@ impl Membership {
     }
 }
 
-/// Bytes that a coordinator has left.
+/// A coordinator's remaining memory budget, in bytes.
 #[derive(Clone, Copy)]
 pub struct Room {
-    /// For a group or a member that it does not have yet.
+    /// The budget for a new group or member.
     pub for_new: usize,
-    /// For those that it has; more, so that a flood of new ones does not stop them.
+    /// The budget for existing ones. It is larger, so that a flood of new ones cannot block them.
     pub to_grow: usize,
 }
 
-/// The size of one member, if it is there, and of all.
+/// Returns the size of one member, if it exists, and the total size of all.
 fn sizes<M: Instance>(
     members: &std::collections::BTreeMap<String, M>,
     id: &str,

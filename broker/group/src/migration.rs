@@ -1,5 +1,5 @@
-//! A running group changes its protocol: up when the first member of the consumer protocol joins,
-//! down when the last has gone. Members keep their partitions, and generations count on as epochs.
+//! Online migration between group protocols: upgrade when the first consumer-protocol member joins,
+//! downgrade when the last leaves. Members keep their partitions; generations continue as epochs.
 
 use kafka_protocol::ResponseError;
 
@@ -11,8 +11,9 @@ use crate::record::Subject;
 use crate::turn::Turn;
 use crate::{classic, consumer, embedded};
 
-/// `None`, and nothing is done: its members are not plain consumers (Connect, Streams, an assignor
-/// with data of its own), so that the coordinator cannot assign in their leader's stead.
+/// Upgrades a classic group. Returns `None`, changing nothing, if its members are not plain
+/// consumers (Connect, Streams, an assignor with user data): the coordinator cannot assign for
+/// them.
 pub fn upgrade(old: &ClassicGroup, turn: &mut Turn) -> Option<ConsumerGroup> {
     let mut group = ConsumerGroup::new(&old.id, old.generation, turn);
     let mut taken = Partitions::new();
@@ -66,7 +67,7 @@ pub fn upgrade(old: &ClassicGroup, turn: &mut Turn) -> Option<ConsumerGroup> {
     Some(group)
 }
 
-/// For a group that has classic members only, or none. They rebalance among themselves.
+/// Downgrades a group that has only classic members, or none. They then rebalance.
 pub fn downgrade(old: &ConsumerGroup, turn: &mut Turn) -> ClassicGroup {
     let members = old.members.iter().filter_map(|(id, member)| {
         let (session_timeout, protocols) = member.profile.classic.clone()?;

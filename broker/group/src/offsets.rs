@@ -12,27 +12,27 @@ use crate::turn::Turn;
 
 const VERSION: i16 = 4;
 
-/// A partition by its topic's name.
+/// A topic name and partition index.
 pub type Named = (String, i32);
 
-/// What a client commits for a partition. It is kept as it is, also beyond the log's end: what to
-/// do about that is the reader's choice (`auto.offset.reset`).
+/// A committed offset with its metadata. It is stored as given, even beyond the log end offset; the
+/// consumer handles that case (`auto.offset.reset`).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Position {
-    /// Where to read next.
+    /// The next offset to consume.
     pub offset: i64,
-    /// Of the record before it; -1 if unknown.
+    /// The leader epoch of the record before it; -1 if unknown.
     pub leader_epoch: i32,
-    /// The client's own.
+    /// Client-defined metadata.
     pub metadata: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Committed {
     position: Position,
-    /// Milliseconds since 1970.
+    /// The commit time, in milliseconds since 1970.
     at: i64,
-    /// An offset says nothing of a later topic of the same name.
+    /// Keeps the offset from applying to a later topic with the same name.
     topic: TopicId,
 }
 
@@ -42,7 +42,7 @@ pub(super) struct Offsets {
     size: usize,
 }
 
-/// About how many bytes one offset takes.
+/// The approximate size of one offset, in bytes.
 pub(super) fn size(group: &str, named: &Named, position: &Position) -> usize {
     OVERHEAD + group.len() + named.0.len() + position.metadata.len()
 }
@@ -131,7 +131,7 @@ impl Offsets {
         }
     }
 
-    /// Deletes those of topics that are gone, and those committed before a time.
+    /// Deletes the offsets of deleted topics, and those committed before `before`.
     pub fn expire(&mut self, group: &str, before: i64, turn: &mut Turn) {
         let all = self.committed.iter();
         let old =

@@ -1,11 +1,11 @@
-//! The keys of `__consumer_offsets`, as Apache Kafka 4 writes them. Each value is written and read
-//! beside the state that it stands for.
+//! The record keys of `__consumer_offsets`, in Apache Kafka 4's format. Each value is serialized in
+//! the module of the state that it represents.
 
 use bytes::Bytes;
 
 use crate::codec::{Reader, Writer};
 
-/// What of a group a record is about; the names of Kafka's schemas are given.
+/// The type of a group record, with the name of Kafka's schema.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Subject {
     /// `OffsetCommit`, of a topic's partition.
@@ -24,13 +24,13 @@ pub enum Subject {
     Current(String),
 }
 
-/// A record's key. In their order a group's epoch comes before its members, and these before their
+/// A record key. Keys sort so that a group's epoch precedes its members, which precede their
 /// assignments.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key {
     /// The group's id.
     pub group: String,
-    /// What of it.
+    /// The record type.
     pub subject: Subject,
 }
 
@@ -38,7 +38,7 @@ pub struct Key {
 pub type Record = (Key, Option<Bytes>);
 
 impl Key {
-    /// As it stands in the log.
+    /// Encodes the key for the log.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let begin = |kind| {
@@ -57,7 +57,7 @@ impl Key {
         }
     }
 
-    /// `None`: not a key that this broker writes.
+    /// Decodes a key; `None` if this broker does not write such keys.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (kind, mut reader) = Reader::plain(bytes)?;
@@ -75,7 +75,7 @@ impl Key {
         Some(Self { group, subject })
     }
 
-    /// About how many bytes it takes in a batch, with what surrounds a record.
+    /// Its approximate size in a batch, including record overhead.
     #[must_use]
     pub fn size(&self) -> usize {
         let name = match &self.subject {

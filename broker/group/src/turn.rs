@@ -1,4 +1,4 @@
-//! All that the rules of groups know of the world, and all that they do to it.
+//! The inputs and effects of the pure group logic.
 
 use std::time::Duration;
 
@@ -12,48 +12,48 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::record::{Key, Record, Subject};
 
-/// Stands for a JoinGroup or SyncGroup that waits for other members. Each gets one [`Answer`].
+/// Identifies a JoinGroup or SyncGroup that waits for other members. Each gets one [`Answer`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
-/// The end of a wait.
+/// The response to a delayed JoinGroup or SyncGroup.
 #[derive(Clone, Debug)]
 pub enum Answer {
-    /// Of a JoinGroup.
+    /// A JoinGroup response.
     Joined(JoinGroupResponse),
-    /// Of a SyncGroup.
+    /// A SyncGroup response.
     Synced(SyncGroupResponse),
-    /// Of either.
+    /// An error for either.
     Refused(ResponseError),
 }
 
-/// An error with a sentence, for the APIs that have a place for one.
+/// An error code with a message, for the APIs that have a message field.
 pub type Refusal = (ResponseError, String);
 
-/// Requests that are decided at one moment, and whose records are committed together.
+/// The context of a batch of requests that are handled at one instant and committed together.
 pub struct Turn<'a> {
-    /// On a clock that never goes back: for sessions and rebalances.
+    /// Monotonic time, for sessions and rebalances.
     pub now: Duration,
-    /// Milliseconds since 1970: for what is stored, and its retention.
+    /// Milliseconds since 1970, for stored timestamps and retention.
     pub unix_millis: i64,
-    /// Which topics there are.
+    /// The cluster metadata.
     pub image: &'a MetadataImage,
     /// Limits and timeouts.
     pub config: &'a GroupConfig,
-    /// Rules that are switched off.
+    /// Enabled seeded bugs.
     pub bugs: BugSet,
-    /// What is to be done.
+    /// The effects collected so far.
     pub effects: Effects,
 }
 
-/// What a turn leaves. No answer of the turn may leave before its records are committed.
+/// The effects of a turn. Its responses must not be sent before its records are committed.
 #[derive(Debug, Default)]
 pub struct Effects {
-    /// For the log.
+    /// Records to append to the log.
     pub records: Vec<Record>,
-    /// For those who wait.
+    /// Responses to waiting requests.
     pub answers: Vec<(Ticket, Answer)>,
-    /// Offsets were told: they are the newest only if nobody else has become coordinator.
+    /// Whether offsets were read. They are current only if this broker is still the coordinator.
     pub told_offsets: bool,
 }
 
@@ -67,19 +67,19 @@ impl Turn<'_> {
         self.effects.answers.push((ticket, answer));
     }
 
-    /// Ends a wait, if there is one.
+    /// Fails the waiting request, if there is one.
     pub(super) fn refuse(&mut self, ticket: Option<Ticket>, error: ResponseError) {
         let refused = ticket.map(|ticket| (ticket, Answer::Refused(error)));
         self.effects.answers.extend(refused);
     }
 
-    /// Of members of the consumer protocol.
+    /// The session timeout of consumer-protocol members.
     pub(super) fn session_timeout(&self, group: &str) -> Duration {
         let own = self.group_setting(group, "consumer.session.timeout.ms");
         own.unwrap_or(self.config.consumer_session_timeout)
     }
 
-    /// Of members of the consumer protocol.
+    /// The heartbeat interval of consumer-protocol members.
     pub(super) fn heartbeat_interval(&self, group: &str) -> Duration {
         let own = self.group_setting(group, "consumer.heartbeat.interval.ms");
         own.unwrap_or(self.config.consumer_heartbeat_interval)
@@ -91,7 +91,7 @@ impl Turn<'_> {
     }
 }
 
-/// A string for an answer.
+/// Converts a string for use in a response.
 #[must_use]
 pub fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())

@@ -1,9 +1,8 @@
-//! The controller: the broker's own metadata state machine, command by command in log order, and
-//! what replication sees of it.
+//! The model's controller: the broker's real metadata state machine, and replication's view of it.
 //!
-//! One decision is not its own: [`move_leader`] gives the leadership to another member of the ISR
-//! without anybody leaving, as a preferred-leader election would. It makes short histories of many
-//! epochs, which are what the leader-epoch rules are about.
+//! One transition is the model's own: [`move_leader`] moves leadership to another ISR member
+//! without shrinking the ISR, like a preferred leader election. It yields short histories with many
+//! epochs, which exercise the leader epoch rules.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,8 +20,8 @@ const TP: TopicPartition = TopicPartition {
     partition: 0,
 };
 
-/// The metadata log, folded. Equal states are equal whatever led to them: the log's index counts
-/// only commands that changed something.
+/// The metadata state. The log index counts only commands that changed something, so that equal
+/// states compare equal regardless of history.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Controller(MetadataState);
 
@@ -71,12 +70,12 @@ impl Controller {
         self.0 = MetadataState::from_image(Arc::new(image)).with_bugs(bugs);
     }
 
-    /// What the brokers are told.
+    /// The partition metadata that brokers receive.
     pub fn image(&self) -> PartitionMeta {
         PartitionMeta::of(&self.0.image(), TP).expect("it was created")
     }
 
-    /// The ISR and the ELR: everybody who may be elected.
+    /// The electable replicas: the ISR and the ELR.
     pub fn candidates(&self) -> Vec<BrokerId> {
         let image = self.0.image();
         let partition = image.partition(TP).expect("it was created");
@@ -92,7 +91,7 @@ impl Controller {
         self.0.image().brokers[&id].fenced
     }
 
-    /// The process of `id` starts for the `life`-th time.
+    /// Registers the `life`-th incarnation of broker `id`.
     pub fn register(&mut self, id: BrokerId, life: u8, log: LogClaim) -> BrokerEpoch {
         let endpoint = Endpoint {
             host: String::new(),
@@ -113,7 +112,7 @@ impl Controller {
         }
     }
 
-    /// The session of `id` ended.
+    /// Fences `id`, as when its session expires.
     pub fn fence(&mut self, id: BrokerId) -> Option<()> {
         if self.is_fenced(id) {
             return None;
@@ -124,7 +123,7 @@ impl Controller {
             .map(drop)
     }
 
-    /// The heartbeats of `id` are back.
+    /// Unfences `id`, as when its heartbeats resume.
     pub fn unfence(&mut self, id: BrokerId) -> Option<()> {
         if !self.is_fenced(id) {
             return None;
@@ -134,7 +133,7 @@ impl Controller {
         unfenced.ok().map(drop)
     }
 
-    /// Leadership moves to another member without anybody leaving.
+    /// Moves leadership to another ISR member without changing the ISR.
     pub fn move_leader(&mut self, bugs: BugSet, to: BrokerId) -> Option<()> {
         let image = self.image();
         let may = image.leader.is_some_and(|leader| leader != to) && image.isr.contains(&to);

@@ -1,4 +1,4 @@
-//! What is true of the whole cluster, seen by nobody in it.
+//! Ghost state: global facts about the cluster that no broker can observe.
 
 use std::collections::BTreeMap;
 
@@ -9,26 +9,26 @@ use crate::replica::{ListLog, Record, index};
 /// Ghost variables: they are updated with every step and never read by the brokers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Ghost {
-    /// The committed log: what was below some leader's high watermark when it got there.
+    /// The committed log: every record that was ever below a leader's high watermark.
     pub committed: Vec<Record>,
-    /// Highest watermark of each leadership.
+    /// The highest high watermark of each leader epoch.
     pub hw_of_epoch: BTreeMap<LeaderEpoch, Offset>,
-    /// Records that a producer was told are safe, by offset.
+    /// Acknowledged records, by offset.
     pub acknowledged: BTreeMap<usize, Record>,
-    /// A follower cut its log.
+    /// A follower truncated its log.
     pub truncated: bool,
     /// A broker has joined the ISR.
     pub joined: bool,
-    /// A broker came back with less than it had.
+    /// A broker restarted without the tail of its log.
     pub lost_a_tail: bool,
     /// A member of the ELR, outside of the ISR, was elected.
     pub elected_from_elr: bool,
-    /// The first thing that went wrong, if anything did.
+    /// The first violation, if any.
     pub broken: Option<&'static str>,
 }
 
 impl Ghost {
-    /// A leader's high watermark is seen: a consumer could read everything below it now.
+    /// Records a leader's high watermark: a consumer could now read everything below it.
     pub fn observe(&mut self, epoch: LeaderEpoch, hw: Offset, log: &ListLog) {
         let highest = self.hw_of_epoch.entry(epoch).or_insert(hw);
         if hw < *highest {
@@ -48,7 +48,7 @@ impl Ghost {
         }
     }
 
-    /// A producer was told that `record` at `offset` is safe.
+    /// Records the acknowledgement of `record` at `offset`.
     pub fn acknowledge(&mut self, offset: usize, record: Record) {
         if self
             .acknowledged

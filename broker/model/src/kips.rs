@@ -1,37 +1,37 @@
-//! The improvement proposals that made Kafka's replication sound, each as a case: with the rule
-//! from before it the model finds the counterexample that is known from the public TLA+
-//! specifications, with the shipped rule, within the same bounds, none.
+//! One case for each KIP that fixed Kafka's replication. With the old rule, the model finds the
+//! counterexample known from the public TLA+ specifications. With the shipped rule and the same
+//! bounds, it finds none.
 //!
 //! Specifications: `hachikuji/kafka-specification` (`KafkaTruncateToHighWatermark`, `Kip101`,
-//! `Kip279`, `Kip320`) and `Vanlightly/kafka-tlaplus` (KIP-966). Theirs is a model of Kafka; this
-//! one is the code that runs.
+//! `Kip279`, `Kip320`) and `Vanlightly/kafka-tlaplus` (KIP-966). Those check a model of Kafka; this
+//! checks the production code.
 
 use broker_base::seeded_bug::SeededBug;
 use broker_base::types::Durability;
 
 use crate::system::Bounds;
 
-/// A rule and the bounds in which its absence shows.
+/// A KIP, and the bounds within which the model finds the bug that it fixed.
 pub struct Case {
-    /// Of the proposal.
+    /// The KIP's name.
     pub name: &'static str,
-    /// The rule from before it.
+    /// The seeded bug that restores the behavior before the KIP.
     pub old_rule: SeededBug,
-    /// Where both are explored.
+    /// The bounds for exploring both behaviors.
     pub bounds: Bounds,
 }
 
-/// KIP-101, `KafkaTruncateToHighWatermark`: followers cut their log at their own watermark, which
-/// may be stale. After a change of leader what was committed is gone.
+/// KIP-101, `KafkaTruncateToHighWatermark`: followers truncate to their own high watermark, which
+/// may be stale. A leader change then loses committed records.
 pub const KIP_101: Case = Case {
     name: "kip-101",
     old_rule: SeededBug::TruncateToHw,
     bounds: Bounds::SMALL,
 };
 
-/// KIP-279, `Kip101`: a follower cuts at the end that the leader gives for an epoch, without
-/// looking at its own end of it. After two quick changes of leader their logs stay different; here
-/// the follower is told so with every fetch, and cannot go on.
+/// KIP-279, `Kip101`: a follower truncates to the leader's epoch end offset, ignoring its own.
+/// After two quick leader changes the logs stay divergent; here every fetch reports that, and the
+/// follower is stuck.
 pub const KIP_279: Case = Case {
     name: "kip-279",
     old_rule: SeededBug::EpochEndOffByOne,
@@ -42,8 +42,8 @@ pub const KIP_279: Case = Case {
     },
 };
 
-/// KIP-320, `Kip279`: a fetch of another leader epoch counts. A leader believes that a replica
-/// holds what it has cut off meanwhile.
+/// KIP-320, `Kip279`: a fetch from another leader epoch counts as progress, so the leader believes
+/// that a replica holds records that it has since truncated.
 pub const KIP_320: Case = Case {
     name: "kip-320",
     old_rule: SeededBug::NoEpochFence,
@@ -54,8 +54,8 @@ pub const KIP_320: Case = Case {
     },
 };
 
-/// KIP-966, last replica standing: the ISR has shrunk to one broker, which comes back without a
-/// part of its log, and is elected as if it had all.
+/// KIP-966, last replica standing: the only ISR member restarts without part of its log, and is
+/// elected as if it were complete.
 pub const KIP_966_LAST_REPLICA: Case = Case {
     name: "kip-966-last-replica",
     old_rule: SeededBug::LastReplicaStanding,
@@ -71,8 +71,8 @@ pub const KIP_966_LAST_REPLICA: Case = Case {
     },
 };
 
-/// KIP-966, strict min ISR: the watermark moves while fewer are in sync than
-/// `min.insync.replicas`. Those who left, and may be elected, lack what was readable.
+/// KIP-966, strict min ISR: the high watermark advances while the ISR is below
+/// `min.insync.replicas`. Replicas that left, and are still electable, lack readable records.
 pub const KIP_966_STRICT_MIN_ISR: Case = Case {
     name: "kip-966-strict-min-isr",
     old_rule: SeededBug::HwMovesUnderMinIsr,
@@ -84,8 +84,8 @@ pub const KIP_966_STRICT_MIN_ISR: Case = Case {
     },
 };
 
-/// KIP-903 (with KIP-966): a replica is let into the ISR by a fetch of its process before the one
-/// that runs now, which has lost what it fetched.
+/// KIP-903 (with KIP-966): a replica joins the ISR based on a fetch by its previous incarnation,
+/// although it has since lost the fetched records.
 pub const KIP_903: Case = Case {
     name: "kip-903",
     old_rule: SeededBug::StaleBrokerEpoch,
@@ -98,7 +98,7 @@ pub const KIP_903: Case = Case {
     },
 };
 
-/// All of them.
+/// All cases.
 pub const ALL: &[Case] = &[
     KIP_101,
     KIP_279,

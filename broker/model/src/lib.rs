@@ -1,15 +1,14 @@
-//! A model of replication: the broker's own pure core (not a copy of it) under every order of
-//! messages, elections and lost answers that the bounds allow.
+//! A model checker for replication. It runs the broker's real pure core under every order of
+//! messages, elections and lost responses within given bounds.
 //!
-//! Three brokers, one partition, `min.insync.replicas` 2. The controller is the metadata state
-//! machine itself (`controller.rs`); the network delays and reorders, and what is never delivered
-//! is lost; processes die and come back, in replicated durability without a part of their logs.
-//! Ghost variables (`ghost.rs`) hold what is true of the whole
-//! cluster: the committed log and what was acknowledged.
+//! There are three brokers and one partition, with `min.insync.replicas` 2. The controller is the
+//! real metadata state machine (`controller.rs`). The network delays, reorders and loses messages.
+//! Processes crash and restart, in replicated mode without part of their logs. Ghost variables
+//! (`ghost.rs`) track the committed log and the acknowledged records.
 //!
-//! Each safety property carries the numbers of the invariants that it stands for; I2, I3, I10 to
-//! I13 and I17 are also asserted inside the core and stop the model by a panic. `sometimes`
-//! properties guard against a model in which nothing happens.
+//! Each safety property names the invariants that it checks. I2, I3, I10 to I13 and I17 are also
+//! asserted inside the core, where a violation panics. `sometimes` properties guard against a
+//! vacuous model.
 
 mod controller;
 mod ghost;

@@ -1,4 +1,4 @@
-//! What must hold in every state, and what must be possible.
+//! The model's safety and reachability properties.
 
 use broker_base::types::{BrokerId, Durability};
 use stateright::{Model, Property};
@@ -18,8 +18,7 @@ pub fn all<M: Model<State = State>>(bounds: &Bounds) -> Vec<Property<M>> {
     all
 }
 
-/// What must be possible within bounds that allow it: a model in which nothing happens proves
-/// nothing.
+/// The states that must be reachable within these bounds, since a vacuous model proves nothing.
 fn expected<M: Model<State = State>>(bounds: &Bounds) -> Vec<Property<M>> {
     let mut expected = vec![
         Property::sometimes("a record is acknowledged", |_, state: &State| {

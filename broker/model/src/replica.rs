@@ -7,14 +7,14 @@ use broker_base::types::{BrokerEpoch, BrokerId, Durability, LeaderEpoch, Offset}
 use broker_replication::core::{ReplicaCore, Settings};
 use broker_replication::log_facts::{EpochEnd, LogFacts, end_offset_in};
 
-/// A record: the epoch that stamped it, and what a client sent.
+/// A record: its leader epoch and value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Record {
     pub epoch: i32,
     pub value: u8,
 }
 
-/// A log in which everything that is written is durable at once.
+/// A log whose writes are immediately durable.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct ListLog(pub Vec<Record>);
 
@@ -79,7 +79,7 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// A process that starts on `log`, whose checkpoint of the watermark was never written.
+    /// Starts a replica on `log`, without a high watermark checkpoint.
     pub fn new(
         (id, broker_epoch): (BrokerId, BrokerEpoch),
         (log, durability): (ListLog, Durability),
@@ -89,8 +89,8 @@ impl Replica {
             me: id,
             broker_epoch,
             durability,
-            // Time has two values here: events happen at 0, ticks a second later. So a tick finds
-            // everybody who is behind lagging, as if it had been for long.
+            // Events happen at time 0 and ticks one second later, so a tick treats every follower
+            // that is behind as having lagged for too long.
             lag_time_max: Duration::ZERO,
             bugs,
         };

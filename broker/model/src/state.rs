@@ -12,7 +12,7 @@ use crate::controller::Controller;
 use crate::ghost::Ghost;
 use crate::replica::{Record, Replica};
 
-/// How far the model goes.
+/// The bounds of the state space.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
     /// Records that clients send.
@@ -21,22 +21,22 @@ pub struct Bounds {
     pub epochs: i32,
     /// Committed changes of the partition (partition epochs after the first).
     pub changes: i32,
-    /// Brokers' sessions that may end.
+    /// Broker sessions that may expire.
     pub fences: u8,
-    /// Fetches that are not answered at once: the request, or the answer, stays under way.
+    /// Fetches whose request or response may be delayed in the network.
     pub delayed: u8,
-    /// Answers of the controller that may get lost.
+    /// Controller responses that may be lost.
     pub lost_replies: u8,
-    /// Processes that may die and start again: with all of their log in fsync mode, with any
-    /// part of it in replicated mode.
+    /// Crashes with restart. A broker keeps its whole log in fsync mode, and any prefix of it in
+    /// replicated mode.
     pub crashes: u8,
-    /// Controllers that may fall over while proposals are under way.
+    /// Controller failovers while proposals are in flight.
     pub failovers: u8,
-    /// Elections without anybody leaving.
+    /// Leader changes without an ISR change.
     pub moves: u8,
     /// The third broker begins outside of the ISR.
     pub third_outside: bool,
-    /// Clients also send with acks=1, where acks=all is refused.
+    /// Clients fall back to acks=1 when acks=all is rejected.
     pub acks_one: bool,
     /// When a record counts as held.
     pub durability: Durability,
@@ -59,7 +59,7 @@ impl Bounds {
     };
 }
 
-/// What is under way.
+/// A message in flight.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Message {
     Fetch {
@@ -113,11 +113,11 @@ pub struct State {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     Produce(BrokerId),
-    /// A follower's fetch with its answer, at once.
+    /// A follower's fetch and its response, in one step.
     Fetch(BrokerId),
-    /// A follower's fetch that stays under way.
+    /// A follower's fetch whose request stays in flight.
     DelayFetch(BrokerId),
-    /// A follower's fetch whose answer stays under way.
+    /// A follower's fetch whose response stays in flight.
     DelayAnswer(BrokerId),
     Deliver(Message),
     LoseReply(Message),
@@ -126,10 +126,10 @@ pub enum Action {
     Fence(BrokerId),
     Unfence(BrokerId),
     MoveLeader(BrokerId),
-    /// The process dies and starts again with the first so many records.
+    /// The process crashes and restarts with this many records.
     Crash(BrokerId, usize),
-    /// Another broker becomes the controller: whoever waits for a decision hears of none, and
-    /// the proposal may yet be decided.
+    /// Another broker becomes the controller. Pending proposals get an unknown outcome, and may
+    /// still be committed.
     Failover,
 }
 

@@ -1,4 +1,4 @@
-//! The cluster as a state machine: what can happen next, and what must hold always.
+//! The cluster as a state machine: its transitions and properties.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::replica::{ListLog, Record, Replica, index};
 pub use crate::state::Bounds;
 use crate::state::{Action, Message, State, Waiter, slot};
 
-/// When events happen, and when ticks do: see `Replica::new`.
+/// The times of events and of ticks: see `Replica::new`.
 const NOW: Duration = Duration::ZERO;
 const LATER: Duration = Duration::from_secs(1);
 
@@ -30,9 +30,9 @@ pub struct System {
     bounds: Bounds,
     bugs: BugSet,
     brokers: BTreeSet<BrokerId>,
-    /// From then on nothing happens any more,
+    /// The deadline, after which no actions are generated.
     until: Option<Instant>,
-    /// unless the search is over, and the way to what it found is asked for.
+    /// The search has ended, so the deadline must not block rebuilding the path to a discovery.
     searched: AtomicBool,
 }
 
@@ -47,8 +47,8 @@ impl System {
         }
     }
 
-    /// The same, but what is not explored by then stays so: stateright's own timeout does not end a
-    /// search in depth on one thread, which asks for it only when it has nothing left to do.
+    /// Sets a deadline for the search. Stateright's own timeout does not stop a single-threaded
+    /// DFS, which checks it only when it runs out of work.
     pub fn until(self, until: Instant) -> Self {
         let until = Some(until);
         Self { until, ..self }
@@ -58,14 +58,14 @@ impl System {
         self.until.is_some_and(|until| Instant::now() >= until)
     }
 
-    /// The search has ended; whether there was no time for everything.
+    /// Marks the search as ended, and returns whether it hit the deadline.
     pub fn ended_early(&self) -> bool {
         self.searched.store(true, Ordering::Relaxed);
         self.is_time_up()
     }
 
-    /// Forgets what can have no effect any more, so that states that differ in nothing else are
-    /// one: images that everybody has adopted, answers of epochs that are over.
+    /// Drops data that can have no further effect, so that equivalent states merge: images that all
+    /// replicas have adopted, and responses from past epochs.
     fn forget(state: &mut State) {
         let adopted = state
             .replicas
@@ -87,7 +87,7 @@ impl System {
         });
     }
 
-    /// Carries out what the core of `id` asked for, then looks at the watermark and the waiters.
+    /// Executes the effects of the core of `id`, then checks the high watermark and the waiters.
     fn settle(state: &mut State, id: BrokerId, effects: Vec<Effect>) {
         for effect in effects {
             match effect {
@@ -137,7 +137,7 @@ impl System {
         });
     }
 
-    /// The controller has decided something: brokers will be told. `None` beyond the bounds.
+    /// Publishes the controller's new state to the brokers. Returns `None` beyond the bounds.
     fn commit(&self, state: &mut State) -> Option<()> {
         let image = state.controller.image();
         let before = state.images.last().expect("there is a first image");
@@ -188,8 +188,7 @@ impl System {
         Some(())
     }
 
-    /// What the follower `id` would send now, unless it waits for the answer to a fetch that it
-    /// sent in this epoch.
+    /// Returns the leader and the next fetch request of follower `id`, if it can fetch.
     fn next_fetch(state: &State, id: BrokerId) -> Option<(BrokerId, FollowerFetch)> {
         let replica = &state.replicas[slot(id)];
         let position = replica.core.position(&replica.log)?;
@@ -257,7 +256,7 @@ impl System {
                 state.ghost.joined |= state.controller.image().isr.len() > members;
                 self.commit(state)?;
                 if state.replicas[slot(*from)].core.settings().broker_epoch != *epoch {
-                    // Who asked is gone.
+                    // The proposing incarnation has crashed.
                     return Some(());
                 }
                 let proposal = proposal.clone();
@@ -283,7 +282,7 @@ impl System {
         Some(())
     }
 
-    /// The leader's side of a fetch; `None` where it answers with an error.
+    /// The leader's side of a fetch; `None` if it responds with an error.
     fn serve(
         state: &mut State,
         to: BrokerId,
@@ -338,7 +337,7 @@ impl System {
         Self::settle(state, to, effects);
     }
 
-    /// The process of `id` dies and starts again, with what its disk kept of its log.
+    /// Crashes and restarts broker `id`, keeping the first `keep` records.
     fn crash(&self, state: &mut State, id: BrokerId, keep: usize) -> Option<()> {
         state.crashed += 1;
         let replica = &state.replicas[slot(id)];
@@ -364,8 +363,8 @@ impl System {
         Some(())
     }
 
-    /// What replicated durability promises: a tail may be lost as long as another replica has
-    /// everything that was committed.
+    /// The guarantee of replicated mode: a tail may be lost as long as another replica has every
+    /// committed record.
     fn may_crash(&self, state: &State, id: BrokerId) -> bool {
         let others = self.brokers.iter().filter(|other| **other != id);
         state.crashed < self.bounds.crashes
@@ -459,7 +458,7 @@ impl System {
     }
 }
 
-/// The network is a set that is kept sorted by arrival; a message is in it once.
+/// Adds a message unless it is already in flight: the network is a set in insertion order.
 fn push(network: &mut Vec<Message>, message: Message) {
     if !network.contains(&message) {
         network.push(message);

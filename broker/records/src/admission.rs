@@ -1,8 +1,8 @@
-//! What a topic asks of a producer's records (Kafka's `LogValidator`).
+//! Validates a producer's records against the topic's settings (Kafka's `LogValidator`).
 //!
-//! Every record is read once, so that nothing is acknowledged at which consumers would stop. A
-//! batch stays byte for byte what was sent, unless the topic asks for another codec or for the time
-//! of the append, or its header is wrong about its largest timestamp.
+//! Every record is parsed once, so the broker never acknowledges one that would block consumers. A
+//! batch is stored exactly as sent, unless the topic requires another codec or `LogAppendTime`, or
+//! the header's max timestamp is wrong.
 
 use kafka_protocol::ResponseError;
 
@@ -11,17 +11,17 @@ use crate::codec::{Codec, UnpackError};
 use crate::records;
 use crate::records::Record;
 
-/// Of a record that has no time.
+/// The timestamp of a record that has none.
 const NO_TIMESTAMP: i64 = -1;
-/// Records that one refusal names at most.
+/// The maximum number of records listed in one error.
 const CULPRITS_MAX: usize = 1_000;
 
-/// A topic's settings about it.
+/// A topic's record validation settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Admission {
     /// `max.message.bytes`.
     pub max_message_bytes: usize,
-    /// `compression.type`; `None`: the producer's.
+    /// `compression.type`; `None` keeps the producer's codec.
     pub codec: Option<Codec>,
     /// `cleanup.policy` has `compact`.
     pub needs_keys: bool,
@@ -33,14 +33,14 @@ pub struct Admission {
     pub after_max_ms: i64,
 }
 
-/// Why a batch is not admitted.
+/// The reason why a batch is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Inadmissible {
-    /// What the client is told.
+    /// The error code for the client.
     pub error: ResponseError,
-    /// In words.
+    /// The error message.
     pub reason: String,
-    /// The records that are to blame, by their place in the batch (KIP-467).
+    /// The batch indexes of the offending records (KIP-467).
     pub culprits: Vec<i32>,
 }
 
@@ -55,8 +55,8 @@ impl Inadmissible {
 }
 
 impl Admission {
-    /// The batch as it is to be appended. `now` is the time of day; what is decompressed is taken
-    /// from `room`.
+    /// Validates the batch and returns it ready to append. `now` is the wall-clock time.
+    /// Decompressed bytes are deducted from `room`.
     ///
     /// # Errors
     /// [`Inadmissible`].
@@ -95,7 +95,7 @@ impl Admission {
             Some(_) | None => batch.clone(),
         };
         self.check_size(&admitted)?;
-        // Retention and searches go by the header, which some clients leave to the broker.
+        // Retention and timestamp lookups use the header's value, which some clients leave unset.
         if latest != header.max_timestamp {
             admitted = admitted.with_max_timestamp(latest);
         }

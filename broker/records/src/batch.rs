@@ -1,12 +1,11 @@
-//! Record batches of message format v2 as they lie in memory, on the wire and in the log.
+//! Record batches in message format v2, the same in memory, on the wire and in the log.
 //!
-//! A batch is a header of 61 bytes and its records (the layout is in
-//! Kafka's documentation, "Message format"; all integers are big-endian). The CRC-32C covers
-//! everything from `attributes` to the end, so that the broker can set the base offset and the
-//! partition leader epoch without touching it (invariant I26: nothing else is changed once a
-//! batch is admitted).
+//! A batch is a 61-byte header followed by its records (see "Message format" in Kafka's
+//! documentation; all integers are big-endian). The CRC-32C covers everything from `attributes` on,
+//! so the broker can set the base offset and partition leader epoch without recomputing it. Nothing
+//! else changes once a batch is admitted (invariant I26).
 //!
-//! Deliberately absent: the records. Whoever wants them is `log::records`.
+//! The records themselves are parsed in [`crate::records`].
 
 use broker_base::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use bytes::{Bytes, BytesMut};
@@ -14,9 +13,9 @@ use thiserror::Error;
 
 use crate::codec::Codec;
 
-/// Bytes of a batch before its records.
+/// The size of a batch header.
 pub const HEADER_LEN: usize = 61;
-/// Bytes of a batch before the part that its `batch_length` field counts.
+/// The number of leading bytes that the `batch_length` field does not count.
 const LENGTH_PREFIX: usize = 12;
 /// Where the base offset ends and the length begins.
 const BASE_OFFSET_END: usize = 8;
@@ -32,55 +31,55 @@ const ATTRIBUTE_LOG_APPEND_TIME: i16 = 1 << 3;
 const ATTRIBUTE_TRANSACTIONAL: i16 = 1 << 4;
 const ATTRIBUTE_CONTROL: i16 = 1 << 5;
 
-/// Why bytes are not a record batch that may be stored.
+/// The reason why bytes are not a valid record batch.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum BatchError {
     /// There are no bytes at all.
     #[error("no record batch: the records field is empty")]
     Empty,
-    /// Fewer bytes than the batch says it has.
+    /// The batch is shorter than its length field.
     #[error("record batch is cut short: {have} bytes of {need}")]
     Incomplete {
-        /// Bytes that are there.
+        /// Bytes available.
         have: usize,
-        /// Bytes that the batch needs.
+        /// Bytes required.
         need: usize,
     },
-    /// The length field cannot be true of any batch.
+    /// The length field is too small for any batch.
     #[error("record batch says it is {length} bytes long, less than its own header")]
     BadLength {
-        /// The length field as it came.
+        /// The received length field.
         length: i32,
     },
     /// Not message format v2.
     #[error("record batch has message format {magic}; only format 2 is stored")]
     UnsupportedMagic {
-        /// The format as it came.
+        /// The received magic byte.
         magic: i8,
     },
-    /// The bytes are not those that the sender summed up.
+    /// The CRC does not match.
     #[error("record batch fails its CRC: {computed:#010x} computed, {stored:#010x} in its header")]
     CrcMismatch {
-        /// Of the bytes that came.
+        /// The CRC of the received bytes.
         computed: u32,
-        /// As the header says.
+        /// The CRC in the header.
         stored: u32,
     },
     /// Larger than `message.max.bytes`.
     #[error("record batch of {size} bytes is larger than the topic's max.message.bytes = {limit}")]
     TooLarge {
-        /// Bytes of the batch.
+        /// The size of the batch.
         size: usize,
         /// The limit.
         limit: usize,
     },
-    /// A header field contradicts another one, or may not come from a producer.
+    /// A header field contradicts another, or is not allowed from a producer.
     #[error("record batch is invalid: {reason}")]
     Invalid {
-        /// What is wrong with it.
+        /// The description of the problem.
         reason: &'static str,
     },
-    /// Timestamps are the producer's (`CreateTime`); only a broker may say that they are its own.
+    /// The batch claims `LogAppendTime`, which only a broker may set.
     #[error("record batch says that its timestamps are a broker's; a producer sends CreateTime")]
     TimestampType,
     /// A produce request holds exactly one batch per partition (message format v2).
@@ -92,7 +91,7 @@ pub enum BatchError {
 }
 
 impl BatchError {
-    /// The Kafka error code that says this to a client.
+    /// The Kafka error code to return to the client.
     #[must_use]
     pub const fn code(&self) -> i16 {
         match self {
@@ -110,7 +109,7 @@ impl BatchError {
 pub struct BatchHeader {
     /// Offset of the first record.
     pub base_offset: Offset,
-    /// Bytes of the whole batch, header and length field included.
+    /// The size of the whole batch, including the header and length field.
     pub size: usize,
     /// Epoch of the leader that appended it.
     pub leader_epoch: LeaderEpoch,
@@ -118,15 +117,15 @@ pub struct BatchHeader {
     pub crc: u32,
     /// Compression, timestamp type, transactional and control bits.
     pub attributes: i16,
-    /// Offset of the last record less that of the first.
+    /// The last record's offset minus the base offset.
     pub last_offset_delta: i32,
     /// Timestamp of the first record, in milliseconds since 1970.
     pub base_timestamp: i64,
     /// Largest timestamp of a record, in milliseconds since 1970.
     pub max_timestamp: i64,
-    /// -1: not idempotent.
+    /// The producer id; -1 if not idempotent.
     pub producer_id: ProducerId,
-    /// -1: not idempotent.
+    /// The producer epoch; -1 if not idempotent.
     pub producer_epoch: ProducerEpoch,
     /// Sequence number of the first record; -1: not idempotent.
     pub base_sequence: i32,
@@ -135,8 +134,7 @@ pub struct BatchHeader {
 }
 
 impl BatchHeader {
-    /// Reads the header at the front of `bytes`. Neither the CRC nor the rest of the batch is
-    /// looked at.
+    /// Parses the header at the start of `bytes`, without checking the CRC or the records.
     ///
     /// # Errors
     /// Too few bytes for a header, another message format, or an impossible length.
@@ -213,7 +211,7 @@ impl BatchHeader {
         self.attributes & ATTRIBUTE_CONTROL != 0
     }
 
-    /// Whether its timestamps are those of the broker's append.
+    /// Whether its timestamp type is `LogAppendTime`.
     #[must_use]
     pub const fn is_log_append_time(&self) -> bool {
         self.attributes & ATTRIBUTE_LOG_APPEND_TIME != 0
@@ -232,7 +230,7 @@ fn field<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
     out
 }
 
-/// Checks the batch at the front of `bytes`: it is all there and its CRC holds.
+/// Checks that the batch at the start of `bytes` is complete and has a valid CRC.
 ///
 /// # Errors
 /// See [`BatchError`].
@@ -259,7 +257,7 @@ pub fn check(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
     Ok(header)
 }
 
-/// Invariant I26: whether `stored` is `received` but for the base offset and the leader epoch.
+/// Invariant I26: whether `stored` equals `received` except for base offset and leader epoch.
 #[must_use]
 pub fn is_untouched(stored: &[u8], received: &[u8]) -> bool {
     let rest = |bytes: &[u8]| bytes.len() >= EPOCH_END;
@@ -269,8 +267,8 @@ pub fn is_untouched(stored: &[u8], received: &[u8]) -> bool {
         && stored[EPOCH_END..] == received[EPOCH_END..]
 }
 
-/// The headers of the batches that lie one after another in `bytes`, without a CRC check.
-/// Ends after the first error.
+/// Iterates over the headers of consecutive batches in `bytes`, without checking CRCs. Stops after
+/// the first error.
 #[must_use]
 pub fn headers(bytes: &[u8]) -> Headers<'_> {
     Headers { rest: bytes }
@@ -306,21 +304,21 @@ impl Iterator for Headers<'_> {
     }
 }
 
-/// One batch from a producer that passed every check: the only thing that a leader appends.
+/// A validated batch from a producer. A leader appends nothing else.
 #[derive(Clone, Debug)]
 pub struct ProducedBatch {
     header: BatchHeader,
     bytes: Bytes,
-    /// Its time is to be that of the append.
+    /// Whether to stamp it with `LogAppendTime`.
     pub(super) wants_append_time: bool,
 }
 
 impl ProducedBatch {
-    /// Checks the records field of one partition of a produce request: exactly one batch, format
-    /// 2, whole, within the limit, its CRC right, its counts in agreement with each other.
+    /// Validates the records field of one partition in a produce request: exactly one complete v2
+    /// batch, within the size limit, with a valid CRC and consistent counts.
     ///
     /// # Errors
-    /// See [`BatchError`]; [`BatchError::code`] is what the client is told.
+    /// See [`BatchError`]; [`BatchError::code`] gives the client's error code.
     pub fn validate(records: Bytes, max_message_bytes: usize) -> Result<Self, BatchError> {
         if records.is_empty() {
             return Err(BatchError::Empty);
@@ -349,7 +347,7 @@ impl ProducedBatch {
         }
     }
 
-    /// The batch with the time of its append, if its topic asks for that.
+    /// Stamps the batch with the append time, if its topic uses `LogAppendTime`.
     #[must_use]
     pub fn stamped(self, now: impl FnOnce() -> i64) -> Self {
         if !self.wants_append_time {
@@ -359,12 +357,12 @@ impl ProducedBatch {
         self.rebuilt(attributes, now(), &self.bytes[HEADER_LEN..])
     }
 
-    /// The batch with another largest timestamp in its header.
+    /// Returns the batch with another max timestamp in its header.
     pub(super) fn with_max_timestamp(&self, timestamp: i64) -> Self {
         self.rebuilt(self.header.attributes, timestamp, &self.bytes[HEADER_LEN..])
     }
 
-    /// The batch with its records, which are `plain`, in another codec.
+    /// Recompresses the batch with `codec`. `plain` holds its decompressed records.
     pub fn with_codec(&self, codec: Codec, plain: &[u8]) -> Self {
         let attributes = self.header.attributes & !ATTRIBUTE_COMPRESSION | codec as i16;
         self.rebuilt(attributes, self.header.max_timestamp, &codec.pack(plain))
@@ -386,13 +384,13 @@ impl ProducedBatch {
         }
     }
 
-    /// Its header as the producer sent it: base offset and leader epoch mean nothing yet.
+    /// The header as sent by the producer: base offset and leader epoch are not assigned yet.
     #[must_use]
     pub const fn header(&self) -> &BatchHeader {
         &self.header
     }
 
-    /// Bytes of the whole batch.
+    /// The size of the whole batch.
     #[must_use]
     pub const fn size(&self) -> usize {
         self.header.size
@@ -405,7 +403,7 @@ impl ProducedBatch {
     }
 }
 
-/// What Kafka's `LogValidator` refuses in a header from a producer, in its order.
+/// The header checks of Kafka's `LogValidator`, in the same order. Returns the first failure.
 fn produced_fault(header: &BatchHeader) -> Option<&'static str> {
     if header.record_count <= 0 {
         return Some("it has no records");

@@ -1,4 +1,4 @@
-//! Tests of the batch header view and of what is refused from a producer.
+//! Tests of batch header parsing and validation.
 
 use proptest::prelude::*;
 
@@ -10,7 +10,7 @@ use fixtures::{batch, batch_of, cases};
 
 const LIMIT: usize = 10_000;
 
-/// The batch with some bytes changed and the CRC made right again.
+/// Returns the batch with some bytes changed and the CRC recomputed.
 fn changed(change: impl FnOnce(&mut [u8])) -> Bytes {
     let mut bytes = batch_of(&[b"a", b"b", b"c"], 1000).to_vec();
     change(&mut bytes);

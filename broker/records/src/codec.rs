@@ -1,4 +1,4 @@
-//! The codecs in which the records of a batch may be compressed.
+//! The compression codecs of record batches.
 
 use std::borrow::Cow;
 use std::io::{Read, Write};
@@ -8,24 +8,24 @@ use ruzstd::encoding::CompressionLevel;
 
 mod lz4;
 
-/// How Java's clients begin snappy: a mark and two versions. Blocks follow, each after its length.
-/// librdkafka sends one bare block.
+/// The header of Java clients' snappy framing: a magic and two versions. Length-prefixed blocks
+/// follow. librdkafka sends a single raw block instead.
 const XERIAL: &[u8; 16] = b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01";
 const XERIAL_MARK: usize = 8;
 const XERIAL_BLOCK: usize = 32 << 10;
-/// Three bytes of snappy stand for 64 at most.
+/// Three bytes of snappy expand to at most 64.
 const SNAPPY_RATIO: usize = 22;
-/// What one block of zstd holds at most.
+/// The maximum decompressed size of a zstd block.
 const ZSTD_BLOCK: usize = 128 << 10;
 
-/// By its number in a batch's attributes.
+/// A compression codec, numbered as in a batch's attributes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Codec {
     /// Not compressed.
     None = 0,
     /// RFC 1952.
     Gzip = 1,
-    /// Bare, or in xerial's blocks.
+    /// Raw, or in xerial framing.
     Snappy = 2,
     /// LZ4 frames.
     Lz4 = 3,
@@ -33,13 +33,13 @@ pub enum Codec {
     Zstd = 4,
 }
 
-/// Why records were not unpacked.
+/// The reason why decompression failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnpackError {
-    /// In the decoder's words.
+    /// The decoder's error message.
     #[error("its records cannot be decompressed: {0}")]
     Malformed(String),
-    /// More bytes than this limit.
+    /// The output exceeds this limit.
     #[error("its records are more than {0} bytes when decompressed: send fewer at a time")]
     TooLarge(usize),
 }
@@ -49,7 +49,7 @@ fn malformed(error: impl ToString) -> UnpackError {
 }
 
 impl Codec {
-    /// All, each with its name in `compression.type`.
+    /// All codecs, with their names in `compression.type`.
     pub const NAMED: [(&str, Self); 5] = [
         ("uncompressed", Self::None),
         ("gzip", Self::Gzip),
@@ -58,13 +58,13 @@ impl Codec {
         ("zstd", Self::Zstd),
     ];
 
-    /// The codec of that number.
+    /// Looks up a codec by number.
     #[must_use]
     pub fn of(number: i16) -> Option<Self> {
         Some(Self::NAMED.get(usize::try_from(number).ok()?)?.1)
     }
 
-    /// Decompresses at most `room` bytes, and takes them from it whatever comes of them.
+    /// Decompresses at most `room` bytes, and deducts the output from `room` even on failure.
     ///
     /// # Errors
     /// [`UnpackError`].
@@ -123,11 +123,11 @@ impl Codec {
     }
 }
 
-/// What was decompressed so far: a few kilobytes may stand for gigabytes.
+/// A size-limited output buffer: a few kilobytes can expand to gigabytes.
 struct Bounded {
     bytes: Vec<u8>,
     limit: usize,
-    /// At most this much was decompressed and not handed out when the decoder failed.
+    /// An upper bound on the output that a failed decoder produced but did not return.
     held_back: usize,
 }
 

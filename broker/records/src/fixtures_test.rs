@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use proptest::test_runner::{Config as ProptestConfig, RngSeed};
 
-/// Every run draws the same cases; `PROPTEST_RNG_SEED` and `PROPTEST_CASES` draw others, or more.
+/// Every run generates the same cases; `PROPTEST_RNG_SEED` and `PROPTEST_CASES` override that.
 pub fn cases(cases: u32) -> ProptestConfig {
     let set = |name| std::env::var_os(name).is_some();
     let mut config = ProptestConfig {
@@ -63,7 +63,7 @@ pub fn batch_of(values: &[&[u8]], timestamp: i64) -> Bytes {
     Bytes::from(out)
 }
 
-/// A batch of `count` records of `size` bytes that no other batch equals.
+/// A unique batch of `count` records of `size` bytes.
 pub fn batch(serial: u64, count: usize, size: usize) -> Bytes {
     let value = [&serial.to_be_bytes()[..], &vec![b'v'; size]].concat();
     batch_of(&vec![&value[..]; count.max(1)], 1000 + serial.cast_signed())

@@ -1,5 +1,5 @@
-//! Kafka's record batches: their header, their records, their compression, and which of them a
-//! topic admits. Pure.
+//! Kafka record batches: headers, records, compression, and validation against topic settings.
+//! Pure.
 
 pub mod admission;
 pub mod batch;

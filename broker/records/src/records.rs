@@ -1,4 +1,4 @@
-//! The records inside a batch (Kafka's documentation, "Message format"), read where they lie.
+//! Zero-copy parsing of the records in a batch ("Message format" in Kafka's documentation).
 
 use std::borrow::Cow;
 
@@ -7,7 +7,7 @@ use broker_base::types::Offset;
 use crate::batch::{BatchHeader, HEADER_LEN};
 use crate::codec::{Codec, UnpackError};
 
-/// Bytes that are decompressed for one request at most, and so for one batch.
+/// The maximum decompressed size per request, and therefore per batch.
 pub const UNPACKED_MAX: usize = 256 << 20;
 
 const SHORT: &str = "its records are cut short";
@@ -15,9 +15,9 @@ const SHORT: &str = "its records are cut short";
 /// One record, without its headers.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Record<'a> {
-    /// Where it is in the log.
+    /// Its offset in the log.
     pub offset: Offset,
-    /// As a consumer sees it, in milliseconds since 1970; -1: it has none.
+    /// The timestamp that a consumer sees, in milliseconds since 1970; -1 if none.
     pub timestamp: i64,
     /// Its key.
     pub key: Option<&'a [u8]>,
@@ -25,7 +25,7 @@ pub struct Record<'a> {
     pub value: Option<&'a [u8]>,
 }
 
-/// The records of the whole batch at the front of `batch`, decompressed within `room`.
+/// Decompresses the records of the complete batch at the start of `batch`, within `room` bytes.
 ///
 /// # Errors
 /// [`UnpackError`].
@@ -39,10 +39,10 @@ pub fn unpack<'a>(
     codec.unpack(&batch[HEADER_LEN..header.size], room)
 }
 
-/// Shows `visit` each of the decompressed `records`, in order.
+/// Calls `visit` for each of the decompressed `records`, in order.
 ///
 /// # Errors
-/// They are not exactly what the header counts, each whole, with offsets that follow each other.
+/// A record is malformed, the count differs from the header's, or offsets are not consecutive.
 pub fn walk<'a>(
     header: &BatchHeader,
     records: &'a [u8],

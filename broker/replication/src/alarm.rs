@@ -1,9 +1,8 @@
-//! PURE: when somebody should look at a partition: its high watermark stands still below the
-//! log's end, or a follower is far behind.
+//! Alarms for an operator: a partition's high watermark is stalled below the log end offset, or a
+//! follower lags far behind. Pure.
 //!
-//! Replication mends both by itself when it can (laggards leave the ISR, the watermark goes on);
-//! an alarm says that it has not, for longer than the settings call normal. Watermarks do not
-//! depend on any of this: it only looks.
+//! Replication normally resolves both by removing lagging followers from the ISR. An alarm fires
+//! when it has not done so within the configured limits. Alarms never affect the high watermark.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,50 +10,50 @@ use std::time::Duration;
 
 use broker_base::types::{BrokerId, Offset};
 
-/// What counts as normal.
+/// Alarm thresholds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// `watermark.alarm.ms`: the watermark may stand still below the log's end for this long.
+    /// `watermark.alarm.ms`: how long the high watermark may stall below the log end offset.
     pub stalled_for: Duration,
-    /// `follower.lag.alarm.records`: a follower may be behind the log's end by this many.
+    /// `follower.lag.alarm.records`: how many records a follower may lag.
     pub behind: i64,
 }
 
-/// What the leader knows at one moment.
+/// A snapshot of the leader's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Facts {
     /// The high watermark.
     pub hw: Offset,
-    /// The log's end.
+    /// The log end offset.
     pub end: Offset,
-    /// Each follower, and the records by which it is behind.
+    /// Each follower's lag, in records.
     pub lags: Vec<(BrokerId, i64)>,
 }
 
-/// What began or ended with a look.
+/// An alarm that fired or cleared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// The watermark has stood still for this long.
+    /// The high watermark has been stalled for this long.
     Stalled(Duration),
-    /// It moves again.
+    /// The high watermark advances again.
     Moves,
-    /// The follower is behind by this many records.
+    /// The follower lags by this many records.
     Behind(BrokerId, i64),
-    /// It is not any more.
+    /// The follower's lag is within the limit again.
     CaughtUp(BrokerId),
 }
 
-/// One leadership, watched.
+/// The alarm state of one leader epoch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AlarmWatch {
-    /// The watermark, and since when it has been there with records above it.
+    /// The high watermark, and since when it has been at that offset with records above it.
     waits: Option<(Offset, Duration)>,
     stalled: bool,
     behind: BTreeSet<BrokerId>,
 }
 
 impl AlarmWatch {
-    /// Looks at the partition at `now`.
+    /// Evaluates the alarms at `now`, and returns the changes.
     pub fn look(&mut self, limits: Limits, facts: &Facts, now: Duration) -> Vec<Change> {
         let mut changes = Vec::new();
         self.waits = match self.waits {
@@ -85,7 +84,7 @@ impl AlarmWatch {
         changes
     }
 
-    /// Whether the watermark stands still.
+    /// Whether the high watermark is stalled.
     #[must_use]
     pub fn is_stalled(&self) -> bool {
         self.stalled
@@ -98,17 +97,17 @@ impl AlarmWatch {
     }
 }
 
-/// Alarms that were raised in this process, over all partitions.
+/// Counts of the alarms that fired in this process, over all partitions.
 #[derive(Debug, Default)]
 pub struct AlarmCounts {
-    /// A watermark stood still.
+    /// Alarms for a stalled high watermark.
     pub stalled: AtomicU64,
-    /// A follower was far behind.
+    /// Alarms for a lagging follower.
     pub behind: AtomicU64,
 }
 
 impl AlarmCounts {
-    /// Counts what began.
+    /// Counts `change` if it is an alarm firing.
     pub fn count(&self, change: Change) {
         match change {
             Change::Stalled(_) => self.stalled.fetch_add(1, Ordering::Relaxed),

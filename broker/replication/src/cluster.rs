@@ -1,5 +1,5 @@
-//! What the pure cores take from the cluster's metadata: one partition as the controller
-//! committed it, and the brokers that hold its replicas.
+//! The pure cores' view of cluster metadata: one partition as committed by the controller, and the
+//! brokers that host its replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,9 +9,9 @@ use broker_controller::image::MetadataImage;
 /// A broker that holds a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Peer {
-    /// Its current registration.
+    /// The epoch of its current registration.
     pub broker_epoch: BrokerEpoch,
-    /// Neither fenced nor stopping: it may be in an ISR (KIP-841).
+    /// Neither fenced nor in controlled shutdown, so it may be in an ISR (KIP-841).
     pub eligible: bool,
 }
 
@@ -22,11 +22,11 @@ pub struct PartitionMeta {
     pub replicas: BTreeSet<BrokerId>,
     /// Committed in-sync replicas.
     pub isr: BTreeSet<BrokerId>,
-    /// Who leads, if anybody may.
+    /// The leader, if there is one.
     pub leader: Option<BrokerId>,
-    /// Grows with every election.
+    /// Incremented by every election.
     pub leader_epoch: LeaderEpoch,
-    /// Grows with every committed change.
+    /// Incremented by every committed change.
     pub partition_epoch: PartitionEpoch,
     /// `min.insync.replicas` of the topic, at most the number of replicas.
     pub min_isr: usize,

@@ -1,8 +1,9 @@
-//! One replica of one partition: leader or follower, as the newest image says.
+//! The state machine of one partition replica: leader or follower, according to the latest metadata
+//! image.
 //!
-//! This is the whole of replication's decisions. A shell feeds it what happens (images, appends,
-//! fsyncs, fetches, answers, time) and carries out what it returns; a model does the same with a
-//! list for a log. Nothing is decided outside.
+//! All replication decisions are made here. A shell feeds it events (images, appends, fsyncs,
+//! fetches, responses, time) and executes the effects it returns. The model does the same, with a
+//! list as the log.
 
 use std::time::Duration;
 
@@ -21,9 +22,9 @@ use crate::watermark::FollowerHw;
 /// Leader or follower.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Role {
-    /// This replica leads.
+    /// This replica is the leader.
     Leader(Leader),
-    /// Another one leads, or nobody.
+    /// Another replica is the leader, or there is none.
     Follower(Follower),
 }
 
@@ -35,7 +36,7 @@ pub struct ReplicaCore {
 }
 
 impl ReplicaCore {
-    /// After a start: it follows nobody until an image says whom.
+    /// Creates a replica at startup: a follower with no leader until it receives an image.
     #[must_use]
     pub fn new(settings: Settings, checkpoint_hw: Offset, log: &impl LogFacts) -> Self {
         let hw = FollowerHw::recovered(checkpoint_hw, log.log_start(), log.held_end());
@@ -48,7 +49,7 @@ impl ReplicaCore {
         Self { settings, role }
     }
 
-    /// The unchanging part.
+    /// The replica's fixed settings.
     #[must_use]
     pub fn settings(&self) -> &Settings {
         &self.settings
@@ -60,7 +61,7 @@ impl ReplicaCore {
         &self.role
     }
 
-    /// The leadership, if it is this replica's.
+    /// The leader state, if this replica is the leader.
     #[must_use]
     pub fn as_leader(&self) -> Option<&Leader> {
         match &self.role {
@@ -69,7 +70,7 @@ impl ReplicaCore {
         }
     }
 
-    /// Number of the current leadership, whoever leads.
+    /// The current leader epoch.
     #[must_use]
     pub fn epoch(&self) -> LeaderEpoch {
         match &self.role {
@@ -78,7 +79,7 @@ impl ReplicaCore {
         }
     }
 
-    /// Number of the committed state that it knows.
+    /// The latest partition epoch that this replica knows.
     #[must_use]
     pub fn partition_epoch(&self) -> PartitionEpoch {
         match &self.role {
@@ -87,7 +88,7 @@ impl ReplicaCore {
         }
     }
 
-    /// Who leads, as far as it knows.
+    /// The leader, as far as this replica knows.
     #[must_use]
     pub fn leader_id(&self) -> Option<BrokerId> {
         match &self.role {
@@ -105,9 +106,9 @@ impl ReplicaCore {
         }
     }
 
-    /// A newer metadata image. Images must come in order.
+    /// Applies a newer metadata image. Images must arrive in order.
     ///
-    /// An image that does not know this incarnation is ignored: a broker leads only in an epoch
+    /// An image that does not contain this incarnation is ignored: a broker leads only in an epoch
     /// that was granted after its current registration.
     pub fn adopt(
         &mut self,
@@ -169,17 +170,17 @@ impl ReplicaCore {
         effects
     }
 
-    /// R1: whether a batch may be appended, and with which epoch it is stamped.
+    /// R1: checks that a batch may be appended, and returns the leader epoch to stamp it with.
     ///
     /// # Errors
-    /// When this replica does not lead, or too few replicas are in sync for acks=all.
+    /// This replica is not the leader, or too few replicas are in sync for acks=all.
     pub fn admit(&self, acks: Acks) -> Result<LeaderEpoch, AppendRefusal> {
         let leader = self.as_leader().ok_or(AppendRefusal::NotLeader)?;
         leader.admit(&self.settings, acks)
     }
 
-    /// Whether records up to `last` (inclusive), appended in the leadership `epoch`, may be
-    /// acknowledged; `None` when that leadership has ended.
+    /// Whether records up to `last` (inclusive), appended in leader epoch `epoch`, may be
+    /// acknowledged; `None` if that epoch has ended.
     #[must_use]
     pub fn completion(
         &self,
@@ -200,12 +201,12 @@ impl ReplicaCore {
         Some(leader.completion(&self.settings, acks, last, log))
     }
 
-    /// M53: requests that wait belong to the partition, not to a leadership.
+    /// M53: waiting requests belong to the partition instead of to a leader epoch.
     fn waiters_outlive(&self) -> bool {
         self.settings.bugs.has(SeededBug::WaitersOutliveEpoch)
     }
 
-    /// The own log grew, or more of it became durable.
+    /// Handles growth of the local log, or of its durable part.
     pub fn log_grew(&mut self, log: &impl LogFacts, now: Duration) -> Vec<Effect> {
         match &mut self.role {
             Role::Leader(leader) => leader.log_grew(&self.settings, log, now),
@@ -213,7 +214,7 @@ impl ReplicaCore {
         }
     }
 
-    /// R2 to R5: a follower fetches.
+    /// R2 to R5: handles a follower's fetch.
     pub fn fetch(
         &mut self,
         fetch: &FollowerFetch,
@@ -233,7 +234,7 @@ impl ReplicaCore {
         }
     }
 
-    /// R9: the outcome of `proposal`.
+    /// R9: handles the outcome of `proposal`.
     pub fn alter_reply(
         &mut self,
         proposal: &Proposal,
@@ -249,7 +250,7 @@ impl ReplicaCore {
         }
     }
 
-    /// Time passed.
+    /// Handles a timer tick.
     pub fn tick(&mut self, log: &impl LogFacts, now: Duration) -> Vec<Effect> {
         match &mut self.role {
             Role::Leader(leader) => leader.tick(&self.settings, log, now),
@@ -257,7 +258,7 @@ impl ReplicaCore {
         }
     }
 
-    /// Where this replica fetches next, if it follows somebody.
+    /// Returns the next fetch position, if this replica is following a leader.
     #[must_use]
     pub fn position(&self, log: &impl LogFacts) -> Option<FetchPosition> {
         match &self.role {
@@ -266,8 +267,8 @@ impl ReplicaCore {
         }
     }
 
-    /// What is to be done to the log because of a leader's answer. Once it is done,
-    /// [`ReplicaCore::followed`] is told.
+    /// Returns the log operation that a fetch response requires. After performing it, call
+    /// [`ReplicaCore::followed`].
     #[must_use]
     pub fn follow(&self, answer: &FetchAnswer, log: &impl LogFacts) -> FollowStep {
         match &self.role {
@@ -276,8 +277,8 @@ impl ReplicaCore {
         }
     }
 
-    /// The step of [`ReplicaCore::follow`] was taken (or [`Effect::Truncate`] was carried out);
-    /// `leader_hw` is what the answer said.
+    /// Reports that the step from [`ReplicaCore::follow`], or an [`Effect::Truncate`], was
+    /// performed. `leader_hw` is the high watermark in the response.
     pub fn followed(&mut self, leader_hw: Option<Offset>, log: &impl LogFacts) -> Vec<Effect> {
         let Role::Follower(follower) = &mut self.role else {
             return Vec::new();

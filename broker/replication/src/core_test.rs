@@ -11,8 +11,8 @@ use crate::follower::LeaderSaid;
 use crate::log_facts::EpochEnd;
 use crate::test_support::{Cluster, TestLog, meta, settings};
 
-/// A follower with one log meets the leader of epoch 3 with another; returns where the follower
-/// cut its log first, and its epochs once there was nothing left to fetch.
+/// Reconciles a follower's log with that of the leader of epoch 3. Returns the follower's first
+/// truncation offset, and its epochs once it has caught up.
 fn reconcile(leader: &[i32], follower: &[i32]) -> (Option<i64>, Vec<i32>) {
     let mut cluster = meeting(BugSet::NONE, leader, follower);
     let mut cut = None;
@@ -30,7 +30,7 @@ fn reconcile(leader: &[i32], follower: &[i32]) -> (Option<i64>, Vec<i32>) {
     panic!("the logs never agreed: {:?}", cluster.nodes[&2].log);
 }
 
-/// A follower with one log is to follow the leader of epoch 3 with another.
+/// Builds a cluster in which a follower is about to follow the leader of epoch 3.
 fn meeting(bugs: BugSet, leader: &[i32], follower: &[i32]) -> Cluster {
     let mut cluster = Cluster::new(bugs);
     cluster.node(1).log = TestLog::of(leader);
@@ -77,8 +77,8 @@ fn divergence_g_no_epoch_in_common() {
     assert_eq!(reconcile(&[1, 3], &[2, 2]), (Some(0), vec![1, 3]));
 }
 
-/// KIP-101, scenario 1: a follower that restarts truncates to its stale watermark, becomes
-/// leader before it has fetched again, and a committed record is gone.
+/// KIP-101, scenario 1: a restarted follower truncates to its stale high watermark and becomes
+/// leader before it fetches again, which loses a committed record.
 fn kip_101_loss(bugs: BugSet) -> Vec<(i32, u32)> {
     let mut cluster = Cluster::new(bugs);
     cluster.image(&[1, 2], &meta(1, 1, 1, &[1, 2]));
@@ -86,7 +86,7 @@ fn kip_101_loss(bugs: BugSet) -> Vec<(i32, u32)> {
     cluster.fetch(2); // copies the record
     cluster.fetch(2); // says so: committed on the leader
     assert_eq!((cluster.hw(1), cluster.node(2).log.records.len()), (1, 1));
-    // The follower restarts with the watermark that it knew last, and hears of the same leader.
+    // The follower restarts with its last known high watermark, under the same leader.
     let log = cluster.node(2).log.clone();
     let mut settings = cluster.node(2).core.settings().clone();
     settings.broker_epoch = BrokerEpoch(201);
@@ -131,8 +131,8 @@ fn a_leader_that_lost_its_disk_makes_nobody_give_up_what_is_committed() {
     assert_eq!(cluster.hw(2), 2);
 }
 
-/// KIP-279: two quick failovers leave a follower whose last epoch the leader never saw; looking
-/// at the leader's end of the epoch alone would leave the logs different.
+/// KIP-279: two quick failovers leave a follower whose last epoch the leader never saw. Using only
+/// the leader's epoch end offset would leave the logs divergent.
 #[test]
 fn kip_279_quick_failovers_do_not_leave_logs_that_differ() {
     let (cut, epochs) = reconcile(&[0, 0, 1, 3], &[0, 0, 0, 2]);
@@ -144,8 +144,8 @@ fn kip_279_quick_failovers_do_not_leave_logs_that_differ() {
     assert_eq!(epochs, vec![0, 0, 1, 3]);
 }
 
-/// The same with the follower's own end of the epoch left out: it cuts where the leader's epoch
-/// ends, is told the same again, and never comes back.
+/// The same, ignoring the follower's own epoch end offset: it truncates to the leader's, gets the
+/// same diverging epoch again, and never rejoins.
 #[test]
 fn m10_a_follower_that_does_not_look_at_its_own_epochs_never_rejoins() {
     let bugs = BugSet::NONE.with(SeededBug::EpochEndOffByOne);
@@ -158,7 +158,7 @@ fn m10_a_follower_that_does_not_look_at_its_own_epochs_never_rejoins() {
     assert_eq!(rejoins, [true, false]);
 }
 
-/// M03: the leader of a new epoch cuts its log to what it was told last, which is stale.
+/// M03: a new leader truncates to its last known high watermark, which is stale.
 #[test]
 fn m03_a_new_leader_loses_what_is_committed() {
     let kept = [BugSet::NONE, BugSet::NONE.with(SeededBug::HwFromMetadata)].map(|bugs| {
@@ -190,7 +190,7 @@ fn kip_320_a_late_fetch_of_an_older_epoch_is_not_progress() {
         cluster.fetch(2);
         let (late, _) = cluster.ask(2).expect("a fetch at 2");
         assert_eq!(late.offset, Offset(2));
-        // Epoch 2 elsewhere cuts the follower back; broker 1 leads again in epoch 3.
+        // Another leader truncates the follower in epoch 2; broker 1 leads again in epoch 3.
         cluster.node(2).log.truncate(Offset(0));
         cluster.image(&[1, 2], &meta(1, 3, 3, &[1, 2]));
         cluster.serve(1, &late);
@@ -379,8 +379,8 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    /// With all three in sync, whatever was below any watermark stays in every later leader's
-    /// log, and a leader's watermark never falls within its epoch.
+    /// With all three in sync, every record below any high watermark stays in every later leader's
+    /// log, and a leader's high watermark never decreases within its epoch.
     #[test]
     fn committed_records_survive_every_clean_election(
         steps in prop::collection::vec(step(), 1..120)

@@ -1,21 +1,21 @@
-//! What a replica asks of whoever runs it.
+//! The effects that a replica core returns to its shell.
 
 use broker_base::types::{LeaderEpoch, Offset};
 
 use crate::isr::Proposal;
 
-/// What the core wants done.
+/// An action for the shell to perform.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Effect {
-    /// The high watermark moved (a follower's also downwards).
+    /// The high watermark changed. On a follower it may decrease.
     HighWatermark(Offset),
-    /// Ask the controller; its outcome comes back through [`ReplicaCore::alter_reply`].
+    /// Send AlterPartition to the controller, and pass the outcome to [`ReplicaCore::alter_reply`].
     Propose(Proposal),
-    /// A leadership ended here: everybody who waits for it fails with NOT_LEADER_OR_FOLLOWER.
+    /// This replica's leadership ended: fail all waiting requests with NOT_LEADER_OR_FOLLOWER.
     LeadershipEnded(LeaderEpoch),
-    /// Another epoch began: leader or follower.
+    /// A new leader epoch began, in either role.
     EpochBegan(LeaderEpoch),
-    /// Cut the log before anything else is done (only with the seeded bugs truncate-to-hw and
+    /// Truncate the log before anything else (only with the seeded bugs truncate-to-hw and
     /// hw-from-metadata).
     Truncate(Offset),
 }

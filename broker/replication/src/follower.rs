@@ -1,7 +1,7 @@
-//! A follower of one partition in one epoch: rules R10 to R12.
+//! The follower of one partition in one leader epoch: rules R10 to R12.
 //!
-//! Pure: it says where to fetch, and what to do with an answer. There is no truncation but the
-//! one that the leader's answer to a fetch asks for (KIP-595's form).
+//! Pure: it decides where to fetch and how to apply a response. It truncates only when a fetch
+//! response reports a diverging epoch (as in KIP-595).
 
 use broker_base::invariants::{Invariant, uphold};
 use broker_base::seeded_bug::SeededBug;
@@ -11,67 +11,67 @@ use crate::log_facts::{EpochEnd, LogFacts};
 use crate::settings::Settings;
 use crate::watermark::FollowerHw;
 
-/// Where a follower fetches next.
+/// The position of a follower's next fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct FetchPosition {
-    /// From whom.
+    /// The leader to fetch from.
     pub leader: BrokerId,
-    /// In which leadership.
+    /// The current leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// The log's end, all of it held; or below it what is to be fetched again. The leader counts
-    /// on what is below it and no more.
+    /// The log end offset, or a lower offset if records must be fetched again. The leader assumes
+    /// that the follower holds exactly the records below it.
     pub offset: Offset,
     /// Epoch of the last record; `None` when there is none.
     pub last_epoch: Option<LeaderEpoch>,
 }
 
-/// A leader's answer, and what was asked.
+/// A leader's fetch response, with the position that was requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct FetchAnswer {
     /// The position that was sent.
     pub asked: FetchPosition,
-    /// What the leader said to it.
+    /// The leader's response.
     pub said: LeaderSaid,
 }
 
-/// A leader's answer without its bytes. Errors (74, 75, 6, ..) change nothing and are not here.
+/// The content of a fetch response, without record data. Errors (74, 75, 6, ..) change no state and
+/// are not represented.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum LeaderSaid {
-    /// Records, maybe none.
+    /// Zero or more records.
     Records {
         /// First offset and first epoch of the records, if there are any.
         first: Option<(Offset, LeaderEpoch)>,
         /// The leader's high watermark.
         leader_hw: Offset,
     },
-    /// The logs differ below the position.
+    /// The logs diverge below the fetch offset.
     Diverging(EpochEnd),
-    /// The position lies outside of the leader's log.
+    /// The fetch offset is outside the leader's log.
     OutOfRange {
-        /// Where the leader's log starts.
+        /// The leader's log start offset.
         log_start: Offset,
     },
 }
 
-/// What is to be done to the log, before [`crate::core::ReplicaCore::followed`].
+/// The log operation to perform before calling [`crate::core::ReplicaCore::followed`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum FollowStep {
-    /// The answer is of another epoch or to another position: it is dropped.
+    /// Drop the response: it is for another epoch or position.
     Ignore,
-    /// The answer contradicts the log: it is dropped, and somebody should look at it.
+    /// Drop the response: it contradicts the log, which needs an operator's attention.
     Refuse,
-    /// Nothing to do to the log; the watermark may move.
+    /// Leave the log unchanged; the high watermark may move.
     Keep,
-    /// Append the records of the answer; or, where some were to be fetched again, put them in
-    /// their place.
+    /// Append the response's records, or replace the records that were fetched again.
     Append,
-    /// Cut the log at the offset.
+    /// Truncate the log to this offset.
     Truncate(Offset),
-    /// Drop the whole log and begin anew at the offset.
+    /// Delete the whole log and restart it at this offset.
     RestartAt(Offset),
 }
 
-/// One epoch of following (or of waiting for a leader).
+/// A follower's state in one leader epoch, which may have no leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Follower {
     epoch: LeaderEpoch,
@@ -81,7 +81,7 @@ pub struct Follower {
 }
 
 impl Follower {
-    /// R10: a new epoch begins. Answers to fetches of older ones will be ignored.
+    /// R10: starts a new epoch. Responses to fetches from older epochs will be ignored.
     #[must_use]
     pub fn begin(
         epoch: LeaderEpoch,
@@ -97,44 +97,44 @@ impl Follower {
         }
     }
 
-    /// The leadership that it follows.
+    /// The current leader epoch.
     #[must_use]
     pub fn epoch(&self) -> LeaderEpoch {
         self.epoch
     }
 
-    /// The committed state that it knows.
+    /// The latest known partition epoch.
     #[must_use]
     pub fn partition_epoch(&self) -> PartitionEpoch {
         self.partition_epoch
     }
 
-    /// Whom it follows.
+    /// The leader, if there is one.
     #[must_use]
     pub fn leader(&self) -> Option<BrokerId> {
         self.leader
     }
 
-    /// The watermark that it knows of.
+    /// The follower's high watermark.
     #[must_use]
     pub fn hw(&self) -> FollowerHw {
         self.hw
     }
 
-    /// A newer image of the same leadership.
+    /// Applies a newer image of the same leader epoch.
     pub fn adopt(&mut self, partition_epoch: PartitionEpoch) {
         self.partition_epoch = partition_epoch;
     }
 
-    /// M08: where the log is cut when an epoch begins, by the rule before KIP-101.
+    /// M08: the truncation offset at the start of an epoch, by the rule before KIP-101.
     #[must_use]
     pub fn truncation_at_begin(&self, settings: &Settings, log: &impl LogFacts) -> Option<Offset> {
         let to_hw = settings.bugs.has(SeededBug::TruncateToHw) && self.leader.is_some();
         (to_hw && self.hw.get() < log.log_end()).then_some(self.hw.get())
     }
 
-    /// Where to fetch; `None` without a leader, or while the own tail is not held yet (in fsync
-    /// mode the position is a promise that everything below survives).
+    /// Returns the next fetch position; `None` without a leader, or until the log's tail is held
+    /// (in fsync mode, the fetch offset guarantees that everything below it is durable).
     #[must_use]
     pub fn position(&self, settings: &Settings, log: &impl LogFacts) -> Option<FetchPosition> {
         let leader = self.leader.filter(|id| *id != settings.me)?;
@@ -150,7 +150,7 @@ impl Follower {
         })
     }
 
-    /// R10 to R12: what an answer asks for.
+    /// R10 to R12: returns the log operation that a response requires.
     #[must_use]
     pub fn step(
         &self,
@@ -171,8 +171,8 @@ impl Follower {
                 first: Some((base, epoch)),
                 ..
             } => {
-                // What is fetched again may come in a batch that begins earlier, and so may the
-                // first records of a log that begins within a batch.
+                // The batch may start before the fetch offset if records are fetched again, or if
+                // the log starts in the middle of a batch.
                 let again = asked.offset < log.log_end() || log.log_start() == log.log_end();
                 let again = again && base <= asked.offset;
                 let on = base == asked.offset || again;
@@ -186,7 +186,7 @@ impl Follower {
         }
     }
 
-    /// R11: cut to where both logs can still agree.
+    /// R11: truncates to the highest offset at which the logs can still agree.
     fn truncate(&self, settings: &Settings, leaders: EpochEnd, log: &impl LogFacts) -> FollowStep {
         let own = log.end_offset_for(leaders.epoch);
         let shared = match settings.bugs.has(SeededBug::EpochEndOffByOne) {
@@ -196,17 +196,17 @@ impl Follower {
         let to = shared.max(log.log_start());
         let gives_up = settings.durability == Durability::Fsync && to < self.hw.get();
         if gives_up && settings.bugs.is_empty() {
-            // A follower's own watermark is never above the true one, and in fsync mode nobody
-            // who holds less becomes leader, unless the disks of all members were lost. Then this
-            // log may be the last that has what was committed: nothing is cut. The process goes
-            // on: its other partitions are sound.
+            // A follower's high watermark never exceeds the true one, and in fsync mode a replica
+            // that holds less becomes leader only if all ISR members lost their disks. This log may
+            // then be the last copy of committed records, so do not truncate it. The process keeps
+            // running, because its other partitions are healthy.
             return FollowStep::Refuse;
         }
         uphold(Invariant::TruncateFirst, settings.bugs, !gives_up);
         if to >= log.log_end() {
-            // Of a log without records it is the last deleted one that the leader does not have:
-            // what is remembered of it goes. Else the leader sees a divergence where there is none,
-            // and nothing would ever change.
+            // If the log is empty, the leader lacks its last deleted record, so discard the state
+            // kept about it. Otherwise the leader reports a divergence that does not exist, and
+            // truncating would make no progress.
             let empty = log.log_start() == log.log_end() && log.log_end() > Offset::ZERO;
             return match empty {
                 true => FollowStep::RestartAt(log.log_start()),
@@ -216,8 +216,7 @@ impl Follower {
         FollowStep::Truncate(to)
     }
 
-    /// R12, after the step was taken: the watermark follows the leader's. Returns whether it
-    /// moved.
+    /// R12: after the step, adopts the leader's high watermark. Returns whether it changed.
     pub fn followed(&mut self, leader_hw: Option<Offset>, log: &impl LogFacts) -> bool {
         let known = leader_hw.unwrap_or(self.hw.get());
         self.hw.learn(known, log.log_start(), log.held_end())

@@ -1,80 +1,79 @@
-//! The in-sync replicas as a leader holds them: committed, or with one change under way.
+//! The leader's view of the ISR: committed, or with one change pending.
 //!
-//! The leader never decides its own ISR, it proposes ([`Proposal`], KIP-497). Until it knows the
-//! outcome the high watermark counts the *maximal* ISR: the committed members and a pending
-//! joiner; a pending leaver still counts (R6, invariant I13). Then the set that the leader counts
-//! is a superset of any set that the controller may elect from.
+//! The leader never changes the ISR itself; it sends a [`Proposal`] (KIP-497). Until it knows the
+//! outcome, the high watermark uses the *maximal* ISR: the committed members, including those being
+//! removed, plus any replica being added (R6, invariant I13). That is a superset of any set from
+//! which the controller may elect a leader.
 
 use std::collections::BTreeSet;
 
 use broker_base::seeded_bug::{BugSet, SeededBug};
 use broker_base::types::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch};
 
-/// What the leader asks of the controller: a compare-and-swap of the whole ISR.
+/// An AlterPartition request: a compare-and-swap of the whole ISR.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Proposal {
-    /// The leadership in which it is proposed.
+    /// The proposer's leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// The committed state that it starts from.
+    /// The partition epoch that the proposal is based on.
     pub partition_epoch: PartitionEpoch,
-    /// The new ISR, each member with the incarnation that the leader means.
+    /// The new ISR, each member with the broker epoch that the leader knows.
     pub new_isr: Vec<(BrokerId, BrokerEpoch)>,
 }
 
-/// What became of a proposal (R9).
+/// The outcome of a proposal (R9).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum AlterReply {
-    /// Committed; adopted if it is newer than what the leader has.
+    /// Committed. The leader adopts it if it is newer than its own state.
     Committed {
-        /// After the change.
+        /// The partition epoch after the change.
         partition_epoch: PartitionEpoch,
         /// The committed ISR.
         isr: BTreeSet<BrokerId>,
     },
-    /// Decided and nothing changed, for the sake of a proposed member: INELIGIBLE_REPLICA,
-    /// OPERATION_NOT_ATTEMPTED.
+    /// Rejected because of a proposed member: INELIGIBLE_REPLICA, OPERATION_NOT_ATTEMPTED.
     Ineligible,
     /// The controller is ahead of this leader (FENCED_LEADER_EPOCH, INVALID_UPDATE_VERSION,
-    /// NEW_LEADER_ELECTED, unknown topic, invalid request): an earlier try may have been
-    /// committed, so the change stays pending until a newer image tells.
+    /// NEW_LEADER_ELECTED, unknown topic, invalid request). An earlier attempt may have been
+    /// committed, so the change stays pending until a newer image arrives.
     Outdated,
-    /// Decided, nothing changed, and the same proposal may succeed later.
+    /// Rejected with no change; a retry may succeed.
     TryAgain,
-    /// No decision is known: it may be committed, now or later.
+    /// Indeterminate: it may be committed, now or later.
     Unknown,
 }
 
-/// How far a pending change has come.
+/// The delivery state of a pending change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Attempt {
-    /// A proposal is on its way; otherwise it is due to be sent (again).
+    /// A proposal is in flight; otherwise it is due to be sent or retried.
     in_flight: bool,
-    /// A try ended without a decision: a copy of the proposal may still be under way.
+    /// An attempt ended with an unknown outcome, so a copy may still be in flight.
     doubtful: bool,
 }
 
-/// Whether a change of the ISR is under way.
+/// Whether an ISR change is pending.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum IsrState {
-    /// None is.
+    /// No change is pending.
     Committed,
-    /// A follower is to join.
+    /// A follower is being added.
     PendingExpand {
-        /// Who joins; it counts for the high watermark at once.
+        /// The follower being added; it counts for the high watermark immediately.
         joiner: BrokerId,
-        /// How far it has come.
+        /// The proposal's delivery state.
         attempt: Attempt,
     },
-    /// Followers are to leave.
+    /// Followers are being removed.
     PendingShrink {
-        /// Who leaves; they count until the controller has committed.
+        /// The followers being removed; they count until the controller commits the change.
         leavers: BTreeSet<BrokerId>,
-        /// How far it has come.
+        /// The proposal's delivery state.
         attempt: Attempt,
     },
 }
 
-/// The ISR of one leadership.
+/// The ISR within one leader epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Isr {
     committed: BTreeSet<BrokerId>,
@@ -83,7 +82,7 @@ pub struct Isr {
 }
 
 impl Isr {
-    /// As an image has it.
+    /// Creates the ISR from the state in a metadata image.
     #[must_use]
     pub fn committed_at(committed: BTreeSet<BrokerId>, partition_epoch: PartitionEpoch) -> Self {
         Self {
@@ -99,25 +98,25 @@ impl Isr {
         &self.committed
     }
 
-    /// The committed state's number.
+    /// The partition epoch of the committed ISR.
     #[must_use]
     pub fn partition_epoch(&self) -> PartitionEpoch {
         self.partition_epoch
     }
 
-    /// Whether a change is under way.
+    /// The pending change, if any.
     #[must_use]
     pub fn state(&self) -> &IsrState {
         &self.state
     }
 
-    /// No change is under way: another may be proposed.
+    /// Whether no change is pending, so that another may be proposed.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         self.state == IsrState::Committed
     }
 
-    /// Who is about to join.
+    /// The follower being added, if any.
     #[must_use]
     pub fn joiner(&self) -> Option<BrokerId> {
         match &self.state {
@@ -126,7 +125,7 @@ impl Isr {
         }
     }
 
-    /// A proposal was made whose outcome is not known.
+    /// Whether an attempt of the pending proposal had an unknown outcome.
     #[must_use]
     pub fn is_doubtful(&self) -> bool {
         match &self.state {
@@ -153,7 +152,7 @@ impl Isr {
         }
     }
 
-    /// R6: everybody who counts.
+    /// R6: the maximal ISR.
     #[must_use]
     pub fn maximal(&self) -> BTreeSet<BrokerId> {
         let mut maximal = self.committed.clone();
@@ -163,21 +162,21 @@ impl Isr {
         maximal
     }
 
-    /// R7: `joiner` is to join. Due to be sent.
+    /// R7: starts adding `joiner`. The proposal becomes due.
     pub fn expand(&mut self, joiner: BrokerId) {
         assert!(self.is_settled(), "one change of the ISR at a time");
         let attempt = Attempt::default();
         self.state = IsrState::PendingExpand { joiner, attempt };
     }
 
-    /// R8: `leavers` are to leave. Due to be sent.
+    /// R8: starts removing `leavers`. The proposal becomes due.
     pub fn shrink(&mut self, leavers: BTreeSet<BrokerId>) {
         assert!(self.is_settled(), "one change of the ISR at a time");
         let attempt = Attempt::default();
         self.state = IsrState::PendingShrink { leavers, attempt };
     }
 
-    /// The ISR to propose now, if a proposal is due; from then on it counts as in flight.
+    /// Returns the ISR to propose if a proposal is due, and marks it as in flight.
     #[must_use]
     pub fn take_due(&mut self) -> Option<BTreeSet<BrokerId>> {
         let mut proposed = self.committed.clone();
@@ -199,7 +198,7 @@ impl Isr {
         Some(proposed)
     }
 
-    /// R9: takes over a newer committed state. Returns whether it was newer.
+    /// R9: adopts a committed state if it is newer. Returns whether it was.
     pub fn adopt(
         &mut self,
         committed: &BTreeSet<BrokerId>,
@@ -207,14 +206,14 @@ impl Isr {
     ) -> bool {
         let newer = partition_epoch > self.partition_epoch;
         if newer {
-            // Whatever was pending was proposed against an older state: it is either part of
-            // this one, or its compare-and-swap can no longer succeed.
+            // Any pending change was based on an older state: either this state includes it, or its
+            // compare-and-swap can no longer succeed.
             *self = Self::committed_at(committed.clone(), partition_epoch);
         }
         newer
     }
 
-    /// R9: the outcome of the proposal that was made against `proposed_at`.
+    /// R9: handles the outcome of the proposal that was based on `proposed_at`.
     pub fn reply(&mut self, proposed_at: PartitionEpoch, reply: &AlterReply, bugs: BugSet) {
         if proposed_at != self.partition_epoch {
             return;
@@ -242,8 +241,8 @@ impl Isr {
                 attempt.in_flight = false;
                 attempt.doubtful = true;
             }
-            // A copy without an answer can still be committed before the refusal's own image
-            // (which raises the partition epoch) has come: the change stays pending until then.
+            // An earlier attempt with no response may have been committed. The change stays pending
+            // until the image of this rejection, which bumps the partition epoch, arrives.
             AlterReply::Ineligible if attempt.doubtful => {}
             AlterReply::Ineligible => self.state = IsrState::Committed,
         }

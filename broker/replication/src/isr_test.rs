@@ -83,7 +83,7 @@ fn only_newer_states_are_adopted() {
     assert!(!isr.is_settled());
     assert!(isr.adopt(&set(&[1, 2]), PartitionEpoch(6)));
     assert!(isr.is_settled());
-    // The late answer to what was proposed before.
+    // A late response to the earlier proposal.
     isr.reply(PartitionEpoch(4), &AlterReply::Ineligible, BugSet::NONE);
     assert_eq!(isr.committed(), &set(&[1, 2]));
 }

@@ -1,7 +1,7 @@
-//! The leader of one partition in one epoch: rules R1 to R9.
+//! The leader of one partition in one leader epoch: rules R1 to R9.
 //!
-//! Pure: what it knows of time is `now`, what it knows of the log are [`LogFacts`], and what it
-//! wants done is returned as [`Effect`]s. Only this file computes a high watermark.
+//! Pure: time is passed in as `now` and the log as [`LogFacts`], and actions are returned as
+//! [`Effect`]s. Only this file computes a high watermark.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,34 +18,34 @@ use crate::progress::Progress;
 use crate::settings::Settings;
 use crate::watermark::{FollowerHw, LeaderHw};
 
-/// What a follower asks.
+/// A follower's fetch request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct FollowerFetch {
-    /// Who.
+    /// The follower.
     pub replica: BrokerId,
-    /// Its incarnation.
+    /// The follower's broker epoch.
     pub broker_epoch: BrokerEpoch,
-    /// The leadership that it follows.
+    /// The follower's current leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// The end of its log (what is durable of it in fsync mode): it holds everything below.
+    /// The fetch offset. The follower holds everything below it (durably, in fsync mode).
     pub offset: Offset,
     /// Epoch of the last record below `offset`; `None` when it has none.
     pub last_epoch: Option<LeaderEpoch>,
 }
 
-/// What comes of a follower's fetch.
+/// The outcome of a follower's fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum FetchOutcome {
-    /// Nothing was recorded.
+    /// Rejected; no progress was recorded.
     Refused(FetchRefusal),
-    /// OFFSET_OUT_OF_RANGE: the follower has nothing in common with this log, which starts here.
+    /// OFFSET_OUT_OF_RANGE: the follower's log does not overlap the leader's.
     OutOfRange {
-        /// Where the leader's log starts.
+        /// The leader's log start offset.
         log_start: Offset,
     },
-    /// The logs differ below the offset asked for; nothing was recorded.
+    /// The logs diverge below the fetch offset; no progress was recorded.
     Diverging(EpochEnd),
-    /// Recorded; the answer is the records from the offset on.
+    /// Progress was recorded. Respond with the records from the fetch offset on.
     Recorded,
 }
 
@@ -71,7 +71,7 @@ pub enum AppendRefusal {
     NotEnoughReplicas,
 }
 
-/// Whether a produce request may be answered.
+/// Whether a produce request can be completed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Completion {
     /// Not yet.
@@ -82,21 +82,21 @@ pub enum Completion {
     NotEnoughReplicas,
 }
 
-/// One leadership.
+/// A leader's state in one leader epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Leader {
     epoch: LeaderEpoch,
-    /// The log's end when the epoch began; below it the local watermark may be stale.
+    /// The log end offset when the epoch began. Below it, the high watermark may be stale.
     epoch_start: Offset,
     hw: LeaderHw,
     isr: Isr,
     min_isr: usize,
-    /// Every other replica.
+    /// The state of each follower.
     progress: BTreeMap<BrokerId, Progress>,
 }
 
 impl Leader {
-    /// The epoch begins: whatever was known of followers is forgotten.
+    /// Starts a leader epoch, with no knowledge of the followers' progress.
     #[must_use]
     pub fn begin(
         settings: &Settings,
@@ -105,7 +105,7 @@ impl Leader {
         log_end: Offset,
         now: Duration,
     ) -> Self {
-        // A replica knows of nothing committed that it lacks.
+        // A replica's high watermark never exceeds its log.
         let complete = local.get() <= log_end;
         uphold(Invariant::LeaderComplete, settings.bugs, complete);
         let others = meta.replicas.iter().filter(|id| **id != settings.me);
@@ -128,13 +128,13 @@ impl Leader {
         }
     }
 
-    /// The leadership's number.
+    /// The leader epoch.
     #[must_use]
     pub fn epoch(&self) -> LeaderEpoch {
         self.epoch
     }
 
-    /// LESO: the log's end when the epoch began.
+    /// The leader epoch start offset (LESO): the log end offset when the epoch began.
     #[must_use]
     pub fn epoch_start(&self) -> Offset {
         self.epoch_start
@@ -152,19 +152,19 @@ impl Leader {
         &self.isr
     }
 
-    /// The ISR that this leadership needs, to commit anything.
+    /// The minimum ISR size needed to commit records.
     #[must_use]
     pub fn min_isr(&self) -> usize {
         self.min_isr
     }
 
-    /// What is known of each follower.
+    /// The state of each follower.
     #[must_use]
     pub fn progress(&self) -> &BTreeMap<BrokerId, Progress> {
         &self.progress
     }
 
-    /// A newer image of the same leadership.
+    /// Applies a newer image of the same leader epoch.
     pub fn adopt(
         &mut self,
         settings: &Settings,
@@ -225,7 +225,7 @@ impl Leader {
         }
     }
 
-    /// R2 to R5: a follower fetches.
+    /// R2 to R5: handles a follower's fetch.
     pub fn fetch(
         &mut self,
         settings: &Settings,
@@ -253,7 +253,7 @@ impl Leader {
         fetch: &FollowerFetch,
         log: &impl LogFacts,
     ) -> FetchOutcome {
-        // R2, and invariant I10: a fetch of another epoch changes nothing.
+        // R2 and invariant I10: a fetch from another epoch changes nothing.
         if !settings.bugs.has(SeededBug::NoEpochFence) {
             if fetch.leader_epoch < self.epoch {
                 return FetchOutcome::Refused(FetchRefusal::FencedEpoch);
@@ -272,10 +272,10 @@ impl Leader {
         if fetch.offset < log_start {
             return FetchOutcome::OutOfRange { log_start };
         }
-        // R3. A log without records has no epoch to compare: only its position can be wrong.
+        // R3. An empty log has no epoch to compare, so only its offset can be wrong.
         match fetch.last_epoch {
-            // This log began here anew, and cannot say whether the other's last record was
-            // committed. It is gone in any case, and so is all before it.
+            // This log was restarted at this offset, so it cannot tell whether the follower's last
+            // record was committed. That record and all before it are deleted anyway.
             Some(_) if fetch.offset == log_start && !log.knows_before_start() => {
                 FetchOutcome::OutOfRange { log_start }
             }
@@ -291,7 +291,7 @@ impl Leader {
         }
     }
 
-    /// The own log grew, or more of it became durable.
+    /// Handles growth of the local log, or of its durable part.
     pub fn log_grew(
         &mut self,
         settings: &Settings,
@@ -301,7 +301,7 @@ impl Leader {
         self.advance(settings, log, now).into_iter().collect()
     }
 
-    /// R9: the outcome of a proposal.
+    /// R9: handles the outcome of a proposal.
     pub fn alter_reply(
         &mut self,
         settings: &Settings,
@@ -314,7 +314,7 @@ impl Leader {
         self.advance(settings, log, now).into_iter().collect()
     }
 
-    /// Time passed: proposals without a decision are sent again, laggards are to leave.
+    /// Handles a timer tick: retries undecided proposals, and proposes removing lagging followers.
     pub fn tick(&mut self, settings: &Settings, log: &impl LogFacts, now: Duration) -> Vec<Effect> {
         self.propose_shrink(settings, log.log_end(), now);
         let mut effects = self.reconsider(settings, log, now);
@@ -322,7 +322,7 @@ impl Leader {
         effects
     }
 
-    /// After anything that can move the watermark or let a follower join.
+    /// Called after any event that can advance the high watermark or let a follower join the ISR.
     fn reconsider(
         &mut self,
         settings: &Settings,
@@ -336,7 +336,7 @@ impl Leader {
         effects
     }
 
-    /// R5: the one rule by which a high watermark rises.
+    /// R5: the only rule that advances the high watermark.
     fn advance(
         &mut self,
         settings: &Settings,
@@ -358,8 +358,8 @@ impl Leader {
                 && progress.is_caught_up(log.log_end(), now, settings.lag_time_max)
                 && let Some(offset) = progress.offset()
             {
-                // Not a member, but about to be: a watermark that runs ahead of it would keep it
-                // out for ever (R7 asks for a fetch at or above the watermark).
+                // Wait for a caught-up follower outside the ISR. If the high watermark ran ahead,
+                // it could never join (R7 requires a fetch at or above the high watermark).
                 target = target.min(offset);
             }
         }
@@ -382,9 +382,9 @@ impl Leader {
         Some(Effect::HighWatermark(target))
     }
 
-    /// R7: a follower that has everything that may be committed, and still fetches, is to join.
-    /// (While the watermark stands still, for want of members, one that died at it would else be
-    /// taken back as soon as it has left.)
+    /// R7: proposes adding a follower that has every possibly committed record and is still
+    /// fetching. Without the latter, a follower that died at a high watermark frozen by a small ISR
+    /// would be added back as soon as it was removed.
     fn propose_expand(&mut self, settings: &Settings, now: Duration) -> bool {
         if !self.isr.is_settled() {
             return false;
@@ -410,7 +410,7 @@ impl Leader {
         true
     }
 
-    /// R8: followers that have been behind for too long are to leave.
+    /// R8: proposes removing followers that have lagged for too long.
     fn propose_shrink(&mut self, settings: &Settings, log_end: Offset, now: Duration) {
         if !self.isr.is_settled() || settings.bugs.has(SeededBug::IsrNeverShrinks) {
             return;
@@ -438,7 +438,7 @@ impl Leader {
                     Some(progress) => progress.broker_epoch(),
                     None => Some(settings.broker_epoch),
                 };
-                // A member of which no registration is known is refused by the controller.
+                // The controller rejects a member with no known registration.
                 (id, known.unwrap_or(BrokerEpoch(-1)))
             })
             .collect();
@@ -457,13 +457,13 @@ impl Leader {
         self.isr.committed().len() >= self.min_isr || self.is_zombie(settings)
     }
 
-    /// Asked again after the append: before the watermark rises, and before a producer is told.
+    /// The check after the append: before the high watermark advances, and before acknowledging.
     fn still_has_min_isr(&self, settings: &Settings) -> bool {
         self.has_min_isr(settings) || settings.bugs.has(SeededBug::MinIsrOnlyAtAppend)
     }
 
-    /// M12, M07: a leader that wants its followers out, or that cannot learn what became of its
-    /// proposal, behaves as if it were alone already.
+    /// M12, M07: a leader with a pending shrink, or a proposal with an unknown outcome, acts as if
+    /// it were the only ISR member.
     fn is_zombie(&self, settings: &Settings) -> bool {
         let wants_out = matches!(self.isr.state(), IsrState::PendingShrink { .. });
         settings.bugs.has(SeededBug::ZombieSelfIsr) && wants_out
@@ -471,8 +471,8 @@ impl Leader {
     }
 }
 
-/// R3: where the logs part, if somebody whose last record below `offset` has `last_epoch` holds
-/// something that this log, where that epoch ends at `own`, does not.
+/// R3: returns the diverging epoch, if any. `last_epoch` is the epoch of the fetcher's last record
+/// below `offset`, and `own` is the end of that epoch in the local log.
 pub fn diverged(
     bugs: BugSet,
     last_epoch: LeaderEpoch,

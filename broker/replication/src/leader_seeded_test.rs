@@ -1,4 +1,4 @@
-//! Seeded bugs of the leader: what each one does wrong, and what the rule does.
+//! The leader's seeded bugs: each test compares the behavior with and without one.
 
 use broker_base::invariants::tripped;
 
@@ -20,7 +20,7 @@ fn m04_commits_what_nobody_else_has() {
     assert!(tripped().contains(&Invariant::HwWithinMaximalIsr));
 }
 
-/// Two records, both on broker 2 only after the ISR has shrunk to the leader.
+/// Appends two records, which broker 2 has only after the ISR has shrunk to the leader.
 fn under_min_isr(bugs: BugSet) -> (Offset, Option<Completion>) {
     let (mut core, log) = leader_with(bugs, &[1, 2], &[4, 4]);
     assert!(core.admit(Acks::All).is_ok(), "two are in sync");

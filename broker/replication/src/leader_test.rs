@@ -7,7 +7,7 @@ use crate::test_support::{LAG_MAX, TestLog, fetch, ids, meta, settings};
 
 const T0: Duration = Duration::from_secs(100);
 
-/// Broker 1 leads epoch 5 with this ISR over a log of one record for each epoch.
+/// Broker 1 leads epoch 5 with this ISR. Its log has one record per entry of `epochs`.
 fn leader_with(bugs: BugSet, isr: &[i32], epochs: &[i32]) -> (ReplicaCore, TestLog) {
     let log = TestLog::of(epochs);
     let settings = Settings {

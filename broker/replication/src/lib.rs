@@ -1,4 +1,4 @@
-//! ISR replication of one partition. Begin with [`rules`]; [`core`] is the whole replica, which is
+//! ISR replication of one partition. Start with [`rules`]; [`core`] is the whole replica, which is
 //! a [`leader`] or a [`follower`]. Pure: `broker-replica` runs it, and the model checks this code.
 
 pub mod alarm;

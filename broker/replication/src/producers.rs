@@ -1,30 +1,28 @@
-//! What one partition remembers of its idempotent producers (KIP-98, KIP-360): the last five
-//! batches of each, so that a repeated batch is answered with its first offset and a gap or a
-//! reordering is refused.
+//! A partition's idempotent producer state (KIP-98, KIP-360): the last five batches of each
+//! producer. A duplicate gets its original offset; a gap or reordering is rejected.
 //!
 //! Invariants:
-//! * I19: the state is a fold over the batch headers of the log, in offset order, and of nothing
-//!   else (no clock): replicas with equal logs have equal states. After truncation it is folded
-//!   again from the log. When the beginning of the log is deleted, what it said of producers is
-//!   stored with the log's new start, and a fold begins with that; a replica that begins at the
-//!   leader's log start has not seen what was deleted, and knows that it may have forgotten.
-//! * I20: sequences of one producer epoch are contiguous in the log; a repetition of one of the
-//!   last five batches is told apart and keeps its original offset; a lower epoch is refused.
+//! * I19: the state is a fold over the log's batch headers in offset order, and depends on nothing
+//!   else (no clock), so replicas with equal logs have equal states. After truncation it is rebuilt
+//!   from the log. When a log prefix is deleted, its producer state is stored with the new log
+//!   start offset, and rebuilding starts from that. A replica that starts at the leader's log start
+//!   offset never saw the prefix, and marks its state as incomplete.
+//! * I20: the sequences of one producer epoch are contiguous in the log; a duplicate of one of the
+//!   last five batches is detected and keeps its original offset; a lower epoch is rejected.
 //!
-//! Rules are those of Kafka 4.x (`ProducerAppendInfo`, `ProducerStateEntry`) with one difference:
-//! Kafka accepts any first sequence from a producer that it does not know, because it may have
-//! forgotten it. We do so only when something can have been forgotten
-//! ([`ProducerStates::may_have_forgotten`]);
-//! while the whole log is there, an unknown producer has to start at 0. Else the second of two
-//! pipelined first batches would be accepted when the first one failed, and the first one refused
-//! for ever.
+//! The rules are those of Kafka 4.x (`ProducerAppendInfo`, `ProducerStateEntry`), with one
+//! difference. Kafka accepts any first sequence from an unknown producer, because its state may
+//! have expired. We do so only if state may have been lost
+//! ([`ProducerStates::may_have_forgotten`]); otherwise an unknown producer must start at 0. Without
+//! this, if the first of two pipelined initial batches failed, the second would be accepted and the
+//! first rejected forever.
 //!
-//! Memory is bound by their number, within the fold: who wrote longest ago is forgotten when there
-//! are more than [`PRODUCERS_REMEMBERED`].
+//! Memory is bounded within the fold: beyond [`PRODUCERS_REMEMBERED`] producers, the one that wrote
+//! least recently is evicted.
 //!
-//! Deliberately absent: expiry by wall clock (`producer.id.expiration.ms`; it would make replicas
-//! differ, and trusts the clients' timestamps),
-//! transactions (they come with the transaction index).
+//! Deliberately absent: expiry by wall clock (`producer.id.expiration.ms`), which would make
+//! replicas differ and trusts client timestamps, and transactions, which need the transaction
+//! index.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -34,21 +32,21 @@ use broker_base::types::{Offset, ProducerEpoch, ProducerId};
 use broker_records::batch::BatchHeader;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-/// How many batches of a producer are remembered: as many as a client may have in flight.
+/// Batches retained per producer: as many as a client may have in flight.
 pub const BATCHES_REMEMBERED: usize = 5;
 
-/// Form of what [`ProducerStates::store`] writes.
+/// The format version of [`ProducerStates::store`].
 const STORED_VERSION: u8 = 1;
 
-/// How many producers of one partition are remembered: some 3 MB.
+/// Producers retained per partition: about 3 MB.
 pub const PRODUCERS_REMEMBERED: usize = 10_000;
 
-/// The part of a record batch's header that concerns its producer.
+/// The producer fields of a record batch header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct SequencedBatch {
-    /// Who produced it; only batches with an id of at least 0 belong here.
+    /// The producer id, at least 0.
     pub producer_id: ProducerId,
-    /// The producer's incarnation.
+    /// The producer epoch.
     pub producer_epoch: ProducerEpoch,
     /// Sequence number of the first record, 0 ..= 2^31-1.
     pub base_sequence: i32,
@@ -58,7 +56,7 @@ pub struct SequencedBatch {
     pub max_timestamp_ms: i64,
 }
 
-/// One remembered batch.
+/// The metadata of one retained batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct AppendedBatch {
     /// Sequence number of its first record.
@@ -73,16 +71,16 @@ pub struct AppendedBatch {
     pub max_timestamp_ms: i64,
 }
 
-/// What becomes of a batch that a leader is asked to append.
+/// The result of validating a batch before the leader appends it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// Append it, then [`ProducerStates::fold`] it.
     Accept,
-    /// It is in the log already: answer with these offsets, once they are committed.
+    /// Already in the log: respond with these offsets once they are committed.
     Duplicate(AppendedBatch),
-    /// OUT_OF_ORDER_SEQUENCE_NUMBER (45): a gap, or older than what is remembered.
+    /// OUT_OF_ORDER_SEQUENCE_NUMBER (45): a gap, or older than the retained batches.
     OutOfOrderSequence {
-        /// What the next sequence number would have to be.
+        /// The expected sequence number.
         expected: i32,
     },
     /// INVALID_PRODUCER_EPOCH (47): a newer incarnation of this producer has written.
@@ -94,26 +92,26 @@ pub enum Verdict {
     Malformed,
 }
 
-/// What is remembered of one producer.
+/// The state of one producer.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ProducerEntry {
     epoch: ProducerEpoch,
     batches: VecDeque<AppendedBatch>,
 }
 
-/// Every idempotent producer of one partition.
+/// The state of all idempotent producers of one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct ProducerStates {
     producers: BTreeMap<ProducerId, ProducerEntry>,
-    /// Everybody by their newest batch, in the order of the log.
+    /// Producers ordered by the offset of their latest batch.
     by_age: BTreeSet<(Offset, ProducerId)>,
     forgotten: bool,
-    /// Rules that are switched off.
+    /// Enabled seeded bugs.
     bugs: BugSet,
 }
 
 impl SequencedBatch {
-    /// What `header` says about its producer; `None` when it was not produced idempotently.
+    /// Extracts the producer fields of `header`; `None` if the batch is not idempotent.
     #[must_use]
     pub fn of(header: &BatchHeader) -> Option<Self> {
         (header.producer_id.get() >= 0).then(|| Self {
@@ -139,8 +137,8 @@ fn advance(sequence: i32, by: i32) -> i32 {
 }
 
 impl ProducerStates {
-    /// For a log that begins at `log_start`: when that is not 0, batches were deleted, and with
-    /// them the memory of producers.
+    /// Creates the state for a log that starts at `log_start`. Above 0, batches were deleted, and
+    /// their producer state with them.
     #[must_use]
     pub fn for_log_starting_at(log_start: Offset) -> Self {
         Self {
@@ -151,15 +149,15 @@ impl ProducerStates {
         }
     }
 
-    /// Something of the log could not be read: whoever was known may have gone on there, and who is
-    /// unknown may have been known.
+    /// Discards the state after part of the log was unreadable: any producer, known or not, may
+    /// have written there.
     pub fn forget(&mut self) {
         self.producers.clear();
         self.by_age.clear();
         self.forgotten = true;
     }
 
-    /// Knows nobody, and expects to be told anything: what M26 leaves.
+    /// An empty state that accepts any first sequence, as left by M26.
     #[must_use]
     pub fn forgetful() -> Self {
         Self {
@@ -168,13 +166,13 @@ impl ProducerStates {
         }
     }
 
-    /// The same, from here on without the rules that `bugs` switches off.
+    /// Returns the same state with `bugs` enabled.
     #[must_use]
     pub fn with_bugs(self, bugs: BugSet) -> Self {
         Self { bugs, ..self }
     }
 
-    /// Decides what a leader does with `batch`. Changes nothing.
+    /// Validates `batch` before a leader appends it. Does not change the state.
     #[must_use]
     pub fn validate(&self, batch: &SequencedBatch) -> Verdict {
         if batch.base_sequence < 0 || batch.records < 1 || batch.producer_epoch.get() < 0 {
@@ -221,8 +219,8 @@ impl ProducerStates {
         self.fold(batch, base_offset);
     }
 
-    /// Invariant I19: what `fold`, made from the log (of which the beginning may be gone), knows
-    /// is the newest part of what is remembered here.
+    /// Invariant I19: whether `fold`, rebuilt from a log whose prefix may be deleted, matches the
+    /// newest part of this state.
     #[must_use]
     pub fn agrees_with(&self, fold: &ProducerStates) -> bool {
         let newest = |id: &ProducerId, known: &ProducerEntry| {
@@ -236,9 +234,9 @@ impl ProducerStates {
         fold.producers.iter().all(|(id, known)| newest(id, known))
     }
 
-    /// Takes note of `batch`, which is in the log from `base_offset` on. Called for every batch
-    /// with a producer id, in offset order: after an append, by a follower for what it fetched,
-    /// and in replay. A log is not argued with: what it holds was validated by a leader.
+    /// Records `batch`, which starts at `base_offset` in the log. Called in offset order for every
+    /// batch with a producer id: after an append, after a follower's fetch, and in replay. It
+    /// validates nothing, because a leader already did.
     pub fn fold(&mut self, batch: &SequencedBatch, base_offset: Offset) {
         let entry = self
             .producers
@@ -277,8 +275,8 @@ impl ProducerStates {
         }
     }
 
-    /// What [`ProducerStates::restore`] makes again, without the batches from `below` on: those are
-    /// folded from the log.
+    /// Serializes the state for [`ProducerStates::restore`], omitting batches at or above `below`,
+    /// which are rebuilt from the log.
     #[must_use]
     pub fn store(&self, below: Offset) -> Bytes {
         let mut out = BytesMut::new();
@@ -304,7 +302,7 @@ impl ProducerStates {
         out.freeze()
     }
 
-    /// What was stored; `None` when it is nothing that [`ProducerStates::store`] wrote.
+    /// Parses the output of [`ProducerStates::store`]; `None` if it is malformed.
     #[must_use]
     pub fn restore(mut stored: &[u8]) -> Option<Self> {
         let from = &mut stored;
@@ -343,14 +341,14 @@ impl ProducerStates {
         Some(states)
     }
 
-    /// Whether batches were deleted or there were too many producers, so that an unknown producer
-    /// may have been known once.
+    /// Whether state was lost to deletion or eviction, so that an unknown producer may have written
+    /// before.
     #[must_use]
     pub fn may_have_forgotten(&self) -> bool {
         self.forgotten
     }
 
-    /// The offset after the last record that is remembered.
+    /// The offset after the last retained batch.
     #[must_use]
     pub fn end(&self) -> Offset {
         let newest = |entry: &ProducerEntry| entry.batches.back().map(|batch| batch.last_offset);
@@ -358,19 +356,19 @@ impl ProducerStates {
         last.map_or(Offset::ZERO, |last| last.plus(1))
     }
 
-    /// Number of producers remembered.
+    /// The number of known producers.
     #[must_use]
     pub fn len(&self) -> usize {
         self.producers.len()
     }
 
-    /// Whether no producer is remembered.
+    /// Whether no producer is known.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.producers.is_empty()
     }
 
-    /// What is remembered of one producer.
+    /// Returns the state of one producer.
     #[must_use]
     pub fn get(&self, id: ProducerId) -> Option<&ProducerEntry> {
         self.producers.get(&id)
@@ -384,7 +382,7 @@ impl ProducerEntry {
         self.epoch
     }
 
-    /// The remembered batches, oldest first.
+    /// The retained batches, oldest first.
     pub fn batches(&self) -> impl Iterator<Item = &AppendedBatch> {
         self.batches.iter()
     }

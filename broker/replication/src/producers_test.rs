@@ -58,7 +58,7 @@ fn the_last_five_batches_are_told_as_duplicates_with_their_offsets() {
     }
     let forgotten = states.validate(&batch(1, 0, 0, 10));
     assert_eq!(forgotten, Verdict::OutOfOrderSequence { expected: 60 });
-    // The same beginning with another end is no repetition.
+    // The same first sequence with a different last one is not a duplicate.
     let other = states.validate(&batch(1, 0, 50, 9));
     assert_eq!(other, Verdict::OutOfOrderSequence { expected: 60 });
 }
@@ -70,7 +70,7 @@ fn a_new_epoch_starts_at_zero_and_an_old_one_is_refused() {
     let refused = Verdict::OutOfOrderSequence { expected: 0 };
     assert_eq!(states.validate(&batch(1, 1, 3, 1)), refused);
     append(&mut states, &batch(1, 1, 0, 3), 3);
-    // Not a duplicate: the batch of the old epoch with the same sequence numbers is another one.
+    // Not a duplicate: the batch with the same sequence numbers belongs to the old epoch.
     let current = ProducerEpoch(1);
     let fenced = Verdict::InvalidProducerEpoch { current };
     assert_eq!(states.validate(&batch(1, 0, 0, 3)), fenced);
@@ -82,7 +82,7 @@ fn a_new_epoch_starts_at_zero_and_an_old_one_is_refused() {
 fn sequence_numbers_wrap_after_the_largest() {
     let mut states = ProducerStates::default();
     append(&mut states, &batch(1, 0, 0, i32::MAX), 0);
-    // From 2^31-1 over the edge: 2^31-1, 0, 1.
+    // Wraps around: 2^31-1, 0, 1.
     let over = batch(1, 0, i32::MAX, 3);
     assert_eq!(over.last_sequence(), 1);
     append(&mut states, &over, 1 << 40);
@@ -112,7 +112,7 @@ fn of_too_many_producers_the_one_that_wrote_longest_ago_is_forgotten() {
     assert!(states.may_have_forgotten());
     assert_eq!(states.len(), PRODUCERS_REMEMBERED);
     assert!(states.get(ProducerId(0)).is_some() && states.get(ProducerId(1)).is_none());
-    // It goes on where it may have been; who is known is not believed so easily.
+    // The evicted producer may continue at any sequence; a known producer may not.
     append(&mut states, &batch(1, 0, 5, 1), 5 * many + 10);
     assert!(states.get(ProducerId(2)).is_none());
     let known = states.validate(&batch(3, 0, 6, 1));
@@ -152,7 +152,7 @@ fn m30_takes_a_batch_of_a_producer_that_has_been_replaced() {
     assert!(tripped().contains(&Invariant::SequencesContiguous));
 }
 
-/// The rules again, from their definition: the whole log is looked at, nothing is summed up.
+/// A reference implementation of the rules that scans the whole log and keeps no summary.
 #[derive(Default)]
 struct NaiveLog {
     log: Vec<(SequencedBatch, i64)>,
@@ -202,7 +202,7 @@ impl NaiveLog {
     }
 }
 
-/// What one producer tries: the next batch, a repetition, or something wrong.
+/// A producer's attempt: the next batch, a duplicate, or an invalid one.
 #[derive(Clone, Debug)]
 enum Attempt {
     Next {
@@ -261,8 +261,8 @@ fn realise(naive: &NaiveLog, producer: i64, attempt: &Attempt) -> SequencedBatch
 }
 
 proptest! {
-    /// I20 against the definition, and I19: at any length of the log the state is a fold of it,
-    /// so that a replica that starts late, or truncates and folds again, has the same.
+    /// Checks I20 against the reference, and I19: at any log length the state is a fold of the log,
+    /// so a replica that starts late, or truncates and rebuilds, has the same state.
     #[test]
     fn state_decides_as_the_whole_log_would(
         attempts in prop::collection::vec((0_i64..3, attempt()), 1..120),

@@ -1,4 +1,4 @@
-//! What a leader knows of one follower in the current leader epoch.
+//! The leader's record of one follower's progress in the current leader epoch.
 
 use std::time::Duration;
 
@@ -6,23 +6,23 @@ use broker_base::types::{BrokerEpoch, Offset};
 
 use crate::cluster::Peer;
 
-/// One follower as its leader sees it; forgotten when an epoch begins.
+/// One follower as its leader sees it. Reset in each leader epoch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Progress {
     /// Its registration and eligibility in the newest image; `None`: not registered.
     registered: Option<Peer>,
-    /// The newest incarnation that has fetched here.
+    /// The highest broker epoch seen in its fetches.
     fetched_by: Option<BrokerEpoch>,
-    /// Where that incarnation last fetched in this epoch: it holds everything below.
+    /// That incarnation's last fetch offset in this epoch. It holds everything below.
     offset: Option<Offset>,
-    /// When it last had everything that the leader had; `None`: never in this epoch.
+    /// When it was last caught up with the leader; `None` if never in this epoch.
     caught_up_at: Option<Duration>,
-    /// When it last fetched, and the leader's end then.
+    /// The time of its last fetch, and the leader's log end offset at that time.
     last_fetch: Option<(Duration, Offset)>,
 }
 
 impl Progress {
-    /// At the beginning of an epoch: members of the ISR get the benefit of the doubt.
+    /// Creates the state at the start of an epoch. ISR members count as caught up as of `now`.
     #[must_use]
     pub fn begin(registered: Option<Peer>, in_isr: bool, now: Duration) -> Self {
         Self {
@@ -32,7 +32,7 @@ impl Progress {
         }
     }
 
-    /// Where it last fetched in this epoch; `None` blocks the high watermark.
+    /// Its last fetch offset in this epoch; `None` blocks the high watermark.
     #[must_use]
     pub fn offset(&self) -> Option<Offset> {
         self.offset
@@ -44,14 +44,14 @@ impl Progress {
         self.newest().is_some_and(|newest| epoch < newest)
     }
 
-    /// The broker epoch that a proposal names for it.
+    /// The broker epoch to send for it in a proposal.
     #[must_use]
     pub fn broker_epoch(&self) -> Option<BrokerEpoch> {
         self.fetched_by
             .or(self.registered.map(|peer| peer.broker_epoch))
     }
 
-    /// It may be in an ISR: not fenced, not stopping, and what it fetched is known to come from
+    /// Whether it may be in the ISR: it is not fenced or shutting down, and its fetches came from
     /// its current incarnation.
     #[must_use]
     pub fn is_eligible(&self) -> bool {
@@ -63,7 +63,7 @@ impl Progress {
         })
     }
 
-    /// Takes over what a newer image says of the broker. A new incarnation starts from nothing.
+    /// Updates the registration from a newer image. A new incarnation's progress is reset.
     pub fn register(&mut self, peer: Option<Peer>) {
         if let Some(peer) = peer
             && self
@@ -99,20 +99,20 @@ impl Progress {
         self.last_fetch = Some((now, leader_end));
     }
 
-    /// R8: it has been behind for longer than `lag_max`, and still is.
+    /// R8: whether it has been behind for longer than `lag_max`, and still is.
     #[must_use]
     pub fn lags(&self, leader_end: Offset, now: Duration, lag_max: Duration) -> bool {
         self.offset.is_none_or(|offset| offset < leader_end) && !self.is_recent(now, lag_max)
     }
 
-    /// It was caught up within the last `lag_max`, by a fetch of this epoch.
+    /// Whether it was caught up within the last `lag_max`, by a fetch in this epoch.
     #[must_use]
     pub fn is_caught_up(&self, leader_end: Offset, now: Duration, lag_max: Duration) -> bool {
         self.offset
             .is_some_and(|offset| offset >= leader_end || self.is_recent(now, lag_max))
     }
 
-    /// It fetched within the last `lag_max`, in this epoch.
+    /// Whether it fetched within the last `lag_max`, in this epoch.
     #[must_use]
     pub fn is_fetching(&self, now: Duration, lag_max: Duration) -> bool {
         self.last_fetch
@@ -159,7 +159,7 @@ mod tests {
         let mut progress = Progress::begin(peer(1), true, at(0));
         for second in 0..20 {
             let end = i64::try_from(second).expect("small") * 10;
-            // Always exactly what the end was one fetch ago, never the end itself.
+            // Always fetches at the previous log end offset, never at the current one.
             progress.record(BrokerEpoch(1), Offset(end - 10), Offset(end), at(second));
         }
         assert!(!progress.lags(Offset(190), at(19), LAG_MAX));

@@ -1,8 +1,8 @@
-//! The rules of replication that comments cite as R1 to R12, each with the switches that break it.
-//! R1 to R9 are the leader's, R10 to R12 the follower's.
+//! The replication rules that comments cite as R1 to R12, each with the seeded bugs that break it.
+//! R1 to R9 apply to the leader, R10 to R12 to the follower.
 //!
-//! A replica's end is what it holds: in fsync durability, what is synced. Elections are the
-//! controller's rules, and how far a reader may read is the view's.
+//! A replica's "end" is the end of what it holds: in fsync mode, what is synced. Election rules
+//! belong to the controller, and read bounds to the published view.
 
 use broker_base::seeded_bug::SeededBug;
 
@@ -11,7 +11,7 @@ use broker_base::seeded_bug::SeededBug;
 pub struct Rule {
     /// `R1` to `R12`.
     pub id: &'static str,
-    /// What holds.
+    /// The rule, in words.
     pub statement: &'static str,
     /// File and function of this crate where it is decided.
     pub decided: (&'static str, &'static str),

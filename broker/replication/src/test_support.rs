@@ -1,4 +1,4 @@
-//! For the tests of the pure cores: a log that is a list of epochs, and a small cluster of cores.
+//! Test support for the pure cores: an in-memory log, and a small cluster of cores.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::settings::Settings;
 mod fixtures;
 pub use fixtures::*;
 
-/// Records are `(epoch, value)`; everything is held at once unless `held` says less.
+/// Records are `(epoch, value)`. All are held immediately, unless `held` sets a lower end.
 #[derive(Clone, Debug, Default)]
 pub struct TestLog {
     pub start: i64,
@@ -27,7 +27,7 @@ pub struct TestLog {
 }
 
 impl TestLog {
-    /// One record of each of these epochs.
+    /// A log with one record per entry of `epochs`.
     pub fn of(epochs: &[i32]) -> Self {
         Self {
             records: epochs.iter().map(|&epoch| (epoch, 0)).collect(),
@@ -164,7 +164,7 @@ impl Cluster {
         Some((request, FetchAnswer { asked, said }))
     }
 
-    /// The leader's answer to a request: what it says, and the records.
+    /// Serves a fetch on the leader. Returns the outcome, the records and the high watermark.
     pub fn serve(
         &mut self,
         leader: i32,
@@ -181,7 +181,7 @@ impl Cluster {
         (outcome, records, hw)
     }
 
-    /// One fetch from end to end; what the follower did.
+    /// Runs one fetch end to end, and returns the follower's step.
     pub fn fetch(&mut self, follower: i32) -> Option<FollowStep> {
         let (request, mut answer) = self.ask(follower)?;
         let leader = answer.asked.leader.get();
@@ -200,7 +200,7 @@ impl Cluster {
         Some(self.deliver(follower, &answer, &records))
     }
 
-    /// An answer reaches the follower.
+    /// Delivers a response to the follower.
     pub fn deliver(
         &mut self,
         follower: i32,

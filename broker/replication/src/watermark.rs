@@ -1,23 +1,23 @@
 //! The high watermark: everything below it is committed.
 //!
-//! A leader's can only rise, within its epoch ([`LeaderHw`], invariant I1 by type). A follower's
-//! copies what its leader says, which may be less than it knew before, because a new leader can
-//! start with a stale value ([`FollowerHw`]). They turn into each other only when a role begins.
+//! A leader's can only increase within its epoch ([`LeaderHw`] enforces invariant I1 by type). A
+//! follower's ([`FollowerHw`]) copies its leader's, and may decrease, because a new leader can
+//! start with a stale value. One converts into the other only on a role change.
 
 use broker_base::types::Offset;
 
-/// The high watermark of a leader: monotone.
+/// A leader's high watermark, which never decreases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LeaderHw(Offset);
 
 impl LeaderHw {
-    /// A leadership begins with what the replica knew, which may be stale.
+    /// A new leader starts from its high watermark as a follower, which may be stale.
     #[must_use]
     pub fn inherit(local: FollowerHw) -> Self {
         Self(local.0)
     }
 
-    /// The watermark.
+    /// The offset.
     #[must_use]
     pub fn get(self) -> Offset {
         self.0
@@ -34,32 +34,31 @@ impl LeaderHw {
     }
 }
 
-/// The high watermark that a follower knows of: what its leader last said, within its own log.
+/// A follower's high watermark: the leader's last reported one, clamped to the local log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FollowerHw(Offset);
 
 impl FollowerHw {
-    /// After a restart: the checkpoint, which may be older or (after a lost tail) higher than
-    /// the log that was recovered.
+    /// Recovers it from the checkpoint, which may be stale or, after a lost tail, beyond the log.
     #[must_use]
     pub fn recovered(checkpoint: Offset, log_start: Offset, own_end: Offset) -> Self {
         Self(within(checkpoint, log_start, own_end))
     }
 
-    /// A leadership ended.
+    /// Converts a leader's high watermark when its leadership ends.
     #[must_use]
     pub fn deposed(leader: LeaderHw) -> Self {
         Self(leader.0)
     }
 
-    /// The watermark.
+    /// The offset.
     #[must_use]
     pub fn get(self) -> Offset {
         self.0
     }
 
-    /// Takes over the leader's, as far as the own log reaches. Returns whether it moved,
-    /// upwards or downwards.
+    /// Adopts the leader's high watermark, clamped to the local log. Returns whether it changed, in
+    /// either direction.
     #[must_use]
     pub fn learn(&mut self, leader: Offset, log_start: Offset, own_end: Offset) -> bool {
         let next = within(leader, log_start, own_end);

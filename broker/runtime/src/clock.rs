@@ -1,7 +1,6 @@
-//! The time of day: what records' timestamps are compared with, and nothing else. Everything that
-//! waits or times out goes by tokio's clock.
+//! The wall clock, used only for record timestamps. All waits and timeouts use tokio's clock.
 
-/// Milliseconds since 1970; in a simulation since a fixed day, by its machine's own clock.
+/// Milliseconds since 1970. A simulation uses the machine's clock, which starts on a fixed date.
 #[must_use]
 pub fn unix_millis() -> i64 {
     #[cfg(feature = "simulation")]
@@ -9,7 +8,7 @@ pub fn unix_millis() -> i64 {
         return world.unix_millis();
     }
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    // A clock that stands before 1970 deletes nothing.
+    // With a clock before 1970, retention deletes nothing.
     since.map_or(0, |since| {
         i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
     })

@@ -1,8 +1,8 @@
-//! Panics in a handler end the connection that asked, not the broker; panics anywhere else end
-//! the broker at once, because a part of it that is gone while the rest goes on would lie.
+//! Panic containment. A panic in a request handler closes only that connection. Any other panic
+//! stops the broker immediately, because running with one component dead would give wrong results.
 //!
-//! [`Contained`] marks the thread while it polls what may panic; the hook that
-//! [`abort_on_other_panics`] installs (in the binary only) looks at the mark.
+//! [`Contained`] sets a thread-local flag while it polls its future. The panic hook installed by
+//! [`abort_on_other_panics`] (in the binary only) checks that flag.
 
 use std::any::Any;
 use std::cell::Cell;
@@ -44,7 +44,7 @@ impl<F: Future> Future for Contained<F> {
     }
 }
 
-/// What a panic said.
+/// Extracts a panic's message.
 #[must_use]
 pub fn message(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().copied();

@@ -1,7 +1,7 @@
-//! The one place where tasks and threads are started.
+//! The only module that spawns tasks and threads.
 //!
-//! In production the WAL committer and Raft have threads of their own; in simulation everything
-//! is a task on one thread. Nothing else in the broker calls `tokio::spawn` or `std::thread`.
+//! In production the WAL committer and Raft have their own threads; in simulation everything is a
+//! task on one thread. Nothing else in the broker calls `tokio::spawn` or `std::thread`.
 
 use std::future::Future;
 
@@ -21,9 +21,8 @@ where
     tokio::spawn(task)
 }
 
-/// A place between two steps that belong together where others may come between: in production
-/// another thread, in a simulation (where code that does not wait is never interrupted) now and
-/// then whatever is due in the next moments. Elsewhere nothing happens here.
+/// Marks a point where another thread could interleave in production. A simulation never preempts
+/// running code, so it occasionally sleeps briefly here. Otherwise this is a no-op.
 pub async fn between() {
     #[cfg(feature = "simulation")]
     if let Some(world) = crate::sim::world::current() {
@@ -38,10 +37,10 @@ pub async fn between() {
     }
 }
 
-/// Starts a thread for work that blocks (fdatasync, Raft's store).
+/// Spawns a thread for blocking work (fdatasync, Raft's store).
 ///
 /// # Errors
-/// When the operating system refuses a thread.
+/// The operating system cannot create the thread.
 pub fn spawn_thread<F>(name: &str, work: F) -> std::io::Result<std::thread::JoinHandle<()>>
 where
     F: FnOnce() + Send + 'static,
@@ -51,12 +50,12 @@ where
         .spawn(work)
 }
 
-/// Starts a thread with an async runtime of its own, for an actor that must not be starved by
-/// the rest of the process. The future that `work` makes is run to its end; then every task that
-/// it left is dropped, and `after` gets its result.
+/// Spawns a thread with its own async runtime, for an actor that the rest of the process must not
+/// starve. It runs the future from `work` to completion, drops all remaining tasks, and passes the
+/// result to `after`.
 ///
 /// # Errors
-/// When the operating system refuses a thread or a runtime.
+/// The operating system cannot create the thread or the runtime.
 pub fn spawn_runtime<F>(
     name: &str,
     work: impl FnOnce() -> F + Send + 'static,

@@ -1,5 +1,5 @@
-//! What the broker takes from its machine besides files and sockets: tasks, threads, locks and the
-//! time of day. With the feature `simulation`, `sim` stands in for the machine.
+//! The broker's access to tasks, threads, locks and the wall clock. With the feature `simulation`,
+//! `sim` replaces the machine.
 
 pub mod clock;
 pub mod contain;

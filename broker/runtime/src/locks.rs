@@ -1,16 +1,16 @@
-//! The broker's locks: no other file has one (a test looks).
+//! The broker's lock types. A test checks that no other file uses another kind of lock.
 //!
-//! Each lock has a name, a place in one order, and a line on what it guards ([`REGISTRY`]); each
-//! counts how often it was taken, how often that had to wait, how long, and how long it was held
-//! at the longest. `cargo run -p broker --example locks` writes both into `docs/dev/testing.md`.
+//! Each lock has a name, a rank in the global lock order, and a description ([`REGISTRY`]). Each
+//! counts acquisitions, contended acquisitions, wait time and the longest hold. `cargo run -p
+//! broker --example locks` writes both into `docs/dev/testing.md`.
 //!
-//! In debug builds a lock that is taken out of order panics at once, whether or not anybody else
-//! was there to make it a deadlock, and a watchdog reports who waits for long and on whom
-//! ([`watchdog`]). The path of a fetch takes none at all: [`taken_here`] lets tests say so.
+//! In debug builds, acquiring a lock out of order panics even without an actual deadlock, and the
+//! [`watchdog`] reports long waits with the holder. The fetch path takes no lock, which tests
+//! verify with [`taken_here`].
 //!
-//! Deliberately absent: read-write locks. What many read is published, see
-//! [`broker_replica::publication`]. Channels, `Notify` and semaphores are tokio's, and have short
-//! locks of their own inside, which nobody holds while doing anything else.
+//! There are deliberately no read-write locks: read-mostly data is published instead, see
+//! [`broker_replica::publication`]. Channels, `Notify` and semaphores are tokio's; their internal
+//! locks are brief and never held during other work.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,7 +23,7 @@ pub mod watchdog;
 pub use page::{page, rows};
 pub use registry::{Entry, Lock, REGISTRY};
 
-/// What is counted of all locks of one name.
+/// Counters shared by all locks of one name.
 #[derive(Debug)]
 struct Stats {
     taken: AtomicU64,
@@ -43,22 +43,22 @@ static STATS: [Stats; REGISTRY.len()] = [const {
     }
 }; REGISTRY.len()];
 
-/// The figures of all locks of one name in this process.
+/// Statistics of all locks of one name in this process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Figures {
-    /// How often it was taken.
+    /// The number of acquisitions.
     pub taken: u64,
-    /// How often somebody had it when it was asked for.
+    /// The number of contended acquisitions.
     pub waited: u64,
-    /// Time that was spent waiting.
+    /// The total wait time.
     pub wait: Duration,
     /// The longest wait.
     pub longest_wait: Duration,
-    /// The longest time between taking and giving back.
+    /// The longest time between acquisition and release.
     pub longest_hold: Duration,
 }
 
-/// What was counted so far.
+/// Returns the statistics so far.
 #[must_use]
 pub fn figures(lock: Lock) -> Figures {
     let stats = &STATS[lock as usize];
@@ -153,7 +153,7 @@ mod order {
     }
 }
 
-/// How many locks this thread has ever taken. Counted in debug builds only.
+/// The number of locks this thread has ever acquired. Counted in debug builds only.
 #[must_use]
 pub fn taken_here() -> u64 {
     order::taken_here()
@@ -168,7 +168,7 @@ pub struct Mutex<T> {
 }
 
 impl<T> Mutex<T> {
-    /// A free one.
+    /// Creates an unlocked mutex.
     pub fn new(lock: Lock, value: T) -> Self {
         Self {
             lock,
@@ -177,11 +177,10 @@ impl<T> Mutex<T> {
         }
     }
 
-    /// Waits until nobody else has it.
+    /// Blocks until the lock is acquired.
     ///
     /// # Panics
-    /// When another holder has panicked: what it guards may be half changed. In debug builds also
-    /// when it is taken out of order.
+    /// If the lock is poisoned. In debug builds, also if it is acquired out of order.
     #[track_caller]
     pub fn lock(&self) -> MutexGuard<'_, T> {
         order::check(self.lock);
@@ -225,16 +224,16 @@ impl<T> Mutex<T> {
     }
 }
 
-/// The lock is given back when this is dropped.
+/// Releases the lock when dropped.
 pub struct MutexGuard<'a, T> {
     mutex: &'a Mutex<T>,
-    /// Empty only while the guard is taken apart.
+    /// `None` only while the guard is being consumed.
     inner: Option<std::sync::MutexGuard<'a, T>>,
     since: Instant,
 }
 
 impl<'a, T> MutexGuard<'a, T> {
-    /// Books the end of the hold, and hands out what is left.
+    /// Records the end of the hold, and returns the inner guard.
     fn end(&mut self) -> Option<std::sync::MutexGuard<'a, T>> {
         let inner = self.inner.take()?;
         self.mutex.holder.is_nobody();
@@ -269,22 +268,23 @@ impl<T> Drop for MutexGuard<'_, T> {
     }
 }
 
-/// A condition of what a [`Mutex`] guards. Waiting gives the lock back: it is no hold.
+/// A condition variable for a [`Mutex`]. Waiting releases the lock and is not counted as holding
+/// it.
 #[derive(Debug, Default)]
 pub struct Condvar(std::sync::Condvar);
 
 impl Condvar {
-    /// Wakes one.
+    /// Wakes one waiter.
     pub fn notify_one(&self) {
         self.0.notify_one();
     }
 
-    /// Wakes all.
+    /// Wakes all waiters.
     pub fn notify_all(&self) {
         self.0.notify_all();
     }
 
-    /// Waits for a notification, or for nothing at all.
+    /// Waits for a notification. May wake spuriously.
     ///
     /// # Panics
     /// As [`Mutex::lock`].
@@ -293,7 +293,7 @@ impl Condvar {
         mutex.held(mutex.sound(self.0.wait(inner)))
     }
 
-    /// Waits for a notification, for `patience` at the longest.
+    /// Waits for a notification, for at most `timeout`.
     ///
     /// # Panics
     /// As [`Mutex::lock`].
@@ -325,8 +325,8 @@ impl Condvar {
     }
 }
 
-/// A mutex that is held across waiting, by tasks: its order is that it comes first, because no
-/// guard of a [`Mutex`] can live across an await.
+/// A mutex that tasks may hold across an await. It comes first in the lock order, because no
+/// [`Mutex`] guard can live across an await.
 #[derive(Debug)]
 pub struct AsyncMutex<T> {
     lock: Lock,
@@ -335,7 +335,7 @@ pub struct AsyncMutex<T> {
 }
 
 impl<T> AsyncMutex<T> {
-    /// A free one.
+    /// Creates an unlocked mutex.
     pub fn new(lock: Lock, value: T) -> Self {
         Self {
             lock,
@@ -344,7 +344,7 @@ impl<T> AsyncMutex<T> {
         }
     }
 
-    /// Waits until nobody else has it.
+    /// Waits until the lock is acquired.
     pub async fn lock(&self) -> AsyncGuard<'_, T> {
         order::check(self.lock);
         let inner = match self.inner.try_lock() {
@@ -370,7 +370,7 @@ impl<T> AsyncMutex<T> {
     }
 }
 
-/// The lock is given back when this is dropped.
+/// Releases the lock when dropped.
 pub struct AsyncGuard<'a, T> {
     mutex: &'a AsyncMutex<T>,
     inner: tokio::sync::MutexGuard<'a, T>,

@@ -1,36 +1,36 @@
-//! Points of the code between which a crash, or a cut link, makes a difference.
+//! The fault injection points: places where the timing of a crash or partition matters.
 
 use broker_base::types::{BrokerId, LeaderEpoch, TopicPartition};
 
-/// Something that happens at one point of the code of one broker.
+/// A fault injection point in one broker's code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Moment {
-    /// Entries of the metadata log are in memory, and nothing of them is on disk.
+    /// Metadata log entries are in memory, but not on disk.
     MetaAppended,
-    /// They are on disk, and nobody was told.
+    /// The entries are on disk, but not yet acknowledged.
     MetaSynced,
-    /// A majority has them, and they are not applied here.
+    /// A majority has the entries, but they are not applied here.
     MetaCommitted,
-    /// They are applied and published here, and their proposer was not told.
+    /// The entries are applied and published here, but the proposer has no response yet.
     MetaApplied,
-    /// This broker begins to lead a partition.
+    /// This broker becomes the leader of a partition.
     LeaderBegan {
-        /// Which.
+        /// The partition.
         partition: TopicPartition,
-        /// In which epoch.
+        /// The new leader epoch.
         epoch: LeaderEpoch,
     },
-    /// A leader is about to propose an ISR with one more member.
+    /// A leader is about to propose an ISR expansion.
     ExpandProposed {
-        /// Of which partition.
+        /// The partition.
         partition: TopicPartition,
-        /// Who joins.
+        /// The follower being added.
         joiner: BrokerId,
     },
 }
 
 impl Moment {
-    /// Between which steps of a commit of the metadata it lies, by name; `None` elsewhere.
+    /// The name of this step of a metadata commit; `None` for other points.
     #[must_use]
     pub fn of_commit(self) -> Option<&'static str> {
         match self {

@@ -1,12 +1,11 @@
-//! Moments between which a crash, or a cut link, makes a difference that it makes nowhere else.
+//! Fault injection points: places where the timing of a crash or partition matters.
 //!
-//! A simulation is told of each one as it is reached, in the middle of the code that reaches it,
-//! and may strike then and there: kill the process, cut its links. Elsewhere nothing is told to
-//! anybody, and nothing is compiled. Deciding code (the pure cores) knows of none of it.
+//! A simulation is notified synchronously when one is reached, and may kill the process or cut its
+//! links right there. Outside a simulation the hook compiles to nothing. The pure cores have none.
 
 pub use crate::moment::Moment;
 
-/// The code that runs now has come to `moment`. No lock is held.
+/// Reports that the running code has reached `moment`. No lock may be held.
 #[inline]
 pub fn reached(moment: Moment) {
     #[cfg(feature = "simulation")]

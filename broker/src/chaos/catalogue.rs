@@ -10,36 +10,36 @@ use std::fmt::Write;
 use super::seeded_bug::SeededBug;
 use crate::invariants::{Link, link};
 
-/// The durability mode in which users can see the damage.
+/// The durability mode in which a bug is visible to users.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Needs {
-    /// Both.
+    /// Either mode.
     Any,
-    /// Writes count as held when they are durable.
+    /// Only fsync mode.
     Fsync,
-    /// Writes count as held when they are written: fsync mode hides the bug.
+    /// Only replicated mode: fsync mode hides the bug.
     Replicated,
 }
 
-/// What is known of a bug.
+/// Whether a bug is implemented and detected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// The tests of [`Entry::shown`] find it.
+    /// The tests in [`Entry::shown`] find it.
     Found,
-    /// Without the rule everything is as with it; why. Nothing is built.
+    /// Not implemented, because removing the rule changes nothing. Holds the explanation.
     Equivalent(&'static str),
-    /// There is no rule to remove; why.
+    /// Not implemented, because there is no rule to remove. Holds the explanation.
     NotBuilt(&'static str),
 }
 
-/// One removed rule.
+/// The description of one seeded bug.
 #[derive(Clone, Copy, Debug)]
 pub struct Entry {
     /// Number in the catalogue.
     pub number: u8,
-    /// The switch, if it is built.
+    /// The bug, if it is implemented.
     pub bug: Option<SeededBug>,
-    /// What holds without the bug.
+    /// The rule that the bug removes.
     pub rule: &'static str,
     /// File under `broker/` where the rule is decided.
     pub decided: &'static str,
@@ -47,13 +47,13 @@ pub struct Entry {
     pub breaks: &'static [&'static str],
     /// Anomalies that a checker of histories should report, by name.
     pub anomalies: &'static [&'static str],
-    /// Faults that bring it out, by the nemesis's names; `none`: load alone does.
+    /// Names of the faults that expose it; `none` if load alone does.
     pub nemeses: &'static [&'static str],
-    /// In which durability mode.
+    /// The durability mode that exposes it.
     pub needs: Needs,
-    /// Whether it is found.
+    /// Whether it is implemented and detected.
     pub fate: Fate,
-    /// Tests that show it, or that show why it is no bug here.
+    /// Tests that demonstrate it, or that show why it is harmless here.
     pub shown: &'static [Link],
 }
 
@@ -64,7 +64,7 @@ impl Entry {
         format!("M{:02}", self.number)
     }
 
-    /// One line on what is known of it.
+    /// A one-line summary.
     #[must_use]
     pub fn about(&self) -> String {
         let id = self.id();
@@ -285,7 +285,7 @@ mod tests {
         }
     }
 
-    /// How often `switch` stands in code, without the tests at the end of a file.
+    /// Counts `switch` in code, excluding comments and the tests at the end of a file.
     fn production(text: &str, switch: &str) -> usize {
         let code = text.split("#[cfg(test)]\nmod tests").next().unwrap_or(text);
         let lines = code.lines().map(str::trim_start);

@@ -1,9 +1,9 @@
-//! Request and response headers, whose versions depend on API and version of the body.
+//! Request and response headers, whose versions depend on the API and its version.
 //!
-//! Two quirks: the client id is an old-style string even in the flexible header (v2), and the
-//! response header of ApiVersions is v0 for ever, so that a client can read it before it knows
-//! what the broker speaks. For the same reason a request for an unknown version of ApiVersions
-//! is understood as far as its correlation id and answered in v0 with error 35.
+//! Two quirks: the client id is a non-compact string even in the flexible header (v2), and the
+//! ApiVersions response header is always v0, so that a client can parse it before it knows the
+//! broker's versions. For the same reason, an ApiVersions request of an unknown version is parsed
+//! up to its correlation id and gets a v0 response with error 35.
 
 use broker_base::types::ListenerKind;
 use bytes::{Buf, Bytes, BytesMut};
@@ -15,27 +15,27 @@ use crate::{shape, versions};
 /// API key, version and correlation id.
 const FIXED_PART: usize = 8;
 
-/// What a request is about.
+/// A parsed request header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestHead {
     /// The API.
     pub key: ApiKey,
     /// Version of the body.
     pub version: i16,
-    /// Comes back with the answer.
+    /// Echoed in the response.
     pub correlation_id: i32,
-    /// Who asks, as it calls itself.
+    /// The client's `client.id`.
     pub client_id: Option<Bytes>,
 }
 
-/// What stands at the front of a request.
+/// The result of parsing a request header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Head {
     /// A request that this listener serves.
     Request(RequestHead),
-    /// ApiVersions in a version that we do not know: answered in v0 with error 35.
+    /// An unknown version of ApiVersions: respond in v0 with error 35.
     UnknownApiVersions {
-        /// Comes back with the answer.
+        /// Echoed in the response.
         correlation_id: i32,
     },
 }
@@ -51,19 +51,19 @@ pub enum RequestError {
     UnknownApi {
         /// The key.
         key: i16,
-        /// Where it came in.
+        /// The listener that received it.
         listener: ListenerKind,
     },
-    /// Outside the range that is served.
+    /// The version is outside the supported range.
     #[error("version {version} of {key:?} is not served: {min} to {max} are")]
     UnknownVersion {
         /// The API.
         key: ApiKey,
-        /// Asked for.
+        /// The requested version.
         version: i16,
-        /// Lowest that is served.
+        /// The lowest supported version.
         min: i16,
-        /// Highest that is served.
+        /// The highest supported version.
         max: i16,
     },
     /// The header is malformed.
@@ -73,32 +73,32 @@ pub enum RequestError {
         key: ApiKey,
         /// Its version.
         version: i16,
-        /// What is wrong.
+        /// The description of the problem.
         what: String,
     },
-    /// The body's lengths make no sense.
+    /// The body has invalid lengths.
     #[error("malformed {key:?} version {version}: {error}")]
     Shape {
         /// The API.
         key: ApiKey,
         /// Its version.
         version: i16,
-        /// What is wrong.
+        /// The invalid length.
         error: ShapeError,
     },
-    /// The body's contents make no sense.
+    /// The body cannot be decoded.
     #[error("malformed {key:?} version {version}: {what}")]
     Body {
         /// The API.
         key: ApiKey,
         /// Its version.
         version: i16,
-        /// What is wrong.
+        /// The description of the problem.
         what: String,
     },
 }
 
-/// Takes the header off the front of `frame`; what is left is the body.
+/// Consumes the header of `frame`, leaving the body.
 ///
 /// # Errors
 /// See [`RequestError`].
@@ -159,7 +159,7 @@ fn take_client_id(frame: &mut Bytes) -> Result<Option<Bytes>, String> {
     }
 }
 
-/// The header of an answer of `body_length` bytes, with the frame's length field before it.
+/// Encodes the frame length and header for a response of `body_length` bytes.
 #[must_use]
 pub fn response_head(
     key: ApiKey,
@@ -178,10 +178,10 @@ pub fn response_head(
     head
 }
 
-/// Prepends the length field to a frame that is about to be written: `length` bytes follow.
+/// Encodes the length prefix for a frame of `length` bytes.
 ///
 /// # Panics
-/// When the frame is larger than the format can say (2 GiB), which no limit allows.
+/// If the frame exceeds the format's 2 GiB, which no size limit allows.
 #[must_use]
 pub fn length_field(length: usize) -> [u8; 4] {
     i32::try_from(length)

@@ -1,4 +1,4 @@
-//! Kafka's requests before they are decoded: headers, the table of versions, and shapes. Pure.
+//! The handling of Kafka requests before decoding: headers, API versions and length checks. Pure.
 
 pub mod header;
 pub mod shape;

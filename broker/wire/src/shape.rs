@@ -1,12 +1,12 @@
-//! The shape of every request that we serve, walked before it is decoded.
+//! The wire layout ("shape") of every supported request, used to validate lengths before decoding.
 //!
-//! kafka-protocol's decoder trusts array lengths: it reserves room for as many elements as a
-//! request claims to hold, and 2^31 elements abort the process. So a request is first walked
-//! here, without allocating: every length must fit into what is left of the frame, and all arrays
-//! and tagged fields together may hold [`MAX_ELEMENTS`] elements. What passes is decoded.
+//! kafka-protocol's decoder trusts array lengths: it allocates for as many elements as a request
+//! claims, and 2^31 elements abort the process. So each request is first walked here, without
+//! allocating. Every length must fit in the rest of the frame, and all arrays and tagged fields
+//! together may hold at most [`MAX_ELEMENTS`] elements.
 //!
-//! Invariant: the walk and the decoder see the same structure. For tagged fields that the decoder
-//! knows this means that their size field must be true, as the decoder ignores it.
+//! Invariant: the walk and the decoder see the same structure. The decoder ignores the size of
+//! tagged fields that it knows, so the walk verifies those sizes.
 
 mod groups;
 
@@ -14,8 +14,8 @@ use kafka_protocol::messages::ApiKey;
 
 mod admin;
 
-/// Elements of arrays and tagged fields in one request, in all. The decoded form of an element is
-/// some hundred bytes.
+/// The maximum total of array elements and tagged fields in one request. A decoded element takes a
+/// few hundred bytes.
 pub const MAX_ELEMENTS: usize = 100_000;
 
 /// Why a request is not decoded.
@@ -24,11 +24,11 @@ pub enum ShapeError {
     /// A length reaches beyond the frame.
     #[error("{what} of length {length} at byte {position}, where {remaining} bytes are left")]
     BeyondEnd {
-        /// What has this length.
+        /// The kind of field.
         what: &'static str,
         /// The length, in bytes or elements.
         length: i64,
-        /// Where it stands in the body.
+        /// Its position in the body.
         position: usize,
         /// Bytes from there to the end.
         remaining: usize,
@@ -49,17 +49,17 @@ pub enum ShapeError {
     },
 }
 
-/// What stands at one place of a message.
+/// The wire type of a field.
 pub enum Field {
-    /// That many bytes.
+    /// A fixed number of bytes.
     Fixed(usize),
-    /// A string, null or not.
+    /// A nullable string.
     Text,
-    /// Bytes, null or not.
+    /// Nullable bytes.
     Blob,
     /// A struct, which has tagged fields of its own.
     Struct(&'static [Row]),
-    /// A byte that says whether a struct follows.
+    /// A nullable struct, preceded by a presence byte.
     Nullable(&'static [Row]),
     /// An array whose elements are structs of these fields.
     Structs(&'static [Row]),
@@ -90,13 +90,13 @@ pub const fn always(field: Field) -> Row {
     between(0, i16::MAX, field)
 }
 
-/// A field that versions have from this one on.
+/// A field present from `version` on.
 #[must_use]
 pub const fn since(version: i16, field: Field) -> Row {
     between(version, i16::MAX, field)
 }
 
-/// A field of the versions between these, both included.
+/// A field present in this inclusive range of versions.
 #[must_use]
 pub const fn between(since: i16, until: i16, field: Field) -> Row {
     Row {
@@ -328,19 +328,19 @@ pub const fn is_known(key: ApiKey) -> bool {
     shape(key).is_some()
 }
 
-/// Walks the body of a request. Returns how many bytes the message takes up; more may follow.
+/// Validates a request body. Returns the message's size; trailing bytes may follow.
 ///
 /// # Errors
 /// See [`ShapeError`].
 ///
 /// # Panics
-/// When `key` is not in the table of versions: dispatch looks there first.
+/// If `key` is not in the version table, which dispatch checks first.
 pub fn check(key: ApiKey, version: i16, body: &[u8]) -> Result<usize, ShapeError> {
     let shape = shape(key).expect("every API that is served has a shape");
     walk(shape, version, body)
 }
 
-/// Walks the body of any message. Returns how many bytes it takes up; more may follow.
+/// Validates any message body. Returns its size; trailing bytes may follow.
 ///
 /// # Errors
 /// See [`ShapeError`].
@@ -356,7 +356,7 @@ pub fn walk(shape: &Shape, version: i16, body: &[u8]) -> Result<usize, ShapeErro
     Ok(walk.position)
 }
 
-/// Walks the tagged fields of a flexible request header, and says how long they are.
+/// Validates the tagged fields of a flexible request header, and returns their size.
 ///
 /// # Errors
 /// See [`ShapeError`].

@@ -25,7 +25,7 @@ fn encoded<R: Encodable>(request: &R, version: i16) -> Bytes {
     body.freeze()
 }
 
-/// A request with something in every field that the version has.
+/// A request with every field of that version populated.
 fn sample(key: ApiKey, version: i16) -> Bytes {
     match key {
         ApiKey::Produce => encoded(&produce(), version),
@@ -246,7 +246,7 @@ fn describe_configs() -> DescribeConfigsRequest {
     DescribeConfigsRequest::default().with_resources(vec![resource])
 }
 
-/// How many bytes the decoder takes, if it accepts the body. Only for bodies that were walked.
+/// The bytes that the decoder consumes, if it accepts the body. Only for validated bodies.
 fn decoded_length(key: ApiKey, version: i16, body: &Bytes) -> Option<usize> {
     fn of<R: Decodable + Debug>(version: i16, body: &Bytes) -> Option<usize> {
         let mut rest = body.clone();
@@ -354,8 +354,8 @@ fn a_claim_of_many_elements_is_refused_before_anything_is_reserved() {
 
 #[test]
 fn a_tagged_field_must_be_as_long_as_it_claims() {
-    // Fetch v12 with a cluster id that claims one byte less than it takes: the decoder would go
-    // on behind it, and read what comes there as something else.
+    // Fetch v12 with a cluster id whose tag size is one byte too small: the decoder would read past
+    // it, and misinterpret the following bytes.
     let body = sample(ApiKey::Fetch, 12);
     let at = body.windows(3).position(|w| w == [0, 8, 8]).unwrap();
     let mut lying = body.to_vec();
@@ -428,8 +428,8 @@ fn apply(body: &mut Vec<u8>, damage: &Damage) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(2000))]
 
-    /// What the walk lets through, the decoder reads to the same end, or refuses for another
-    /// reason (UTF-8); it is never led astray to an unchecked length.
+    /// If the walk accepts a body, the decoder consumes the same bytes or rejects it for another
+    /// reason (UTF-8). It never reaches an unchecked length.
     #[test]
     fn damaged_requests_are_refused_or_read_to_the_same_end(
         which in any::<prop::sample::Index>(),

@@ -1,17 +1,17 @@
-//! THE table of APIs: which versions each listener advertises and serves.
+//! The table of APIs: which versions each listener advertises and serves.
 //!
-//! What is not in it does not exist: unadvertised beats half-implemented. Ranges are those that
+//! An API that is not fully implemented is not advertised. A range covers the versions that
 //! kafka-protocol can decode and whose every field we honour.
 
 use broker_base::types::ListenerKind;
 use kafka_protocol::messages::ApiKey;
 
-/// One row.
+/// The supported versions of one API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ApiVersionRange {
     /// The API.
     pub key: ApiKey,
-    /// Lowest version that ApiVersions names.
+    /// The lowest version that ApiVersions advertises.
     pub advertised_min: i16,
     /// Lowest version that is served; lower ones close the connection.
     pub served_min: i16,
@@ -28,12 +28,12 @@ const fn api(key: ApiKey, min: i16, max: i16) -> ApiVersionRange {
     }
 }
 
-/// What clients may ask for.
+/// The APIs of the client listener.
 pub const CLIENT: &[ApiVersionRange] = &[
     ApiVersionRange {
         key: ApiKey::Produce,
-        // KAFKA-18659: librdkafka up to 2.8 takes a lowest version above 2 for "no compression".
-        // Nobody who reads ApiVersions sends 0-2, whose message format we do not store.
+        // KAFKA-18659: librdkafka up to 2.8 disables compression if the lowest version is above 2.
+        // No client that uses ApiVersions sends 0-2, whose message format we do not store.
         advertised_min: 0,
         served_min: 3,
         max: 11,
@@ -80,8 +80,8 @@ pub const CLIENT: &[ApiVersionRange] = &[
     api(ApiKey::DescribeClientQuotas, 0, 1),
 ];
 
-/// What followers may ask for: Fetch by topic id (13+), with the replica's epoch (15+) and the
-/// watermark that it knows of (18).
+/// The APIs of the replication listener. Followers fetch by topic id (v13+), and send their broker
+/// epoch (v15+) and high watermark (v18).
 pub const REPLICATION: &[ApiVersionRange] =
     &[api(ApiKey::Fetch, 15, 18), api(ApiKey::ApiVersions, 0, 3)];
 

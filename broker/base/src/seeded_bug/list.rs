@@ -12,14 +12,14 @@
 #[macro_export]
 macro_rules! with_seeded_bugs {
     ($callback:ident) => { $callback! {
-        /// M01: readers are bounded by the log end offset instead of the high watermark.
+        /// M01: consumers read up to the log end offset instead of the high watermark.
         1 HwIsLeo "hw-is-leo" {
             rule: "A consumer reads below the high watermark.",
             decided: "replica/src/view.rs", breaks: ["I5"], needs: Any,
             anomalies: ["vanished", "inconsistent-offsets"], nemeses: ["partition", "kill"],
             shown: ["replica/src/view_test.rs": "m01_shows_consumers_the_end_of_the_log"],
         }
-        /// M02: the high watermark that readers see is refreshed every 5 s.
+        /// M02: the high watermark that consumers see is refreshed only every 5 s.
         2 HwSync5s "hw-sync-5s" {
             rule: "A consumer sees the newest high watermark.",
             decided: "replica/src/view.rs", breaks: ["L3"], needs: Any,
@@ -27,7 +27,7 @@ macro_rules! with_seeded_bugs {
             shown: ["replica/src/view_test.rs":
                         "m02_refreshes_what_consumers_see_every_five_seconds"],
         }
-        /// M03: a new leader truncates to the watermark that it was told last.
+        /// M03: a new leader truncates to the last high watermark it received.
         3 HwFromMetadata "hw-from-metadata" {
             rule: "A new leader keeps its log.",
             decided: "replication/src/core.rs", breaks: ["I6"], needs: Any,
@@ -36,7 +36,7 @@ macro_rules! with_seeded_bugs {
                     "replication/src/core_test.rs": "m03_a_new_leader_loses_what_is_committed",
                     "model/tests/walk/main.rs": "SeededBug::HwFromMetadata, Durability"],
         }
-        /// M04: the high watermark is the leader's own end, followers do not count.
+        /// M04: the high watermark is the leader's own held end; followers are ignored.
         4 HwAtLocalFsync "hw-at-local-fsync" {
             rule: "The maximal ISR holds what is below the high watermark.",
             decided: "replication/src/leader.rs", breaks: ["I2"], needs: Any,
@@ -45,7 +45,7 @@ macro_rules! with_seeded_bugs {
                     "replication/src/leader_seeded_test.rs": "m04_commits_what_nobody_else_has",
                     "model/tests/walk/main.rs": "SeededBug::HwAtLocalFsync, Durability"],
         }
-        /// M05: acks=all answers after the local append.
+        /// M05: acks=all is acknowledged after the local append.
         5 AcksAllAs1 "acks-all-as-1" {
             rule: "acks=all waits for the high watermark.",
             decided: "replication/src/leader.rs", breaks: ["I17"], needs: Any,
@@ -53,7 +53,7 @@ macro_rules! with_seeded_bugs {
             shown: ["replication/src/leader_test.rs": "m05_acknowledges_what_only_the_leader_holds",
                     "model/tests/walk/main.rs": "SeededBug::AcksAllAs1, Durability"],
         }
-        /// M07: a leader that hears nothing of its proposal falls back to a quorum of 1.
+        /// M07: a leader whose AlterPartition gets no response falls back to a quorum of 1.
         7 QuorumFallback1 "quorum-fallback-1" {
             rule: "A leader whose proposal has no answer counts everybody whom it may concern.",
             decided: "replication/src/leader.rs", breaks: ["I3", "I13"], needs: Any,
@@ -81,7 +81,7 @@ macro_rules! with_seeded_bugs {
                         "m09_never_reports_a_divergence_and_answers_beyond_its_end_with_nothing",
                     "model/tests/walk/main.rs": "SeededBug::NoTruncate, Durability"],
         }
-        /// M10: a follower cuts to the leader's end of an epoch, whatever its own (KIP-279).
+        /// M10: a follower truncates to the leader's epoch end offset, ignoring its own (KIP-279).
         10 EpochEndOffByOne "epoch-end-off-by-one" {
             rule: "A follower cuts at the lesser of the leader's and its own end of an epoch \
                 (KIP-279).",
@@ -92,7 +92,7 @@ macro_rules! with_seeded_bugs {
                     "model/tests/walk/main.rs": "SeededBug::EpochEndOffByOne, Durability"],
             sim_flags: &["--ambush", "blips"],
         }
-        /// M11: a fetch of another epoch counts as progress (before KIP-320).
+        /// M11: a fetch from another leader epoch counts as progress (before KIP-320).
         11 NoEpochFence "no-epoch-fence" {
             rule: "A fetch of another leader epoch changes nothing (KIP-320).",
             decided: "replication/src/leader.rs", breaks: ["I10"], needs: Any,
@@ -104,7 +104,7 @@ macro_rules! with_seeded_bugs {
                 process that leads again, and name a position that the divergence check (R3) \
                 lets pass; the model finds it with a delayed message and three epochs"),
         }
-        /// M12: a deposed leader shrinks its ISR to itself and goes on acknowledging.
+        /// M12: a deposed leader shrinks its ISR to itself and keeps acknowledging.
         12 ZombieSelfIsr "zombie-self-isr" {
             rule: "Who is to leave counts until the controller has committed it.",
             decided: "replication/src/leader.rs", breaks: ["I13"], needs: Any,
@@ -114,8 +114,7 @@ macro_rules! with_seeded_bugs {
                         "m12_goes_on_alone_while_its_proposal_has_no_answer",
                     "model/tests/walk/main.rs": "SeededBug::ZombieSelfIsr, Durability"],
         }
-        /// M13: a proposed, smaller ISR counts for the high watermark before the controller commits
-        /// it.
+        /// M13: an ISR shrink counts for the high watermark before the controller commits it.
         13 ShrinkBeforeCommit "shrink-before-commit" {
             rule: "A proposed, smaller ISR counts once the controller has committed it.",
             decided: "replication/src/isr.rs", breaks: ["I13"], needs: Any,
@@ -124,7 +123,7 @@ macro_rules! with_seeded_bugs {
                     "replication/src/isr_test.rs": "m13_counts_a_leaver_no_more_before_the_commit",
                     "model/tests/walk/main.rs": "SeededBug::ShrinkBeforeCommit, Durability"],
         }
-        /// M14: a joiner counts for the high watermark only once the leader knows that it joined.
+        /// M14: an ISR expansion counts for the high watermark only after it is confirmed.
         14 ExpandAfterCommit "expand-after-commit" {
             rule: "A joiner counts from its proposal on.",
             decided: "replication/src/isr.rs", breaks: ["I9", "I13"], needs: Any,
@@ -136,8 +135,7 @@ macro_rules! with_seeded_bugs {
                 committed between the controller's decision and its answer, and to lead next; \
                 random walks over the same code get there"),
         }
-        /// M15: a joiner is admitted at a stale high watermark, below the leader epoch's start
-        /// offset.
+        /// M15: a follower joins the ISR at a stale high watermark, below the epoch start offset.
         15 ExpandWithoutLeso "expand-without-leso" {
             rule: "A joiner has everything up to the start of the leader's epoch.",
             decided: "replication/src/leader.rs", breaks: ["I7", "I12"], needs: Any,
@@ -160,7 +158,7 @@ macro_rules! with_seeded_bugs {
                     "model/tests/walk/main.rs": "SeededBug::StaleBrokerEpoch, Durability"],
             sim_flags: &["--ambush", "reborn-joiner"],
         }
-        /// M17: `min.insync.replicas` is looked at before the append and never again.
+        /// M17: `min.insync.replicas` is checked only before the append.
         17 MinIsrOnlyAtAppend "min-isr-only-at-append" {
             rule: "The ISR is large enough when a producer is told, too.",
             decided: "replication/src/leader.rs", breaks: ["I3", "I17"], needs: Replicated,
@@ -169,7 +167,7 @@ macro_rules! with_seeded_bugs {
                         "m17_acknowledges_what_one_replica_holds",
                     "model/tests/walk/main.rs": "SeededBug::MinIsrOnlyAtAppend, Durability"],
         }
-        /// M18: the high watermark moves with any number of replicas in sync (before KIP-966).
+        /// M18: the high watermark advances below `min.insync.replicas` (before KIP-966).
         18 HwMovesUnderMinIsr "hw-moves-under-min-isr" {
             rule: "The high watermark stands still below min.insync.replicas (KIP-966).",
             decided: "replication/src/leader.rs", breaks: ["I3"], needs: Replicated,
@@ -186,13 +184,12 @@ macro_rules! with_seeded_bugs {
             shown: ["controller/src/state_seeded_test.rs": "m19_elects_somebody_who_left_the_isr",
                     "controller/src/state_seeded_test.rs": "m19_trips_the_rule_of_clean_elections",
                     "model/tests/walk/main.rs": "SeededBug::UncleanElection, Durability"],
-            // Only an ISR of one leaves two brokers to elect another.
+            // Only an ISR of one leaves two other brokers to hold an election.
             flags: &["--min-insync-replicas", "1"],
-            // The leader's port of replication is cut off alone, so that the ISR shrinks to it.
+            // Cuts off only the leader's replication port, so that the ISR shrinks to the leader.
             sim_nemeses: Some(&["port-partition", "kill"]),
         }
-        /// M20: there are no eligible leader replicas: the last of the ISR leads again, whatever it
-        /// lost.
+        /// M20: there is no ELR: the last ISR member is re-elected even if it lost data.
         20 LastReplicaStanding "last-replica-standing" {
             rule: "Who left the ISR at its minimum stays eligible, before who restarted \
                 uncleanly (KIP-966).",
@@ -203,7 +200,7 @@ macro_rules! with_seeded_bugs {
                     "model/tests/walk/main.rs": "SeededBug::LastReplicaStanding, Durability"],
             sim_flags: &["--ambush", "last-standing"],
         }
-        /// M21: acks=1 answers before the record is held.
+        /// M21: acks=1 is acknowledged before the leader holds the record.
         21 AckBeforeAppend "ack-before-append" {
             rule: "acks=1 is answered when the leader holds the record.",
             decided: "replication/src/leader.rs", breaks: ["I17"], needs: Any,
@@ -211,32 +208,32 @@ macro_rules! with_seeded_bugs {
             shown: ["replication/src/leader_seeded_test.rs":
                         "m21_acknowledges_acks_1_before_the_record_is_held",
                     "replica/src/actor_test.rs": "m21_answers_acks_1_before_the_wal_is_written"],
-            // Only acks=1 is answered before the record is held.
+            // The bug affects only acks=1.
             flags: &["--acks", "1", "--replication-factor", "1"],
-            // What is acknowledged and not yet written is lost with the power.
+            // A power loss drops records that are acknowledged but not yet written.
             sim_nemeses: Some(&["slow-disk", "lose-unsynced"]),
         }
-        /// M22: in fsync mode what is written counts as held before it is durable.
+        /// M22: in fsync mode, written data counts as held before it is synced.
         22 AckBeforeFsync "ack-before-fsync" {
             rule: "In fsync mode a replica holds what is durable.",
             decided: "log/src/partition_log.rs", breaks: ["I18"], needs: Fsync,
             anomalies: ["lost-write", "lost-tail"], nemeses: ["slow-disk", "blackout"],
             shown: ["log/src/tests/seeded.rs": "m22_holds_what_a_power_loss_takes"],
         }
-        /// M23: a failed fdatasync is logged and taken for a success.
+        /// M23: a failed fdatasync is logged and treated as a success.
         23 FsyncErrorIgnored "fsync-error-ignored" {
             rule: "A failed fdatasync ends the process.",
             decided: "log/src/wal.rs", breaks: ["I18"], needs: Fsync,
             anomalies: ["lost-write"], nemeses: ["sync-error"],
             shown: ["log/src/tests/seeded.rs": "m23_takes_a_failed_fdatasync_for_a_success"],
         }
-        /// M24: recovery does not check the CRC of what a frame holds.
+        /// M24: recovery does not check the CRC of a frame's payload.
         24 TornTailAccepted "torn-tail-accepted" {
             rule: "Recovery takes a frame whose CRC holds.",
             decided: "log/src/recovery.rs", breaks: ["I26"], needs: Any,
             anomalies: ["unwritten-read", "not-recovered"], nemeses: ["torn-writes"],
             shown: ["log/src/tests/seeded.rs": "m24_takes_a_torn_batch_for_a_record"],
-            // The tail that is torn has to be long.
+            // The torn tail has to be long.
             sim_flags: &["--ambush", "torn"],
             why_hidden: Some("what is torn was acknowledged to nobody, and a batch's own CRC is \
                 checked whenever it is read from a disk: such a replica fetches it again"),
@@ -248,37 +245,37 @@ macro_rules! with_seeded_bugs {
             anomalies: ["lost-write", "lost-tail"], nemeses: ["kill", "blackout"],
             shown: ["log/src/tests/seeded.rs": "m25_forgets_the_last_record"],
         }
-        /// M26: sequence numbers are remembered by a leader for its own leadership only.
+        /// M26: a new leader does not rebuild producer state from the log.
         26 ProducerStateNotRebuilt "producer-state-not-rebuilt" {
             rule: "What is remembered of producers is the fold over the log.",
             decided: "replica/src/actor/remembering.rs", breaks: ["I19"], needs: Any,
             anomalies: ["duplicate"], nemeses: ["kill", "partition"],
             shown: ["replica/src/actor_test.rs": "m26_a_new_leader_appends_what_it_has_already"],
         }
-        /// M27: a batch is remembered later than the next one is checked.
+        /// M27: producer state is updated only after the next batch has been checked.
         27 CheckThenActSequences "check-then-act-sequences" {
             rule: "A batch is remembered before the next one is checked.",
             decided: "replica/src/actor.rs", breaks: ["I20"], needs: Any,
             anomalies: ["duplicate", "nonmonotonic-send"],
             nemeses: ["none", "pause", "duplicate-request"],
             shown: ["replica/src/actor_test.rs": "m27_appends_two_copies_that_come_together"],
-            // Copies of a batch come together where a producer does not wait for the first.
+            // Duplicates arrive together if the producer retries without waiting.
             sim_flags: &["--ambush", "stutter", "--request-timeout", "120"],
             why_hidden: Some("both copies of a batch have to be taken out of a partition's \
                 mailbox at once, within microseconds"),
         }
-        /// M28: one batch of a producer is remembered, not five.
+        /// M28: one batch per producer is retained for deduplication instead of five.
         28 DedupeWindow1 "dedupe-window-1" {
             rule: "Five batches of a producer are remembered.",
             decided: "replication/src/producers.rs", breaks: ["I20"], needs: Any,
             anomalies: ["duplicate", "not-recovered"], nemeses: ["partition", "drop-response"],
             shown: ["replication/src/producers_test.rs":
                         "m28_forgets_a_batch_that_is_still_in_flight"],
-            // The oldest of several batches is sent again.
+            // The oldest of several in-flight batches is retried.
             sim_flags: &["--request-timeout", "500", "--pipeline", "4"],
             sim_nemeses: Some(&["delay-watermark", "kill"]),
         }
-        /// M29: a duplicate is answered with the log's end.
+        /// M29: the response to a duplicate carries the log end offset.
         29 DuplicateNewOffset "duplicate-new-offset" {
             rule: "A duplicate is answered with the offset of the original.",
             decided: "replica/src/actor.rs", breaks: ["I20"], needs: Any,
@@ -286,7 +283,7 @@ macro_rules! with_seeded_bugs {
             shown: ["replica/src/actor_test.rs":
                         "m29_answers_a_duplicate_with_an_offset_where_it_is_not"],
         }
-        /// M30: batches of a replaced incarnation of a producer are accepted.
+        /// M30: batches with an old producer epoch are accepted.
         30 NoProducerEpochFence "no-producer-epoch-fence" {
             rule: "Batches of a lower producer epoch are refused.",
             decided: "replication/src/producers.rs", breaks: ["I20"], needs: Any,
@@ -295,7 +292,7 @@ macro_rules! with_seeded_bugs {
                         "m30_takes_a_batch_of_a_producer_that_has_been_replaced"],
             sim_flags: &["--zombies"],
         }
-        /// M38: a commit of offsets is answered after the local append.
+        /// M38: an offset commit is acknowledged after the local append.
         38 OffsetCommitUnreplicated "offset-commit-unreplicated" {
             rule: "A commit of offsets is answered when its records are below the high watermark.",
             decided: "coordinator/src/coordinator.rs", breaks: ["I23"], needs: Any,
@@ -303,7 +300,7 @@ macro_rules! with_seeded_bugs {
             shown: ["tests/cluster/groups.rs": "m38_answers_what_no_follower_has"],
             with_group: true,
         }
-        /// M39: anybody may commit offsets, a former member too.
+        /// M39: any client may commit offsets, including a former member.
         39 GenerationUnfenced "generation-unfenced" {
             rule: "Only a member of the current generation commits offsets.",
             decided: "group/src/groups.rs", breaks: ["I23"], needs: Any,
@@ -312,7 +309,7 @@ macro_rules! with_seeded_bugs {
             with_group: true,
             sim_only: Some("needs simulated members, which tell their generation"),
         }
-        /// M40: a new coordinator answers before it has read its log.
+        /// M40: a new coordinator responds before it has loaded its log.
         40 ServeWhileLoading "serve-while-loading" {
             rule: "A new coordinator answers when it has read its log.",
             decided: "coordinator/src/coordinator.rs", breaks: ["I22"], needs: Any,
@@ -320,7 +317,7 @@ macro_rules! with_seeded_bugs {
             shown: ["tests/cluster/groups.rs": "m40_knows_no_offset_after_a_restart"],
             with_group: true,
         }
-        /// M41: a SyncGroup is answered at once, with the assignment of the generation before.
+        /// M41: SyncGroup returns immediately, with the previous generation's assignment.
         41 DualOwner "dual-owner" {
             rule: "A member is told its assignment when the leader has made that of its \
                 generation.",
@@ -330,7 +327,7 @@ macro_rules! with_seeded_bugs {
             with_group: true,
             sim_only: Some("needs simulated members, which tell their generation"),
         }
-        /// M42: a new leader tells its stale watermark as the latest offset.
+        /// M42: a new leader reports its stale high watermark as the latest offset.
         42 LatestBeforeLeso "latest-before-leso" {
             rule: "A new leader with a stale watermark does not tell the latest offset.",
             decided: "replica/src/view.rs", breaks: ["I1"], needs: Any,
@@ -338,17 +335,17 @@ macro_rules! with_seeded_bugs {
             nemeses: ["delay-watermark", "kill"],
             shown: ["replica/src/view_test.rs": "m42_tells_a_stale_watermark_for_the_end"],
         }
-        /// M43: a fetch between the watermark and the log's end is out of range.
+        /// M43: a fetch between the high watermark and the log end offset is out of range.
         43 RangeErrorAboveHw "range-error-above-hw" {
             rule: "Between the high watermark and the log's end there is nothing yet, which is \
                 no error.",
             decided: "replica/src/view.rs", breaks: ["I4"], needs: Any,
             anomalies: ["poll-skip", "nonmonotonic-poll"], nemeses: ["delay-watermark", "kill"],
             shown: ["replica/src/view_test.rs": "m43_refuses_a_position_that_is_not_wrong"],
-            // What is out of range is told by where its consumers go on.
+            // The error is visible in where consumers resume.
             sim_flags: &["--ambush", "blips", "--offset-reset", "earliest"],
         }
-        /// M44: the watermark is published before the log that it is about.
+        /// M44: the high watermark is published before the log it refers to.
         44 TornView "torn-view" {
             rule: "High watermark and log are published together.",
             decided: "replica/src/view.rs", breaks: ["I4"], needs: Any,
@@ -359,28 +356,28 @@ macro_rules! with_seeded_bugs {
                 the same group commit, and what consumers are promised is bounded by the log \
                 beside it"),
         }
-        /// M45: a fetch does not look again after it has registered.
+        /// M45: a fetch does not recheck for data after registering for a wakeup.
         45 LostWakeup "lost-wakeup" {
             rule: "A fetch looks again after it has registered.",
             decided: "replica/src/view.rs", breaks: ["L3"], needs: Any,
             anomalies: ["unseen"], nemeses: ["none"],
             shown: ["replica/src/view_test.rs":
                         "m45_sleeps_through_what_was_published_before_it_registered"],
-            // Nobody else wakes a fetch that has missed its records.
+            // No other append must wake a fetch that missed its records.
             sim_flags: &["--messages", "600", "--partitions", "9", "--fetch-wait", "20000"],
             why_hidden: Some("tasks of a simulation change places only where one waits, and \
                 between the look and the registration nobody does"),
         }
-        /// M46: answers leave a connection as they are ready.
+        /// M46: a connection sends responses as they complete, not in request order.
         46 ResponseOutOfOrder "response-out-of-order" {
             rule: "Answers leave a connection in the order of their requests.",
             decided: "net/src/connection.rs", breaks: ["I25"], needs: Any,
             anomalies: ["not-recovered"], nemeses: ["none"],
             shown: ["net/src/connection_test.rs": "m46_answers_overtake_each_other"],
-            // Requests wait behind each other on one connection.
+            // Requests are pipelined on one connection.
             sim_flags: &["--pipeline", "4", "--partitions", "9", "--batch", "40"],
         }
-        /// M48: replicas are placed on brokers 1, 2 and 3.
+        /// M48: replicas are always placed on brokers 1, 2 and 3.
         48 HardcodedAssignment "hardcoded-assignment" {
             rule: "Replicas are placed on live brokers.",
             decided: "controller/src/state/topics.rs", breaks: ["L1"], needs: Any,
@@ -388,10 +385,10 @@ macro_rules! with_seeded_bugs {
             shown: ["controller/src/state_seeded_test.rs":
                         "m48_places_replicas_on_brokers_that_there_are_not",
                     "model/tests/walk/main.rs": "SeededBug::HardcodedAssignment, Durability"],
-            // Replicas that are always on brokers 1, 2 and 3 show where there is no third.
+            // The bug is visible only if there is no broker 3.
             flags: &["--brokers", "2", "--min-insync-replicas", "1"],
         }
-        /// M49: a follower that lags stays in the ISR.
+        /// M49: a lagging follower stays in the ISR.
         49 IsrNeverShrinks "isr-never-shrinks" {
             rule: "A follower that lags is to leave the ISR.",
             decided: "replication/src/leader.rs", breaks: ["L2", "L3"], needs: Any,
@@ -403,14 +400,14 @@ macro_rules! with_seeded_bugs {
                 acknowledged when it is back: slow, which no profile forbids while a fault \
                 holds"),
         }
-        /// M50: the first batch after a roll of the WAL is skipped by readers.
+        /// M50: reads skip the first batch after a WAL roll.
         50 SegmentBoundary "segment-boundary" {
             rule: "Readers go on with the first batch of the next file.",
             decided: "log/src/snapshot.rs", breaks: ["I26"], needs: Any,
             anomalies: ["poll-skip", "lost-write"], nemeses: ["none"],
             shown: ["log/src/tests/seeded.rs": "m50_skips_a_batch_at_the_edge_of_a_file"],
         }
-        /// M51: an offset is sought for a later timestamp, not for the same or a later one.
+        /// M51: a lookup by timestamp compares with `>` instead of `>=`.
         51 TimeIndexStrict "time-index-strict" {
             rule: "A search by time finds the record of that very time.",
             decided: "log/src/by_time.rs", breaks: ["I26"], needs: Any,
@@ -418,7 +415,7 @@ macro_rules! with_seeded_bugs {
             shown: ["log/src/tests/seeded.rs": "m51_seeks_past_the_record_of_that_very_time"],
             sim_flags: &["--seek-by-time"],
         }
-        /// M52: a new controller goes on with the deadlines of its former term.
+        /// M52: a new controller keeps the session deadlines of its previous term.
         52 StickyControllerClock "sticky-controller-clock" {
             rule: "A new controller gives every broker a full session.",
             decided: "meta/src/sessions.rs", breaks: ["L1"], needs: Any,
@@ -428,8 +425,7 @@ macro_rules! with_seeded_bugs {
             why_hidden: Some("whoever is fenced too soon is back with its next heartbeat: some \
                 more elections, and nothing that a history forbids"),
         }
-        /// M53: who waits for acks=all is not failed with the leadership, and completes in a later
-        /// one.
+        /// M53: acks=all requests outlive their leader epoch and complete in a later one.
         53 WaitersOutliveEpoch "waiters-outlive-epoch" {
             rule: "Who waits for acks=all fails when the leadership ends.",
             decided: "replication/src/core.rs", breaks: ["I17"], needs: Any,
@@ -439,7 +435,7 @@ macro_rules! with_seeded_bugs {
                         "m53_completes_a_request_of_a_leadership_that_has_ended",
                     "model/tests/walk/main.rs": "SeededBug::WaitersOutliveEpoch, Durability"],
         }
-        /// M54: a duplicate of a batch that is not committed yet is acknowledged at once.
+        /// M54: a duplicate of an uncommitted batch is acknowledged immediately.
         54 DuplicateAckedEarly "duplicate-acked-early" {
             rule: "A duplicate is acknowledged when the original is committed.",
             decided: "replica/src/actor.rs", breaks: ["I17"], needs: Any,
@@ -448,7 +444,7 @@ macro_rules! with_seeded_bugs {
                         "m54_acknowledges_a_duplicate_of_what_is_not_committed"],
             sim_flags: &["--request-timeout", "300"],
         }
-        /// M55: a restarted leader goes on in the epoch that it had (KAFKA-18106).
+        /// M55: a restarted leader resumes in its old leader epoch (KAFKA-18106).
         55 SameEpochResume "same-epoch-resume" {
             rule: "A new incarnation leads in a new epoch only (KAFKA-18106).",
             decided: "controller/src/state.rs", breaks: ["I1", "I8", "I14", "I16"],
@@ -459,7 +455,7 @@ macro_rules! with_seeded_bugs {
                         "m55_leaves_the_leadership_with_an_incarnation_that_is_gone",
                     "model/tests/walk/main.rs": "SeededBug::SameEpochResume, Durability"],
         }
-        /// M56: a pending change of the ISR is taken back when its answer was lost.
+        /// M56: a pending ISR change is rolled back when its response is lost.
         56 RollbackOnUnknown "rollback-on-unknown" {
             rule: "A change of the ISR without a known outcome stays pending.",
             decided: "replication/src/isr.rs", breaks: ["I9", "I13"], needs: Any,
@@ -470,7 +466,7 @@ macro_rules! with_seeded_bugs {
             why_hidden: Some("a leader that hears nothing of its proposal is fenced, and its \
                 followers leave it, before it gives the proposal up"),
         }
-        /// M57: a broker that restarts passes over the deletions in its metadata log.
+        /// M57: on restart, a broker skips the topic deletions in its metadata log.
         57 DeletedTopicReturns "deleted-topic-returns" {
             rule: "A topic that was deleted stays deleted after a restart.",
             decided: "controller/src/state.rs", breaks: ["I27"], needs: Any,
@@ -479,7 +475,7 @@ macro_rules! with_seeded_bugs {
                         "m57_and_m58_undo_at_a_restart_what_was_acknowledged"],
             flags: &["--change-topics"],
         }
-        /// M58: a broker that restarts passes over the altered settings in its metadata log.
+        /// M58: on restart, a broker skips the config changes in its metadata log.
         58 SettingsForgotten "settings-forgotten" {
             rule: "A setting that was altered stays so after a restart.",
             decided: "controller/src/state.rs", breaks: ["I27"], needs: Any,

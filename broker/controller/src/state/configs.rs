@@ -1,5 +1,5 @@
-//! PURE: settings change. The state machine keeps them all, and acts on one:
-//! `min.insync.replicas`.
+//! Config changes. The state machine stores all settings, but acts only on `min.insync.replicas`.
+//! Pure.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::command::{Applied, Rejected};
 use crate::controller;
 use crate::image::{Configs, MIN_INSYNC_REPLICAS, Profile, Resource, TopicImage};
 
-/// Most groups with settings of their own: they are in every image and every snapshot.
+/// The maximum number of groups with overrides, since they are in every image and snapshot.
 const MAX_CONFIGURED_GROUPS: usize = 10_000;
 
 impl MetadataState {
@@ -78,7 +78,7 @@ impl MetadataState {
     }
 }
 
-/// Changes a topic's settings, and in the same entry the partitions whose minimum moves with them.
+/// Changes a topic's settings, and atomically updates the partitions whose minimum ISR changes.
 fn reconfigure(topic: &mut Arc<TopicImage>, change: impl FnOnce(&mut TopicImage)) {
     let before = Arc::clone(topic);
     let topic = Arc::make_mut(topic);

@@ -1,4 +1,4 @@
-//! PURE: topics are made, grow and are deleted.
+//! Topic creation and deletion, and adding partitions. Pure.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,11 +15,11 @@ use crate::{controller, placement};
 /// Longest topic name, in bytes (Kafka's limit).
 const MAX_TOPIC_NAME: usize = 249;
 
-/// Where new partitions are to be.
+/// The placement of new partitions.
 pub(super) enum Layout {
-    /// So many, with so many replicas each, wherever it is their turn.
+    /// Automatic placement, given the partition count and replication factor.
     Dealt(i32, i16),
-    /// On these brokers.
+    /// A manual assignment.
     Placed(Vec<Vec<BrokerId>>),
 }
 
@@ -32,7 +32,7 @@ impl MetadataState {
         configs: Configs,
     ) -> Result<Applied, Rejected> {
         if self.image.deleted_topics.contains(&id) {
-            // A late copy: the topic was made, and must not be again.
+            // A late duplicate: the topic was created and deleted, and must not be recreated.
             return Ok(Applied::TopicCreated { id });
         }
         if let Some(existing) = self.image.topics.get(&id) {
@@ -86,7 +86,7 @@ impl MetadataState {
             newest.all(|(partition, replicas)| partition.replicas == *replicas)
         };
         if all == there.len() && placed.as_ref().is_none_or(as_placed) {
-            // A copy of what was carried out.
+            // A duplicate of a command that was already applied.
             return Ok(Applied::Done);
         }
         if all <= there.len() {
@@ -141,7 +141,7 @@ impl MetadataState {
         Ok(placed.into_iter().map(create).map(Arc::new).collect())
     }
 
-    /// On active brokers; where those are too few, on as many others as it takes.
+    /// Assigns replicas to active brokers, adding inactive ones only if there are too few.
     fn deal(
         &self,
         dealt: usize,
@@ -151,7 +151,7 @@ impl MetadataState {
         let wanted = usize::try_from(factor).unwrap_or(0);
         let all = self.image.brokers.keys().copied();
         let (mut brokers, away): (Vec<_>, Vec<_>) = all.partition(|id| self.image.is_active(*id));
-        // A broker of format 1 refuses here, and all have to decide alike.
+        // A format 1 broker rejects this case, and all brokers must reach the same result.
         if self.image.all_upgraded() && !brokers.is_empty() {
             let lacking = wanted.saturating_sub(brokers.len());
             brokers.extend(away.into_iter().take(lacking));

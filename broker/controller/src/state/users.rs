@@ -1,4 +1,4 @@
-//! Users change.
+//! Changes to SCRAM users.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use super::MetadataState;
 use crate::command::{Applied, Rejected};
 use crate::users::{Credentials, User};
 
-/// Most names, deleted ones included: they are in every snapshot.
+/// The maximum number of users, including deleted ones, since they are in every snapshot.
 const MAX_USERS: usize = 10_000;
 
 impl MetadataState {

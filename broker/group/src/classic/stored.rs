@@ -1,5 +1,5 @@
-//! A classic group as Kafka's `GroupMetadataValue`. One that has members and no leader was in a
-//! rebalance, which the next coordinator begins again.
+//! Persists a classic group as Kafka's `GroupMetadataValue`. A stored group with members but no
+//! leader was rebalancing, and the next coordinator restarts that rebalance.
 
 use super::{ClassicGroup, Member, Phase};
 use crate::codec::{Reader, Writer};
@@ -37,7 +37,7 @@ impl ClassicGroup {
         turn.write(&self.id, Subject::Classic, Some(value));
     }
 
-    /// Every member begins a whole session.
+    /// Restores a group. Every member gets a full session timeout.
     pub fn restore(id: &str, value: &[u8], turn: &mut Turn) -> Option<Self> {
         let (_, mut reader) = Reader::plain(value).filter(|(version, _)| *version == VERSION)?;
         let mut group = Self {

@@ -1,6 +1,6 @@
-//! Members of the classic protocol in a group of the consumer protocol, while an application moves
-//! from one to the other. None of them leads. A JoinGroup says what the member owns, a SyncGroup
-//! fetches its assignment, and a Heartbeat is told to rebalance whenever there is a step to take.
+//! Classic-protocol members of a consumer-protocol group, during an online migration. None of them
+//! is the leader. JoinGroup reports the member's owned partitions, SyncGroup fetches its
+//! assignment, and Heartbeat returns REBALANCE_IN_PROGRESS whenever it has a step to take.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse, SyncGroupResponse};
@@ -28,7 +28,7 @@ impl ConsumerGroup {
             member::identify(&self.members, &id, instance)?;
         }
         let former = member::holder(&self.members, instance).unwrap_or_else(|| id.clone());
-        // Classic members need a protocol in common, for the day that they are among themselves.
+        // Classic members need a common protocol, in case the group is downgraded.
         let protocols = Protocols::of(request);
         let others = self.members.iter().filter(|(other, _)| **other != former);
         let offers = others.filter_map(|(_, other)| Some(&other.profile.classic.as_ref()?.1));
@@ -45,7 +45,7 @@ impl ConsumerGroup {
             && !request.member_id.is_empty()
             && !said.owned.is_empty()
         {
-            // It was expelled and does not know: what it thinks it owns is somebody else's.
+            // It was removed without noticing, and other members now own the partitions it claims.
             return Err(ResponseError::UnknownMemberId);
         }
         let (session_timeout, rebalance_timeout) = (
@@ -113,7 +113,7 @@ impl ConsumerGroup {
         Err(ResponseError::RebalanceInProgress)
     }
 
-    /// Gives the protocol that the member was told.
+    /// Validates a classic member and renews its session. Returns the protocol that it was sent.
     fn hear_classic(
         &mut self,
         who: Identity,

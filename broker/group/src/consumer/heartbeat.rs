@@ -1,5 +1,5 @@
-//! ConsumerGroupHeartbeat: how a member joins, says what has changed, learns its assignment and
-//! leaves. A field that is null is as it was.
+//! ConsumerGroupHeartbeat: a member uses it to join, report changes, get its assignment and leave.
+//! A null field means unchanged.
 
 use broker_base::types::TopicId;
 use kafka_protocol::ResponseError;
@@ -15,7 +15,7 @@ use crate::member;
 use crate::member::{Joiner, NAME_MAX, Partitions, SUBSCRIPTION_MAX};
 use crate::turn::{Refusal, Turn, text};
 
-/// What is wrong with a request whatever its group is like; else the bytes that it would have kept.
+/// Validates a request independently of its group. Returns the size of the data to retain.
 pub fn check_heartbeat(request: &Request, version: i16) -> Result<usize, Refusal> {
     let joins = request.member_epoch == JOINING;
     let (instance, rack) = (request.instance_id.as_deref(), request.rack_id.as_deref());
@@ -90,7 +90,7 @@ pub fn check_heartbeat(request: &Request, version: i16) -> Result<usize, Refusal
 }
 
 impl ConsumerGroup {
-    /// For a request that has passed [`check_heartbeat`].
+    /// Handles a request that has passed [`check_heartbeat`].
     pub fn heartbeat(
         &mut self,
         request: &Request,
@@ -136,7 +136,7 @@ impl ConsumerGroup {
             turn,
         );
         let current = &self.members[id].current;
-        // After an answer that did not come a client sends every field, and is told everything.
+        // After a lost response, a client sends every field and gets its full assignment.
         let full = request.rebalance_timeout_ms >= 0 && owned.is_some();
         let news = current.assigned != before.current.assigned
             || request.member_epoch != before.current.epoch;
@@ -157,7 +157,7 @@ impl ConsumerGroup {
             .with_assignment(assignment))
     }
 
-    /// A static member that joins gets the place of its former self, once that has gone away.
+    /// Lets a joining static member replace its previous instance, once that has left.
     fn take_over(
         &mut self,
         id: &str,
@@ -169,7 +169,7 @@ impl ConsumerGroup {
             return Ok(());
         };
         let holder = &self.members[&former];
-        // The classic protocol has no word for going away.
+        // The classic protocol has no way to signal a temporary leave.
         let released = holder.current.epoch == AWAY || holder.profile.classic.is_some();
         if !released || self.members.contains_key(id) {
             let why =

@@ -1,4 +1,4 @@
-//! A group of the consumer protocol as Kafka's records: two for the group, three for each member.
+//! Persists a consumer-protocol group as Kafka's records: two per group, three per member.
 
 use broker_base::types::TopicId;
 
@@ -10,11 +10,11 @@ use crate::record::Subject;
 use crate::turn::Turn;
 
 const VERSION: i16 = 0;
-/// Kafka's states of a member. They follow from its partitions, and are written for tools.
+/// Kafka's member states. They are derived from the member's partitions, and written for tools.
 const STABLE: i8 = 0;
 const UNREVOKED_PARTITIONS: i8 = 1;
 const UNRELEASED_PARTITIONS: i8 = 2;
-/// Stands before a nullable struct that is there.
+/// The marker before a non-null nullable struct.
 const PRESENT: i8 = 1;
 
 impl ConsumerGroup {
@@ -112,8 +112,7 @@ impl ConsumerGroup {
         turn.write(&self.id, Subject::Epoch, None);
     }
 
-    /// Takes in one of its records, in the order of their keys. Every member begins a whole
-    /// session.
+    /// Restores one record; call it in key order. Every member gets a full session timeout.
     pub fn restore(&mut self, subject: &Subject, value: &[u8], turn: &Turn) -> Option<()> {
         let reader = &mut Reader::flexible(value, VERSION)?;
         match subject {

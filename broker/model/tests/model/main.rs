@@ -30,7 +30,7 @@ fn a_search_whose_time_is_up_ends_and_says_so() {
     assert!(checker.model().ended_early());
 }
 
-/// With `bug` some safety property must break; the shortest way to it is printed.
+/// Asserts that `bug` violates a safety property, and prints the shortest counterexample.
 fn finds(bug: SeededBug, bounds: Bounds) {
     let system = System::new(bounds, BugSet::NONE.with(bug));
     let found = HasDiscoveries::AnyFailures;

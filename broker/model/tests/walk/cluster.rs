@@ -1,5 +1,5 @@
-//! Three brokers (their pure cores), a network that delays, reorders and loses, and disks that
-//! lose what was not synced: everything that a walk can do next.
+//! The cluster of a random walk and its actions: three pure replica cores, a network that delays,
+//! reorders and drops messages, and disks that lose unsynced data.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,20 +26,20 @@ pub struct Node {
     pub core: Option<ReplicaCore>,
     pub log: Log,
     pub broker_epoch: BrokerEpoch,
-    /// How many of the controller's images it has been told.
+    /// How many of the controller's images it has received.
     adopted: usize,
     /// It lost a tail, and the controller does not know yet.
     pub has_lost: bool,
-    /// The watermark that it will find after a restart.
+    /// The checkpointed high watermark.
     checkpoint: Offset,
 }
 
-/// What is under way, to one incarnation of its receiver.
+/// A message in flight, addressed to one incarnation of its receiver.
 #[derive(Clone)]
 pub enum Message {
-    /// With the start of the follower's log.
+    /// A request, with the follower's log start offset.
     Fetch(FollowerFetch, Offset),
-    /// With the start of the leader's log.
+    /// A response, with the leader's log start offset.
     Answer(FetchAnswer, Vec<Record>, Offset),
     Alter(BrokerId, BrokerEpoch, Proposal),
     Altered(Proposal, AlterReply),
@@ -62,7 +62,7 @@ pub struct Cluster {
     pub network: Vec<Sent>,
     pub oracle: Option<Oracle>,
     pub acknowledged_count: usize,
-    /// A follower that fetches nothing, though the controller hears it.
+    /// A follower that stops fetching but keeps sending heartbeats.
     pub silent: Option<BrokerId>,
     waiters: Vec<Waiter>,
     values: u32,
@@ -125,7 +125,7 @@ impl Cluster {
         nodes.map(|(id, _)| *id).collect()
     }
 
-    /// Who leads in the newest epoch, if it knows.
+    /// The leader of the newest epoch, if it knows that it leads.
     pub fn leader(&self) -> Option<BrokerId> {
         let image = self.controller.partition();
         let node = &self.nodes[&image.leader?];
@@ -138,7 +138,7 @@ impl Cluster {
         core.is_some_and(|core| core.as_leader().is_some())
     }
 
-    /// Feeds `event` to the core of `id`, if it is up, and carries out what it asks for.
+    /// Feeds `event` to the core of `id`, if it is up, and executes the effects.
     fn feed(
         &mut self,
         id: BrokerId,
@@ -166,7 +166,7 @@ impl Cluster {
         self.look_at(id);
     }
 
-    /// Consumers read, and producers are told.
+    /// Lets consumers read, and acknowledges waiting producers.
     fn look_at(&mut self, id: BrokerId) {
         let node = &self.nodes[&id];
         let Some(core) = &node.core else { return };
@@ -193,7 +193,7 @@ impl Cluster {
         });
     }
 
-    /// Every follower of the walk's rules looks at everything.
+    /// Runs the oracle's checks on the whole cluster.
     pub fn check(&mut self) -> bool {
         let mut oracle = self.oracle.take().expect("put back");
         oracle.look(self);
@@ -202,7 +202,7 @@ impl Cluster {
         sound
     }
 
-    /// Tells `id` the next image, or the newest.
+    /// Delivers the next image, or the newest, to `id`.
     pub fn adopt(&mut self, id: BrokerId, newest: bool) {
         let last = self.controller.images.len() - 1;
         let node = self.nodes.get_mut(&id).expect("1 to 3");
@@ -234,7 +234,7 @@ impl Cluster {
         self.feed(id, |core, log, now| core.log_grew(log, now));
     }
 
-    /// The leader's log begins later, at most at the high watermark.
+    /// Advances the leader's log start offset, at most to the high watermark.
     pub fn delete(&mut self, id: BrokerId, rng: &mut ChaCha8Rng) {
         self.feed(id, |core, log, now| {
             let (start, hw) = (log.log_start().get(), core.hw().get());
@@ -258,7 +258,7 @@ impl Cluster {
         self.now += time;
     }
 
-    /// The follower's next request goes under way.
+    /// Sends the follower's next fetch request.
     pub fn ask(&mut self, id: BrokerId) -> bool {
         let node = &self.nodes[&id];
         let position = node.core.as_ref().and_then(|core| core.position(&node.log));
@@ -278,7 +278,7 @@ impl Cluster {
         true
     }
 
-    /// A message arrives, if the incarnation that it was sent to is still there.
+    /// Delivers a message, if the incarnation that it was sent to is still running.
     pub fn deliver(&mut self, (to, message): Sent) {
         if let Some((id, epoch)) = to
             && self.nodes[&id].broker_epoch != epoch
@@ -306,8 +306,8 @@ impl Cluster {
         }
     }
 
-    /// A message is lost; who waits for a decision gives up waiting. A proposal may be decided
-    /// nevertheless.
+    /// Drops a message. A leader that waits for a decision times out, although its proposal may
+    /// still be committed.
     pub fn lose(&mut self, (to, message): Sent, late: bool) {
         let proposal = match &message {
             Message::Alter(from, epoch, proposal) => Some(((*from, *epoch), proposal.clone())),
@@ -360,9 +360,9 @@ impl Cluster {
         }
     }
 
-    /// Whether the power of `id` may fail. With records held by being written, what is promised
-    /// is to survive one unclean stop at a time (`min.insync.replicas` is 2): everybody else has
-    /// registered since theirs, and somebody else can lead.
+    /// Whether `id` may lose power. Replicated mode guarantees to survive one unclean shutdown at a
+    /// time (`min.insync.replicas` is 2): all other brokers must have re-registered since theirs,
+    /// and one of them must be electable.
     pub fn may_crash(&self, id: BrokerId) -> bool {
         if self.durability == Durability::Fsync {
             return true;
@@ -372,7 +372,7 @@ impl Cluster {
         candidates.any(|other| *other != id) && self.ids(false).is_empty()
     }
 
-    /// Power fails: some or all of what was not synced is lost.
+    /// Simulates a power loss, which drops some or all unsynced data.
     pub fn crash(&mut self, id: BrokerId, rng: &mut ChaCha8Rng) {
         let node = self.nodes.get_mut(&id).expect("1 to 3");
         let Some(core) = node.core.take() else { return };
@@ -398,7 +398,7 @@ impl Cluster {
         self.boot(id);
     }
 
-    /// Everything works: `rounds` times, messages arrive and time passes.
+    /// Runs `rounds` fault-free rounds, in which messages arrive and time passes.
     pub fn settle_down(&mut self, rounds: usize) {
         for _ in 0..rounds {
             for id in self.ids(true) {
@@ -419,7 +419,7 @@ impl Cluster {
     }
 }
 
-/// A follower takes over what its leader said.
+/// Applies a leader's response on a follower.
 fn follow(
     core: &mut ReplicaCore,
     log: &mut Log,

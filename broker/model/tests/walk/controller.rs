@@ -148,7 +148,7 @@ impl Controller {
         }
     }
 
-    /// Decides a proposal, as the leader will hear of it.
+    /// Applies a proposal, and returns the response for the leader.
     pub fn alter(
         &mut self,
         leader: BrokerId,

@@ -3,20 +3,20 @@
 use broker_base::types::{Durability, LeaderEpoch, Offset};
 use broker_replication::log_facts::{EpochEnd, LogFacts, end_offset_in};
 
-/// A record: the epoch that stamped it, and what a client sent.
+/// A record: its leader epoch and value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record {
     pub epoch: i32,
     pub value: u32,
 }
 
-/// Where a log has never had a record: it began anew further on.
+/// A placeholder for offsets that a log skipped when it restarted at a higher offset.
 const HOLE: Record = Record {
     epoch: -1,
     value: 0,
 };
 
-/// Whether both begin with the same records, as far as both have them.
+/// Whether both logs agree on the records that both have.
 pub fn agree(one: &[Record], other: &[Record]) -> bool {
     let mut pairs = one.iter().zip(other);
     pairs.all(|(one, other)| one == other || [one, other].contains(&&HOLE))
@@ -25,9 +25,9 @@ pub fn agree(one: &[Record], other: &[Record]) -> bool {
 /// One replica's log.
 #[derive(Clone, Debug)]
 pub struct Log {
-    /// Deleted ones, too: a broker remembers their producers, so they have to be the right ones.
+    /// Includes deleted records: a broker keeps their producer state, so they must be correct.
     pub records: Vec<Record>,
-    /// Those before it are deleted.
+    /// The log start offset.
     pub start: usize,
     /// Records that survive power loss.
     pub synced: usize,
@@ -57,20 +57,20 @@ impl Log {
         self.synced = self.synced.min(index(to));
     }
 
-    /// Records below `to` go, if they are there.
+    /// Deletes the records below `to`, if present.
     pub fn begin_at(&mut self, to: Offset) {
         self.start = index(to).min(self.records.len()).max(self.start);
         self.synced = self.synced.max(self.start);
     }
 
-    /// The log begins anew.
+    /// Restarts the log at `at`.
     pub fn restart_at(&mut self, at: Offset) {
         self.records = vec![HOLE; index(at)];
         (self.start, self.synced) = (index(at), index(at));
     }
 
-    /// Every epoch with its first record, of those that a broker remembers: that of the last
-    /// deleted record, and later ones.
+    /// The epochs that a broker still knows, with their start offsets: that of the last deleted
+    /// record, and later ones.
     fn epochs(&self) -> Vec<(LeaderEpoch, Offset)> {
         let mut starts: Vec<(LeaderEpoch, Offset)> = Vec::new();
         let real = self

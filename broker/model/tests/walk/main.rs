@@ -1,9 +1,8 @@
-//! Random walks through a cluster of three: the broker's own pure cores, replicas and controller,
-//! under lost, late and reordered messages, fencing, and power losses that take what was not
-//! synced, in both durability modes.
+//! Random walks through a three-broker cluster of the real replica and controller cores, in both
+//! durability modes, with lost, late and reordered messages, fencing and power losses.
 //!
-//! Where the model (`tests/model`) goes everywhere within narrow bounds, a walk goes far, with the
-//! real controller. A seed is a walk; the seeded bugs show how many seeds an alarm takes.
+//! The model (`tests/model`) is exhaustive within narrow bounds; a walk goes deep. Each seed is one
+//! walk, and the seeded bugs show how many seeds it takes to detect a bug.
 
 mod cluster;
 mod controller;
@@ -23,7 +22,7 @@ use rand_chacha::ChaCha8Rng;
 
 const STEPS: usize = 400;
 
-/// What became of a walk.
+/// The outcome of a walk.
 struct Walked {
     broken: Option<String>,
     tripped: BTreeSet<Invariant>,
@@ -32,17 +31,17 @@ struct Walked {
     crashes: usize,
 }
 
-/// What is done beside faults.
+/// Operations that run in addition to faults.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Besides {
     Nothing,
-    /// Leaders have their logs begin later, now and then.
+    /// Leaders occasionally advance their log start offset.
     Deletions,
     /// Preferred leaders are elected, and `min.insync.replicas` is altered.
     Administration,
 }
 
-/// One step; whether it was a crash.
+/// Takes one step, and returns whether it was a crash.
 fn step(cluster: &mut Cluster, rng: &mut ChaCha8Rng) -> bool {
     cluster.pass(Duration::from_millis(rng.random_range(0..60)));
     let up = cluster.ids(true);
@@ -61,7 +60,7 @@ fn step(cluster: &mut Cluster, rng: &mut ChaCha8Rng) -> bool {
         }
         0..34 => {
             if !cluster.leads(id) && cluster.ask(id) && rng.random_bool(0.8) {
-                // At once, and the answer too, most of the time.
+                // Usually deliver the request and its response immediately.
                 for _ in 0..2 {
                     let sent = cluster.network.pop();
                     sent.into_iter().for_each(|sent| cluster.deliver(sent));
@@ -102,7 +101,7 @@ fn step(cluster: &mut Cluster, rng: &mut ChaCha8Rng) -> bool {
     false
 }
 
-/// Walks, heals everything, and looks whether the cluster recovers.
+/// Walks, heals all faults, and checks that the cluster recovers.
 fn walk(seed: u64, durability: Durability, bugs: BugSet) -> Walked {
     walk_and(Besides::Nothing, seed, durability, bugs)
 }
@@ -123,7 +122,7 @@ fn walk_and(besides: Besides, seed: u64, durability: Durability, bugs: BugSet) -
             }
         }
         if besides == Besides::Administration {
-            // One copy that is not synced survives no power loss.
+            // A single unsynced copy does not survive a power loss.
             let least = 1 + usize::from(durability == Durability::Replicated);
             match rng.random_range(0..100) {
                 0 => cluster.controller.prefer_next(),
@@ -137,7 +136,7 @@ fn walk_and(besides: Besides, seed: u64, durability: Durability, bugs: BugSet) -
         }
     }
     if besides == Besides::Administration {
-        // Healing expects writes to go on without one of three.
+        // The final checks expect writes to continue with one of three brokers down.
         cluster.controller.set_min_isr(2);
     }
     if sound {
@@ -168,7 +167,7 @@ fn heal(cluster: &mut Cluster, bugs: BugSet) {
     }
 }
 
-/// Walks over many seeds without a bug; something must happen on them.
+/// Runs many seeds without a bug, and checks that the walks are not vacuous.
 fn clean(besides: Besides, seeds: std::ops::Range<u64>, durability: Durability) {
     let (mut acknowledged, mut epochs, mut crashes) = (0, 0, 0);
     let count = seeds.end - seeds.start;
@@ -197,14 +196,15 @@ fn a_clean_cluster_recovers_once_it_is_healed() {
     clean(Besides::Nothing, 10_000..10_400, Durability::Fsync);
 }
 
-/// Deleted records are compared, too: a broker remembers who wrote them.
+/// Deleted records are compared too, because a broker keeps their producer state.
 #[test]
 fn a_clean_cluster_that_deletes_records_breaks_no_invariant() {
     clean(Besides::Deletions, 0..600, Durability::Fsync);
     clean(Besides::Deletions, 0..600, Durability::Replicated);
 }
 
-/// How many walks it takes until one ends badly with `bug`. Prints how, and what tripped.
+/// Returns how many walks it takes to detect `bug`. Prints the violation and the tripped
+/// assertions.
 fn walks_until_found(bug: SeededBug, durability: Durability, within: u64) -> Option<u64> {
     let mut all = BTreeSet::new();
     for seed in 0..within {
@@ -227,8 +227,8 @@ fn walks_until_found(bug: SeededBug, durability: Durability, within: u64) -> Opt
     None
 }
 
-/// Bug, mode in which it shows soonest, and walks that are enough. Not here: M11, which needs a
-/// fetch that is late by two epochs (the model finds it; 4,000 walks do not).
+/// Each bug, the mode that exposes it soonest, and a sufficient number of walks. M11 is absent: it
+/// needs a fetch that is two epochs late (the model finds it; 4,000 walks do not).
 const FOUND: &[(SeededBug, Durability, u64)] = &[
     (SeededBug::HwFromMetadata, Durability::Fsync, 400),
     (SeededBug::HwAtLocalFsync, Durability::Fsync, 400),
@@ -264,7 +264,7 @@ fn seeded_bugs_are_found() {
     assert!(escaped.is_empty(), "{escaped:?} escaped");
 }
 
-/// Which bug breaks which invariant, as an assertion of the broker notices or the oracle does.
+/// The invariant that each bug violates, as detected by a broker assertion or by the oracle.
 const TRIPS: &[(&str, SeededBug, Durability)] = &[
     ("I1", SeededBug::SameEpochResume, Durability::Replicated),
     ("I6", SeededBug::HwFromMetadata, Durability::Fsync),

@@ -1,6 +1,6 @@
-//! Who sees all brokers: what must hold after every step, and once all faults are healed.
+//! The oracle sees all brokers, and checks invariants after every step and after healing.
 //!
-//! I6 to I8 and liveness can be told by nobody in the cluster; they are asserted here.
+//! No single broker can check I6 to I8 or liveness, so they are asserted here.
 
 use std::collections::BTreeMap;
 
@@ -11,20 +11,20 @@ use broker_base::types::{LeaderEpoch, Offset};
 use crate::cluster::Cluster;
 use crate::log::{Log, Record, agree, index};
 
-/// What is true of the whole cluster.
+/// Global facts about the cluster.
 #[derive(Default)]
 pub struct Oracle {
-    /// What was below some leader's high watermark when it got there.
+    /// Every record that was ever below a leader's high watermark.
     pub committed: Vec<Record>,
     hw_of_epoch: BTreeMap<LeaderEpoch, Offset>,
-    /// Records that producers were told are safe, by offset.
+    /// Acknowledged records, by offset.
     pub acknowledged: BTreeMap<usize, Record>,
-    /// The first thing that went wrong.
+    /// The first violation.
     pub broken: Option<String>,
 }
 
 impl Oracle {
-    /// Knows what is committed, and nothing else.
+    /// Returns a new oracle that knows only the committed records.
     pub fn successor(&self) -> Self {
         Self {
             committed: self.committed.clone(),
@@ -38,7 +38,7 @@ impl Oracle {
             .get_or_insert_with(|| format!("I{number}: {what}"));
     }
 
-    /// A consumer reads everything below a leader's watermark.
+    /// Records that a consumer can read everything below a leader's high watermark.
     pub fn observe(&mut self, epoch: LeaderEpoch, hw: Offset, log: &Log) {
         let highest = self.hw_of_epoch.entry(epoch).or_insert(hw);
         if hw < *highest {
@@ -61,7 +61,7 @@ impl Oracle {
         }
     }
 
-    /// A producer was told that its record is committed.
+    /// Records the acknowledgement of a record.
     pub fn acknowledge(&mut self, at: usize, record: Record) {
         let before = self.acknowledged.insert(at, record);
         let twice = before.is_some_and(|before| before != record);
@@ -70,7 +70,7 @@ impl Oracle {
         }
     }
 
-    /// Everything that must hold between two steps.
+    /// Checks the invariants that must hold between steps.
     pub fn look(&mut self, cluster: &Cluster) {
         if !self.leader_is_complete(cluster) {
             self.fail(
@@ -101,7 +101,7 @@ impl Oracle {
         })
     }
 
-    /// A replica that has lost its tail and has not said so yet is no candidate.
+    /// A replica that lost its tail and has not reported that yet is not a candidate.
     fn candidates_are_complete(&self, cluster: &Cluster) -> bool {
         let image = cluster.controller.partition();
         image.isr.iter().chain(&image.elr).all(|id| {
@@ -122,7 +122,7 @@ impl Oracle {
         log.records.len() >= self.committed.len() && agree(&log.records, &self.committed)
     }
 
-    /// Once everything is healed: L1 to L3, equal logs, and no acknowledged record missing.
+    /// Checks, after healing: L1 to L3, equal logs, and that no acknowledged record is missing.
     pub fn look_at_the_end(&mut self, cluster: &mut Cluster, bugs: BugSet) {
         let mut fail = |what: String| {
             self.broken.get_or_insert(what);
@@ -158,8 +158,8 @@ impl Oracle {
     }
 }
 
-/// L1 and L3 where not all can be healed: a follower goes on talking to the controller, but
-/// fetches nothing; then it is gone for good.
+/// Checks L1 and L3 with a permanent fault: a follower keeps sending heartbeats but stops fetching,
+/// and then goes down for good.
 fn without_one(cluster: &mut Cluster) -> Option<String> {
     let leader = cluster.leader()?;
     cluster.silent = cluster.nodes.keys().copied().find(|id| *id != leader);

@@ -1,7 +1,7 @@
-//! Reads one LZ4 frame; its blocks are the library's work.
+//! Parses one LZ4 frame, and lets the library decode its blocks.
 //!
-//! The library's own reader of frames clears as much memory as a block may hold, which is 4 MiB for
-//! every batch of some clients. It also takes a frame without its end mark, which clients do not.
+//! The library's own frame reader zeroes a buffer of the maximum block size, which is 4 MiB per
+//! batch for some clients. It also accepts a frame without an end mark, which clients reject.
 
 use lz4_flex::block::{DecompressError, decompress_into, decompress_into_with_dict};
 use twox_hash::XxHash32;
@@ -15,9 +15,9 @@ const BLOCK_CHECKSUMS: u8 = 1 << 4;
 const CONTENT_SIZE: u8 = 1 << 3;
 const CONTENT_CHECKSUM: u8 = 1 << 2;
 const OPTIONS: u8 = INDEPENDENT_BLOCKS | BLOCK_CHECKSUMS | CONTENT_SIZE | CONTENT_CHECKSUM;
-/// In a block's length: it is not compressed.
+/// Flag in a block's length: the block is uncompressed.
 const STORED: u32 = 1 << 31;
-/// A block does not say what it holds: so many times its length are tried, and so on.
+/// A block's decompressed size is unknown, so the buffer grows by this factor until it fits.
 const GROWTH: usize = 8;
 
 fn check(holds: bool, part: &str) -> Result<(), UnpackError> {
@@ -64,7 +64,7 @@ impl Bounded {
             }
         }
         let size = (self.bytes.len() as u64).to_le_bytes();
-        // 0 stands for a size that was not known.
+        // 0 means that the size was unknown.
         check(
             header[2..].iter().all(|byte| *byte == 0) || header[2..] == size,
             "size",
@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn frames_with_any_options_are_read() {
-        // Blocks that are stored, that shrink a little, and that shrink to nearly nothing.
+        // Blocks that are incompressible, slightly compressible and highly compressible.
         let mut plain = vec![0; 270_000];
         rand_chacha::ChaCha8Rng::seed_from_u64(1).fill_bytes(&mut plain[..70_000]);
         plain.copy_within(60_000..70_000, 80_000);

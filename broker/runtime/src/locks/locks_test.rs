@@ -1,4 +1,4 @@
-//! The registry is complete, the order is kept, the figures are true, and the watchdog rings.
+//! Tests of the lock registry, lock ordering, statistics and the watchdog.
 
 use std::sync::{Arc, mpsc};
 

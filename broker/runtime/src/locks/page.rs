@@ -1,4 +1,5 @@
-//! The end of `docs/dev/testing.md`: every lock with its order, what it guards, and its figures.
+//! Generates the "Locks" section of `docs/dev/testing.md`: each lock's rank, purpose and
+//! statistics.
 
 use std::fmt::Write;
 use std::time::Duration;
@@ -18,7 +19,7 @@ fn known(entry: &Entry) -> String {
     format!("| {rank} | {name} | `{file}` | {guards} |")
 }
 
-/// How the rows of the page begin, in order: what the code says of each lock.
+/// Returns the unmeasured prefix of each table row, in rank order.
 #[must_use]
 pub fn rows() -> Vec<String> {
     let mut entries: Vec<_> = REGISTRY.iter().collect();
@@ -35,7 +36,7 @@ fn time(span: Duration) -> String {
     }
 }
 
-/// The section on locks, with the figures of this process. `load` says what the process had to do.
+/// Renders the section with this process's statistics. `load` describes the workload.
 #[must_use]
 pub fn page(load: &str) -> String {
     let mut out = format!(

@@ -1,65 +1,66 @@
-//! Every lock by name: its place in the order, and what it guards. A thread takes locks in
-//! ascending rank only.
+//! The registry of locks, with each one's rank and purpose. A thread acquires locks in ascending
+//! rank only.
 
-/// A lock's name; there may be many locks of one name (one for each peer, say).
+/// A lock's name; [`REGISTRY`] describes each. Many locks may share one (one per peer, for
+/// example).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum Lock {
-    /// [`REGISTRY`] says what each is.
+    /// The controller connection to one peer.
     PeerConnection,
-    /// Producer ids that are reserved.
+    /// The reserved block of producer ids.
     ProducerIds,
-    /// The logs of a store.
+    /// A store's table of partition logs.
     LogPartitions,
     /// The committer's side of the WAL.
     WalWriter,
     /// The appenders' side of the WAL.
     WalQueue,
-    /// Files that readers have open.
+    /// WAL files that are open for reading.
     WalOpened,
     /// Raft's log in memory.
     RaftMemory,
     /// The metadata store, when it has no thread.
     MetaWriter,
-    /// A full disk.
+    /// The disk-full state.
     DiskRoom,
-    /// Heartbeats.
+    /// Broker sessions, renewed by heartbeats.
     RaftSessions,
-    /// Signs of a leader.
+    /// The last contact from the Raft leader.
     RaftContact,
-    /// A voter whose store is new.
+    /// The bootstrap state of a voter with a new store.
     RaftYouth,
-    /// Calls under way.
+    /// In-flight calls to a peer.
     PeerCalls,
-    /// Signs of a peer.
+    /// The last message from a peer.
     PeerHeard,
-    /// Signs of a follower.
+    /// The last response from a peer as a Raft follower.
     PeerFollowed,
     /// Connections to the controller port.
     ControllerConnections,
-    /// Lines in the log.
+    /// The rate limit on logging faulty connections.
     ListenerComplaints,
-    /// Identities of topics.
+    /// The topic id generator.
     TopicIds,
 }
 
-/// One lock.
+/// The description of one lock.
 #[derive(Clone, Copy, Debug)]
 pub struct Entry {
-    /// Which.
+    /// The lock.
     pub lock: Lock,
-    /// What metrics call it.
+    /// Its name in metrics.
     pub name: &'static str,
-    /// Its place in the order.
+    /// Its rank in the lock order.
     pub rank: u16,
-    /// File of this crate that has it.
+    /// The file under `broker/` that creates it.
     pub file: &'static str,
     /// What it guards, who takes it, and what is done under it.
     pub guards: &'static str,
 }
 
 impl Lock {
-    /// What is known of it.
+    /// Returns the lock's registry entry.
     #[must_use]
     pub fn entry(self) -> &'static Entry {
         &REGISTRY[self as usize]

@@ -1,7 +1,7 @@
-//! Debug builds: who waits for a lock for long is reported, with who holds it.
+//! Reports long lock waits, with the holder. Debug builds only.
 //!
-//! A wait is entered only when it has come to waiting, so that a lock that is free costs nothing
-//! but the note of its holder. The first wait of a process starts the watchdog's thread.
+//! Only contended acquisitions are registered, so an uncontended lock costs just the recording of
+//! its holder. The first wait in a process starts the watchdog thread.
 
 #[cfg(not(debug_assertions))]
 pub use off::{Holder, waits};
@@ -15,7 +15,7 @@ pub struct Report {
     pub lock: &'static str,
     /// The thread that waits.
     pub waiter: String,
-    /// The thread that took it last and has not given it back.
+    /// The thread that holds the lock.
     pub holder: Option<String>,
 }
 
@@ -30,31 +30,31 @@ mod on {
     use crate::exec;
     use crate::locks::Lock;
 
-    /// Between two looks.
+    /// The interval between checks.
     const PERIOD: Duration = Duration::from_millis(250);
 
-    /// Reports that are kept.
+    /// The maximum number of reports retained.
     const KEPT: usize = 1000;
 
     static RING_AFTER_MILLIS: AtomicU64 = AtomicU64::new(10_000);
 
-    /// From now on a wait is reported when it has lasted for `span`; at first ten seconds.
+    /// Sets how long a wait may last before it is reported. The default is ten seconds.
     pub fn ring_after(span: Duration) {
         let millis = u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
         RING_AFTER_MILLIS.store(millis, Ordering::Relaxed);
     }
 
-    /// Who has a lock.
+    /// The thread that holds a lock.
     #[derive(Clone, Debug, Default)]
     pub struct Holder(Arc<Mutex<Option<std::thread::ThreadId>>>);
 
     impl Holder {
-        /// This thread took it.
+        /// Records that this thread acquired the lock.
         pub fn is_this_thread(&self) {
             *locked(&self.0) = Some(std::thread::current().id());
         }
 
-        /// It is free.
+        /// Records that the lock was released.
         pub fn is_nobody(&self) {
             *locked(&self.0) = None;
         }
@@ -86,7 +86,7 @@ mod on {
         reports: Vec::new(),
     });
 
-    /// Nothing is called while one of these is held: they cannot be part of a deadlock.
+    /// These are leaf locks: nothing is called while one is held, so they cannot deadlock.
     fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
         mutex.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -100,7 +100,7 @@ mod on {
         }
     }
 
-    /// This thread (or this task) begins to wait.
+    /// Registers the start of a wait by this thread or task.
     pub fn waits(lock: Lock, holder: &Holder) -> Watched {
         static STARTED: Once = Once::new();
         STARTED.call_once(|| {
@@ -156,7 +156,7 @@ mod on {
         new
     }
 
-    /// Everything that was reported in this process, the first thousand.
+    /// Returns the first thousand reports of this process.
     #[must_use]
     pub fn reports() -> Vec<Report> {
         locked(&STATE).reports.clone()
@@ -167,22 +167,22 @@ mod on {
 mod off {
     use crate::locks::Lock;
 
-    /// Who has a lock: not known in release builds.
+    /// The thread that holds a lock. Not tracked in release builds.
     #[derive(Clone, Copy, Debug, Default)]
     pub struct Holder;
 
     impl Holder {
-        /// This thread took it.
+        /// Records that this thread acquired the lock.
         pub fn is_this_thread(self) {}
 
-        /// It is free.
+        /// Records that the lock was released.
         pub fn is_nobody(self) {}
     }
 
     /// A wait that is not watched.
     pub struct Watched;
 
-    /// This thread begins to wait.
+    /// Registers the start of a wait by this thread.
     pub fn waits(_: Lock, _: &Holder) -> Watched {
         Watched
     }

@@ -1,18 +1,20 @@
-//! Simulated machines: processes, a network between them, and nothing else of an operating system.
+//! Simulated machines: processes and the network between them.
 //!
-//! Everything runs on one thread under tokio's paused clock, which jumps to the next timer when
-//! nobody has anything to do: a second in which nothing happens costs nothing. All randomness is
-//! one seeded generator, drawn from in an order that the seed decides, so a run repeats itself
-//! exactly. The seams lead here: `exec` starts tasks as part of the process that asks for them,
-//! `net` makes connections between machines; files are `storage::memory`.
+//! Everything runs on one thread under tokio's paused clock, which jumps to the next timer when all
+//! tasks are idle, so idle time is free. All randomness comes from one seeded generator, in an
+//! order that the seed determines, so a run is exactly reproducible. The seams lead here: `exec`
+//! spawns tasks in the calling process, and `net` connects machines. Files are `storage::memory`.
 //!
-//! Why not turmoil: its network knows pairs of hosts, and our faults name ports (a cut that spares
-//! the controller's, a delay of the replication port); it has no retransmission, so a cut that is
-//! healed leaves connections dead that TCP would revive, with the old messages still in them,
-//! which is the danger that epochs are there for; it cannot stop a process (SIGSTOP); its crash
-//! runs destructors before the disk forgets; and it pays for each millisecond that passes.
+//! Why not turmoil:
+//! * Its network faults apply to pairs of hosts; ours name ports (a partition that spares the
+//!   controller port, a delay on the replication port).
+//! * It has no retransmission, so a healed partition leaves connections dead. TCP would revive them
+//!   and deliver the old messages, which is the hazard that epochs guard against.
+//! * It cannot pause a process (SIGSTOP).
+//! * Its crash runs destructors before the disk drops unsynced data.
+//! * It does work for every simulated millisecond.
 //!
-//! Only with the feature `simulation`; a release build of the broker has none of it.
+//! Compiled only with the feature `simulation`, which release builds of the broker lack.
 
 pub mod net;
 pub mod process;

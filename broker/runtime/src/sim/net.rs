@@ -1,9 +1,9 @@
-//! Simulated TCP: bytes in order, late, and never lost while both ends live.
+//! Simulated TCP: bytes arrive in order, with latency, and are never lost while both ends live.
 //!
-//! A segment that meets a cut is sent again until the cut is healed, so it arrives after that,
-//! however old it is by then. A process that dies closes its connections; a machine that loses
-//! power says nothing, and its peers find out by their deadlines, or when it is back and knows
-//! nothing of the connection. A link that is cut one way still carries the other way.
+//! A segment dropped by a cut is retransmitted until the cut heals, and then arrives however old it
+//! is. A dying process closes its connections. A machine that loses power sends nothing: its peers
+//! notice by timeout, or by a reset once it is back. A one-way cut leaves the other direction
+//! working.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -20,21 +20,21 @@ use tokio::time::{Instant, Sleep, sleep, sleep_until};
 use crate::sim::process;
 use crate::sim::world::{State, World};
 
-/// Bytes that a connection takes in one direction before its writer has to wait.
+/// Bytes buffered per direction before the writer blocks.
 const WINDOW: usize = 1 << 20;
 
 /// One direction of a connection.
 struct Pipe {
     from: SocketAddrV4,
     to: SocketAddrV4,
-    /// When each arrives, and what it is.
+    /// Each segment's arrival time and data.
     segments: VecDeque<(Instant, Bytes)>,
     bytes: usize,
-    /// When the last one arrives: none overtakes another.
+    /// The arrival time of the last segment, to prevent reordering.
     last: Instant,
-    /// When the reader hears that there is no more.
+    /// When the FIN reaches the reader.
     fin: Option<Instant>,
-    /// When the reader hears that the peer knows nothing of this connection.
+    /// When the RST reaches the reader.
     reset: Option<Instant>,
     reader_gone: bool,
     was_cut: bool,
@@ -83,7 +83,7 @@ impl Pipe {
         }
     }
 
-    /// The reader hears of it when it arrives.
+    /// Sends an RST, which the reader sees after the link's latency.
     fn reset(&mut self, state: &mut State) {
         if self.reset.is_none() {
             self.reset = Some(Instant::now() + state.transit(self.from, self.to));
@@ -103,7 +103,7 @@ pub struct SimReadHalf {
 pub struct SimWriteHalf {
     world: World,
     pipe: Shared,
-    /// The other direction: where a reset comes from.
+    /// The opposite direction, on which a reset arrives.
     back: Shared,
 }
 
@@ -131,7 +131,7 @@ fn ends(world: &World, near: SocketAddrV4, far: SocketAddrV4) -> (SimStream, Sim
 }
 
 impl SimStream {
-    /// Both halves.
+    /// Splits the stream into its halves.
     #[must_use]
     pub fn into_split(self) -> (SimReadHalf, SimWriteHalf) {
         (self.read, self.write)
@@ -148,7 +148,7 @@ impl SimReadHalf {
         timer.as_mut().poll(context)
     }
 
-    /// Moves what has arrived into `buffer`; else says until when to wait, if that is known.
+    /// Moves arrived bytes into `buffer`, or returns the next arrival time if it is known.
     fn take(&self, context: &Context<'_>, buffer: &mut ReadBuf<'_>) -> Taken {
         let pipe = &mut *locked(&self.pipe);
         pipe.reader = Some(context.waker().clone());
@@ -261,7 +261,7 @@ impl SimWriteHalf {
         let mut state = self.world.state();
         let arrives = pipe.arrival(&mut state);
         if pipe.reader_gone {
-            // Nobody is there: the machine says so, if it can.
+            // The reader is gone: its machine sends a reset, if it has power.
             if state.powered(*pipe.to.ip()) {
                 locked(&self.back).reset(&mut state);
             }
@@ -349,7 +349,7 @@ impl AsyncWrite for SimStream {
     }
 }
 
-/// Connections that nobody has accepted yet: the kernel took them.
+/// Established connections that the listener has not accepted yet.
 #[derive(Default)]
 pub(super) struct Backlog {
     waiting: Mutex<Waiting>,
@@ -369,7 +369,7 @@ pub struct SimListener {
 }
 
 impl SimListener {
-    /// Takes a port of the machine that this code runs on (0: any).
+    /// Binds a port on the current machine; 0 picks any.
     ///
     /// # Errors
     /// `AddrInUse`.
@@ -393,13 +393,13 @@ impl SimListener {
         })
     }
 
-    /// Where it listens.
+    /// The bound address.
     #[must_use]
     pub fn local_addr(&self) -> SocketAddr {
         self.address.into()
     }
 
-    /// The next connection.
+    /// Accepts the next connection.
     pub async fn accept(&self) -> (SimStream, SocketAddr) {
         poll_fn(|context| {
             let mut waiting = locked(&self.backlog.waiting);
@@ -421,18 +421,18 @@ impl Drop for SimListener {
         let listeners = &mut state.machine(*self.address.ip()).listeners;
         let dropped = listeners.remove(&self.address.port());
         drop(state);
-        // Connections that wait are closed, which asks the world again.
+        // Dropping the backlog closes its connections, which locks the world's state again.
         drop(dropped);
         let waiting = std::mem::take(&mut *locked(&self.backlog.waiting));
         drop(waiting);
     }
 }
 
-/// Connects from the machine that this code runs on. Waits for as long as the link is cut or the
-/// machine over there has no power: the caller sets the deadline.
+/// Connects from the current machine. Waits while the link is cut or the remote machine has no
+/// power, so the caller must set a timeout.
 ///
 /// # Errors
-/// `ConnectionRefused` when nobody listens.
+/// `ConnectionRefused` if nothing listens on the port.
 pub async fn connect(world: &World, to: (Ipv4Addr, u16)) -> io::Result<SimStream> {
     let machine = process::machine();
     let far = SocketAddrV4::new(to.0, to.1);

@@ -1,8 +1,8 @@
-//! Processes: groups of tasks on a machine that live, stand still and die together.
+//! Simulated processes: groups of tasks on a machine that run, pause and die together.
 //!
-//! Death is synchronous: when [`Process::kill`] returns, every task is gone, and its destructors
-//! have run in the order in which the tasks were started. A panic in any task is the end of the
-//! whole process, as it is for the real broker; what a handler contains never gets here.
+//! Killing is synchronous: when [`Process::kill`] returns, every task has been dropped, in the
+//! order of spawning. A panic in any task ends the whole process, as in the real broker, unless a
+//! request handler contains it.
 
 use std::any::Any;
 use std::cell::RefCell;
@@ -20,7 +20,7 @@ use tokio::task::JoinHandle;
 use crate::contain;
 
 thread_local! {
-    /// Where the code that runs now runs.
+    /// The machine and process of the running code.
     static HERE: RefCell<Option<Here>> = const { RefCell::new(None) };
 }
 
@@ -30,16 +30,16 @@ struct Here {
     process: Option<Arc<Process>>,
 }
 
-/// The process whose code runs now, if it is a simulated one's.
+/// Returns the simulated process of the running code, if any.
 #[must_use]
 pub fn current() -> Option<Arc<Process>> {
     HERE.with_borrow(|here| here.as_ref()?.process.clone())
 }
 
-/// Where the harness and its clients are.
+/// The address of the harness and its clients.
 pub const OUTSIDE: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 254);
 
-/// The machine whose code runs now; [`OUTSIDE`] for the harness.
+/// Returns the machine of the running code; [`OUTSIDE`] for the harness.
 #[must_use]
 pub fn machine() -> Ipv4Addr {
     HERE.with_borrow(|here| here.as_ref().map(|here| here.machine))
@@ -47,7 +47,7 @@ pub fn machine() -> Ipv4Addr {
 }
 
 fn within<T>(here: Here, work: impl FnOnce() -> T) -> T {
-    /// Also when `work` panics.
+    /// Restores the previous context, even if `work` panics.
     struct Back(Option<Here>);
     impl Drop for Back {
         fn drop(&mut self) {
@@ -58,7 +58,7 @@ fn within<T>(here: Here, work: impl FnOnce() -> T) -> T {
     work()
 }
 
-/// Runs `future` as if on `machine`, but in no process: a tool that is run there by hand.
+/// Runs `future` on `machine` but outside any process, like a tool that an operator runs there.
 pub fn on_machine<F: Future>(machine: Ipv4Addr, future: F) -> impl Future<Output = F::Output> {
     let mut future = Box::pin(future);
     std::future::poll_fn(move |context| {
@@ -70,14 +70,14 @@ pub fn on_machine<F: Future>(machine: Ipv4Addr, future: F) -> impl Future<Output
     })
 }
 
-/// What became of a process.
+/// Whether a process is alive, and if not, how it ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// It lives (running or stopped).
+    /// It is running or paused.
     Lives,
     /// It was killed from outside.
     Killed,
-    /// It ended by itself, and said why.
+    /// It exited on its own, with this reason.
     Ended(String),
     /// An assertion failed, or other code panicked.
     Panicked(String),
@@ -88,14 +88,14 @@ pub struct Process {
     machine: Ipv4Addr,
     state: Mutex<State>,
     fate: watch::Sender<Fate>,
-    /// What the kernel does first when it dies, before any destructor runs.
+    /// Runs first when the process dies, before any destructor.
     at_death: Box<dyn Fn() + Send + Sync>,
 }
 
 #[derive(Default)]
 struct State {
     stopped: bool,
-    /// To be polled when it goes on.
+    /// Tasks to wake on resume.
     waiting: Vec<Waker>,
     tasks: BTreeMap<u64, Arc<dyn Task>>,
     next_task: u64,
@@ -121,8 +121,8 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Process {
-    /// Starts `main` as a new process on `machine`; what it returns is why it ended by itself.
-    /// `at_death` is called first thing when the process dies, however: to take its disk away.
+    /// Starts `main` as a new process on `machine`; its result is the exit reason. However the
+    /// process dies, `at_death` is called first, to detach its disk.
     pub fn start(
         machine: Ipv4Addr,
         at_death: impl Fn() + Send + Sync + 'static,
@@ -142,13 +142,13 @@ impl Process {
         process
     }
 
-    /// What has become of it.
+    /// Returns the process's current status.
     #[must_use]
     pub fn fate(&self) -> Fate {
         self.fate.borrow().clone()
     }
 
-    /// Tells of its end.
+    /// Subscribes to changes of its status.
     #[must_use]
     pub fn watch_fate(&self) -> watch::Receiver<Fate> {
         self.fate.subscribe()
@@ -180,12 +180,12 @@ impl Process {
         })
     }
 
-    /// SIGKILL: nothing of it runs any more. What dies of destructors dies on this machine.
+    /// SIGKILL: none of its tasks runs again. Their destructors run in this machine's context.
     pub fn kill(&self) {
         self.die(Fate::Killed);
     }
 
-    /// Ends the process, from the inside or the outside; the first reason given stands.
+    /// Ends the process, from inside or outside. The first reason given is kept.
     pub fn die(&self, fate: Fate) {
         if !self.lives() {
             return;
@@ -204,7 +204,7 @@ impl Process {
         within(here, || tasks.values().for_each(|task| task.drop_future()));
     }
 
-    /// SIGSTOP: no task goes on, connections stay open, time passes.
+    /// SIGSTOP: no task runs, while connections stay open and time passes.
     pub fn pause(&self) {
         locked(&self.state).stopped = true;
     }
@@ -226,7 +226,7 @@ impl Process {
     }
 }
 
-/// A task of a process, as tokio sees it. Dead tasks stay pending until the runtime goes.
+/// The future that tokio polls for a task. Dead tasks stay pending until the runtime is dropped.
 struct Hosted<F> {
     process: Arc<Process>,
     slot: Arc<Slot<F>>,

@@ -1,7 +1,7 @@
-//! The world: machines by address, the links between them, and the one random generator.
+//! The simulated world: machines by address, the links between them, and the random generator.
 //!
-//! Rules stand at the receiving machine, as nftables rules do in the containers: a cut drops what
-//! arrives, a delay holds back what goes to or comes from a port.
+//! Rules are installed on the receiving machine, like the nftables rules in containers. A cut drops
+//! incoming traffic; a delay slows traffic to or from a port.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -18,25 +18,24 @@ use crate::moment::Moment;
 use crate::sim::net::Backlog;
 pub use crate::sim::process::OUTSIDE;
 
-/// The time of day at which every world begins, in milliseconds since 1970.
+/// The wall-clock time at which every world starts, in milliseconds since 1970.
 const DAWN_MILLIS: i64 = 1_700_000_000_000;
 
-/// The first port that a connection is made from.
+/// The first ephemeral port.
 const EPHEMERAL: u16 = 32_768;
 
 thread_local! {
     static WORLD: RefCell<Option<World>> = const { RefCell::new(None) };
 }
 
-/// What the links are like when nothing is wrong with them.
+/// The behavior of links without faults.
 #[derive(Clone, Copy, Debug)]
 pub struct Links {
-    /// One way, drawn for each segment from this range.
+    /// The range of one-way latency, drawn per segment.
     pub latency: (Duration, Duration),
-    /// How often a segment gets lost on the way and is sent again, which costs `resend`. Other
-    /// connections overtake meanwhile.
+    /// The probability that a segment is lost and retransmitted. Other connections overtake it.
     pub loss: f64,
-    /// See `loss`.
+    /// The delay that a retransmission adds.
     pub resend: Duration,
 }
 
@@ -50,42 +49,42 @@ impl Default for Links {
     }
 }
 
-/// Drops what arrives at a machine from some others.
+/// A rule that drops traffic arriving at a machine from certain others.
 #[derive(Clone, Debug)]
 pub struct Cut {
     /// The fault that it belongs to.
     pub tag: String,
     /// Senders.
     pub from: Vec<Ipv4Addr>,
-    /// Connections with one of these ports at either end are left alone.
+    /// Connections with one of these ports at either end are exempt.
     pub spare: Vec<u16>,
     /// If not empty: only connections with one of these ports are cut.
     pub only: Vec<u16>,
 }
 
-/// Holds back the traffic of a machine's ports.
+/// A rule that delays traffic on a machine's ports.
 #[derive(Clone, Debug)]
 pub struct Delay {
     /// The fault that it belongs to.
     pub tag: String,
     /// Ports of this machine.
     pub ports: Vec<u16>,
-    /// With whom; empty: everybody.
+    /// The affected peers; all if empty.
     pub peers: Vec<Ipv4Addr>,
-    /// What arrives at the ports.
+    /// The delay of incoming traffic.
     pub inbound: Duration,
-    /// What leaves from them.
+    /// The delay of outgoing traffic.
     pub outbound: Duration,
 }
 
-/// A rule that stands, and how often it was met.
+/// An installed rule and its match count.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RuleCount {
     /// The fault that it belongs to.
     pub tag: String,
-    /// In words.
+    /// A description of the rule.
     pub what: String,
-    /// Segments.
+    /// The number of segments it matched.
     pub packets: u64,
 }
 
@@ -94,7 +93,7 @@ struct Rule<R> {
     packets: u64,
 }
 
-/// How far a clock is ahead of the right time, in milliseconds, so long after it was set.
+/// Maps the time since a clock was set to its skew, in milliseconds ahead.
 pub type Ahead = Box<dyn Fn(Duration) -> i64 + Send>;
 
 pub(super) struct Machine {
@@ -103,7 +102,7 @@ pub(super) struct Machine {
     pub(super) listeners: BTreeMap<u16, Arc<Backlog>>,
     cuts: Vec<Rule<Cut>>,
     delays: Vec<Rule<Delay>>,
-    /// What is wrong with its time of day, and since when.
+    /// When its wall clock was skewed, and how.
     clock: Option<(Instant, Ahead)>,
 }
 
@@ -124,13 +123,13 @@ pub(super) struct State {
     rng: ChaCha8Rng,
     links: Links,
     pub(super) machines: BTreeMap<Ipv4Addr, Machine>,
-    /// Who waits for a link to change.
+    /// Tasks waiting for a link to change.
     blocked: Vec<Waker>,
-    /// When somebody first asked for the time of day.
+    /// When the wall clock was first read.
     dawn: Option<Instant>,
 }
 
-/// Hears on which machine which moment was reached, while it is.
+/// A callback, invoked synchronously when a machine reaches a [`Moment`].
 pub type Watcher = Box<dyn FnMut(Ipv4Addr, Moment) + Send>;
 
 /// The world of one simulation. Cheap to clone.
@@ -140,7 +139,7 @@ pub struct World {
     watcher: Arc<Mutex<Option<Watcher>>>,
 }
 
-/// While it lives, the seams of this thread lead into its world.
+/// A guard that keeps its world current on this thread.
 pub struct Entered(());
 
 impl Drop for Entered {
@@ -155,31 +154,31 @@ pub fn current() -> Option<World> {
     WORLD.with_borrow(Clone::clone)
 }
 
-/// Tells the watcher, if there is one, that the code that runs now has come to `moment`.
+/// Notifies the watcher, if any, that the running code has reached `moment`.
 pub fn tell(moment: Moment) {
     let Some(process) = super::process::current() else {
         return;
     };
     let Some(world) = current() else { return };
     if process.fate() != super::Fate::Lives {
-        // The rest of a poll in which it died.
+        // The process died earlier in this poll.
         return;
     }
     let watcher = world.watcher().take();
     if let Some(mut watcher) = watcher {
-        // It may kill the process, whose code this is.
+        // The watcher may kill the calling process.
         watcher(super::process::machine(), moment);
         world.watcher().get_or_insert(watcher);
     }
 }
 
 impl World {
-    /// From now on `watcher` hears of every [`Moment`], and nobody else.
+    /// Installs `watcher` for every [`Moment`], replacing any previous one.
     pub fn watch(&self, watcher: Watcher) {
         *self.watcher() = Some(watcher);
     }
 
-    /// Nobody hears of moments any more.
+    /// Removes the watcher.
     pub fn unwatch(&self) {
         *self.watcher() = None;
     }
@@ -188,7 +187,7 @@ impl World {
         self.watcher.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The time of day in milliseconds since 1970, by the clock of the machine whose code runs now.
+    /// The current machine's wall-clock time, in milliseconds since 1970.
     #[must_use]
     pub fn unix_millis(&self) -> i64 {
         let mut state = self.state();
@@ -200,13 +199,13 @@ impl World {
         right.saturating_add(wrong.map_or(0, |(since, ahead)| ahead(since.elapsed())))
     }
 
-    /// Makes the time of day of `machine` wrong from now on; `None`: right.
+    /// Skews the wall clock of `machine` from now on; `None` corrects it.
     pub fn set_clock(&self, machine: Ipv4Addr, ahead: Option<Ahead>) {
         let clock = ahead.map(|ahead| (Instant::now(), ahead));
         self.state().machine(machine).clock = clock;
     }
 
-    /// A world without machines; they come into being when they are named.
+    /// Creates an empty world. Machines are created on first use.
     #[must_use]
     pub fn new(seed: u64, links: Links) -> Self {
         Self {
@@ -269,7 +268,7 @@ impl World {
         state.changed();
     }
 
-    /// The rules that stand at `machine`.
+    /// Returns the rules installed on `machine`.
     #[must_use]
     pub fn rules(&self, machine: Ipv4Addr) -> Vec<RuleCount> {
         let mut state = self.state();
@@ -287,8 +286,8 @@ impl World {
         cuts.chain(delays).collect()
     }
 
-    /// Takes the power away, or gives it back. Without power a machine says nothing, not even
-    /// that its processes are gone: call it before the processes are killed.
+    /// Turns a machine's power off or on. Without power it sends nothing, not even a FIN for its
+    /// dead processes, so call this before killing them.
     pub fn power(&self, machine: Ipv4Addr, on: bool) {
         let mut state = self.state();
         state.machine(machine).powered = on;
@@ -336,7 +335,7 @@ impl State {
         false
     }
 
-    /// How long a segment sent now is under way.
+    /// Draws the transit time of a segment sent now.
     pub fn transit(&mut self, from: SocketAddrV4, to: SocketAddrV4) -> Duration {
         let Links {
             latency: (least, most),
@@ -371,13 +370,13 @@ impl State {
         held
     }
 
-    /// After a cut was healed, the sender's next try comes after up to this long.
+    /// Draws the delay until the sender's next retransmission after a cut heals.
     pub fn next_try(&mut self) -> Duration {
         let most = self.links.resend * 3;
         self.rng.random_range(Duration::ZERO..=most)
     }
 
-    /// A port to connect from.
+    /// Allocates an ephemeral port.
     pub fn ephemeral(&mut self, machine: Ipv4Addr) -> u16 {
         let machine = self.machine(machine);
         let port = machine.next_port;

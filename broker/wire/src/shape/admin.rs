@@ -1,9 +1,9 @@
-//! The shapes of the requests that administer topics, settings, leaders and users.
+//! Shapes of the admin requests for topics, configs, leaders and users.
 
 use super::Field::{Blob, Nullable, Structs, Text, Values};
 use super::{INT8, INT32, Row, Shape, UUID, always, between, since};
 
-/// Topics by name, each with the numbers of some partitions.
+/// Topics by name, each with a list of partition indexes.
 const PARTITIONS: Row = always(Structs(&[always(Text), always(Values(&INT32))]));
 
 pub(super) const DELETE_TOPICS: Shape = Shape {

@@ -1,4 +1,4 @@
-//! Requests of administration about a topic `t`, with something in every list.
+//! Sample admin requests for a topic `t`, with every list non-empty.
 
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;

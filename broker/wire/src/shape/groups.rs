@@ -1,4 +1,4 @@
-//! The shapes of the requests of groups.
+//! Shapes of the consumer group requests.
 
 use super::Field::{Blob, Structs, Text, Values};
 use super::{Field, INT8, INT32, INT64, Shape, UUID, always, between, since};

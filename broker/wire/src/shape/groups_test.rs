@@ -1,4 +1,4 @@
-//! Requests of groups with something in every list, for the tests of shapes.
+//! Sample group requests with every list non-empty, for the shape tests.
 
 use bytes::Bytes;
 use kafka_protocol::messages::*;

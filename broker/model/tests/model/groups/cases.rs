@@ -1,4 +1,4 @@
-//! Single cases: what applications rely on beyond safety, and what bad input gets.
+//! Example-based tests: behavior that applications rely on beyond safety, and invalid input.
 
 use broker_base::seeded_bug::BugSet;
 use broker_config::group::GroupConfig;

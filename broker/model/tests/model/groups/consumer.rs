@@ -1,5 +1,5 @@
-//! A consumer as client libraries have it. Its subscriptions and assignments are encoded by
-//! kafka-protocol, not by the broker's own code.
+//! A consumer that behaves like the client libraries. Its subscriptions and assignments are encoded
+//! by kafka-protocol, not by the broker's own code.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +22,7 @@ pub enum Protocol {
     Kip848,
 }
 
-/// An answer on its way.
+/// A response in flight.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Told {
     Id(String),
@@ -83,7 +83,7 @@ pub enum Next {
 pub struct Consumer {
     pub protocol: Protocol,
     pub instance: Option<String>,
-    /// Changes when it gives up a request or its id: tickets and new ids are made of it.
+    /// Changes when it abandons a request or its id. Tickets and new ids are derived from it.
     pub number: u64,
     pub id: String,
     pub generation: i32,
@@ -137,7 +137,7 @@ impl Consumer {
             .with_protocols(vec![protocol])
     }
 
-    /// Round robin, but nobody gets what another still owns (KIP-429).
+    /// Assigns round-robin, but withholds partitions that another member still owns (KIP-429).
     fn sync_request(
         &self,
         members: &BTreeMap<String, Owned>,
@@ -186,7 +186,7 @@ impl Consumer {
             .with_topic_partitions(Some(vec![owned; self.owned.len().min(1)]))
     }
 
-    /// Its next request is decided.
+    /// Sends its next request to the coordinator.
     pub fn send(&mut self, coordinator: &mut Coordinator) -> Answers {
         let (ticket, partitions) = (Ticket(self.number), coordinator.partitions);
         self.waits = true;
@@ -259,13 +259,13 @@ impl Consumer {
         }
     }
 
-    /// Its connection breaks.
+    /// Simulates a broken connection.
     pub fn give_up(&mut self) {
         (self.waits, self.inbox, self.next) = (false, None, Next::Join);
         self.number += 1;
     }
 
-    /// Says that it goes, as far as its protocol has it say so.
+    /// Leaves the group, if its protocol announces that.
     pub fn close(&self, coordinator: &mut Coordinator) -> Answers {
         let ((), answers) =
             coordinator.decide(|groups, turn| match (self.protocol, &self.instance) {

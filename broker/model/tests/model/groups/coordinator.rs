@@ -1,4 +1,4 @@
-//! The rules of groups with a log and a clock, over one topic `t`.
+//! The group logic with a log and a clock, over one topic `t`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
@@ -19,14 +19,14 @@ pub const GROUP: &str = "g";
 pub const TOPIC: TopicId = TopicId(uuid::Uuid::from_u128(7));
 pub const PARTITIONS_MAX: usize = 6;
 pub const MAX_SIZE: usize = 1 << 20;
-/// Who commits or asks without being a member.
+/// The identity of a non-member that commits or fetches offsets.
 pub const OUTSIDER: Identity = Identity {
     member: "",
     instance: None,
     generation: -1,
 };
 
-/// By the number of partitions; with none, the topic was deleted and made anew with one.
+/// Images by partition count. At index 0, the topic was deleted and recreated with one partition.
 static IMAGES: LazyLock<Vec<MetadataImage>> = LazyLock::new(|| {
     let partition = Arc::new(PartitionImage {
         replicas: Vec::new(),

@@ -1,5 +1,5 @@
-//! The rules of groups, as they ship, among consumers of every protocol: every order of events for
-//! two members and one fault, and random walks for more of both.
+//! The shipped group logic with consumers of every protocol: exhaustive search for two members and
+//! one fault, and random walks for more of both.
 
 mod cases;
 mod consumer;
@@ -15,8 +15,8 @@ use stateright::{Checker, Model, Property};
 use self::consumer::Protocol::{self, Cooperative, Eager, Kip848};
 use self::world::{Event, World};
 
-/// A cooperative static member that misses a generation comes back with claims that only its
-/// assignor can sort out, so the coordinator promises nothing of it.
+/// Excludes cooperative static members: one that misses a generation returns with claims that only
+/// its assignor can resolve, so the coordinator guarantees nothing for it.
 const KINDS: [(Protocol, bool); 5] = [
     (Eager, false),
     (Cooperative, false),
@@ -124,7 +124,7 @@ fn walk(seed: u64, bugs: BugSet) -> Result<(), String> {
     }
 }
 
-/// `GROUP_WALKS` asks for more of them.
+/// `GROUP_WALKS` sets the number of walks.
 #[test]
 fn random_walks_keep_every_promise_and_settle() {
     let walks = std::env::var("GROUP_WALKS").map_or(1000, |count| count.parse().unwrap());

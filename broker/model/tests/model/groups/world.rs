@@ -1,4 +1,4 @@
-//! Consumers around a coordinator, what can happen to them, and what must hold.
+//! A coordinator with its consumers, the possible events, and the invariants.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::coordinator::{Answers, Coordinator, GROUP, PARTITIONS_MAX};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Event {
-    /// A consumer sends its next request, or gets the answer.
+    /// A consumer sends its next request, or receives the response.
     Step(usize),
     Commit(usize),
     LoseAnswer(usize),
@@ -99,8 +99,8 @@ impl World {
         }
     }
 
-    /// The promise that is broken, if one is. A consumer that was expelled may think that it owns a
-    /// partition; what counts is whose commits are taken.
+    /// Returns the violated guarantee, if any. A removed consumer may think that it owns a
+    /// partition; ownership here means that its commits are accepted.
     pub fn breach(&self) -> Option<&'static str> {
         let counts = |one: &Consumer| {
             self.coordinator
@@ -119,7 +119,7 @@ impl World {
             .then_some("offsets are not as acknowledged")
     }
 
-    /// Nothing fails any more. Whether all partitions come to be shared evenly.
+    /// Runs without further faults, and returns whether the assignment becomes balanced.
     pub fn settles(&mut self) -> bool {
         for _ in 0..16 {
             for at in (0..self.consumers.len())
