@@ -35,16 +35,19 @@ pub trait LogFacts {
 pub fn end_offset_in(
     starts: impl DoubleEndedIterator<Item = (LeaderEpoch, Offset)>,
     log_end: Offset,
-    asked: LeaderEpoch,
+    requested: LeaderEpoch,
 ) -> EpochEnd {
     let mut end = log_end;
     for (epoch, start) in starts.rev() {
-        if epoch <= asked {
+        if epoch <= requested {
             return EpochEnd { epoch, end };
         }
         end = start;
     }
-    EpochEnd { epoch: asked, end }
+    EpochEnd {
+        epoch: requested,
+        end,
+    }
 }
 
 #[cfg(test)]
@@ -54,9 +57,9 @@ mod tests {
     #[test]
     fn an_epoch_ends_where_the_next_higher_one_starts() {
         let starts = [(1, 0), (2, 3), (5, 7)];
-        let end = |asked| {
+        let end = |requested| {
             let starts = starts.iter().map(|&(e, o)| (LeaderEpoch(e), Offset(o)));
-            let found = end_offset_in(starts, Offset(9), LeaderEpoch(asked));
+            let found = end_offset_in(starts, Offset(9), LeaderEpoch(requested));
             (found.epoch.get(), found.end.get())
         };
         assert_eq!(end(0), (0, 0), "below every epoch: nothing in common");

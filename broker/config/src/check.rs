@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_open_beyond_loopback_is_said() {
+    fn listeners_exposed_beyond_loopback_are_reported() {
         let mut config = BrokerConfig::default();
         assert_eq!(exposure(&config), None);
         config.client_listen.set_ip([0; 4].into());

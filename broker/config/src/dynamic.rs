@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use broker_controller::image::{Configs, MIN_INSYNC_REPLICAS, MetadataImage, Resource};
 
-use crate::in_force::InForce;
+use crate::in_force::EffectiveConfig;
 use crate::settings::Kind;
 use crate::topic::{Allowed, TOPIC_SETTINGS, TopicSetting, items, shown};
 use crate::{BrokerConfig, settings, topic};
@@ -87,7 +87,7 @@ pub enum Change<'a> {
 
 /// The reason a config change is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Unalterable {
+pub enum AlterConfigError {
     /// INVALID_REQUEST.
     Request(String),
     /// INVALID_CONFIG.
@@ -103,22 +103,23 @@ pub fn of_brokers(name: &str) -> Option<&'static TopicSetting> {
     default.or(TUNING_NAMES.contains(&name).then_some(&TUNING))
 }
 
-fn find(resource: &Resource, name: &str) -> Result<&'static TopicSetting, Unalterable> {
+fn find(resource: &Resource, name: &str) -> Result<&'static TopicSetting, AlterConfigError> {
     match resource {
-        Resource::Topic(_) => topic::find(TOPIC_SETTINGS, name).map_err(Unalterable::Config),
-        Resource::Group(_) => topic::find(GROUP_SETTINGS, name).map_err(Unalterable::Config),
-        Resource::Broker(_) if name == MIN_INSYNC_REPLICAS => Err(Unalterable::Config(format!(
-            "{name} has to be the same on all brokers: alter their default instead"
-        ))),
+        Resource::Topic(_) => topic::find(TOPIC_SETTINGS, name).map_err(AlterConfigError::Config),
+        Resource::Group(_) => topic::find(GROUP_SETTINGS, name).map_err(AlterConfigError::Config),
+        Resource::Broker(_) if name == MIN_INSYNC_REPLICAS => Err(AlterConfigError::Config(
+            format!("{name} has to be the same on all brokers: alter their default instead"),
+        )),
         Resource::Broker(_) | Resource::Cluster => {
             of_brokers(name).ok_or_else(|| match settings::find(name) {
-                Some(flag) => Unalterable::Request(format!(
+                Some(flag) => AlterConfigError::Request(format!(
                     "{name} cannot be altered while a broker runs: restart it with --{}",
                     flag.name
                 )),
-                None => {
-                    Unalterable::Config(format!("{:?} is no setting of this broker", shown(name)))
-                }
+                None => AlterConfigError::Config(format!(
+                    "{:?} is no setting of this broker",
+                    shown(name)
+                )),
             })
         }
     }
@@ -127,19 +128,19 @@ fn find(resource: &Resource, name: &str) -> Result<&'static TopicSetting, Unalte
 /// Applies `changes` to `own`, the current overrides of `resource`.
 ///
 /// # Errors
-/// [`Unalterable`].
+/// [`AlterConfigError`].
 pub fn altered(
     config: &BrokerConfig,
     image: &MetadataImage,
     resource: &Resource,
     mut own: Configs,
     changes: &[(&str, Change<'_>)],
-) -> Result<Configs, Unalterable> {
+) -> Result<Configs, AlterConfigError> {
     let of_broker = matches!(resource, Resource::Broker(_) | Resource::Cluster);
     let mut named = BTreeSet::new();
     for (name, change) in changes {
         if !named.insert(name) {
-            return Err(Unalterable::Request(format!(
+            return Err(AlterConfigError::Request(format!(
                 "{} is given twice",
                 shown(name)
             )));
@@ -165,13 +166,14 @@ pub fn altered(
             }
         };
         let read = find(resource, name)?.read(config, &value);
-        let wrong = |allowed| Unalterable::Config(format!("{name}={}: {allowed}", shown(&value)));
+        let wrong =
+            |allowed| AlterConfigError::Config(format!("{name}={}: {allowed}", shown(&value)));
         own.insert((*name).to_owned(), read.map_err(wrong)?);
     }
     if let Resource::Topic(_) = resource {
-        InForce::new(config, image, &own)
+        EffectiveConfig::new(config, image, &own)
             .check()
-            .map_err(Unalterable::Config)?;
+            .map_err(AlterConfigError::Config)?;
     }
     Ok(own)
 }
@@ -183,18 +185,22 @@ fn list(
     resource: &Resource,
     own: &Configs,
     name: &str,
-) -> Result<String, Unalterable> {
+) -> Result<String, AlterConfigError> {
     let setting = find(resource, name)?;
     if setting.kind != Kind::List {
-        return Err(Unalterable::Config(format!(
+        return Err(AlterConfigError::Config(format!(
             "{name} is no list: set it instead"
         )));
     }
     let inherited = || {
-        InForce::new(config, image, own)
+        EffectiveConfig::new(config, image, own)
             .layers(setting)
             .swap_remove(0)
             .value
     };
     Ok(own.get(name).cloned().unwrap_or_else(inherited))
 }
+
+// Released names.
+#[doc(hidden)]
+pub use AlterConfigError as Unalterable;

@@ -74,13 +74,13 @@ pub fn defaults_of(config: &BrokerConfig) -> &'static BrokerConfig {
 }
 
 /// The effective settings of one topic on this broker.
-pub struct InForce<'a> {
+pub struct EffectiveConfig<'a> {
     config: &'a BrokerConfig,
     image: &'a MetadataImage,
     own: &'a Configs,
 }
 
-impl<'a> InForce<'a> {
+impl<'a> EffectiveConfig<'a> {
     /// `own` holds the topic's overrides.
     #[must_use]
     pub const fn new(config: &'a BrokerConfig, image: &'a MetadataImage, own: &'a Configs) -> Self {
@@ -186,6 +186,11 @@ impl<'a> InForce<'a> {
     }
 }
 
+// Released names.
+#[doc(hidden)]
+#[deprecated = "renamed to `EffectiveConfig`"]
+pub type InForce<'a> = EffectiveConfig<'a>;
+
 #[cfg(test)]
 mod tests {
     use broker_controller::image::OFFSETS_TOPIC;
@@ -199,7 +204,7 @@ mod tests {
             MetadataImage::default(),
             Configs::new(),
         );
-        let settings = InForce::new(&config, &image, &own);
+        let settings = EffectiveConfig::new(&config, &image, &own);
         assert!(settings.retention_of("t").deletes());
         assert!(!settings.retention_of(OFFSETS_TOPIC).deletes());
     }

@@ -168,7 +168,7 @@ pub static SETTINGS: &[Setting] = &[
     },
     setting!("id", Some("broker.id"), Int, "N",
         "Number of this broker, unique in the cluster; it must be one of --voters",
-        id: |v| whole::<i32>(v, 0, i32::MAX).map(BrokerId), show),
+        id: |v| integer::<i32>(v, 0, i32::MAX).map(BrokerId), show),
     setting!("voters", Some("controller.quorum.voters"), List, "ID@HOST:PORT,..",
         "All brokers of the cluster, each with its controller address; they keep the metadata by \
          majority. Not given: this broker alone is a cluster",
@@ -223,13 +223,13 @@ pub static SETTINGS: &[Setting] = &[
     setting!("min-insync-replicas", Some("min.insync.replicas"), Int, "N",
         "Brokers that must hold a record before acks=all is answered, capped at the topic's \
          replication factor; a topic may say otherwise",
-        min_insync_replicas: |v| whole(v, 1, 1000), show),
+        min_insync_replicas: |v| integer(v, 1, 1000), show),
     setting!("default-replication-factor", Some("default.replication.factor"), Int, "N",
         "Copies of a topic that does not say how many, capped at the number of --voters",
-        default_replication_factor: |v| whole(v, 1, 1000), show),
+        default_replication_factor: |v| integer(v, 1, 1000), show),
     setting!("num-partitions", Some("num.partitions"), Int, "N",
         "Partitions of a topic that does not say how many",
-        num_partitions: |v| whole(v, 1, 10_000), show),
+        num_partitions: |v| integer(v, 1, 10_000), show),
     setting!("auto-create-topics", Some("auto.create.topics.enable"), Boolean, "BOOL",
         "Whether asking for an unknown topic makes it",
         auto_create_topics: boolean, show),
@@ -239,67 +239,67 @@ pub static SETTINGS: &[Setting] = &[
     setting!("leader-imbalance-check-interval-seconds",
         Some("leader.imbalance.check.interval.seconds"), Long, "SECONDS",
         "How often that is looked for; it has to be in sync at two looks in a row",
-        leader_imbalance_check_interval: |v| whole(v, 1, 86_400).map(Duration::from_secs),
+        leader_imbalance_check_interval: |v| integer(v, 1, 86_400).map(Duration::from_secs),
         |interval: &Duration| interval.as_secs().to_string()),
     setting!("wal-roll-bytes", None, Long, "BYTES",
         "A file of the write-ahead log is closed and a new one begun at this size",
-        wal_roll_bytes: |v| whole(v, 64 << 10, 1 << 40), show),
+        wal_roll_bytes: |v| integer(v, 64 << 10, 1 << 40), show),
     setting!("log-checkpoint-bytes", None, Long, "BYTES",
         "The log's index is written down after this many bytes of the write-ahead log; what came \
          later is replayed at start",
-        log_checkpoint_bytes: |v| whole(v, 64 << 10, 1 << 50), show),
+        log_checkpoint_bytes: |v| integer(v, 64 << 10, 1 << 50), show),
     setting!("log-verify-bytes", None, Long, "BYTES",
         "Of what needs no replay at start, the newest bytes that are checked for damage all the \
          same; the rest is checked when it is read",
-        log_verify_bytes: |v| whole(v, 0, 1 << 50), show),
+        log_verify_bytes: |v| integer(v, 0, 1 << 50), show),
     setting!("log-cache-bytes", None, Long, "BYTES",
         "Memory for recent records, from which followers and consumers at the end are served",
-        log_cache_bytes: |v| whole(v, 0, 1 << 40), show),
+        log_cache_bytes: |v| integer(v, 0, 1 << 40), show),
     setting!("log-queue-bytes", None, Long, "BYTES",
         "Records that may wait to be written before produce requests have to wait",
-        log_queue_bytes: |v| whole(v, 1 << 20, 1 << 40), show),
+        log_queue_bytes: |v| integer(v, 1 << 20, 1 << 40), show),
     setting!("log-min-free-bytes", None, Long, "BYTES",
         "Appends are refused while the disk has less than this free; reads go on",
-        log_min_free_bytes: |v| whole(v, 0, 1 << 50), show),
+        log_min_free_bytes: |v| integer(v, 0, 1 << 50), show),
     setting!("log-scrub-bytes-per-second", None, Long, "BYTES",
         "How fast the log on disk is looked through for damage, round and round; 0: not at all",
-        log_scrub_bytes_per_second: |v| whole(v, 0, 1 << 40), show),
+        log_scrub_bytes_per_second: |v| integer(v, 0, 1 << 40), show),
     setting!("log-segment-bytes", Some("log.segment.bytes"), Long, "BYTES",
         "Records are deleted in segments of at most this size; a topic may say otherwise",
-        log_segment_bytes: |v| whole(v, 1 << 10, i64::MAX), show),
+        log_segment_bytes: |v| integer(v, 1 << 10, i64::MAX), show),
     setting!("log-segment-ms", Some("log.roll.ms"), Long, "MS",
         "Records of one segment are at most this far apart; a topic may say otherwise",
-        log_segment_ms: |v| whole(v, 1, i64::MAX), show),
+        log_segment_ms: |v| integer(v, 1, i64::MAX), show),
     setting!("log-retention-bytes", Some("log.retention.bytes"), Long, "BYTES",
         "Of each partition the oldest segments are deleted while this much is left; -1: none is; \
          a topic may say otherwise",
-        log_retention_bytes: |v| whole(v, -1, i64::MAX), show),
+        log_retention_bytes: |v| integer(v, -1, i64::MAX), show),
     setting!("log-retention-ms", Some("log.retention.ms"), Long, "MS",
         "Segments are deleted when their youngest record is older than this; -1: none is; a \
          topic may say otherwise",
-        log_retention_ms: |v| whole(v, -1, i64::MAX), show),
+        log_retention_ms: |v| integer(v, -1, i64::MAX), show),
     setting!("log-retention-check-interval-ms", Some("log.retention.check.interval.ms"), Long,
         "MS", "How often it is looked for segments to delete",
         log_retention_check_interval: |v| millis(v, 10), show_millis),
     setting!("log-timestamp-after-max-ms", Some("log.message.timestamp.after.max.ms"), Long, "MS",
         "A record whose timestamp is further ahead of this broker's clock is refused; a topic may \
          say otherwise",
-        log_timestamp_after_max_ms: |v| whole(v, 0, i64::MAX), show),
+        log_timestamp_after_max_ms: |v| integer(v, 0, i64::MAX), show),
     setting!("max-message-bytes", Some("message.max.bytes"), Int, "BYTES",
         "Largest record batch; a topic may say otherwise",
-        max_message_bytes: |v| whole(v, 1 << 10, 1 << 30), show),
+        max_message_bytes: |v| integer(v, 1 << 10, 1 << 30), show),
     setting!("max-request-bytes", Some("socket.request.max.bytes"), Int, "BYTES",
         "Largest request; a larger one closes its connection",
-        max_request_bytes: |v| whole(v, 16 << 10, 1 << 30), show),
+        max_request_bytes: |v| integer(v, 16 << 10, 1 << 30), show),
     setting!("max-queued-request-bytes", Some("queued.max.request.bytes"), Long, "BYTES",
         "Memory for large requests in progress, over all connections; who finds it used up waits",
-        max_queued_request_bytes: |v| whole(v, 1 << 20, 1 << 40), show),
+        max_queued_request_bytes: |v| integer(v, 1 << 20, 1 << 40), show),
     setting!("max-connections", Some("max.connections"), Int, "N",
         "Client connections served at once; one more is closed as soon as it is made",
-        max_connections: |v| whole(v, 1, 1 << 20), show),
+        max_connections: |v| integer(v, 1, 1 << 20), show),
     setting!("max-in-flight-per-connection", None, Int, "N",
         "Requests of one connection in progress at once; more are left unread",
-        max_in_flight_per_connection: |v| whole(v, 1, 1 << 16), show),
+        max_in_flight_per_connection: |v| integer(v, 1, 1 << 16), show),
     setting!("connections-max-idle-ms", Some("connections.max.idle.ms"), Long, "MS",
         "A client that asks nothing for this long is disconnected",
         connections_max_idle: |v| millis(v, 1000), show_millis),
@@ -312,7 +312,7 @@ pub static SETTINGS: &[Setting] = &[
         watermark_alarm: |v| millis(v, 10), show_millis),
     setting!("follower-lag-alarm-records", None, Long, "N",
         "A leader says so when a follower is behind by more records",
-        follower_lag_alarm: |v| whole(v, 1, i64::MAX), show),
+        follower_lag_alarm: |v| integer(v, 1, i64::MAX), show),
     setting!("replica-fetch-wait-max-ms", Some("replica.fetch.wait.max.ms"), Long, "MS",
         "How long a fetch of a follower waits when there is nothing new",
         replica_fetch_wait_max: |v| millis(v, 1), show_millis),
@@ -332,14 +332,14 @@ pub static SETTINGS: &[Setting] = &[
     setting!("offsets-topic-num-partitions", Some("offsets.topic.num.partitions"), Int, "N",
         "Partitions of __consumer_offsets, over whose leaders groups are spread; it counts when the \
          first group is used",
-        groups.partitions: |v| whole(v, 1, 1000), show),
+        groups.partitions: |v| integer(v, 1, 1000), show),
     setting!("offsets-retention-minutes", Some("offsets.retention.minutes"), Int, "N",
         "Committed offsets are deleted when their group has had neither members nor a newer commit \
          for so long",
-        groups.retention_minutes: |v| whole(v, 1, i32::MAX.into()), show),
+        groups.retention_minutes: |v| integer(v, 1, i32::MAX.into()), show),
     setting!("offset-metadata-max-bytes", Some("offset.metadata.max.bytes"), Int, "BYTES",
         "Longest text that may be committed with an offset",
-        groups.metadata_max_bytes: |v| whole(v, 0, 32_767), show),
+        groups.metadata_max_bytes: |v| integer(v, 0, 32_767), show),
     setting!("group-initial-rebalance-delay-ms", Some("group.initial.rebalance.delay.ms"),
         Int, "MS",
         "How long a classic group that was empty waits for more members before it assigns",
@@ -360,14 +360,14 @@ pub static SETTINGS: &[Setting] = &[
         groups.consumer_heartbeat_interval: |v| millis(v, 10), show_millis),
     setting!("group-max-size", Some("group.max.size"), Int, "N",
         "Most members of one group",
-        groups.max_size: |v| whole(v, 1, i32::MAX as usize), show),
+        groups.max_size: |v| integer(v, 1, i32::MAX as usize), show),
     setting!("group-max-bytes", None, Long, "BYTES",
         "Memory for the groups and offsets of the whole cluster; when it runs short, new ones are \
          refused",
-        groups.max_bytes: |v| whole(v, 1 << 20, 1 << 40), show),
+        groups.max_bytes: |v| integer(v, 1 << 20, 1 << 40), show),
     setting!("seed", None, Long, "N",
         "Seed of every random draw of this broker; 0 draws one",
-        seed: |v| whole(v, 0, u64::MAX), show),
+        seed: |v| integer(v, 0, u64::MAX), show),
 ];
 
 fn show<T: Display>(value: &T) -> String {
@@ -406,7 +406,7 @@ fn show_voters(voters: &Vec<Voter>) -> String {
     voters.iter().map(one).collect::<Vec<_>>().join(",")
 }
 
-fn whole<T>(value: &str, low: T, high: T) -> Result<T, String>
+fn integer<T>(value: &str, low: T, high: T) -> Result<T, String>
 where
     T: FromStr + PartialOrd + Display,
 {
@@ -511,7 +511,7 @@ fn voters(value: &str) -> Result<Vec<Voter>, String> {
 fn voter(value: &str) -> Result<Voter, String> {
     let expected = || format!("{value:?} is not a voter, such as 1@broker-1:9094");
     let (id, controller) = value.trim().split_once('@').ok_or_else(expected)?;
-    let id = whole::<i32>(id, 0, i32::MAX).map_err(|_| expected())?;
+    let id = integer::<i32>(id, 0, i32::MAX).map_err(|_| expected())?;
     let controller = endpoint(controller).map_err(|_| expected())?;
     Ok(Voter {
         id: BrokerId(id),
@@ -554,7 +554,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_values_are_told_with_what_would_do() {
+    fn errors_for_bad_values_name_the_allowed_ones() {
         let cases = [
             ("id", "-1"),
             ("voters", "1@"),

@@ -70,15 +70,15 @@ impl TopicSetting {
     /// A description of the allowed values.
     pub fn read(&self, config: &BrokerConfig, value: &str) -> Result<String, String> {
         let (value, default) = (value.trim(), self.kafka_default);
-        let whole = |least: i64, most: i64| match value.parse::<i64>() {
+        let integer = |least: i64, most: i64| match value.parse::<i64>() {
             Ok(number) if (least..=most).contains(&number) => Ok(number.to_string()),
             _ if most == i64::MAX => Err(format!("a whole number from {least} on is needed")),
             _ => Err(format!("a whole number from {least} to {most} is needed")),
         };
         match self.allowed {
-            Allowed::Whole(least, most) => whole(least, most),
+            Allowed::Whole(least, most) => integer(least, most),
             Allowed::WhenSynced(least) if config.durability == Durability::Fsync => {
-                whole(least, i64::MAX)
+                integer(least, i64::MAX)
             }
             Allowed::WhenSynced(_) | Allowed::Default if value.eq_ignore_ascii_case(default) => {
                 Ok(default.to_owned())

@@ -83,7 +83,7 @@ mod tests {
     };
 
     #[test]
-    fn what_was_written_is_read_and_nothing_else() {
+    fn values_round_trip_and_other_bytes_are_refused() {
         let bytes = FORMAT.encode(&(1, "x".to_owned()));
         assert_eq!(bytes[0], 3);
         assert_eq!(

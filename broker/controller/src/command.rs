@@ -387,7 +387,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_survive_being_written_down() {
+    fn commands_round_trip() {
         let proposal = AlterPartition {
             leader: BrokerId(1),
             leader_broker_epoch: BrokerEpoch(7),
@@ -412,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn oversized_and_foreign_bytes_are_refused() {
+    fn oversized_and_malformed_commands_are_refused() {
         let huge = Command::CreateTopic {
             name: "t".to_owned(),
             id: TopicId::default(),

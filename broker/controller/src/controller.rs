@@ -157,11 +157,12 @@ pub fn lose(old: &PartitionImage, broker: BrokerId, rules: Rules<'_>) -> Option<
     if old.replicas.len() == 1 || old.last_known_leader != Some(broker) {
         return leave(old, broker, true, rules);
     }
-    let heirless = PartitionImage {
+    let without_last_leader = PartitionImage {
         last_known_leader: None,
         ..old.clone()
     };
-    leave(&heirless, broker, true, rules).or_else(|| Some(supersede(&heirless)))
+    leave(&without_last_leader, broker, true, rules)
+        .or_else(|| Some(supersede(&without_last_leader)))
 }
 
 /// Handles `broker` becoming active: elects it if there is no leader and it is eligible.
@@ -238,8 +239,8 @@ pub fn resign(
         let current = old.leader_epoch;
         return Err(Rejected::FencedLeaderEpoch { current });
     }
-    let heir = |id: &BrokerId| *id != leader && rules.active(*id);
-    if old.leader != Some(leader) || !old.isr.iter().any(heir) {
+    let successor = |id: &BrokerId| *id != leader && rules.active(*id);
+    if old.leader != Some(leader) || !old.isr.iter().any(successor) {
         let reason = format!("broker {leader} has no leadership that another in sync could take");
         return Err(Rejected::InvalidRequest(reason));
     }
@@ -388,9 +389,9 @@ fn assert_legal(
     if elected && let Some(leader) = new.leader {
         let claim =
             |id: BrokerId| (old.isr.contains(&id) || old.elr.contains(&id)) && lost != Some(id);
-        let heir =
+        let successor =
             old.last_known_leader == Some(leader) && !old.replicas.iter().any(|id| claim(*id));
-        let clean = rules.active(leader) && (claim(leader) || heir);
+        let clean = rules.active(leader) && (claim(leader) || successor);
         uphold_that(Invariant::CleanElection, rules.bugs, clean, change);
     }
     let lost_stays = lost.is_some_and(|id| new.elr.contains(&id) || new.isr.contains(&id));

@@ -11,7 +11,7 @@ use broker_base::types::BrokerId;
 #[must_use]
 pub fn assign(
     brokers: &[BrokerId],
-    dealt: usize,
+    existing: usize,
     partitions: usize,
     replication_factor: usize,
 ) -> Vec<Vec<BrokerId>> {
@@ -20,10 +20,10 @@ pub fn assign(
         (1..=n).contains(&replication_factor),
         "{replication_factor} replicas cannot be placed on {n} brokers"
     );
-    (dealt..dealt + partitions)
-        .map(|card| {
-            let first = card % n;
-            let shift = card / n;
+    (existing..existing + partitions)
+        .map(|position| {
+            let first = position % n;
+            let shift = position / n;
             (0..replication_factor)
                 .map(|replica| match replica {
                     0 => brokers[first],
@@ -47,15 +47,15 @@ mod tests {
     #[test]
     fn leaders_are_balanced_whatever_the_ids() {
         let ids = brokers(&[4, 17, 230]);
-        let mut dealt = 0;
+        let mut existing = 0;
         let mut leaders: BTreeMap<BrokerId, usize> = BTreeMap::new();
         for partitions in [1, 6, 2, 1, 5] {
-            for replicas in assign(&ids, dealt, partitions, 3) {
+            for replicas in assign(&ids, existing, partitions, 3) {
                 *leaders.entry(replicas[0]).or_default() += 1;
                 let distinct: BTreeSet<_> = replicas.iter().collect();
                 assert_eq!(distinct.len(), 3, "{replicas:?}");
             }
-            dealt += partitions;
+            existing += partitions;
         }
         assert_eq!(leaders.values().copied().collect::<Vec<_>>(), [5, 5, 5]);
     }
@@ -63,12 +63,12 @@ mod tests {
     #[test]
     fn the_leaderships_of_a_dead_broker_spread() {
         let ids = brokers(&[1, 2, 3]);
-        let heirs: BTreeSet<_> = assign(&ids, 0, 6, 3)
+        let successors: BTreeSet<_> = assign(&ids, 0, 6, 3)
             .into_iter()
             .filter(|replicas| replicas[0] == BrokerId(1))
             .map(|replicas| replicas[1])
             .collect();
-        assert_eq!(heirs, BTreeSet::from([BrokerId(2), BrokerId(3)]));
+        assert_eq!(successors, BTreeSet::from([BrokerId(2), BrokerId(3)]));
     }
 
     #[test]

@@ -161,7 +161,7 @@ impl MetadataState {
             } => self.create_topic(
                 name,
                 id,
-                Layout::Dealt(partitions, replication_factor),
+                Layout::RoundRobin(partitions, replication_factor),
                 configs,
             ),
             Command::CreatePlacedTopic {

@@ -205,8 +205,8 @@ fn check_change(old: &MetadataImage, new: &MetadataImage) {
                 && p.leader != q.leader
             {
                 let clean = p.isr.contains(&leader) || p.elr.contains(&leader);
-                let heir = p.last_known_leader == Some(leader) && q.isr == [leader];
-                assert!(clean || heir, "I15: {p:?} -> {q:?}");
+                let successor = p.last_known_leader == Some(leader) && q.isr == [leader];
+                assert!(clean || successor, "I15: {p:?} -> {q:?}");
             }
         }
     }

@@ -200,7 +200,7 @@ fn commands_of_an_old_or_unknown_registration_are_refused() {
 }
 
 #[test]
-fn a_new_topic_has_balanced_leaders_and_everybody_in_sync() {
+fn a_new_topic_has_balanced_leaders_and_a_full_isr() {
     let mut world = World::new(3);
     world.ok(creation("t", TOPIC, 6, 3, 2));
     let topic = world.state.image().topics[&TOPIC].clone();
@@ -315,7 +315,7 @@ fn a_fenced_follower_leaves_the_isr_in_the_same_leader_epoch() {
 }
 
 #[test]
-fn who_leaves_an_isr_at_its_minimum_stays_eligible_until_the_isr_is_whole_again() {
+fn a_replica_leaving_a_minimal_isr_stays_eligible_until_the_isr_recovers() {
     let mut world = World::new(3);
     world.topic(3, 2);
     world.fence(3);
@@ -333,7 +333,7 @@ fn who_leaves_an_isr_at_its_minimum_stays_eligible_until_the_isr_is_whole_again(
 }
 
 #[test]
-fn with_a_minimum_of_one_nobody_but_the_last_member_is_eligible() {
+fn with_a_minimum_of_one_only_the_last_member_is_eligible() {
     let mut world = World::new(3);
     world.topic(3, 1);
     world.fence(3);
@@ -398,7 +398,7 @@ fn a_clean_shutdown_marker_counts_for_the_last_registration_only() {
 }
 
 #[test]
-fn when_everybody_lost_everything_the_last_leader_goes_on() {
+fn the_last_leader_is_elected_when_all_replicas_restart_uncleanly() {
     let mut world = World::new(3);
     world.topic(3, 2);
     for id in [3, 2, 1] {
@@ -414,7 +414,7 @@ fn when_everybody_lost_everything_the_last_leader_goes_on() {
 }
 
 #[test]
-fn a_last_leader_without_its_log_is_no_heir_while_there_are_others() {
+fn a_last_leader_without_its_log_is_not_elected_if_there_are_other_replicas() {
     let mut world = World::new(3);
     world.topic(3, 2);
     // 3 lags and leaves the ISR, although it holds most committed records.
@@ -450,7 +450,7 @@ fn the_only_replica_goes_on_without_its_log() {
 }
 
 #[test]
-fn when_everybody_restarts_with_a_recovered_log_membership_is_kept() {
+fn membership_is_kept_when_all_restart_with_a_recovered_log() {
     let mut world = World::new(3);
     world.topic(3, 2);
     for id in [1, 2, 3] {
@@ -585,7 +585,7 @@ fn a_leader_that_resigns_leaves_the_isr_if_another_in_sync_can_lead() {
 /// All ISR members lost their logs: the partition is offline until an operator picks a leader, and
 /// a second unclean election is then rejected.
 #[test]
-fn an_unclean_election_is_an_operators_and_only_where_nobody_leads() {
+fn an_operator_can_elect_uncleanly_only_without_a_leader() {
     let mut world = World::new(3);
     world.topic(3, 2);
     let partition = world.proposal(&[]).partition;

@@ -41,39 +41,39 @@ impl Assignor {
 
     /// Returns a target assignment for each member, in the same order.
     pub fn assign(self, members: &[Subscriber]) -> Vec<Partitions> {
-        let mut readers = Readers::new();
+        let mut subscribers = SubscribersByTopic::new();
         for (at, member) in members.iter().enumerate() {
             for (topic, count) in member.topics {
-                readers.entry((*topic, *count)).or_default().push(at);
+                subscribers.entry((*topic, *count)).or_default().push(at);
             }
         }
         match self {
-            Self::Uniform => uniform(members, &readers),
-            Self::Range => range(members.len(), &readers),
+            Self::Uniform => uniform(members, &subscribers),
+            Self::Range => range(members.len(), &subscribers),
         }
     }
 }
 
 /// The indexes of the members that subscribe to each topic.
-type Readers = BTreeMap<(TopicId, i32), Vec<usize>>;
+type SubscribersByTopic = BTreeMap<(TopicId, i32), Vec<usize>>;
 
 fn partitions(&(topic, count): &(TopicId, i32)) -> impl ExactSizeIterator<Item = TopicPartition> {
     (0..count).map(move |partition| TopicPartition { topic, partition })
 }
 
-fn range(members: usize, readers: &Readers) -> Vec<Partitions> {
+fn range(members: usize, subscribers: &SubscribersByTopic) -> Vec<Partitions> {
     let mut targets = vec![Partitions::new(); members];
-    for (topic, readers) in readers {
+    for (topic, subscribers) in subscribers {
         let mut left = partitions(topic);
-        for (served, reader) in readers.iter().enumerate() {
-            let share = left.len().div_ceil(readers.len() - served);
+        for (served, reader) in subscribers.iter().enumerate() {
+            let share = left.len().div_ceil(subscribers.len() - served);
             targets[*reader].extend(left.by_ref().take(share));
         }
     }
     targets
 }
 
-fn uniform(members: &[Subscriber], readers: &Readers) -> Vec<Partitions> {
+fn uniform(members: &[Subscriber], subscribers: &SubscribersByTopic) -> Vec<Partitions> {
     let keep = |member: &Subscriber| {
         let had = member.had.iter().copied();
         had.filter(|tp| member.topics.contains_key(&tp.topic))
@@ -81,8 +81,11 @@ fn uniform(members: &[Subscriber], readers: &Readers) -> Vec<Partitions> {
     };
     let mut targets: Vec<Partitions> = members.iter().map(keep).collect();
     let kept: Partitions = targets.iter().flatten().copied().collect();
-    for (topic, readers) in readers {
-        let mut by_load: BTreeSet<_> = readers.iter().map(|at| (targets[*at].len(), *at)).collect();
+    for (topic, subscribers) in subscribers {
+        let mut by_load: BTreeSet<_> = subscribers
+            .iter()
+            .map(|at| (targets[*at].len(), *at))
+            .collect();
         for tp in partitions(topic).filter(|tp| !kept.contains(tp)) {
             let (load, at) = by_load
                 .pop_first()

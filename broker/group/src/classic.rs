@@ -26,7 +26,7 @@ use kafka_protocol::messages::{
 use crate::codec::millis;
 use crate::embedded::CONSUMER;
 use crate::member::{Client, Identity, Instance, Joiner, OVERHEAD, Protocols};
-use crate::turn::{Answer, Ticket, Turn, text};
+use crate::turn::{DelayedResponse, Ticket, Turn, text};
 use crate::{embedded, member};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -52,12 +52,12 @@ pub struct Member {
     pub protocols: Protocols,
     pub assignment: Bytes,
     /// The time of its last heartbeat or other request.
-    pub heard: Duration,
+    pub last_heartbeat: Duration,
     /// Its pending JoinGroup (while preparing) or SyncGroup (while completing). A waiting member
     /// cannot send heartbeats, so it does not expire.
     pub waiting: Option<Ticket>,
     /// The deadline for its SyncGroup: a member that only sends heartbeats consumes nothing.
-    pub sync_by: Option<Duration>,
+    pub sync_deadline: Option<Duration>,
 }
 
 impl Instance for Member {
@@ -75,8 +75,8 @@ impl Member {
     }
 
     fn is_overdue(&self, now: Duration) -> bool {
-        let late =
-            now >= self.heard + self.session_timeout || self.sync_by.is_some_and(|by| now >= by);
+        let late = now >= self.last_heartbeat + self.session_timeout
+            || self.sync_deadline.is_some_and(|by| now >= by);
         late && self.waiting.is_none()
     }
 }
@@ -92,7 +92,7 @@ pub struct ClassicGroup {
     pub leader: Option<String>,
     pub members: BTreeMap<String, Member>,
     /// Member ids that were issued but not used yet, with their expiry. Rebalances ignore them.
-    pub promised: VecDeque<(String, Duration)>,
+    pub pending_members: VecDeque<(String, Duration)>,
     /// When it was last stored, in milliseconds since 1970.
     pub changed: i64,
 }
@@ -128,15 +128,16 @@ impl ClassicGroup {
             return Err(ResponseError::InconsistentGroupProtocol);
         }
         let session_timeout = millis(request.session_timeout_ms);
-        if let Some(answer) = joiner.id_required(request) {
-            if self.promised.len() >= turn.config.max_size {
-                self.promised.pop_front();
+        if let Some(response) = joiner.id_required(request) {
+            if self.pending_members.len() >= turn.config.max_size {
+                self.pending_members.pop_front();
             }
-            self.promised.push_back((id, turn.now + session_timeout));
-            turn.answer(ticket, answer);
+            self.pending_members
+                .push_back((id, turn.now + session_timeout));
+            turn.respond(ticket, response);
             return Ok(());
         }
-        self.promised.retain(|(promised, _)| *promised != id);
+        self.pending_members.retain(|(pending, _)| *pending != id);
         self.protocol_type = request.protocol_type.to_string();
         let before = former
             .as_ref()
@@ -160,7 +161,7 @@ impl ClassicGroup {
             session_timeout,
             rebalance_timeout: millis(request.rebalance_timeout_ms),
             protocols,
-            heard: turn.now,
+            last_heartbeat: turn.now,
             waiting: None,
             ..before
         };
@@ -169,14 +170,14 @@ impl ClassicGroup {
         if leads {
             self.leader = Some(id.clone());
         }
-        let goes_on = match self.phase {
+        let skips_rebalance = match self.phase {
             Phase::Stable if restarted => same_topics && self.choose_protocol() == self.protocol,
             // A leader rejoins to trigger a rebalance, for example after partitions were added.
             Phase::Stable => same_offer && !leads,
             Phase::Completing => same_offer && !restarted,
             Phase::Empty | Phase::Preparing { .. } => false,
         };
-        if !goes_on {
+        if !skips_rebalance {
             self.prepare(turn);
             self.member(&id).waiting = Some(ticket);
             self.complete_if_due(turn);
@@ -192,7 +193,7 @@ impl ClassicGroup {
                 response.members.clear();
             }
         }
-        turn.answer(ticket, Answer::Joined(response));
+        turn.respond(ticket, DelayedResponse::Joined(response));
         Ok(())
     }
 
@@ -202,7 +203,12 @@ impl ClassicGroup {
         if id.is_empty() {
             return Ok(member::holder(&self.members, instance));
         }
-        if instance.is_none() && self.promised.iter().any(|(promised, _)| promised == id) {
+        if instance.is_none()
+            && self
+                .pending_members
+                .iter()
+                .any(|(pending, _)| pending == id)
+        {
             return Ok(None);
         }
         member::identify(&self.members, id, instance).map(|_| Some(id.to_owned()))
@@ -227,14 +233,14 @@ impl ClassicGroup {
             return Err(ResponseError::InconsistentGroupProtocol);
         }
         let member = self.member(who.member);
-        member.sync_by = None;
+        member.sync_deadline = None;
         turn.refuse(
             member.waiting.replace(ticket),
             ResponseError::RebalanceInProgress,
         );
         let early = turn.bugs.has(SeededBug::DualOwner) && !member.assignment.is_empty();
         if early || self.phase == Phase::Stable {
-            self.tell_assignment(who.member, turn);
+            self.send_assignment(who.member, turn);
         }
         if self.phase == Phase::Completing && self.leader.as_deref() == Some(who.member) {
             let given = request.assignments.iter();
@@ -248,23 +254,23 @@ impl ClassicGroup {
             self.phase = Phase::Stable;
             self.store(turn);
             for id in self.ids(|member| member.waiting.is_some()) {
-                self.tell_assignment(&id, turn);
+                self.send_assignment(&id, turn);
             }
         }
         Ok(())
     }
 
-    fn tell_assignment(&mut self, id: &str, turn: &mut Turn) {
+    fn send_assignment(&mut self, id: &str, turn: &mut Turn) {
         uphold(Invariant::OneOwner, turn.bugs, self.phase == Phase::Stable);
         let response = SyncGroupResponse::default()
             .with_protocol_type(Some(text(&self.protocol_type)))
             .with_protocol_name(self.protocol.as_deref().map(text))
             .with_assignment(self.members[id].assignment.clone());
-        self.end_wait(id, Answer::Synced(response), turn);
+        self.end_wait(id, DelayedResponse::Synced(response), turn);
     }
 
     pub fn heartbeat(&mut self, who: Identity, turn: &Turn) -> Result<(), ResponseError> {
-        self.hear(who, turn)?;
+        self.renew_session(who, turn)?;
         match self.phase {
             Phase::Preparing { .. } => Err(ResponseError::RebalanceInProgress),
             Phase::Empty | Phase::Completing | Phase::Stable => Ok(()),
@@ -274,19 +280,19 @@ impl ClassicGroup {
     /// Checks that a member may commit offsets. It may while the group prepares, when members
     /// revoke their partitions, but not while it completes, when ownership is undefined.
     pub fn admit_commit(&mut self, who: Identity, turn: &Turn) -> Result<(), ResponseError> {
-        self.hear(who, turn)?;
+        self.renew_session(who, turn)?;
         match self.phase {
             Phase::Completing => Err(ResponseError::RebalanceInProgress),
             Phase::Empty | Phase::Preparing { .. } | Phase::Stable => Ok(()),
         }
     }
 
-    fn hear(&mut self, who: Identity, turn: &Turn) -> Result<(), ResponseError> {
+    fn renew_session(&mut self, who: Identity, turn: &Turn) -> Result<(), ResponseError> {
         member::identify(&self.members, who.member, who.instance)?;
         if who.generation != self.generation {
             return Err(ResponseError::IllegalGeneration);
         }
-        self.member(who.member).heard = turn.now;
+        self.member(who.member).last_heartbeat = turn.now;
         Ok(())
     }
 
@@ -297,11 +303,11 @@ impl ClassicGroup {
         turn: &mut Turn,
     ) -> Result<(), ResponseError> {
         if let Some(at) = self
-            .promised
+            .pending_members
             .iter()
-            .position(|(promised, _)| promised == id)
+            .position(|(pending, _)| pending == id)
         {
-            self.promised.remove(at);
+            self.pending_members.remove(at);
             return Ok(());
         }
         let id = member::leaver(&self.members, id, instance)?;
@@ -312,7 +318,7 @@ impl ClassicGroup {
 
     /// Expires members and unused ids, and completes a rebalance that is due.
     pub fn tick(&mut self, turn: &mut Turn) {
-        self.promised.retain(|(_, until)| turn.now < *until);
+        self.pending_members.retain(|(_, until)| turn.now < *until);
         for id in self.ids(|member| member.is_overdue(turn.now)) {
             self.remove(&id, turn);
         }
@@ -339,10 +345,10 @@ impl ClassicGroup {
             Phase::Completing | Phase::Stable => turn.now,
         };
         for id in self.ids(|_| true) {
-            self.member(&id).sync_by = None;
+            self.member(&id).sync_deadline = None;
             self.end_wait(
                 &id,
-                Answer::Refused(ResponseError::RebalanceInProgress),
+                DelayedResponse::Refused(ResponseError::RebalanceInProgress),
                 turn,
             );
         }
@@ -378,19 +384,19 @@ impl ClassicGroup {
             Phase::Completing
         };
         self.store(turn);
-        let patience = self.rebalance_timeout();
+        let rebalance_timeout = self.rebalance_timeout();
         for id in joined {
             let member = self.member(&id);
-            member.sync_by = Some(turn.now + patience.max(member.session_timeout));
-            self.end_wait(&id, Answer::Joined(self.joined(&id)), turn);
+            member.sync_deadline = Some(turn.now + rebalance_timeout.max(member.session_timeout));
+            self.end_wait(&id, DelayedResponse::Joined(self.joined(&id)), turn);
         }
     }
 
-    fn end_wait(&mut self, id: &str, answer: Answer, turn: &mut Turn) {
+    fn end_wait(&mut self, id: &str, response: DelayedResponse, turn: &mut Turn) {
         let member = self.member(id);
         if let Some(ticket) = member.waiting.take() {
-            member.heard = turn.now;
-            turn.answer(ticket, answer);
+            member.last_heartbeat = turn.now;
+            turn.respond(ticket, response);
         }
     }
 

@@ -27,7 +27,7 @@ use crate::turn::{Turn, text};
 pub const JOINING: i32 = 0;
 const LEAVING: i32 = -1;
 /// A static member that is leaving temporarily.
-const AWAY: i32 = -2;
+const LEAVING_STATIC: i32 = -2;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Subscription {
@@ -97,9 +97,9 @@ pub struct Member {
     pub current: Current,
     pub target: Partitions,
     /// The time of its last heartbeat or other request.
-    pub heard: Duration,
+    pub last_heartbeat: Duration,
     /// The deadline to revoke or, for a classic member, to join or sync.
-    pub act_by: Option<Duration>,
+    pub action_deadline: Option<Duration>,
 }
 
 impl Instance for Member {
@@ -160,7 +160,7 @@ impl ConsumerGroup {
             self.members.entry(id.to_owned()).or_default().profile = profile;
             self.store_member(id, turn);
         }
-        self.member(id).heard = turn.now;
+        self.member(id).last_heartbeat = turn.now;
         match resubscribed {
             true => self.begin_epoch(turn),
             false => self.follow_topics(turn),
@@ -262,7 +262,7 @@ impl ConsumerGroup {
         };
         if next != *current {
             let member = self.member(id);
-            member.act_by =
+            member.action_deadline =
                 (!next.revoking.is_empty()).then(|| turn.now + member.profile.rebalance_timeout);
             member.current = next;
             self.store_current(id, turn);
@@ -330,7 +330,8 @@ impl ConsumerGroup {
                 .classic
                 .as_ref()
                 .map_or(usual, |(own, _)| *own);
-            turn.now >= member.heard + session || member.act_by.is_some_and(|by| turn.now >= by)
+            turn.now >= member.last_heartbeat + session
+                || member.action_deadline.is_some_and(|by| turn.now >= by)
         });
         let overdue: Vec<_> = overdue.map(|(id, _)| id.clone()).collect();
         self.remove(&overdue, turn);
@@ -340,7 +341,9 @@ impl ConsumerGroup {
     pub fn current_member(&self, who: Identity) -> Result<&Member, ResponseError> {
         let member = member::identify(&self.members, who.member, who.instance)?;
         match member.profile.classic {
-            _ if who.generation == member.current.epoch && who.generation != AWAY => Ok(member),
+            _ if who.generation == member.current.epoch && who.generation != LEAVING_STATIC => {
+                Ok(member)
+            }
             Some(_) => Err(ResponseError::IllegalGeneration),
             None => Err(ResponseError::StaleMemberEpoch),
         }

@@ -460,13 +460,13 @@ impl Groups {
                     .offsets
                     .expire(id, if abandoned { kept_from } else { i64::MIN }, turn);
             }
-            let goes =
+            let expired =
                 group.is_vacant() && (crowded || sweep && turn.unix_millis - changed >= LINGER_MS);
-            match goes {
+            match expired {
                 true => group.membership.erase(turn),
                 false => self.size += group.size(),
             }
-            !goes
+            !expired
         });
     }
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 
-use crate::turn::{Answer, text};
+use crate::turn::{DelayedResponse, text};
 
 /// The maximum length of a group, member or instance id, protocol name or regex, in bytes.
 pub const NAME_MAX: usize = 8 << 10;
@@ -68,13 +68,13 @@ impl Joiner {
     }
 
     /// KIP-394: a new member first only gets its id, so that retries leave no orphaned members.
-    pub(super) fn id_required(&self, request: &JoinGroupRequest) -> Option<Answer> {
+    pub(super) fn id_required(&self, request: &JoinGroupRequest) -> Option<DelayedResponse> {
         let nameless = request.member_id.is_empty() && request.group_instance_id.is_none();
         (nameless && self.version >= 4).then(|| {
             let response = JoinGroupResponse::default()
                 .with_error_code(ResponseError::MemberIdRequired.code())
                 .with_member_id(text(&self.classic_id(request)));
-            Answer::Joined(response)
+            DelayedResponse::Joined(response)
         })
     }
 }

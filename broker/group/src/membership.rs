@@ -41,7 +41,7 @@ impl Membership {
             Self::Classic(group) => group.join(request, joiner, ticket, turn),
             Self::Consumer(group) => group
                 .classic_join(request, joiner, turn)
-                .map(|answer| turn.answer(ticket, answer)),
+                .map(|response| turn.respond(ticket, response)),
         }
     }
 
@@ -60,7 +60,7 @@ impl Membership {
             Self::Classic(group) => group.sync(who, request, ticket, turn),
             Self::Consumer(group) => group
                 .classic_sync(who, turn)
-                .map(|answer| turn.answer(ticket, answer)),
+                .map(|response| turn.respond(ticket, response)),
         }
     }
 
@@ -155,7 +155,7 @@ impl Membership {
     /// Returns the numbers of members and of pending member ids.
     pub fn entries(&self) -> (usize, usize) {
         match self {
-            Self::Classic(group) => (group.members.len(), group.promised.len()),
+            Self::Classic(group) => (group.members.len(), group.pending_members.len()),
             Self::Consumer(group) => (group.members.len(), 0),
         }
     }
@@ -205,8 +205,8 @@ impl Membership {
                     .members
                     .iter()
                     .map(|(id, member)| id.len() + member.size() + member.assignment.len());
-                let promised = group.promised.iter().map(|(id, _)| id.len() + 64);
-                members.chain(promised).sum::<usize>()
+                let pending_members = group.pending_members.iter().map(|(id, _)| id.len() + 64);
+                members.chain(pending_members).sum::<usize>()
                     + 2 * group.id.len()
                     + group.protocol_type.len()
             }

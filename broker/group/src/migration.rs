@@ -19,20 +19,20 @@ pub fn upgrade(old: &ClassicGroup, turn: &mut Turn) -> Option<ConsumerGroup> {
     let mut taken = Partitions::new();
     let mut claims = Vec::new();
     for (id, member) in &old.members {
-        let said = embedded::subscription(&old.metadata(&member.protocols), turn.image)?;
+        let subscription = embedded::subscription(&old.metadata(&member.protocols), turn.image)?;
         let (mut assigned, own_data) = embedded::assignment(&member.assignment, turn.image)?;
         if old.protocol_type != CONSUMER || !own_data.is_empty() {
             return None;
         }
         assigned.retain(|tp| taken.insert(*tp));
-        claims.push(said.owned);
+        claims.push(subscription.owned);
         let member = consumer::Member {
             profile: Profile {
                 instance: member.instance.clone(),
                 rack: None,
                 client: member.client.clone(),
                 subscription: Subscription {
-                    topics: said.topics,
+                    topics: subscription.topics,
                     ..Subscription::default()
                 },
                 rebalance_timeout: member.rebalance_timeout,
@@ -45,8 +45,8 @@ pub fn upgrade(old: &ClassicGroup, turn: &mut Turn) -> Option<ConsumerGroup> {
                 assigned,
                 revoking: Partitions::new(),
             },
-            heard: turn.now,
-            act_by: None,
+            last_heartbeat: turn.now,
+            action_deadline: None,
         };
         group.members.insert(id.clone(), member);
     }
@@ -79,9 +79,9 @@ pub fn downgrade(old: &ConsumerGroup, turn: &mut Turn) -> ClassicGroup {
             rebalance_timeout: member.profile.rebalance_timeout,
             protocols,
             assignment: embedded::write_assignment(&held, turn.image),
-            heard: member.heard,
+            last_heartbeat: member.last_heartbeat,
             waiting: None,
-            sync_by: None,
+            sync_deadline: None,
         };
         Some((id.clone(), member))
     });

@@ -12,13 +12,13 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::record::{Key, Record, Subject};
 
-/// Identifies a JoinGroup or SyncGroup that waits for other members. Each gets one [`Answer`].
+/// Identifies a waiting JoinGroup or SyncGroup. Each gets one [`DelayedResponse`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
 /// The response to a delayed JoinGroup or SyncGroup.
 #[derive(Clone, Debug)]
-pub enum Answer {
+pub enum DelayedResponse {
     /// A JoinGroup response.
     Joined(JoinGroupResponse),
     /// A SyncGroup response.
@@ -52,7 +52,7 @@ pub struct Effects {
     /// Records to append to the log.
     pub records: Vec<Record>,
     /// Responses to waiting requests.
-    pub answers: Vec<(Ticket, Answer)>,
+    pub answers: Vec<(Ticket, DelayedResponse)>,
     /// Whether offsets were read. They are current only if this broker is still the coordinator.
     pub told_offsets: bool,
 }
@@ -63,13 +63,13 @@ impl Turn<'_> {
         self.effects.records.push((Key { group, subject }, value));
     }
 
-    pub(super) fn answer(&mut self, ticket: Ticket, answer: Answer) {
-        self.effects.answers.push((ticket, answer));
+    pub(super) fn respond(&mut self, ticket: Ticket, response: DelayedResponse) {
+        self.effects.answers.push((ticket, response));
     }
 
     /// Fails the waiting request, if there is one.
     pub(super) fn refuse(&mut self, ticket: Option<Ticket>, error: ResponseError) {
-        let refused = ticket.map(|ticket| (ticket, Answer::Refused(error)));
+        let refused = ticket.map(|ticket| (ticket, DelayedResponse::Refused(error)));
         self.effects.answers.extend(refused);
     }
 
@@ -96,3 +96,7 @@ impl Turn<'_> {
 pub fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
+
+// Released names.
+#[doc(hidden)]
+pub use DelayedResponse as Answer;

@@ -9,7 +9,7 @@ use broker_base::seeded_bug::BugSet;
 use broker_base::types::{Acks, BrokerId, Durability, LeaderEpoch};
 use broker_controller::command::LogClaim;
 use broker_replication::core::Effect;
-use broker_replication::follower::{FetchAnswer, FetchPosition, FollowStep, LeaderSaid};
+use broker_replication::follower::{FetchAnswer, FetchPosition, FollowStep, LeaderResponse};
 use broker_replication::isr::AlterReply;
 use broker_replication::leader::{Completion, FetchOutcome, FollowerFetch};
 use broker_replication::log_facts::LogFacts;
@@ -205,7 +205,7 @@ impl System {
     fn fetch(state: &mut State, id: BrokerId) -> Option<()> {
         let (to, fetch) = Self::next_fetch(state, id)?;
         if let Some((answer, records)) = Self::serve(state, to, &fetch) {
-            Self::deliver_answer(state, id, &answer, &records);
+            Self::deliver_response(state, id, &answer, &records);
         }
         Some(())
     }
@@ -217,7 +217,7 @@ impl System {
         Some(())
     }
 
-    fn delay_answer(state: &mut State, id: BrokerId) -> Option<()> {
+    fn delay_response(state: &mut State, id: BrokerId) -> Option<()> {
         let (to, fetch) = Self::next_fetch(state, id)?;
         state.delayed += 1;
         let (answer, records) = Self::serve(state, to, &fetch)?;
@@ -236,7 +236,7 @@ impl System {
         match message {
             Message::Fetch { to, fetch } => {
                 if let Some((answer, records)) = Self::serve(state, *to, fetch) {
-                    Self::deliver_answer(state, fetch.replica, &answer, &records);
+                    Self::deliver_response(state, fetch.replica, &answer, &records);
                 }
             }
             Message::Answer {
@@ -244,7 +244,7 @@ impl System {
                 answer,
                 records,
             } => {
-                Self::deliver_answer(state, *to, answer, records);
+                Self::deliver_response(state, *to, answer, records);
             }
             Message::Alter {
                 from,
@@ -294,9 +294,11 @@ impl System {
         let records = replica.log.0[from..].to_vec();
         let said = match outcome {
             FetchOutcome::Refused(_) => None,
-            FetchOutcome::Diverging(end) => Some(LeaderSaid::Diverging(end)),
-            FetchOutcome::OutOfRange { log_start } => Some(LeaderSaid::OutOfRange { log_start }),
-            FetchOutcome::Recorded => Some(LeaderSaid::Records {
+            FetchOutcome::Diverging(end) => Some(LeaderResponse::Diverging(end)),
+            FetchOutcome::OutOfRange { log_start } => {
+                Some(LeaderResponse::OutOfRange { log_start })
+            }
+            FetchOutcome::Recorded => Some(LeaderResponse::Records {
                 first: records
                     .first()
                     .map(|record| (fetch.offset, LeaderEpoch(record.epoch))),
@@ -313,10 +315,10 @@ impl System {
         Some((FetchAnswer { asked, said: said? }, records))
     }
 
-    fn deliver_answer(state: &mut State, to: BrokerId, answer: &FetchAnswer, records: &[Record]) {
+    fn deliver_response(state: &mut State, to: BrokerId, answer: &FetchAnswer, records: &[Record]) {
         let replica = &mut state.replicas[slot(to)];
         match replica.core.follow(answer, &replica.log) {
-            FollowStep::Refuse if matches!(answer.said, LeaderSaid::Diverging(_)) => {
+            FollowStep::Refuse if matches!(answer.said, LeaderResponse::Diverging(_)) => {
                 state.ghost.broken = Some("R11: told where the logs part, it cannot go on");
                 return;
             }
@@ -330,7 +332,7 @@ impl System {
             FollowStep::RestartAt(_) => replica.log = ListLog::default(),
         }
         let leader_hw = match answer.said {
-            LeaderSaid::Records { leader_hw, .. } => Some(leader_hw),
+            LeaderResponse::Records { leader_hw, .. } => Some(leader_hw),
             _ => None,
         };
         let effects = replica.core.followed(leader_hw, &replica.log);
@@ -403,7 +405,7 @@ impl System {
             Action::Produce(id) => self.produce(state, *id),
             Action::Fetch(id) => Self::fetch(state, *id),
             Action::DelayFetch(id) => Self::delay_fetch(state, *id),
-            Action::DelayAnswer(id) => Self::delay_answer(state, *id),
+            Action::DelayAnswer(id) => Self::delay_response(state, *id),
             Action::Deliver(message) => {
                 state.network.retain(|other| other != message);
                 self.deliver(state, message)

@@ -54,7 +54,7 @@ pub struct AlarmWatch {
 
 impl AlarmWatch {
     /// Evaluates the alarms at `now`, and returns the changes.
-    pub fn look(&mut self, limits: Limits, facts: &Facts, now: Duration) -> Vec<Change> {
+    pub fn check(&mut self, limits: Limits, facts: &Facts, now: Duration) -> Vec<Change> {
         let mut changes = Vec::new();
         self.waits = match self.waits {
             _ if facts.hw >= facts.end => None,
@@ -117,6 +117,15 @@ impl AlarmCounts {
     }
 }
 
+// Released names.
+impl AlarmWatch {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `check`"]
+    pub fn look(&mut self, limits: Limits, facts: &Facts, now: Duration) -> Vec<Change> {
+        self.check(limits, facts, now)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -139,37 +148,37 @@ mod tests {
     }
 
     #[test]
-    fn a_watermark_that_stands_still_below_the_end_rings_once_and_ends_when_it_moves() {
+    fn the_stall_alarm_fires_once_and_clears_when_the_watermark_advances() {
         let mut watch = AlarmWatch::default();
         for second in 0..20 {
-            let idle = watch.look(LIMITS, &facts(7, 7, 0), seconds(second));
+            let idle = watch.check(LIMITS, &facts(7, 7, 0), seconds(second));
             assert_eq!(idle, [], "nothing to commit is no alarm");
         }
-        assert_eq!(watch.look(LIMITS, &facts(7, 9, 2), seconds(20)), []);
-        assert_eq!(watch.look(LIMITS, &facts(7, 12, 5), seconds(25)), []);
-        let rung = watch.look(LIMITS, &facts(7, 12, 5), seconds(26));
-        assert_eq!(rung, [Change::Stalled(seconds(6))]);
+        assert_eq!(watch.check(LIMITS, &facts(7, 9, 2), seconds(20)), []);
+        assert_eq!(watch.check(LIMITS, &facts(7, 12, 5), seconds(25)), []);
+        let fired = watch.check(LIMITS, &facts(7, 12, 5), seconds(26));
+        assert_eq!(fired, [Change::Stalled(seconds(6))]);
         assert!(watch.is_stalled());
-        assert_eq!(watch.look(LIMITS, &facts(7, 12, 5), seconds(40)), []);
-        let moved = watch.look(LIMITS, &facts(8, 12, 4), seconds(41));
+        assert_eq!(watch.check(LIMITS, &facts(7, 12, 5), seconds(40)), []);
+        let moved = watch.check(LIMITS, &facts(8, 12, 4), seconds(41));
         assert_eq!(moved, [Change::Moves]);
-        assert_eq!(watch.look(LIMITS, &facts(9, 12, 4), seconds(45)), []);
+        assert_eq!(watch.check(LIMITS, &facts(9, 12, 4), seconds(45)), []);
         assert_eq!(
-            watch.look(LIMITS, &facts(10, 12, 4), seconds(49)),
+            watch.check(LIMITS, &facts(10, 12, 4), seconds(49)),
             [],
             "it moves, slowly"
         );
     }
 
     #[test]
-    fn a_follower_far_behind_rings_once_and_ends_when_it_has_caught_up() {
+    fn the_lag_alarm_fires_once_and_clears_when_the_follower_catches_up() {
         let mut watch = AlarmWatch::default();
-        assert_eq!(watch.look(LIMITS, &facts(0, 0, 100), seconds(0)), []);
-        let rung = watch.look(LIMITS, &facts(0, 0, 101), seconds(1));
-        assert_eq!(rung, [Change::Behind(BrokerId(2), 101)]);
+        assert_eq!(watch.check(LIMITS, &facts(0, 0, 100), seconds(0)), []);
+        let fired = watch.check(LIMITS, &facts(0, 0, 101), seconds(1));
+        assert_eq!(fired, [Change::Behind(BrokerId(2), 101)]);
         assert_eq!(watch.behind(), 1);
-        assert_eq!(watch.look(LIMITS, &facts(0, 0, 5000), seconds(2)), []);
-        let over = watch.look(LIMITS, &facts(0, 0, 3), seconds(3));
+        assert_eq!(watch.check(LIMITS, &facts(0, 0, 5000), seconds(2)), []);
+        let over = watch.check(LIMITS, &facts(0, 0, 3), seconds(3));
         assert_eq!(over, [Change::CaughtUp(BrokerId(2))]);
         assert_eq!(watch, AlarmWatch::default());
     }

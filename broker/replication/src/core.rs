@@ -270,10 +270,10 @@ impl ReplicaCore {
     /// Returns the log operation that a fetch response requires. After performing it, call
     /// [`ReplicaCore::followed`].
     #[must_use]
-    pub fn follow(&self, answer: &FetchAnswer, log: &impl LogFacts) -> FollowStep {
+    pub fn follow(&self, response: &FetchAnswer, log: &impl LogFacts) -> FollowStep {
         match &self.role {
             Role::Leader(_) => FollowStep::Ignore,
-            Role::Follower(follower) => follower.step(&self.settings, answer, log),
+            Role::Follower(follower) => follower.step(&self.settings, response, log),
         }
     }
 

@@ -7,7 +7,7 @@ use broker_base::types::BrokerEpoch;
 use proptest::prelude::*;
 
 use super::*;
-use crate::follower::LeaderSaid;
+use crate::follower::LeaderResponse;
 use crate::log_facts::EpochEnd;
 use crate::test_support::{Cluster, TestLog, meta, settings};
 
@@ -84,7 +84,7 @@ fn kip_101_loss(bugs: BugSet) -> Vec<(i32, u32)> {
     cluster.image(&[1, 2], &meta(1, 1, 1, &[1, 2]));
     cluster.append(1, 7);
     cluster.fetch(2); // copies the record
-    cluster.fetch(2); // says so: committed on the leader
+    cluster.fetch(2); // reports it: committed on the leader
     assert_eq!((cluster.hw(1), cluster.node(2).log.records.len()), (1, 1));
     // The follower restarts with its last known high watermark, under the same leader.
     let log = cluster.node(2).log.clone();
@@ -116,7 +116,7 @@ fn kip_101_a_restarted_follower_keeps_what_is_committed() {
 }
 
 #[test]
-fn a_leader_that_lost_its_disk_makes_nobody_give_up_what_is_committed() {
+fn no_follower_truncates_committed_records_for_a_leader_that_lost_its_disk() {
     let mut cluster = Cluster::new(BugSet::NONE);
     cluster.image(&[1, 2], &meta(1, 1, 1, &[1, 2]));
     cluster.append(1, 7);
@@ -166,8 +166,8 @@ fn m03_a_new_leader_loses_what_is_committed() {
         cluster.image(&[1, 2], &meta(1, 1, 1, &[1, 2]));
         cluster.append(1, 7);
         cluster.fetch(2);
-        let (says_so, _) = cluster.ask(2).expect("a fetch at 1");
-        cluster.serve(1, &says_so); // committed; the answer is lost
+        let (second_fetch, _) = cluster.next_fetch(2).expect("a fetch at 1");
+        cluster.serve(1, &second_fetch); // committed; the response is lost
         assert_eq!((cluster.hw(1), cluster.hw(2)), (1, 0));
         cluster.image(&[2], &meta(2, 2, 2, &[1, 2]));
         cluster.node(2).log.records.len()
@@ -188,7 +188,7 @@ fn kip_320_a_late_fetch_of_an_older_epoch_is_not_progress() {
         cluster.append(1, 7);
         cluster.append(1, 8);
         cluster.fetch(2);
-        let (late, _) = cluster.ask(2).expect("a fetch at 2");
+        let (late, _) = cluster.next_fetch(2).expect("a fetch at 2");
         assert_eq!(late.offset, Offset(2));
         // Another leader truncates the follower in epoch 2; broker 1 leads again in epoch 3.
         cluster.node(2).log.truncate(Offset(0));
@@ -210,24 +210,24 @@ fn m09_never_reports_a_divergence_and_answers_beyond_its_end_with_nothing() {
 }
 
 #[test]
-fn answers_of_older_epochs_and_to_other_positions_are_dropped() {
+fn responses_for_older_epochs_or_other_positions_are_dropped() {
     let mut cluster = Cluster::new(BugSet::NONE);
     cluster.image(&[1, 2, 3], &meta(1, 1, 1, &[1, 2, 3]));
     cluster.append(1, 7);
-    let (_, mut answer) = cluster.ask(2).expect("follows");
+    let (_, mut response) = cluster.next_fetch(2).expect("follows");
     let first = Some((Offset(0), LeaderEpoch(1)));
-    answer.said = LeaderSaid::Records {
+    response.said = LeaderResponse::Records {
         first,
         leader_hw: Offset(0),
     };
-    assert_eq!(cluster.deliver(2, &answer, &[(1, 7)]), FollowStep::Append);
+    assert_eq!(cluster.deliver(2, &response, &[(1, 7)]), FollowStep::Append);
     assert_eq!(
-        cluster.deliver(2, &answer, &[(1, 7)]),
+        cluster.deliver(2, &response, &[(1, 7)]),
         FollowStep::Ignore,
         "twice"
     );
-    let (_, mut cut) = cluster.ask(2).expect("follows");
-    cut.said = LeaderSaid::Diverging(EpochEnd {
+    let (_, mut cut) = cluster.next_fetch(2).expect("follows");
+    cut.said = LeaderResponse::Diverging(EpochEnd {
         epoch: LeaderEpoch(0),
         end: Offset(0),
     });
@@ -241,46 +241,46 @@ fn answers_of_older_epochs_and_to_other_positions_are_dropped() {
 }
 
 #[test]
-fn an_answer_that_contradicts_the_log_is_refused() {
+fn a_response_that_contradicts_the_log_is_refused() {
     let mut cluster = Cluster::new(BugSet::NONE);
     cluster.node(2).log = TestLog::of(&[1, 2]);
     cluster.image(&[2], &meta(1, 3, 1, &[1, 2]));
-    let (_, answer) = cluster.ask(2).expect("follows");
-    let mut says = |first| {
-        let said = LeaderSaid::Records {
+    let (_, response) = cluster.next_fetch(2).expect("follows");
+    let mut step_for = |first| {
+        let said = LeaderResponse::Records {
             first,
             leader_hw: Offset(0),
         };
-        cluster.deliver(2, &FetchAnswer { said, ..answer }, &[])
+        cluster.deliver(2, &FetchAnswer { said, ..response }, &[])
     };
     assert_eq!(
-        says(Some((Offset(1), LeaderEpoch(2)))),
+        step_for(Some((Offset(1), LeaderEpoch(2)))),
         FollowStep::Refuse,
         "a gap or overlap"
     );
     assert_eq!(
-        says(Some((Offset(2), LeaderEpoch(1)))),
+        step_for(Some((Offset(2), LeaderEpoch(1)))),
         FollowStep::Refuse,
         "epochs go back"
     );
     assert_eq!(
-        says(Some((Offset(2), LeaderEpoch(4)))),
+        step_for(Some((Offset(2), LeaderEpoch(4)))),
         FollowStep::Refuse,
         "from the future"
     );
-    let nothing_to_cut = LeaderSaid::Diverging(EpochEnd {
+    let nothing_to_cut = LeaderResponse::Diverging(EpochEnd {
         epoch: LeaderEpoch(2),
         end: Offset(5),
     });
-    let answer = FetchAnswer {
+    let response = FetchAnswer {
         said: nothing_to_cut,
-        ..answer
+        ..response
     };
-    assert_eq!(cluster.deliver(2, &answer, &[]), FollowStep::Refuse);
+    assert_eq!(cluster.deliver(2, &response, &[]), FollowStep::Refuse);
 }
 
 #[test]
-fn a_follower_below_the_leaders_start_begins_anew_there() {
+fn a_follower_below_the_leaders_log_start_restarts_there() {
     let mut cluster = Cluster::new(BugSet::NONE);
     cluster.node(1).log = TestLog {
         start: 10,
@@ -302,9 +302,9 @@ fn nothing_is_fetched_before_the_own_tail_is_held() {
         ..TestLog::of(&[1, 1])
     };
     cluster.image(&[2], &meta(1, 2, 1, &[1, 2]));
-    assert!(cluster.ask(2).is_none());
+    assert!(cluster.next_fetch(2).is_none());
     cluster.node(2).log.held = None;
-    assert!(cluster.ask(2).is_some());
+    assert!(cluster.next_fetch(2).is_some());
 }
 
 #[test]
@@ -339,8 +339,8 @@ fn a_deposed_leader_fails_its_waiters_and_keeps_its_watermark() {
     cluster.image(&[1, 2], &meta(1, 1, 1, &[1, 2]));
     cluster.append(1, 7);
     cluster.fetch(2);
-    let (request, _) = cluster.ask(2).expect("follows");
-    cluster.serve(1, &request); // the answer with the new watermark is lost
+    let (request, _) = cluster.next_fetch(2).expect("follows");
+    cluster.serve(1, &request); // the response with the new watermark is lost
     cluster.effects.clear();
     cluster.image(&[1, 2], &meta(2, 2, 2, &[1, 2]));
     assert_eq!(

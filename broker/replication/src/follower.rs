@@ -31,13 +31,13 @@ pub struct FetchAnswer {
     /// The position that was sent.
     pub asked: FetchPosition,
     /// The leader's response.
-    pub said: LeaderSaid,
+    pub said: LeaderResponse,
 }
 
 /// The content of a fetch response, without record data. Errors (74, 75, 6, ..) change no state and
 /// are not represented.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum LeaderSaid {
+pub enum LeaderResponse {
     /// Zero or more records.
     Records {
         /// First offset and first epoch of the records, if there are any.
@@ -155,19 +155,19 @@ impl Follower {
     pub fn step(
         &self,
         settings: &Settings,
-        answer: &FetchAnswer,
+        response: &FetchAnswer,
         log: &impl LogFacts,
     ) -> FollowStep {
-        let asked = &answer.asked;
+        let asked = &response.asked;
         let current = asked.leader_epoch == self.epoch
             && Some(asked.leader) == self.leader
             && (asked.offset, asked.last_epoch) == log.fetch_position();
         if !current {
             return FollowStep::Ignore;
         }
-        match answer.said {
-            LeaderSaid::Records { first: None, .. } => FollowStep::Keep,
-            LeaderSaid::Records {
+        match response.said {
+            LeaderResponse::Records { first: None, .. } => FollowStep::Keep,
+            LeaderResponse::Records {
                 first: Some((base, epoch)),
                 ..
             } => {
@@ -181,8 +181,8 @@ impl Follower {
                 }
                 FollowStep::Append
             }
-            LeaderSaid::Diverging(leaders) => self.truncate(settings, leaders, log),
-            LeaderSaid::OutOfRange { log_start } => FollowStep::RestartAt(log_start),
+            LeaderResponse::Diverging(leaders) => self.truncate(settings, leaders, log),
+            LeaderResponse::OutOfRange { log_start } => FollowStep::RestartAt(log_start),
         }
     }
 
@@ -194,15 +194,15 @@ impl Follower {
             true => leaders.end,
         };
         let to = shared.max(log.log_start());
-        let gives_up = settings.durability == Durability::Fsync && to < self.hw.get();
-        if gives_up && settings.bugs.is_empty() {
+        let loses_committed = settings.durability == Durability::Fsync && to < self.hw.get();
+        if loses_committed && settings.bugs.is_empty() {
             // A follower's high watermark never exceeds the true one, and in fsync mode a replica
             // that holds less becomes leader only if all ISR members lost their disks. This log may
             // then be the last copy of committed records, so do not truncate it. The process keeps
             // running, because its other partitions are healthy.
             return FollowStep::Refuse;
         }
-        uphold(Invariant::TruncateFirst, settings.bugs, !gives_up);
+        uphold(Invariant::TruncateFirst, settings.bugs, !loses_committed);
         if to >= log.log_end() {
             // If the log is empty, the leader lacks its last deleted record, so discard the state
             // kept about it. Otherwise the leader reports a divergence that does not exist, and
@@ -222,3 +222,7 @@ impl Follower {
         self.hw.learn(known, log.log_start(), log.held_end())
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use LeaderResponse as LeaderSaid;

@@ -49,7 +49,7 @@ pub struct Attempt {
     /// A proposal is in flight; otherwise it is due to be sent or retried.
     in_flight: bool,
     /// An attempt ended with an unknown outcome, so a copy may still be in flight.
-    doubtful: bool,
+    indeterminate: bool,
 }
 
 /// Whether an ISR change is pending.
@@ -127,11 +127,11 @@ impl Isr {
 
     /// Whether an attempt of the pending proposal had an unknown outcome.
     #[must_use]
-    pub fn is_doubtful(&self) -> bool {
+    pub fn is_indeterminate(&self) -> bool {
         match &self.state {
             IsrState::Committed => false,
             IsrState::PendingExpand { attempt, .. } | IsrState::PendingShrink { attempt, .. } => {
-                attempt.doubtful
+                attempt.indeterminate
             }
         }
     }
@@ -239,13 +239,22 @@ impl Isr {
             }
             AlterReply::Unknown => {
                 attempt.in_flight = false;
-                attempt.doubtful = true;
+                attempt.indeterminate = true;
             }
             // An earlier attempt with no response may have been committed. The change stays pending
             // until the image of this rejection, which bumps the partition epoch, arrives.
-            AlterReply::Ineligible if attempt.doubtful => {}
+            AlterReply::Ineligible if attempt.indeterminate => {}
             AlterReply::Ineligible => self.state = IsrState::Committed,
         }
+    }
+}
+
+// Released names.
+impl Isr {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `is_indeterminate`"]
+    pub fn is_doubtful(&self) -> bool {
+        self.is_indeterminate()
     }
 }
 

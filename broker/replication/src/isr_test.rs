@@ -39,7 +39,7 @@ fn m13_counts_a_leaver_no_more_before_the_commit() {
 }
 
 #[test]
-fn a_proposal_is_sent_once_and_again_when_its_fate_is_unknown() {
+fn a_proposal_is_retried_when_its_outcome_is_unknown() {
     let mut isr = expanding();
     assert_eq!(isr.take_due(), None, "in flight");
     isr.reply(PartitionEpoch(4), &AlterReply::Unknown, BugSet::NONE);

@@ -467,7 +467,7 @@ impl Leader {
     fn is_zombie(&self, settings: &Settings) -> bool {
         let wants_out = matches!(self.isr.state(), IsrState::PendingShrink { .. });
         settings.bugs.has(SeededBug::ZombieSelfIsr) && wants_out
-            || settings.bugs.has(SeededBug::QuorumFallback1) && self.isr.is_doubtful()
+            || settings.bugs.has(SeededBug::QuorumFallback1) && self.isr.is_indeterminate()
     }
 }
 

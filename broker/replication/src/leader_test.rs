@@ -121,7 +121,7 @@ fn m11_takes_a_fetch_of_an_older_epoch_for_progress() {
 }
 
 #[test]
-fn a_follower_outside_of_the_log_is_told_where_it_starts() {
+fn an_out_of_range_fetch_returns_the_log_start_offset() {
     let (mut core, mut log) = leader(&[1, 2], &[4, 4]);
     log.start = 10;
     let out_of_range = FetchOutcome::OutOfRange {

@@ -209,13 +209,13 @@ impl ProducerStates {
 
     /// [`ProducerStates::fold`] of a batch that this leader has just appended.
     pub fn appended(&mut self, batch: &SequencedBatch, base_offset: Offset) {
-        let goes_on = self.producers.get(&batch.producer_id).is_none_or(|entry| {
-            let anew = batch.producer_epoch > entry.epoch && batch.base_sequence == 0;
+        let contiguous = self.producers.get(&batch.producer_id).is_none_or(|entry| {
+            let new_epoch = batch.producer_epoch > entry.epoch && batch.base_sequence == 0;
             let on =
                 batch.producer_epoch == entry.epoch && batch.base_sequence == entry.next_sequence();
-            anew || on
+            new_epoch || on
         });
-        uphold(Invariant::SequencesContiguous, self.bugs, goes_on);
+        uphold(Invariant::SequencesContiguous, self.bugs, contiguous);
         self.fold(batch, base_offset);
     }
 

@@ -40,7 +40,7 @@ fn an_unknown_producer_starts_at_zero_unless_it_may_have_been_forgotten() {
 }
 
 #[test]
-fn the_last_five_batches_are_told_as_duplicates_with_their_offsets() {
+fn duplicates_of_the_last_five_batches_get_their_original_offsets() {
     let mut states = ProducerStates::default();
     for number in 0..6 {
         append(

@@ -9,7 +9,7 @@ use broker_base::types::{Acks, BrokerId, LeaderEpoch, Offset};
 use crate::cluster::{PartitionMeta, Peer};
 use crate::core::ReplicaCore;
 use crate::effect::Effect;
-use crate::follower::{FetchAnswer, FollowStep, LeaderSaid};
+use crate::follower::{FetchAnswer, FollowStep, LeaderResponse};
 use crate::leader::{FetchOutcome, FollowerFetch};
 use crate::log_facts::{EpochEnd, LogFacts, end_offset_in};
 use crate::settings::Settings;
@@ -148,7 +148,7 @@ impl Cluster {
     }
 
     /// The follower's request, if it has a leader.
-    pub fn ask(&self, id: i32) -> Option<(FollowerFetch, FetchAnswer)> {
+    pub fn next_fetch(&self, id: i32) -> Option<(FollowerFetch, FetchAnswer)> {
         let Node { core, log } = &self.nodes[&id];
         let asked = core.position(log)?;
         let request = FollowerFetch {
@@ -158,7 +158,7 @@ impl Cluster {
             offset: asked.offset,
             last_epoch: asked.last_epoch,
         };
-        let said = LeaderSaid::OutOfRange {
+        let said = LeaderResponse::OutOfRange {
             log_start: Offset(0),
         };
         Some((request, FetchAnswer { asked, said }))
@@ -183,32 +183,32 @@ impl Cluster {
 
     /// Runs one fetch end to end, and returns the follower's step.
     pub fn fetch(&mut self, follower: i32) -> Option<FollowStep> {
-        let (request, mut answer) = self.ask(follower)?;
-        let leader = answer.asked.leader.get();
+        let (request, mut response) = self.next_fetch(follower)?;
+        let leader = response.asked.leader.get();
         let (outcome, records, hw) = self.serve(leader, &request);
-        answer.said = match outcome {
+        response.said = match outcome {
             FetchOutcome::Refused(_) => return None,
-            FetchOutcome::OutOfRange { log_start } => LeaderSaid::OutOfRange { log_start },
-            FetchOutcome::Diverging(end) => LeaderSaid::Diverging(end),
-            FetchOutcome::Recorded => LeaderSaid::Records {
+            FetchOutcome::OutOfRange { log_start } => LeaderResponse::OutOfRange { log_start },
+            FetchOutcome::Diverging(end) => LeaderResponse::Diverging(end),
+            FetchOutcome::Recorded => LeaderResponse::Records {
                 first: records
                     .first()
                     .map(|(epoch, _)| (request.offset, LeaderEpoch(*epoch))),
                 leader_hw: hw,
             },
         };
-        Some(self.deliver(follower, &answer, &records))
+        Some(self.deliver(follower, &response, &records))
     }
 
     /// Delivers a response to the follower.
     pub fn deliver(
         &mut self,
         follower: i32,
-        answer: &FetchAnswer,
+        response: &FetchAnswer,
         records: &[(i32, u32)],
     ) -> FollowStep {
         let Node { core, log } = self.node(follower);
-        let step = core.follow(answer, log);
+        let step = core.follow(response, log);
         match step {
             FollowStep::Ignore | FollowStep::Refuse => return step,
             FollowStep::Keep => {}
@@ -216,8 +216,8 @@ impl Cluster {
             FollowStep::Truncate(to) => log.truncate(to),
             FollowStep::RestartAt(at) => log.restart_at(at),
         }
-        let leader_hw = match answer.said {
-            LeaderSaid::Records { leader_hw, .. } => Some(leader_hw),
+        let leader_hw = match response.said {
+            LeaderResponse::Records { leader_hw, .. } => Some(leader_hw),
             _ => None,
         };
         let effects = core.followed(leader_hw, log);

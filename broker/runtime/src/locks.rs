@@ -45,7 +45,7 @@ static STATS: [Stats; REGISTRY.len()] = [const {
 
 /// Statistics of all locks of one name in this process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Figures {
+pub struct LockStats {
     /// The number of acquisitions.
     pub taken: u64,
     /// The number of contended acquisitions.
@@ -60,10 +60,10 @@ pub struct Figures {
 
 /// Returns the statistics so far.
 #[must_use]
-pub fn figures(lock: Lock) -> Figures {
+pub fn lock_stats(lock: Lock) -> LockStats {
     let stats = &STATS[lock as usize];
     let nanos = |value: &AtomicU64| Duration::from_nanos(value.load(Ordering::Relaxed));
-    Figures {
+    LockStats {
         taken: stats.taken.load(Ordering::Relaxed),
         waited: stats.waited.load(Ordering::Relaxed),
         wait: nanos(&stats.wait_nanos),
@@ -128,7 +128,7 @@ mod order {
         TAKEN.set(TAKEN.get() + 1);
     }
 
-    pub fn given_back(lock: Lock) {
+    pub fn released(lock: Lock) {
         HELD.with_borrow_mut(|held| {
             if let Some(at) = held.iter().rposition(|held| *held == lock) {
                 held.remove(at);
@@ -147,7 +147,7 @@ mod order {
 
     pub fn check(_: Lock) {}
     pub fn taken(_: Lock) {}
-    pub fn given_back(_: Lock) {}
+    pub fn released(_: Lock) {}
     pub fn taken_here() -> u64 {
         0
     }
@@ -192,15 +192,15 @@ impl<T> Mutex<T> {
                 let inner = self.inner.lock();
                 drop(watched);
                 STATS[self.lock as usize].has_waited(began.elapsed());
-                self.sound(inner)
+                self.expect_unpoisoned(inner)
             }
-            Err(std::sync::TryLockError::Poisoned(error)) => self.sound(Err(error)),
+            Err(std::sync::TryLockError::Poisoned(error)) => self.expect_unpoisoned(Err(error)),
         };
         self.held(inner)
     }
 
     #[track_caller]
-    fn sound<G>(&self, locked: Result<G, std::sync::PoisonError<G>>) -> G {
+    fn expect_unpoisoned<G>(&self, locked: Result<G, std::sync::PoisonError<G>>) -> G {
         let Ok(inner) = locked else {
             panic!(
                 "a holder of the lock `{}` panicked: what it guards may be half changed",
@@ -215,7 +215,7 @@ impl<T> Mutex<T> {
             .taken
             .fetch_add(1, Ordering::Relaxed);
         order::taken(self.lock);
-        self.holder.is_this_thread();
+        self.holder.set_current_thread();
         MutexGuard {
             mutex: self,
             inner: Some(inner),
@@ -236,13 +236,13 @@ impl<'a, T> MutexGuard<'a, T> {
     /// Records the end of the hold, and returns the inner guard.
     fn end(&mut self) -> Option<std::sync::MutexGuard<'a, T>> {
         let inner = self.inner.take()?;
-        self.mutex.holder.is_nobody();
-        order::given_back(self.mutex.lock);
+        self.mutex.holder.clear();
+        order::released(self.mutex.lock);
         STATS[self.mutex.lock as usize].was_held(self.since.elapsed());
         Some(inner)
     }
 
-    fn apart(mut self) -> (&'a Mutex<T>, std::sync::MutexGuard<'a, T>) {
+    fn into_parts(mut self) -> (&'a Mutex<T>, std::sync::MutexGuard<'a, T>) {
         let inner = self.end().expect("a guard holds its lock");
         (self.mutex, inner)
     }
@@ -289,8 +289,8 @@ impl Condvar {
     /// # Panics
     /// As [`Mutex::lock`].
     pub fn wait<'a, T>(&self, guard: MutexGuard<'a, T>) -> MutexGuard<'a, T> {
-        let (mutex, inner) = guard.apart();
-        mutex.held(mutex.sound(self.0.wait(inner)))
+        let (mutex, inner) = guard.into_parts();
+        mutex.held(mutex.expect_unpoisoned(self.0.wait(inner)))
     }
 
     /// Waits for a notification, for at most `timeout`.
@@ -300,12 +300,12 @@ impl Condvar {
     pub fn wait_timeout<'a, T>(
         &self,
         guard: MutexGuard<'a, T>,
-        patience: Duration,
+        timeout: Duration,
     ) -> MutexGuard<'a, T> {
-        let (mutex, inner) = guard.apart();
-        let waited = self.0.wait_timeout(inner, patience);
+        let (mutex, inner) = guard.into_parts();
+        let waited = self.0.wait_timeout(inner, timeout);
         let waited = waited.map_err(|error| std::sync::PoisonError::new(error.into_inner().0));
-        let inner = mutex.sound(waited.map(|(inner, _)| inner));
+        let inner = mutex.expect_unpoisoned(waited.map(|(inner, _)| inner));
         mutex.held(inner)
     }
 
@@ -361,7 +361,7 @@ impl<T> AsyncMutex<T> {
         STATS[self.lock as usize]
             .taken
             .fetch_add(1, Ordering::Relaxed);
-        self.holder.is_this_thread();
+        self.holder.set_current_thread();
         AsyncGuard {
             mutex: self,
             inner,
@@ -393,10 +393,17 @@ impl<T> DerefMut for AsyncGuard<'_, T> {
 
 impl<T> Drop for AsyncGuard<'_, T> {
     fn drop(&mut self) {
-        self.mutex.holder.is_nobody();
+        self.mutex.holder.clear();
         STATS[self.mutex.lock as usize].was_held(self.since.elapsed());
     }
 }
+
+// Released names.
+#[doc(hidden)]
+#[deprecated = "renamed to `LockStats`"]
+pub type Figures = LockStats;
+#[doc(hidden)]
+pub use lock_stats as figures;
 
 #[cfg(test)]
 #[path = "locks/locks_test.rs"]

@@ -9,7 +9,7 @@ pub use crate::moment::Moment;
 #[inline]
 pub fn reached(moment: Moment) {
     #[cfg(feature = "simulation")]
-    crate::sim::world::tell(moment);
+    crate::sim::world::notify(moment);
     #[cfg(not(feature = "simulation"))]
     let _ = moment;
 }

@@ -2,8 +2,8 @@
 //! the anomalies a black-box checker should report, the faults that expose it, and its tests.
 //! The entries are generated from `broker/base/src/seeded_bug/list.rs`.
 //!
-//! A bug is [`Fate::Found`] only if a test sees the wrong outcome with it and the right one without
-//! it. M31 to M37 are reserved for transactions, which this broker does not have yet.
+//! A bug is [`Status::Found`] only if a test sees the wrong outcome with it and the right one
+//! without. M31 to M37 are reserved for transactions, which this broker does not have yet.
 
 use std::fmt::Write;
 
@@ -23,7 +23,7 @@ pub enum Needs {
 
 /// Whether a bug is implemented and detected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum Status {
     /// The tests in [`Entry::shown`] find it.
     Found,
     /// Not implemented, because removing the rule changes nothing. Holds the explanation.
@@ -52,7 +52,7 @@ pub struct Entry {
     /// The durability mode that exposes it.
     pub needs: Needs,
     /// Whether it is implemented and detected.
-    pub fate: Fate,
+    pub fate: Status,
     /// Tests that demonstrate it, or that show why it is harmless here.
     pub shown: &'static [Link],
 }
@@ -70,9 +70,9 @@ impl Entry {
         let id = self.id();
         let rule = self.rule;
         match self.fate {
-            Fate::Found => format!("{id}  removes: {rule}"),
-            Fate::Equivalent(why) => format!("{id}  (escapes) {rule} {why}"),
-            Fate::NotBuilt(why) => format!("{id}  (not built) {rule} {why}"),
+            Status::Found => format!("{id}  removes: {rule}"),
+            Status::Equivalent(why) => format!("{id}  (escapes) {rule} {why}"),
+            Status::NotBuilt(why) => format!("{id}  (not built) {rule} {why}"),
         }
     }
 }
@@ -128,7 +128,7 @@ macro_rules! define_catalogue {
                         anomalies: &$anomalies,
                         nemeses: &$nemeses,
                         needs: Needs::$needs,
-                        fate: Fate::Found,
+                        fate: Status::Found,
                         shown: &const { [$(link($file, $symbol)),+] },
                     }
                 },)*
@@ -157,7 +157,7 @@ const NOT_IMPLEMENTED: &[Entry] = &[
         anomalies: &[],
         nemeses: &["kill"],
         needs: Needs::Any,
-        fate: Fate::Equivalent(
+        fate: Status::Equivalent(
             "An equivalent mutant: a produce request holds one batch, which is \
                 appended, fetched and cut as a whole, so no watermark lies within one.",
         ),
@@ -175,7 +175,7 @@ const NOT_IMPLEMENTED: &[Entry] = &[
         anomalies: &["dual-leader"],
         nemeses: &["partition", "kill"],
         needs: Needs::Any,
-        fate: Fate::NotBuilt(
+        fate: Status::NotBuilt(
             "openraft hands out committed entries only, and images are published from \
                 there and nowhere else: acting on others needs a second way into the \
                 state machine, not one rule less.",
@@ -203,9 +203,9 @@ pub fn markdown() -> String {
     for entry in entries() {
         let name = entry.bug.map_or("-", SeededBug::name);
         let why = match entry.fate {
-            Fate::Found => String::new(),
-            Fate::Equivalent(why) => format!(" *Escapes:* {why}"),
-            Fate::NotBuilt(why) => format!(" *Not built:* {why}"),
+            Status::Found => String::new(),
+            Status::Equivalent(why) => format!(" *Escapes:* {why}"),
+            Status::NotBuilt(why) => format!(" *Not built:* {why}"),
         };
         let shown: Vec<_> = entry.shown.iter().map(Link::to_string).collect();
         let row = [
@@ -224,6 +224,10 @@ pub fn markdown() -> String {
     out
 }
 
+// Released names.
+#[doc(hidden)]
+pub use Status as Fate;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -238,15 +242,15 @@ mod tests {
     }
 
     #[test]
-    fn what_is_found_is_built_and_shown_and_what_is_not_says_why() {
+    fn implemented_bugs_have_tests_and_the_others_a_reason() {
         for entry in entries() {
             let id = entry.id();
             match entry.fate {
-                Fate::Found => {
+                Status::Found => {
                     assert!(entry.bug.is_some() && !entry.shown.is_empty(), "{id}");
                     assert!(!entry.anomalies.is_empty(), "{id}");
                 }
-                Fate::Equivalent(why) | Fate::NotBuilt(why) => {
+                Status::Equivalent(why) | Status::NotBuilt(why) => {
                     assert!(entry.bug.is_none() && why.len() > 40, "{id}");
                 }
             }
@@ -258,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn every_bug_is_decided_where_the_catalogue_says_and_nowhere_else() {
+    fn every_bug_has_one_branch_in_the_file_that_its_entry_names() {
         for entry in entries() {
             let Some(bug) = entry.bug else { continue };
             let switch = format!("has(SeededBug::{bug:?})");

@@ -392,7 +392,7 @@ enum Damage {
 
 fn damage() -> impl Strategy<Value = Damage> {
     let at = any::<prop::sample::Index>;
-    let telling = prop_oneof![
+    let boundary_byte = prop_oneof![
         Just(0_u8),
         Just(1),
         Just(0x7f),
@@ -402,9 +402,9 @@ fn damage() -> impl Strategy<Value = Damage> {
     ];
     prop_oneof![
         (at(), 1_u8..).prop_map(|(at, bits)| Damage::Flip(at, bits)),
-        (at(), telling.clone()).prop_map(|(at, byte)| Damage::Set(at, byte)),
+        (at(), boundary_byte.clone()).prop_map(|(at, byte)| Damage::Set(at, byte)),
         at().prop_map(Damage::Remove),
-        (at(), telling).prop_map(|(at, byte)| Damage::Insert(at, byte)),
+        (at(), boundary_byte).prop_map(|(at, byte)| Damage::Insert(at, byte)),
         at().prop_map(Damage::Cut),
     ]
 }

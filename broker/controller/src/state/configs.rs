@@ -24,7 +24,7 @@ impl MetadataState {
         }
         let profiles = profiles.into_iter().map(|(id, _, profile)| (id, profile));
         Arc::make_mut(&mut self.image).profiles.extend(profiles);
-        self.hand_down_min_isr();
+        self.propagate_min_isr();
         Ok(Applied::Done)
     }
 
@@ -65,11 +65,11 @@ impl MetadataState {
             }
         }
         image.configs_index = index;
-        self.hand_down_min_isr();
+        self.propagate_min_isr();
         Ok(Applied::Done)
     }
 
-    fn hand_down_min_isr(&mut self) {
+    fn propagate_min_isr(&mut self) {
         let default = self.image.default_min_isr();
         let topics = Arc::make_mut(&mut self.image).topics.values_mut();
         for topic in topics.filter(|topic| topic.default_min_isr != default) {
@@ -91,10 +91,10 @@ fn reconfigure(topic: &mut Arc<TopicImage>, change: impl FnOnce(&mut TopicImage)
     }
 }
 
-fn put<K: Ord>(all: &mut BTreeMap<K, Configs>, whose: K, configs: Configs) {
+fn put<K: Ord>(all: &mut BTreeMap<K, Configs>, key: K, configs: Configs) {
     match configs.is_empty() {
-        true => all.remove(&whose),
-        false => all.insert(whose, configs),
+        true => all.remove(&key),
+        false => all.insert(key, configs),
     };
 }
 

@@ -18,7 +18,7 @@ const MAX_TOPIC_NAME: usize = 249;
 /// The placement of new partitions.
 pub(super) enum Layout {
     /// Automatic placement, given the partition count and replication factor.
-    Dealt(i32, i16),
+    RoundRobin(i32, i16),
     /// A manual assignment.
     Placed(Vec<Vec<BrokerId>>),
 }
@@ -94,7 +94,7 @@ impl MetadataState {
         }
         let (more, factor) = (all - there.len(), there[0].replicas.len());
         let layout = match placed {
-            None => Layout::Dealt(
+            None => Layout::RoundRobin(
                 i32::try_from(more).expect("at most the count"),
                 i16::try_from(factor).unwrap_or(i16::MAX),
             ),
@@ -118,7 +118,9 @@ impl MetadataState {
         let topics = self.image.topics.values();
         let existing: usize = topics.map(|topic| topic.partitions.len()).sum();
         let placed = match layout {
-            Layout::Dealt(count, factor) => self.deal(existing, checked_count(count)?, factor)?,
+            Layout::RoundRobin(count, factor) => {
+                self.assign_replicas(existing, checked_count(count)?, factor)?
+            }
             Layout::Placed(placed) => {
                 checked_count(i32::try_from(placed.len()).unwrap_or(i32::MAX))?;
                 for replicas in &placed {
@@ -142,9 +144,9 @@ impl MetadataState {
     }
 
     /// Assigns replicas to active brokers, adding inactive ones only if there are too few.
-    fn deal(
+    fn assign_replicas(
         &self,
-        dealt: usize,
+        existing: usize,
         count: usize,
         factor: i16,
     ) -> Result<Vec<Vec<BrokerId>>, Rejected> {
@@ -163,7 +165,7 @@ impl MetadataState {
                 available: brokers.len(),
             });
         }
-        Ok(placement::assign(&brokers, dealt, count, wanted))
+        Ok(placement::assign(&brokers, existing, count, wanted))
     }
 
     fn check_placed(&self, replicas: &[BrokerId], factor: usize) -> Result<(), Rejected> {

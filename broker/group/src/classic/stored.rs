@@ -60,9 +60,9 @@ impl ClassicGroup {
                 session_timeout: reader.millis()?,
                 protocols: Protocols(vec![(group.protocol.clone()?, reader.blob()?)]),
                 assignment: reader.blob()?,
-                heard: turn.now,
+                last_heartbeat: turn.now,
                 waiting: None,
-                sync_by: None,
+                sync_deadline: None,
             };
             Some((id, member))
         })?;

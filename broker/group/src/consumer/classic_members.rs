@@ -10,7 +10,7 @@ use super::{ConsumerGroup, Profile, Subscription};
 use crate::codec::millis;
 use crate::embedded::CONSUMER;
 use crate::member::{Identity, Joiner, Protocols};
-use crate::turn::{Answer, Turn, text};
+use crate::turn::{DelayedResponse, Turn, text};
 use crate::{embedded, member};
 
 impl ConsumerGroup {
@@ -19,7 +19,7 @@ impl ConsumerGroup {
         request: &JoinGroupRequest,
         joiner: &Joiner,
         turn: &mut Turn,
-    ) -> Result<Answer, ResponseError> {
+    ) -> Result<DelayedResponse, ResponseError> {
         let (id, instance) = (
             joiner.classic_id(request),
             request.group_instance_id.as_deref(),
@@ -34,16 +34,17 @@ impl ConsumerGroup {
         let offers = others.filter_map(|(_, other)| Some(&other.profile.classic.as_ref()?.1));
         let fits = &*request.protocol_type == CONSUMER && !protocols.shared_with(offers).is_empty();
         let first = protocols.0.first().filter(|_| fits);
-        let said = first.and_then(|(_, metadata)| embedded::subscription(metadata, turn.image));
-        let said = said.ok_or(ResponseError::InconsistentGroupProtocol)?;
-        if let Some(answer) = joiner.id_required(request) {
-            return Ok(answer);
+        let subscription =
+            first.and_then(|(_, metadata)| embedded::subscription(metadata, turn.image));
+        let subscription = subscription.ok_or(ResponseError::InconsistentGroupProtocol)?;
+        if let Some(response) = joiner.id_required(request) {
+            return Ok(response);
         }
         if former != id {
             self.rename(&former, &id, turn);
         } else if !self.members.contains_key(&id)
             && !request.member_id.is_empty()
-            && !said.owned.is_empty()
+            && !subscription.owned.is_empty()
         {
             // It was removed without noticing, and other members now own the partitions it claims.
             return Err(ResponseError::UnknownMemberId);
@@ -58,31 +59,35 @@ impl ConsumerGroup {
             rack: None,
             client: joiner.client.clone(),
             subscription: Subscription {
-                topics: said.topics,
+                topics: subscription.topics,
                 ..Subscription::default()
             },
             rebalance_timeout,
             classic: Some((session_timeout, protocols)),
         };
-        self.update(&id, profile, Some(&said.owned), turn);
+        self.update(&id, profile, Some(&subscription.owned), turn);
         let member = self.member(&id);
-        member.act_by = Some(turn.now + rebalance_timeout.max(session_timeout));
+        member.action_deadline = Some(turn.now + rebalance_timeout.max(session_timeout));
         let response = JoinGroupResponse::default()
             .with_generation_id(member.current.epoch)
             .with_protocol_type(Some(text(CONSUMER)))
             .with_protocol_name(protocol)
             .with_member_id(text(&id));
-        Ok(Answer::Joined(response))
+        Ok(DelayedResponse::Joined(response))
     }
 
-    pub fn classic_sync(&mut self, who: Identity, turn: &Turn) -> Result<Answer, ResponseError> {
-        let protocol = self.hear_classic(who, turn)?;
+    pub fn classic_sync(
+        &mut self,
+        who: Identity,
+        turn: &Turn,
+    ) -> Result<DelayedResponse, ResponseError> {
+        let protocol = self.renew_classic_session(who, turn)?;
         let epoch = self.epoch;
         let member = self.member(who.member);
         if member.current.epoch != epoch && member.current.revoking.is_empty() {
             return Err(ResponseError::RebalanceInProgress);
         }
-        member.act_by = None;
+        member.action_deadline = None;
         let response = SyncGroupResponse::default()
             .with_protocol_type(Some(text(CONSUMER)))
             .with_protocol_name(protocol)
@@ -90,7 +95,7 @@ impl ConsumerGroup {
                 &member.current.assigned,
                 turn.image,
             ));
-        Ok(Answer::Synced(response))
+        Ok(DelayedResponse::Synced(response))
     }
 
     pub fn classic_heartbeat(
@@ -98,7 +103,7 @@ impl ConsumerGroup {
         who: Identity,
         turn: &mut Turn,
     ) -> Result<(), ResponseError> {
-        self.hear_classic(who, turn)?;
+        self.renew_classic_session(who, turn)?;
         self.follow_topics(turn);
         let member = &self.members[who.member];
         let waits =
@@ -108,13 +113,13 @@ impl ConsumerGroup {
         }
         let member = self.member(who.member);
         member
-            .act_by
+            .action_deadline
             .get_or_insert(turn.now + member.profile.rebalance_timeout);
         Err(ResponseError::RebalanceInProgress)
     }
 
     /// Validates a classic member and renews its session. Returns the protocol that it was sent.
-    fn hear_classic(
+    fn renew_classic_session(
         &mut self,
         who: Identity,
         turn: &Turn,
@@ -127,7 +132,7 @@ impl ConsumerGroup {
             .ok_or(ResponseError::UnknownMemberId)?;
         let protocol = offer.names().next().map(text);
         self.current_member(who)?;
-        self.member(who.member).heard = turn.now;
+        self.member(who.member).last_heartbeat = turn.now;
         Ok(protocol)
     }
 }

@@ -8,7 +8,7 @@ use kafka_protocol::messages::{
     ConsumerGroupHeartbeatRequest as Request, ConsumerGroupHeartbeatResponse as Response,
 };
 
-use super::{AWAY, ConsumerGroup, JOINING, LEAVING, Profile, compile};
+use super::{ConsumerGroup, JOINING, LEAVING, LEAVING_STATIC, Profile, compile};
 use crate::assignor::Assignor;
 use crate::codec::millis;
 use crate::member;
@@ -41,9 +41,12 @@ pub fn check_heartbeat(request: &Request, version: i16) -> Result<usize, Refusal
             instance == Some(""),
             "InstanceId is empty: send null for none",
         ),
-        (request.member_epoch < AWAY, "MemberEpoch is below -2"),
         (
-            request.member_epoch == AWAY && instance.is_none(),
+            request.member_epoch < LEAVING_STATIC,
+            "MemberEpoch is below -2",
+        ),
+        (
+            request.member_epoch == LEAVING_STATIC && instance.is_none(),
             "MemberEpoch -2 needs an InstanceId",
         ),
         (
@@ -119,12 +122,12 @@ impl ConsumerGroup {
             self.remove(&[id.to_owned()], turn);
             return Ok(response);
         }
-        if request.member_epoch == AWAY {
+        if request.member_epoch == LEAVING_STATIC {
             let member = self.member(id);
-            member.current.epoch = AWAY;
+            member.current.epoch = LEAVING_STATIC;
             member.current.revoking.clear();
-            member.act_by = None;
-            member.heard = turn.now;
+            member.action_deadline = None;
+            member.last_heartbeat = turn.now;
             self.store_current(id, turn);
             return Ok(response);
         }
@@ -138,9 +141,9 @@ impl ConsumerGroup {
         let current = &self.members[id].current;
         // After a lost response, a client sends every field and gets its full assignment.
         let full = request.rebalance_timeout_ms >= 0 && owned.is_some();
-        let news = current.assigned != before.current.assigned
+        let changed = current.assigned != before.current.assigned
             || request.member_epoch != before.current.epoch;
-        let assignment = (full || news).then(|| {
+        let assignment = (full || changed).then(|| {
             let topics = member::by_topic(&current.assigned)
                 .into_iter()
                 .map(|(id, numbers)| {
@@ -170,7 +173,7 @@ impl ConsumerGroup {
         };
         let holder = &self.members[&former];
         // The classic protocol has no way to signal a temporary leave.
-        let released = holder.current.epoch == AWAY || holder.profile.classic.is_some();
+        let released = holder.current.epoch == LEAVING_STATIC || holder.profile.classic.is_some();
         if !released || self.members.contains_key(id) {
             let why =
                 format!("member {former} has this group.instance.id: stop it, or choose another");
@@ -187,7 +190,7 @@ impl ConsumerGroup {
             found.map_err(|error| (error, format!("{id} is not a member of group {}", self.id)))?;
         let current = &member.current;
         let missed_one = epoch == current.previous_epoch
-            && current.epoch != AWAY
+            && current.epoch != LEAVING_STATIC
             && owned.is_some_and(|owned| owned.is_subset(&current.assigned));
         if epoch < JOINING || epoch == current.epoch || missed_one {
             return Ok(());

@@ -120,7 +120,7 @@ impl ConsumerGroup {
             Subject::Member(id) => {
                 let member = Member {
                     profile: read_profile(reader)?,
-                    heard: turn.now,
+                    last_heartbeat: turn.now,
                     ..Member::default()
                 };
                 self.members.insert(id.clone(), member);
@@ -131,7 +131,7 @@ impl ConsumerGroup {
                     (reader.int32()?, reader.int32()?, reader.int8()?);
                 let (assigned, revoking) = (read_partitions(reader)?, read_partitions(reader)?);
                 let member = self.members.get_mut(id)?;
-                member.act_by =
+                member.action_deadline =
                     (!revoking.is_empty()).then(|| turn.now + member.profile.rebalance_timeout);
                 member.current = Current {
                     epoch,

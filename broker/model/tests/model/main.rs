@@ -23,7 +23,7 @@ fn exhaust(bounds: Bounds) -> usize {
 }
 
 #[test]
-fn a_search_whose_time_is_up_ends_and_says_so() {
+fn a_search_stops_at_its_deadline_and_reports_it() {
     let system = System::new(Bounds::SMALL, BugSet::NONE).until(std::time::Instant::now());
     let checker = system.checker().spawn_dfs().join();
     assert_eq!(checker.unique_state_count(), 1, "only where it begins");
@@ -130,7 +130,7 @@ fn two_epochs_and_two_records_break_no_invariant() {
 }
 
 #[test]
-fn a_lost_answer_of_the_controller_breaks_no_invariant() {
+fn a_lost_controller_response_breaks_no_invariant() {
     exhaust(Bounds {
         lost_replies: 1,
         ..Bounds::SMALL

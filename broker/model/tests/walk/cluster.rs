@@ -8,7 +8,7 @@ use broker_base::seeded_bug::BugSet;
 use broker_base::types::{Acks, BrokerEpoch, BrokerId, Durability, LeaderEpoch, Offset};
 use broker_controller::command::LogClaim;
 use broker_replication::core::{Effect, ReplicaCore, Settings};
-use broker_replication::follower::{FetchAnswer, FetchPosition, FollowStep, LeaderSaid};
+use broker_replication::follower::{FetchAnswer, FetchPosition, FollowStep, LeaderResponse};
 use broker_replication::isr::{AlterReply, Proposal};
 use broker_replication::leader::{Completion, FetchOutcome, FollowerFetch};
 use broker_replication::log_facts::LogFacts;
@@ -40,7 +40,7 @@ pub enum Message {
     /// A request, with the follower's log start offset.
     Fetch(FollowerFetch, Offset),
     /// A response, with the leader's log start offset.
-    Answer(FetchAnswer, Vec<Record>, Offset),
+    Response(FetchAnswer, Vec<Record>, Offset),
     Alter(BrokerId, BrokerEpoch, Proposal),
     Altered(Proposal, AlterReply),
 }
@@ -163,11 +163,11 @@ impl Cluster {
                 Effect::HighWatermark(_) | Effect::EpochBegan(_) => {}
             }
         }
-        self.look_at(id);
+        self.observe_replica(id);
     }
 
     /// Lets consumers read, and acknowledges waiting producers.
-    fn look_at(&mut self, id: BrokerId) {
+    fn observe_replica(&mut self, id: BrokerId) {
         let node = &self.nodes[&id];
         let Some(core) = &node.core else { return };
         let oracle = self.oracle.as_mut().expect("put back");
@@ -196,7 +196,7 @@ impl Cluster {
     /// Runs the oracle's checks on the whole cluster.
     pub fn check(&mut self) -> bool {
         let mut oracle = self.oracle.take().expect("put back");
-        oracle.look(self);
+        oracle.check(self);
         let sound = oracle.broken.is_none();
         self.oracle = Some(oracle);
         sound
@@ -259,7 +259,7 @@ impl Cluster {
     }
 
     /// Sends the follower's next fetch request.
-    pub fn ask(&mut self, id: BrokerId) -> bool {
+    pub fn send_fetch(&mut self, id: BrokerId) -> bool {
         let node = &self.nodes[&id];
         let position = node.core.as_ref().and_then(|core| core.position(&node.log));
         let Some(position) = position else {
@@ -287,9 +287,9 @@ impl Cluster {
         }
         match (to, message) {
             (Some((id, _)), Message::Fetch(fetch, start)) => self.serve(id, &fetch, start),
-            (Some((id, _)), Message::Answer(answer, records, start)) => {
+            (Some((id, _)), Message::Response(response, records, start)) => {
                 self.feed(id, |core, log, _| {
-                    follow(core, log, &answer, (&records, start))
+                    follow(core, log, &response, (&records, start))
                 });
             }
             (Some((id, _)), Message::Altered(proposal, reply)) => {
@@ -312,7 +312,7 @@ impl Cluster {
         let proposal = match &message {
             Message::Alter(from, epoch, proposal) => Some(((*from, *epoch), proposal.clone())),
             Message::Altered(proposal, _) => to.map(|to| (to, proposal.clone())),
-            Message::Fetch(..) | Message::Answer(..) => None,
+            Message::Fetch(..) | Message::Response(..) => None,
         };
         if late && matches!(message, Message::Alter(..)) {
             self.network.push((to, message));
@@ -331,9 +331,9 @@ impl Cluster {
             let records = log.records[from..].to_vec();
             said = match outcome {
                 FetchOutcome::Refused(_) => None,
-                FetchOutcome::Diverging(end) => Some((LeaderSaid::Diverging(end), vec![])),
+                FetchOutcome::Diverging(end) => Some((LeaderResponse::Diverging(end), vec![])),
                 FetchOutcome::OutOfRange { log_start } => {
-                    Some((LeaderSaid::OutOfRange { log_start }, vec![]))
+                    Some((LeaderResponse::OutOfRange { log_start }, vec![]))
                 }
                 FetchOutcome::Recorded => {
                     log.begin_at(its_start.min(core.hw()));
@@ -341,7 +341,7 @@ impl Cluster {
                         .first()
                         .map(|r| (fetch.offset, LeaderEpoch(r.epoch)));
                     let leader_hw = core.hw();
-                    Some((LeaderSaid::Records { first, leader_hw }, records))
+                    Some((LeaderResponse::Records { first, leader_hw }, records))
                 }
             };
             start = log.log_start();
@@ -355,8 +355,8 @@ impl Cluster {
                 last_epoch: fetch.last_epoch,
             };
             let to = Some((fetch.replica, fetch.broker_epoch));
-            let answer = Message::Answer(FetchAnswer { asked, said }, records, start);
-            self.network.push((to, answer));
+            let response = Message::Response(FetchAnswer { asked, said }, records, start);
+            self.network.push((to, response));
         }
     }
 
@@ -405,7 +405,7 @@ impl Cluster {
                 self.adopt(id, true);
                 self.sync(id);
                 if !self.leads(id) && self.silent != Some(id) {
-                    self.ask(id);
+                    self.send_fetch(id);
                 }
             }
             while let Some(sent) = (!self.network.is_empty()).then(|| self.network.remove(0)) {
@@ -423,18 +423,18 @@ impl Cluster {
 fn follow(
     core: &mut ReplicaCore,
     log: &mut Log,
-    answer: &FetchAnswer,
+    response: &FetchAnswer,
     (records, leader_start): (&[Record], Offset),
 ) -> Vec<Effect> {
-    match core.follow(answer, log) {
+    match core.follow(response, log) {
         FollowStep::Ignore | FollowStep::Refuse => return Vec::new(),
         FollowStep::Keep => {}
         FollowStep::Append => log.records.extend_from_slice(records),
         FollowStep::Truncate(to) => log.truncate(to),
         FollowStep::RestartAt(at) => log.restart_at(at),
     }
-    let leader_hw = match answer.said {
-        LeaderSaid::Records { leader_hw, .. } => Some(leader_hw),
+    let leader_hw = match response.said {
+        LeaderResponse::Records { leader_hw, .. } => Some(leader_hw),
         _ => None,
     };
     let effects = core.followed(leader_hw, log);

@@ -59,7 +59,7 @@ fn step(cluster: &mut Cluster, rng: &mut ChaCha8Rng) -> bool {
             cluster.produce(id, acks);
         }
         0..34 => {
-            if !cluster.leads(id) && cluster.ask(id) && rng.random_bool(0.8) {
+            if !cluster.leads(id) && cluster.send_fetch(id) && rng.random_bool(0.8) {
                 // Usually deliver the request and its response immediately.
                 for _ in 0..2 {
                     let sent = cluster.network.pop();
@@ -162,7 +162,7 @@ fn heal(cluster: &mut Cluster, bugs: BugSet) {
     if cluster.check() {
         let mut oracle = cluster.oracle.take().expect("put back");
         cluster.oracle = Some(oracle.successor());
-        oracle.look_at_the_end(cluster, bugs);
+        oracle.check_after_healing(cluster, bugs);
         cluster.oracle = Some(oracle);
     }
 }
@@ -282,7 +282,7 @@ const TRIPS: &[(&str, SeededBug, Durability)] = &[
 ];
 
 #[test]
-fn what_is_said_to_break_an_invariant_does() {
+fn each_bug_violates_the_invariant_listed_for_it() {
     let mut quiet = Vec::new();
     for (id, bug, durability) in TRIPS {
         let breaks = |seed| {

@@ -71,7 +71,7 @@ impl Oracle {
     }
 
     /// Checks the invariants that must hold between steps.
-    pub fn look(&mut self, cluster: &Cluster) {
+    pub fn check(&mut self, cluster: &Cluster) {
         if !self.leader_is_complete(cluster) {
             self.fail(
                 Invariant::LeaderComplete,
@@ -123,7 +123,7 @@ impl Oracle {
     }
 
     /// Checks, after healing: L1 to L3, equal logs, and that no acknowledged record is missing.
-    pub fn look_at_the_end(&mut self, cluster: &mut Cluster, bugs: BugSet) {
+    pub fn check_after_healing(&mut self, cluster: &mut Cluster, bugs: BugSet) {
         let mut fail = |what: String| {
             self.broken.get_or_insert(what);
         };

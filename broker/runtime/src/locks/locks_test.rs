@@ -5,7 +5,7 @@ use std::sync::{Arc, mpsc};
 use super::*;
 
 #[test]
-fn the_registry_is_in_order_and_says_something_of_each() {
+fn the_registry_is_ordered_and_describes_each_lock() {
     let mut ranks: Vec<_> = REGISTRY.iter().map(|entry| entry.rank).collect();
     for (at, entry) in REGISTRY.iter().enumerate() {
         assert_eq!(entry.lock as usize, at, "{}", entry.name);
@@ -57,10 +57,10 @@ fn taking_a_lock_twice_panics() {
 
 #[test]
 #[cfg(debug_assertions)]
-fn a_wait_is_counted_and_the_watchdog_says_who_waits_for_whom() {
-    watchdog::ring_after(Duration::from_millis(1));
+fn a_wait_is_counted_and_the_watchdog_reports_waiter_and_holder() {
+    watchdog::set_report_threshold(Duration::from_millis(1));
     let lock = Arc::new(Mutex::new(Lock::RaftContact, 0));
-    let before = figures(Lock::RaftContact);
+    let before = lock_stats(Lock::RaftContact);
     let held = lock.lock();
     let me = format!("{:?}", std::thread::current().id());
     let (done, waited) = mpsc::channel();
@@ -86,7 +86,7 @@ fn a_wait_is_counted_and_the_watchdog_says_who_waits_for_whom() {
     drop(held);
     waited.recv().expect("it got the lock");
     thread.join().expect("no panic");
-    let after = figures(Lock::RaftContact);
+    let after = lock_stats(Lock::RaftContact);
     assert!(after.taken >= before.taken + 2 && after.waited > before.waited);
     assert!(after.longest_wait > Duration::from_millis(1));
     assert!(after.longest_hold > Duration::from_millis(1));

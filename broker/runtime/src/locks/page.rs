@@ -5,7 +5,7 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use crate::locks::registry::{Entry, REGISTRY};
-use crate::locks::{Figures, figures};
+use crate::locks::{LockStats, lock_stats};
 
 /// The part of a row that does not depend on a measurement.
 fn known(entry: &Entry) -> String {
@@ -56,13 +56,13 @@ pub fn page(load: &str) -> String {
     let mut entries: Vec<_> = REGISTRY.iter().collect();
     entries.sort_by_key(|entry| entry.rank);
     for entry in entries {
-        let Figures {
+        let LockStats {
             taken,
             waited,
             longest_wait,
             longest_hold,
             ..
-        } = figures(entry.lock);
+        } = lock_stats(entry.lock);
         let (wait, hold) = (time(longest_wait), time(longest_hold));
         // Writing into a string cannot fail.
         let _ = writeln!(

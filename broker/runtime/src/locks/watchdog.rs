@@ -6,7 +6,7 @@
 #[cfg(not(debug_assertions))]
 pub use off::{Holder, waits};
 #[cfg(debug_assertions)]
-pub use on::{Holder, reports, ring_after, waits};
+pub use on::{Holder, reports, set_report_threshold, waits};
 
 /// A wait that has taken too long.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,12 +36,12 @@ mod on {
     /// The maximum number of reports retained.
     const KEPT: usize = 1000;
 
-    static RING_AFTER_MILLIS: AtomicU64 = AtomicU64::new(10_000);
+    static REPORT_THRESHOLD_MILLIS: AtomicU64 = AtomicU64::new(10_000);
 
     /// Sets how long a wait may last before it is reported. The default is ten seconds.
-    pub fn ring_after(span: Duration) {
+    pub fn set_report_threshold(span: Duration) {
         let millis = u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
-        RING_AFTER_MILLIS.store(millis, Ordering::Relaxed);
+        REPORT_THRESHOLD_MILLIS.store(millis, Ordering::Relaxed);
     }
 
     /// The thread that holds a lock.
@@ -50,12 +50,12 @@ mod on {
 
     impl Holder {
         /// Records that this thread acquired the lock.
-        pub fn is_this_thread(&self) {
+        pub fn set_current_thread(&self) {
             *locked(&self.0) = Some(std::thread::current().id());
         }
 
         /// Records that the lock was released.
-        pub fn is_nobody(&self) {
+        pub fn clear(&self) {
             *locked(&self.0) = None;
         }
 
@@ -70,7 +70,7 @@ mod on {
         waiter: String,
         holder: Holder,
         since: Instant,
-        told: bool,
+        reported: bool,
     }
 
     #[derive(Default)]
@@ -118,7 +118,7 @@ mod on {
             waiter,
             holder: holder.clone(),
             since: Instant::now(),
-            told: false,
+            reported: false,
         };
         state.waits.insert(number, wait);
         Watched(number)
@@ -127,7 +127,7 @@ mod on {
     fn watch() {
         loop {
             std::thread::park_timeout(PERIOD);
-            for report in look() {
+            for report in find_long_waits() {
                 tracing::error!(
                     lock = report.lock,
                     waiter = report.waiter,
@@ -138,12 +138,12 @@ mod on {
         }
     }
 
-    fn look() -> Vec<Report> {
-        let limit = Duration::from_millis(RING_AFTER_MILLIS.load(Ordering::Relaxed));
+    fn find_long_waits() -> Vec<Report> {
+        let limit = Duration::from_millis(REPORT_THRESHOLD_MILLIS.load(Ordering::Relaxed));
         let mut state = locked(&STATE);
-        let late = |wait: &&mut Wait| !wait.told && wait.since.elapsed() >= limit;
+        let late = |wait: &&mut Wait| !wait.reported && wait.since.elapsed() >= limit;
         let report = |wait: &mut Wait| {
-            wait.told = true;
+            wait.reported = true;
             Report {
                 lock: wait.lock.entry().name,
                 waiter: wait.waiter.clone(),
@@ -173,10 +173,10 @@ mod off {
 
     impl Holder {
         /// Records that this thread acquired the lock.
-        pub fn is_this_thread(self) {}
+        pub fn set_current_thread(self) {}
 
         /// Records that the lock was released.
-        pub fn is_nobody(self) {}
+        pub fn clear(self) {}
     }
 
     /// A wait that is not watched.
@@ -185,5 +185,40 @@ mod off {
     /// Registers the start of a wait by this thread.
     pub fn waits(_: Lock, _: &Holder) -> Watched {
         Watched
+    }
+}
+
+// Released names.
+#[cfg(debug_assertions)]
+#[doc(hidden)]
+pub use set_report_threshold as ring_after;
+
+#[cfg(debug_assertions)]
+impl Holder {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `set_current_thread`"]
+    pub fn is_this_thread(&self) {
+        self.set_current_thread()
+    }
+
+    #[doc(hidden)]
+    #[deprecated = "renamed to `clear`"]
+    pub fn is_nobody(&self) {
+        self.clear()
+    }
+}
+
+#[cfg(not(debug_assertions))]
+impl Holder {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `set_current_thread`"]
+    pub fn is_this_thread(self) {
+        self.set_current_thread()
+    }
+
+    #[doc(hidden)]
+    #[deprecated = "renamed to `clear`"]
+    pub fn is_nobody(self) {
+        self.clear()
     }
 }

@@ -20,5 +20,9 @@ pub mod net;
 pub mod process;
 pub mod world;
 
-pub use process::{Fate, Process};
+pub use process::{Process, ProcessStatus};
 pub use world::{Cut, Delay, Links, RuleCount, Watcher, World};
+
+// Released names.
+#[doc(hidden)]
+pub use ProcessStatus as Fate;

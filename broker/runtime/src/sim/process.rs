@@ -4,7 +4,6 @@
 //! order of spawning. A panic in any task ends the whole process, as in the real broker, unless a
 //! request handler contains it.
 
-use std::any::Any;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -21,11 +20,11 @@ use crate::contain;
 
 thread_local! {
     /// The machine and process of the running code.
-    static HERE: RefCell<Option<Here>> = const { RefCell::new(None) };
+    static CURRENT: RefCell<Option<ExecContext>> = const { RefCell::new(None) };
 }
 
 #[derive(Clone)]
-struct Here {
+struct ExecContext {
     machine: Ipv4Addr,
     process: Option<Arc<Process>>,
 }
@@ -33,7 +32,7 @@ struct Here {
 /// Returns the simulated process of the running code, if any.
 #[must_use]
 pub fn current() -> Option<Arc<Process>> {
-    HERE.with_borrow(|here| here.as_ref()?.process.clone())
+    CURRENT.with_borrow(|here| here.as_ref()?.process.clone())
 }
 
 /// The address of the harness and its clients.
@@ -42,19 +41,20 @@ pub const OUTSIDE: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 254);
 /// Returns the machine of the running code; [`OUTSIDE`] for the harness.
 #[must_use]
 pub fn machine() -> Ipv4Addr {
-    HERE.with_borrow(|here| here.as_ref().map(|here| here.machine))
+    CURRENT
+        .with_borrow(|here| here.as_ref().map(|here| here.machine))
         .unwrap_or(OUTSIDE)
 }
 
-fn within<T>(here: Here, work: impl FnOnce() -> T) -> T {
+fn within<T>(here: ExecContext, work: impl FnOnce() -> T) -> T {
     /// Restores the previous context, even if `work` panics.
-    struct Back(Option<Here>);
+    struct Back(Option<ExecContext>);
     impl Drop for Back {
         fn drop(&mut self) {
-            HERE.set(self.0.take());
+            CURRENT.set(self.0.take());
         }
     }
-    let _back = Back(HERE.replace(Some(here)));
+    let _back = Back(CURRENT.replace(Some(here)));
     work()
 }
 
@@ -62,7 +62,7 @@ fn within<T>(here: Here, work: impl FnOnce() -> T) -> T {
 pub fn on_machine<F: Future>(machine: Ipv4Addr, future: F) -> impl Future<Output = F::Output> {
     let mut future = Box::pin(future);
     std::future::poll_fn(move |context| {
-        let here = Here {
+        let here = ExecContext {
             machine,
             process: None,
         };
@@ -72,7 +72,7 @@ pub fn on_machine<F: Future>(machine: Ipv4Addr, future: F) -> impl Future<Output
 
 /// Whether a process is alive, and if not, how it ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum ProcessStatus {
     /// It is running or paused.
     Lives,
     /// It was killed from outside.
@@ -87,7 +87,7 @@ pub enum Fate {
 pub struct Process {
     machine: Ipv4Addr,
     state: Mutex<State>,
-    fate: watch::Sender<Fate>,
+    status: watch::Sender<ProcessStatus>,
     /// Runs first when the process dies, before any destructor.
     at_death: Box<dyn Fn() + Send + Sync>,
 }
@@ -131,31 +131,31 @@ impl Process {
         let process = Arc::new(Self {
             machine,
             state: Mutex::default(),
-            fate: watch::Sender::new(Fate::Lives),
+            status: watch::Sender::new(ProcessStatus::Lives),
             at_death: Box::new(at_death),
         });
         let own = process.clone();
         process.spawn(async move {
             let why = main.await;
-            own.die(Fate::Ended(why));
+            own.die(ProcessStatus::Ended(why));
         });
         process
     }
 
     /// Returns the process's current status.
     #[must_use]
-    pub fn fate(&self) -> Fate {
-        self.fate.borrow().clone()
+    pub fn status(&self) -> ProcessStatus {
+        self.status.borrow().clone()
     }
 
     /// Subscribes to changes of its status.
     #[must_use]
-    pub fn watch_fate(&self) -> watch::Receiver<Fate> {
-        self.fate.subscribe()
+    pub fn watch_status(&self) -> watch::Receiver<ProcessStatus> {
+        self.status.subscribe()
     }
 
-    fn lives(&self) -> bool {
-        *self.fate.borrow() == Fate::Lives
+    fn is_alive(&self) -> bool {
+        *self.status.borrow() == ProcessStatus::Lives
     }
 
     /// Starts a task of this process. In a dead process it never runs.
@@ -168,7 +168,7 @@ impl Process {
         let mut state = locked(&self.state);
         let number = state.next_task;
         state.next_task += 1;
-        if self.lives() {
+        if self.is_alive() {
             *locked(&slot.0) = Some(Box::pin(future));
             state.tasks.insert(number, slot.clone());
         }
@@ -182,22 +182,22 @@ impl Process {
 
     /// SIGKILL: none of its tasks runs again. Their destructors run in this machine's context.
     pub fn kill(&self) {
-        self.die(Fate::Killed);
+        self.die(ProcessStatus::Killed);
     }
 
     /// Ends the process, from inside or outside. The first reason given is kept.
-    pub fn die(&self, fate: Fate) {
-        if !self.lives() {
+    pub fn die(&self, status: ProcessStatus) {
+        if !self.is_alive() {
             return;
         }
-        self.fate.send_replace(fate);
+        self.status.send_replace(status);
         (self.at_death)();
         let tasks = {
             let mut state = locked(&self.state);
             state.waiting.clear();
             std::mem::take(&mut state.tasks)
         };
-        let here = Here {
+        let here = ExecContext {
             machine: self.machine,
             process: None,
         };
@@ -248,7 +248,7 @@ impl<F: Future + Send + 'static> Future for Hosted<F> {
         let Some(mut future) = locked(&self.slot.0).take() else {
             return Poll::Pending;
         };
-        let here = Here {
+        let here = ExecContext {
             machine: process.machine,
             process: Some(process.clone()),
         };
@@ -256,23 +256,37 @@ impl<F: Future + Send + 'static> Future for Hosted<F> {
             catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(context)))
         });
         match polled {
-            Ok(Poll::Pending) if process.lives() => {
+            Ok(Poll::Pending) if process.is_alive() => {
                 *locked(&self.slot.0) = Some(future);
                 return Poll::Pending;
             }
-            Ok(Poll::Ready(output)) if process.lives() => {
+            Ok(Poll::Ready(output)) if process.is_alive() => {
                 locked(&process.state).tasks.remove(&self.number);
                 within(here, || drop(future));
                 return Poll::Ready(output);
             }
             Ok(_) => {}
-            Err(panic) => process.die(Fate::Panicked(told(&*panic))),
+            Err(panic) => process.die(ProcessStatus::Panicked(contain::message(&*panic))),
         }
         within(here, || drop(future));
         Poll::Pending
     }
 }
 
-fn told(panic: &(dyn Any + Send)) -> String {
-    contain::message(panic)
+// Released names.
+#[doc(hidden)]
+pub use ProcessStatus as Fate;
+
+impl Process {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `status`"]
+    pub fn fate(&self) -> ProcessStatus {
+        self.status()
+    }
+
+    #[doc(hidden)]
+    #[deprecated = "renamed to `watch_status`"]
+    pub fn watch_fate(&self) -> watch::Receiver<ProcessStatus> {
+        self.watch_status()
+    }
 }

@@ -19,7 +19,7 @@ use crate::sim::net::Backlog;
 pub use crate::sim::process::OUTSIDE;
 
 /// The wall-clock time at which every world starts, in milliseconds since 1970.
-const DAWN_MILLIS: i64 = 1_700_000_000_000;
+const START_UNIX_MILLIS: i64 = 1_700_000_000_000;
 
 /// The first ephemeral port.
 const EPHEMERAL: u16 = 32_768;
@@ -126,7 +126,7 @@ pub(super) struct State {
     /// Tasks waiting for a link to change.
     blocked: Vec<Waker>,
     /// When the wall clock was first read.
-    dawn: Option<Instant>,
+    started: Option<Instant>,
 }
 
 /// A callback, invoked synchronously when a machine reaches a [`Moment`].
@@ -155,12 +155,12 @@ pub fn current() -> Option<World> {
 }
 
 /// Notifies the watcher, if any, that the running code has reached `moment`.
-pub fn tell(moment: Moment) {
+pub fn notify(moment: Moment) {
     let Some(process) = super::process::current() else {
         return;
     };
     let Some(world) = current() else { return };
-    if process.fate() != super::Fate::Lives {
+    if process.status() != super::ProcessStatus::Lives {
         // The process died earlier in this poll.
         return;
     }
@@ -191,9 +191,9 @@ impl World {
     #[must_use]
     pub fn unix_millis(&self) -> i64 {
         let mut state = self.state();
-        let dawn = *state.dawn.get_or_insert_with(Instant::now);
-        let since = dawn.elapsed().as_millis();
-        let right = DAWN_MILLIS.saturating_add(i64::try_from(since).unwrap_or(i64::MAX));
+        let started = *state.started.get_or_insert_with(Instant::now);
+        let since = started.elapsed().as_millis();
+        let right = START_UNIX_MILLIS.saturating_add(i64::try_from(since).unwrap_or(i64::MAX));
         let here = state.machines.get(&super::process::machine());
         let wrong = here.and_then(|machine| machine.clock.as_ref());
         right.saturating_add(wrong.map_or(0, |(since, ahead)| ahead(since.elapsed())))
@@ -214,7 +214,7 @@ impl World {
                 links,
                 machines: BTreeMap::new(),
                 blocked: Vec::new(),
-                dawn: None,
+                started: None,
             })),
             watcher: Arc::default(),
         }
@@ -384,3 +384,7 @@ impl State {
         port
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use notify as tell;

@@ -3,7 +3,7 @@
 use broker_base::seeded_bug::BugSet;
 use broker_config::group::GroupConfig;
 use broker_group::offsets::Position;
-use broker_group::turn::{Answer, Ticket, text};
+use broker_group::turn::{DelayedResponse, Ticket, text};
 use kafka_protocol::ResponseError::*;
 
 use super::consumer::Consumer;
@@ -40,7 +40,7 @@ fn members_that_start_together_are_in_the_first_generation() {
         assert!(answers.is_empty() && coordinator.pass(2).is_empty());
     }
     let first = |(_, answer): &(_, _)| match answer {
-        Answer::Joined(joined) => joined.generation_id == 1,
+        DelayedResponse::Joined(joined) => joined.generation_id == 1,
         _ => false,
     };
     assert_eq!(coordinator.pass(1).into_iter().filter(first).count(), 3);
@@ -77,7 +77,7 @@ fn a_group_changes_its_protocol_and_back_while_a_member_stays() {
     for (protocol, kind) in [(Kip848, "consumer"), (Cooperative, "classic")] {
         world.happen(Event::Commit(0));
         world.happen(Event::Restart(1, protocol));
-        assert!(world.settles() && world.breach().is_none());
+        assert!(world.settles() && world.violation().is_none());
         assert_eq!(
             &*world.coordinator.groups.list().next().unwrap().group_type,
             kind
@@ -104,10 +104,11 @@ fn the_coordinator_assigns_new_partitions_and_topics_that_match() {
             .heartbeat_request()
             .with_subscribed_topic_names(None)
             .with_subscribed_topic_regex(Some(text(regex)));
-        let (told, _) = Coordinator::new(2, BugSet::NONE)
+        let (response, _) = Coordinator::new(2, BugSet::NONE)
             .decide(|groups, turn| groups.consumer_heartbeat(&request, &consumer.joiner(), turn));
         assert_eq!(
-            told.map(|told| told.assignment.unwrap().topic_partitions.len())
+            response
+                .map(|response| response.assignment.unwrap().topic_partitions.len())
                 .map_err(|(error, _)| error),
             topics
         );
@@ -115,7 +116,7 @@ fn the_coordinator_assigns_new_partitions_and_topics_that_match() {
 }
 
 #[test]
-fn offsets_go_a_week_after_the_last_member_or_with_their_topic() {
+fn offsets_expire_a_week_after_the_last_member_or_with_their_topic() {
     let mut world = settled(&[(Eager, false)]);
     world.happen(Event::Commit(0));
     let mut coordinator = world.coordinator.clone();
@@ -224,7 +225,7 @@ fn a_join_that_is_refused_changes_nothing() {
         let ((), answers) = coordinator
             .decide(|groups, turn| groups.join(&request, &consumer.joiner(), Ticket(0), turn));
         assert!(
-            matches!(answers[..], [(_, Answer::Refused(told))] if told == error),
+            matches!(answers[..], [(_, DelayedResponse::Refused(response))] if response == error),
             "{error:?}: {answers:?}"
         );
         assert_eq!(coordinator, before);
@@ -232,7 +233,7 @@ fn a_join_that_is_refused_changes_nothing() {
 }
 
 #[test]
-fn joining_without_end_takes_bounded_memory_and_disturbs_nobody() {
+fn endless_joins_use_bounded_memory_and_leave_members_alone() {
     let mut world = settled(&[(Eager, false); 2]);
     for leaves in [true, false] {
         let mut refused = 0;

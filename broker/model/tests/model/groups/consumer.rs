@@ -3,14 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker_group::turn::{Answer, Ticket, text};
+use broker_group::turn::{DelayedResponse, Ticket, text};
 use broker_group::{Client, Identity, Joiner};
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Decodable, Encodable};
 
-use super::coordinator::{Answers, Coordinator, GROUP, TOPIC};
+use super::coordinator::{Coordinator, GROUP, Responses, TOPIC};
 
 pub type Owned = BTreeSet<i32>;
 
@@ -24,7 +24,7 @@ pub enum Protocol {
 
 /// A response in flight.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Told {
+pub enum Response {
     Id(String),
     /// Its id and generation; the leader learns what each member owns.
     Joined(String, i32, BTreeMap<String, Owned>),
@@ -33,14 +33,14 @@ pub enum Told {
     Error(i16),
 }
 
-impl From<Answer> for Told {
-    fn from(answer: Answer) -> Self {
+impl From<DelayedResponse> for Response {
+    fn from(answer: DelayedResponse) -> Self {
         match answer {
-            Answer::Refused(error) => Self::Error(error.code()),
-            Answer::Joined(joined) if joined.error_code != 0 => {
+            DelayedResponse::Refused(error) => Self::Error(error.code()),
+            DelayedResponse::Joined(joined) if joined.error_code != 0 => {
                 Self::Id(joined.member_id.to_string())
             }
-            Answer::Joined(joined) => {
+            DelayedResponse::Joined(joined) => {
                 let members = joined.members.iter().map(|member| {
                     let said = ConsumerProtocolSubscription::decode(&mut &member.metadata[2..], 1)
                         .unwrap();
@@ -56,7 +56,7 @@ impl From<Answer> for Told {
                     members.collect(),
                 )
             }
-            Answer::Synced(synced) => {
+            DelayedResponse::Synced(synced) => {
                 let given =
                     ConsumerProtocolAssignment::decode(&mut &synced.assignment[2..], 0).unwrap();
                 Self::Synced(
@@ -90,7 +90,7 @@ pub struct Consumer {
     pub owned: Owned,
     pub next: Next,
     pub waits: bool,
-    pub inbox: Option<Told>,
+    pub inbox: Option<Response>,
 }
 
 fn embed(message: &impl Encodable) -> Bytes {
@@ -187,7 +187,7 @@ impl Consumer {
     }
 
     /// Sends its next request to the coordinator.
-    pub fn send(&mut self, coordinator: &mut Coordinator) -> Answers {
+    pub fn send(&mut self, coordinator: &mut Coordinator) -> Responses {
         let (ticket, partitions) = (Ticket(self.number), coordinator.partitions);
         self.waits = true;
         let ((), answers) = coordinator.decide(|groups, turn| match (self.protocol, &self.next) {
@@ -198,18 +198,18 @@ impl Consumer {
                 self.inbox = Some(
                     match groups.consumer_heartbeat(&self.heartbeat_request(), &self.joiner(), turn)
                     {
-                        Ok(told) => {
-                            let topics = told
+                        Ok(response) => {
+                            let topics = response
                                 .assignment
                                 .map(|given| given.topic_partitions.into_iter());
-                            Told::Epoch(
-                                told.member_epoch,
+                            Response::Epoch(
+                                response.member_epoch,
                                 topics.map(|topics| {
                                     topics.flat_map(|topic| topic.partitions).collect()
                                 }),
                             )
                         }
-                        Err((error, _)) => Told::Error(error.code()),
+                        Err((error, _)) => Response::Error(error.code()),
                     },
                 );
             }
@@ -224,31 +224,31 @@ impl Consumer {
             }
             (_, Next::Heartbeat) => match groups.heartbeat(GROUP, self.identity(), turn) {
                 Ok(()) => self.waits = false,
-                Err(error) => self.inbox = Some(Told::Error(error.code())),
+                Err(error) => self.inbox = Some(Response::Error(error.code())),
             },
         });
         answers
     }
 
-    pub fn receive(&mut self, told: Told) {
+    pub fn receive(&mut self, response: Response) {
         self.waits = false;
         self.next = Next::Join;
-        match told {
-            Told::Id(id) => self.id = id,
-            Told::Joined(id, generation, members) => {
+        match response {
+            Response::Id(id) => self.id = id,
+            Response::Joined(id, generation, members) => {
                 (self.id, self.generation, self.next) = (id, generation, Next::Sync(members))
             }
-            Told::Synced(given) => {
+            Response::Synced(given) => {
                 if self.owned.is_subset(&given) {
                     self.next = Next::Heartbeat;
                 }
                 self.owned = given;
             }
-            Told::Epoch(epoch, given) => {
+            Response::Epoch(epoch, given) => {
                 (self.generation, self.next) = (epoch, Next::Heartbeat);
                 self.owned = given.unwrap_or_else(|| self.owned.clone());
             }
-            Told::Error(code) => match ResponseError::try_from_code(code).unwrap() {
+            Response::Error(code) => match ResponseError::try_from_code(code).unwrap() {
                 ResponseError::RebalanceInProgress | ResponseError::UnreleasedInstanceId => {}
                 ResponseError::IllegalGeneration | ResponseError::FencedMemberEpoch => {
                     (self.generation, self.owned) = (0, Owned::new())
@@ -266,7 +266,7 @@ impl Consumer {
     }
 
     /// Leaves the group, if its protocol announces that.
-    pub fn close(&self, coordinator: &mut Coordinator) -> Answers {
+    pub fn close(&self, coordinator: &mut Coordinator) -> Responses {
         let ((), answers) =
             coordinator.decide(|groups, turn| match (self.protocol, &self.instance) {
                 (Protocol::Kip848, instance) => {

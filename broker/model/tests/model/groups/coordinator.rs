@@ -12,7 +12,7 @@ use broker_group::Identity;
 use broker_group::groups::{Groups, Outcome};
 use broker_group::offsets::Position;
 use broker_group::record::Key;
-use broker_group::turn::{Answer, Effects, Ticket, Turn};
+use broker_group::turn::{DelayedResponse, Effects, Ticket, Turn};
 use bytes::Bytes;
 
 pub const GROUP: &str = "g";
@@ -83,7 +83,7 @@ pub struct Coordinator {
     bugs: BugSet,
 }
 
-pub type Answers = Vec<(Ticket, Answer)>;
+pub type Responses = Vec<(Ticket, DelayedResponse)>;
 
 impl Coordinator {
     pub fn new(partitions: usize, bugs: BugSet) -> Self {
@@ -98,7 +98,10 @@ impl Coordinator {
         }
     }
 
-    pub fn decide<T>(&mut self, decide: impl FnOnce(&mut Groups, &mut Turn) -> T) -> (T, Answers) {
+    pub fn decide<T>(
+        &mut self,
+        decide: impl FnOnce(&mut Groups, &mut Turn) -> T,
+    ) -> (T, Responses) {
         let mut turn = turn(self.now, self.partitions, self.bugs);
         let result = decide(&mut self.groups, &mut turn);
         for (key, value) in turn.effects.records {
@@ -111,7 +114,7 @@ impl Coordinator {
         (result, turn.effects.answers)
     }
 
-    pub fn pass(&mut self, seconds: u64) -> Answers {
+    pub fn pass(&mut self, seconds: u64) -> Responses {
         self.now += Duration::from_secs(seconds);
         self.decide(Groups::tick).1
     }

@@ -28,7 +28,7 @@ const KINDS: [(Protocol, bool); 5] = [
 fn faults(world: &World) -> Vec<Event> {
     let mut events = vec![Event::Pass(30), Event::Pass(45), Event::FailOver];
     for (at, consumer) in world.consumers.iter().enumerate() {
-        events.push(Event::LoseAnswer(at));
+        events.push(Event::LoseResponse(at));
         for (protocol, _) in KINDS
             .iter()
             .filter(|kind| kind.1 == consumer.instance.is_some())
@@ -71,7 +71,7 @@ impl Model for Pairs {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::always("promises are kept", |_, world: &World| {
-                world.breach().is_none()
+                world.violation().is_none()
             }),
             Property::sometimes("both protocols consume side by side", |_, world: &World| {
                 let consumes = |protocol| {
@@ -112,8 +112,10 @@ fn walk(seed: u64, bugs: BugSet) -> Result<(), String> {
         };
         events.push(event);
         world.happen(event);
-        if let Some(breach) = world.breach() {
-            return Err(format!("seed {seed}: {breach} after {events:?}\n{world:?}"));
+        if let Some(violation) = world.violation() {
+            return Err(format!(
+                "seed {seed}: {violation} after {events:?}\n{world:?}"
+            ));
         }
     }
     match !bugs.is_empty() || world.settles() {

@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use broker_base::seeded_bug::BugSet;
 
 use super::consumer::{Consumer, Next, Protocol};
-use super::coordinator::{Answers, Coordinator, GROUP, PARTITIONS_MAX};
+use super::coordinator::{Coordinator, GROUP, PARTITIONS_MAX, Responses};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Event {
     /// A consumer sends its next request, or receives the response.
     Step(usize),
     Commit(usize),
-    LoseAnswer(usize),
+    LoseResponse(usize),
     Crash(usize, Protocol),
     Restart(usize, Protocol),
     Pass(u64),
@@ -56,10 +56,10 @@ impl World {
             ..
         } = self;
         self.faults += i64::from(!matches!(event, Event::Step(_)));
-        let mut answers = Answers::new();
+        let mut answers = Responses::new();
         match event {
             Event::Step(at) => match consumers[at].inbox.take() {
-                Some(told) => consumers[at].receive(told),
+                Some(response) => consumers[at].receive(response),
                 None if consumers[at].waits => {}
                 None => answers = consumers[at].send(coordinator),
             },
@@ -73,7 +73,7 @@ impl World {
                     }
                 }
             }
-            Event::LoseAnswer(at) => consumers[at].give_up(),
+            Event::LoseResponse(at) => consumers[at].give_up(),
             Event::Crash(at, protocol) => consumers[at].restart(protocol),
             Event::Restart(at, protocol) => {
                 answers = consumers[at].close(coordinator);
@@ -82,10 +82,10 @@ impl World {
             Event::Pass(seconds) => answers = coordinator.pass(seconds),
             Event::FailOver => {
                 coordinator.fail_over();
-                let unanswered = consumers
+                let pending = consumers
                     .iter_mut()
                     .filter(|one| one.waits && one.inbox.is_none());
-                unanswered.for_each(Consumer::give_up);
+                pending.for_each(Consumer::give_up);
             }
             Event::AddPartition => {
                 coordinator.partitions = PARTITIONS_MAX.min(coordinator.partitions + 1)
@@ -101,7 +101,7 @@ impl World {
 
     /// Returns the violated guarantee, if any. A removed consumer may think that it owns a
     /// partition; ownership here means that its commits are accepted.
-    pub fn breach(&self) -> Option<&'static str> {
+    pub fn violation(&self) -> Option<&'static str> {
         let counts = |one: &Consumer| {
             self.coordinator
                 .clone()
