@@ -1,15 +1,15 @@
-//! What can be altered while brokers run, and what a change makes of a resource's settings.
+//! Dynamic configs: which settings can be altered at runtime, and how changes are applied.
 
 use std::collections::BTreeSet;
 
 use broker_controller::image::{Configs, MIN_INSYNC_REPLICAS, MetadataImage, Resource};
 
-use crate::in_force::InForce;
+use crate::in_force::EffectiveConfig;
 use crate::settings::Kind;
 use crate::topic::{Allowed, TOPIC_SETTINGS, TopicSetting, items, shown};
 use crate::{BrokerConfig, settings, topic};
 
-/// The settings of a consumer group (KIP-848), within the bounds that Kafka has by default.
+/// Consumer group settings (KIP-848), with Kafka's default bounds.
 pub static GROUP_SETTINGS: &[TopicSetting] = &[
     TopicSetting {
         name: "consumer.heartbeat.interval.ms",
@@ -29,8 +29,8 @@ pub static GROUP_SETTINGS: &[TopicSetting] = &[
     },
 ];
 
-/// Numbers that tune parts of Kafka which do not exist here, and promise clients nothing. Tools set
-/// them as a matter of course, so they are kept and shown.
+/// Settings that tune parts of Kafka that do not exist here and guarantee nothing to clients. Tools
+/// set them routinely, so they are stored and described.
 const TUNING_NAMES: &[&str] = &[
     "background.threads",
     "log.cleaner.backoff.ms",
@@ -55,14 +55,14 @@ static TUNING: TopicSetting = TopicSetting {
     allowed: Allowed::Whole(0, i64::MAX),
 };
 
-/// How Kafka's own settings of a broker begin. Whoever alters one expects an effect.
+/// Prefixes of Kafka's own broker settings. A user who alters one expects an effect.
 const KAFKA_PREFIXES: &str = "advertised authorizer auto broker compression connection connections \
     controller default delegation delete fetch follower group inter leader listener listeners log \
     max message metadata metric min node num offset offsets principal producer queued quota remote \
     replica sasl security socket ssl transaction unclean";
 
-/// Whether Kafka would keep a broker's setting of that name for its plug-ins, and never show its
-/// value. There are none here, and the value may be a secret: only the name is kept.
+/// Whether Kafka would keep this broker setting for its plug-ins and hide its value. There are no
+/// plug-ins here and the value may be a secret, so only the name is stored.
 #[must_use]
 pub fn is_for_plugins(name: &str) -> bool {
     let prefix = name.split('.').next().unwrap_or_default();
@@ -72,29 +72,29 @@ pub fn is_for_plugins(name: &str) -> bool {
         && !KAFKA_PREFIXES.split(' ').any(|known| known == prefix)
 }
 
-/// What is done to one setting.
+/// An operation on one setting, as in IncrementalAlterConfigs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change<'a> {
-    /// It gets this value.
+    /// Sets the value.
     Set(&'a str),
-    /// It has no value of its own any more.
+    /// Removes the override.
     Delete,
-    /// A list gets these items, too.
+    /// Adds these items to a list.
     Append(&'a str),
-    /// A list loses these items.
+    /// Removes these items from a list.
     Subtract(&'a str),
 }
 
-/// Why settings stay as they are.
+/// The reason a config change is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Unalterable {
+pub enum AlterConfigError {
     /// INVALID_REQUEST.
     Request(String),
     /// INVALID_CONFIG.
     Config(String),
 }
 
-/// The broker's setting of that name, if it can be altered.
+/// Looks up a broker setting that can be altered dynamically.
 #[must_use]
 pub fn of_brokers(name: &str) -> Option<&'static TopicSetting> {
     let default = TOPIC_SETTINGS
@@ -103,43 +103,44 @@ pub fn of_brokers(name: &str) -> Option<&'static TopicSetting> {
     default.or(TUNING_NAMES.contains(&name).then_some(&TUNING))
 }
 
-fn find(resource: &Resource, name: &str) -> Result<&'static TopicSetting, Unalterable> {
+fn find(resource: &Resource, name: &str) -> Result<&'static TopicSetting, AlterConfigError> {
     match resource {
-        Resource::Topic(_) => topic::find(TOPIC_SETTINGS, name).map_err(Unalterable::Config),
-        Resource::Group(_) => topic::find(GROUP_SETTINGS, name).map_err(Unalterable::Config),
-        Resource::Broker(_) if name == MIN_INSYNC_REPLICAS => Err(Unalterable::Config(format!(
-            "{name} has to be the same on all brokers: alter their default instead"
-        ))),
+        Resource::Topic(_) => topic::find(TOPIC_SETTINGS, name).map_err(AlterConfigError::Config),
+        Resource::Group(_) => topic::find(GROUP_SETTINGS, name).map_err(AlterConfigError::Config),
+        Resource::Broker(_) if name == MIN_INSYNC_REPLICAS => Err(AlterConfigError::Config(
+            format!("{name} has to be the same on all brokers: alter their default instead"),
+        )),
         Resource::Broker(_) | Resource::Cluster => {
             of_brokers(name).ok_or_else(|| match settings::find(name) {
-                Some(flag) => Unalterable::Request(format!(
+                Some(flag) => AlterConfigError::Request(format!(
                     "{name} cannot be altered while a broker runs: restart it with --{}",
                     flag.name
                 )),
-                None => {
-                    Unalterable::Config(format!("{:?} is no setting of this broker", shown(name)))
-                }
+                None => AlterConfigError::Config(format!(
+                    "{:?} is no setting of this broker",
+                    shown(name)
+                )),
             })
         }
     }
 }
 
-/// What `changes` make of the settings `own` of `resource`.
+/// Applies `changes` to `own`, the current overrides of `resource`.
 ///
 /// # Errors
-/// [`Unalterable`].
+/// [`AlterConfigError`].
 pub fn altered(
     config: &BrokerConfig,
     image: &MetadataImage,
     resource: &Resource,
     mut own: Configs,
     changes: &[(&str, Change<'_>)],
-) -> Result<Configs, Unalterable> {
+) -> Result<Configs, AlterConfigError> {
     let of_broker = matches!(resource, Resource::Broker(_) | Resource::Cluster);
     let mut named = BTreeSet::new();
     for (name, change) in changes {
         if !named.insert(name) {
-            return Err(Unalterable::Request(format!(
+            return Err(AlterConfigError::Request(format!(
                 "{} is given twice",
                 shown(name)
             )));
@@ -165,36 +166,41 @@ pub fn altered(
             }
         };
         let read = find(resource, name)?.read(config, &value);
-        let wrong = |allowed| Unalterable::Config(format!("{name}={}: {allowed}", shown(&value)));
+        let wrong =
+            |allowed| AlterConfigError::Config(format!("{name}={}: {allowed}", shown(&value)));
         own.insert((*name).to_owned(), read.map_err(wrong)?);
     }
     if let Resource::Topic(_) = resource {
-        InForce::new(config, image, &own)
+        EffectiveConfig::new(config, image, &own)
             .check()
-            .map_err(Unalterable::Config)?;
+            .map_err(AlterConfigError::Config)?;
     }
     Ok(own)
 }
 
-/// The list that is in force.
+/// Returns the effective value of a list setting.
 fn list(
     config: &BrokerConfig,
     image: &MetadataImage,
     resource: &Resource,
     own: &Configs,
     name: &str,
-) -> Result<String, Unalterable> {
+) -> Result<String, AlterConfigError> {
     let setting = find(resource, name)?;
     if setting.kind != Kind::List {
-        return Err(Unalterable::Config(format!(
+        return Err(AlterConfigError::Config(format!(
             "{name} is no list: set it instead"
         )));
     }
     let inherited = || {
-        InForce::new(config, image, own)
+        EffectiveConfig::new(config, image, own)
             .layers(setting)
             .swap_remove(0)
             .value
     };
     Ok(own.get(name).cloned().unwrap_or_else(inherited))
 }
+
+// Released names.
+#[doc(hidden)]
+pub use AlterConfigError as Unalterable;

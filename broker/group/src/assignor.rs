@@ -1,4 +1,4 @@
-//! The assignors of the consumer protocol (KIP-848): who is to have which partition.
+//! The server-side partition assignors of the consumer protocol (KIP-848).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,22 +6,22 @@ use broker_base::types::{TopicId, TopicPartition};
 
 use crate::member::Partitions;
 
-/// Topics with their numbers of partitions.
+/// Topics with their partition counts.
 pub type Topics = BTreeMap<TopicId, i32>;
 
-/// A member, as far as an assignor cares.
+/// An assignor's view of a member.
 pub struct Subscriber<'a> {
     pub topics: &'a Topics,
-    /// Its target until now.
+    /// Its previous target assignment.
     pub had: &'a Partitions,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Assignor {
-    /// As even as subscriptions allow, moving little.
+    /// As balanced as the subscriptions allow, while moving few partitions.
     #[default]
     Uniform,
-    /// Partitions of the same number go to the same member, for joins of topics.
+    /// Partitions with the same index go to the same member, for joining co-partitioned topics.
     Range,
 }
 
@@ -39,41 +39,41 @@ impl Assignor {
             .find(|assignor| assignor.name() == name)
     }
 
-    /// A target for each member, in their order.
+    /// Returns a target assignment for each member, in the same order.
     pub fn assign(self, members: &[Subscriber]) -> Vec<Partitions> {
-        let mut readers = Readers::new();
+        let mut subscribers = SubscribersByTopic::new();
         for (at, member) in members.iter().enumerate() {
             for (topic, count) in member.topics {
-                readers.entry((*topic, *count)).or_default().push(at);
+                subscribers.entry((*topic, *count)).or_default().push(at);
             }
         }
         match self {
-            Self::Uniform => uniform(members, &readers),
-            Self::Range => range(members.len(), &readers),
+            Self::Uniform => uniform(members, &subscribers),
+            Self::Range => range(members.len(), &subscribers),
         }
     }
 }
 
-/// Who subscribes to each topic.
-type Readers = BTreeMap<(TopicId, i32), Vec<usize>>;
+/// The indexes of the members that subscribe to each topic.
+type SubscribersByTopic = BTreeMap<(TopicId, i32), Vec<usize>>;
 
 fn partitions(&(topic, count): &(TopicId, i32)) -> impl ExactSizeIterator<Item = TopicPartition> {
     (0..count).map(move |partition| TopicPartition { topic, partition })
 }
 
-fn range(members: usize, readers: &Readers) -> Vec<Partitions> {
+fn range(members: usize, subscribers: &SubscribersByTopic) -> Vec<Partitions> {
     let mut targets = vec![Partitions::new(); members];
-    for (topic, readers) in readers {
+    for (topic, subscribers) in subscribers {
         let mut left = partitions(topic);
-        for (served, reader) in readers.iter().enumerate() {
-            let share = left.len().div_ceil(readers.len() - served);
+        for (served, reader) in subscribers.iter().enumerate() {
+            let share = left.len().div_ceil(subscribers.len() - served);
             targets[*reader].extend(left.by_ref().take(share));
         }
     }
     targets
 }
 
-fn uniform(members: &[Subscriber], readers: &Readers) -> Vec<Partitions> {
+fn uniform(members: &[Subscriber], subscribers: &SubscribersByTopic) -> Vec<Partitions> {
     let keep = |member: &Subscriber| {
         let had = member.had.iter().copied();
         had.filter(|tp| member.topics.contains_key(&tp.topic))
@@ -81,8 +81,11 @@ fn uniform(members: &[Subscriber], readers: &Readers) -> Vec<Partitions> {
     };
     let mut targets: Vec<Partitions> = members.iter().map(keep).collect();
     let kept: Partitions = targets.iter().flatten().copied().collect();
-    for (topic, readers) in readers {
-        let mut by_load: BTreeSet<_> = readers.iter().map(|at| (targets[*at].len(), *at)).collect();
+    for (topic, subscribers) in subscribers {
+        let mut by_load: BTreeSet<_> = subscribers
+            .iter()
+            .map(|at| (targets[*at].len(), *at))
+            .collect();
         for tp in partitions(topic).filter(|tp| !kept.contains(tp)) {
             let (load, at) = by_load
                 .pop_first()
@@ -91,12 +94,13 @@ fn uniform(members: &[Subscriber], readers: &Readers) -> Vec<Partitions> {
             by_load.insert((load + 1, at));
         }
     }
-    // Each move lessens the sum of the squares of loads, so this ends.
+    // Terminates, because each move reduces the sum of squared loads.
     while level(members, &mut targets) {}
     targets
 }
 
-/// Moves partitions from who has most to who has least and may take them. Whether any moved.
+/// Moves partitions from the most loaded members to the least loaded subscribers. Returns whether
+/// any moved.
 fn level(members: &[Subscriber], targets: &mut [Partitions]) -> bool {
     let mut by_load: BTreeSet<_> = targets.iter().map(BTreeSet::len).zip(0..).collect();
     let mut moved = false;

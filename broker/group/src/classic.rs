@@ -1,12 +1,12 @@
-//! A group of the classic protocol: all members join, one of them assigns, all sync.
+//! A classic-protocol group: all members join, the leader assigns, and all sync.
 //!
 //! ```text
-//! Empty ─join─▶ Preparing ─all joined, or time is up─▶ Completing ─the leader syncs─▶ Stable
-//!                   ▲────────── somebody joins, leaves, changes or falls silent ──────────┘
+//! Empty ─join─▶ Preparing ─all joined, or timeout─▶ Completing ─the leader syncs─▶ Stable
+//!                   ▲────────── a member joins, leaves, changes or expires ──────────┘
 //! ```
 //!
-//! The group is stored when a generation begins and when it has its assignment, so that no
-//! coordinator gives a generation's number a second time.
+//! The group is persisted when a generation starts and when it gets its assignment, so no
+//! coordinator reuses a generation id.
 
 mod stored;
 
@@ -26,7 +26,7 @@ use kafka_protocol::messages::{
 use crate::codec::millis;
 use crate::embedded::CONSUMER;
 use crate::member::{Client, Identity, Instance, Joiner, OVERHEAD, Protocols};
-use crate::turn::{Answer, Ticket, Turn, text};
+use crate::turn::{DelayedResponse, Ticket, Turn, text};
 use crate::{embedded, member};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -34,9 +34,9 @@ pub enum Phase {
     #[default]
     Empty,
     Preparing {
-        /// Who has not joined by then is left out.
+        /// The rebalance deadline. Members that have not joined by then are left out.
         until: Duration,
-        /// A group that was empty waits for more members, who tend to start together.
+        /// The initial rebalance delay: an empty group waits, since members often start together.
         not_before: Duration,
     },
     Completing,
@@ -51,13 +51,13 @@ pub struct Member {
     pub rebalance_timeout: Duration,
     pub protocols: Protocols,
     pub assignment: Bytes,
-    /// Its last sign of life.
-    pub heard: Duration,
-    /// Its JoinGroup while the group prepares, its SyncGroup while it completes. Who waits cannot
-    /// send heartbeats, and does not expire.
+    /// The time of its last heartbeat or other request.
+    pub last_heartbeat: Duration,
+    /// Its pending JoinGroup (while preparing) or SyncGroup (while completing). A waiting member
+    /// cannot send heartbeats, so it does not expire.
     pub waiting: Option<Ticket>,
-    /// Until when it has to ask for its assignment: heartbeats alone consume nothing.
-    pub sync_by: Option<Duration>,
+    /// The deadline for its SyncGroup: a member that only sends heartbeats consumes nothing.
+    pub sync_deadline: Option<Duration>,
 }
 
 impl Instance for Member {
@@ -75,8 +75,8 @@ impl Member {
     }
 
     fn is_overdue(&self, now: Duration) -> bool {
-        let late =
-            now >= self.heard + self.session_timeout || self.sync_by.is_some_and(|by| now >= by);
+        let late = now >= self.last_heartbeat + self.session_timeout
+            || self.sync_deadline.is_some_and(|by| now >= by);
         late && self.waiting.is_none()
     }
 }
@@ -86,13 +86,13 @@ pub struct ClassicGroup {
     pub id: String,
     pub phase: Phase,
     pub generation: i32,
-    /// Empty for a group that only keeps offsets.
+    /// Empty for a group that only stores offsets.
     pub protocol_type: String,
     pub protocol: Option<String>,
     pub leader: Option<String>,
     pub members: BTreeMap<String, Member>,
-    /// Ids that were told and not used yet, each with its end; no rebalance waits for them.
-    pub promised: VecDeque<(String, Duration)>,
+    /// Member ids that were issued but not used yet, with their expiry. Rebalances ignore them.
+    pub pending_members: VecDeque<(String, Duration)>,
     /// When it was last stored, in milliseconds since 1970.
     pub changed: i64,
 }
@@ -106,7 +106,7 @@ impl ClassicGroup {
         }
     }
 
-    /// JoinGroup. Unless it is refused here, the ticket is answered now or later.
+    /// Handles JoinGroup. Unless this returns an error, the ticket gets a response now or later.
     pub fn join(
         &mut self,
         request: &JoinGroupRequest,
@@ -128,15 +128,16 @@ impl ClassicGroup {
             return Err(ResponseError::InconsistentGroupProtocol);
         }
         let session_timeout = millis(request.session_timeout_ms);
-        if let Some(answer) = joiner.id_required(request) {
-            if self.promised.len() >= turn.config.max_size {
-                self.promised.pop_front();
+        if let Some(response) = joiner.id_required(request) {
+            if self.pending_members.len() >= turn.config.max_size {
+                self.pending_members.pop_front();
             }
-            self.promised.push_back((id, turn.now + session_timeout));
-            turn.answer(ticket, answer);
+            self.pending_members
+                .push_back((id, turn.now + session_timeout));
+            turn.respond(ticket, response);
             return Ok(());
         }
-        self.promised.retain(|(promised, _)| *promised != id);
+        self.pending_members.retain(|(pending, _)| *pending != id);
         self.protocol_type = request.protocol_type.to_string();
         let before = former
             .as_ref()
@@ -160,7 +161,7 @@ impl ClassicGroup {
             session_timeout,
             rebalance_timeout: millis(request.rebalance_timeout_ms),
             protocols,
-            heard: turn.now,
+            last_heartbeat: turn.now,
             waiting: None,
             ..before
         };
@@ -169,14 +170,14 @@ impl ClassicGroup {
         if leads {
             self.leader = Some(id.clone());
         }
-        let goes_on = match self.phase {
+        let skips_rebalance = match self.phase {
             Phase::Stable if restarted => same_topics && self.choose_protocol() == self.protocol,
-            // A leader joins again to have the group rebalanced, as when a topic has grown.
+            // A leader rejoins to trigger a rebalance, for example after partitions were added.
             Phase::Stable => same_offer && !leads,
             Phase::Completing => same_offer && !restarted,
             Phase::Empty | Phase::Preparing { .. } => false,
         };
-        if !goes_on {
+        if !skips_rebalance {
             self.prepare(turn);
             self.member(&id).waiting = Some(ticket);
             self.complete_if_due(turn);
@@ -185,30 +186,35 @@ impl ClassicGroup {
         let mut response = self.joined(&id);
         if restarted {
             self.store(turn);
-            // A leader that comes back must not assign: nobody would hear of it (KIP-814).
+            // A restarted static leader must not assign: no member would receive it (KIP-814).
             response.skip_assignment = leads && joiner.version >= 9;
             if leads && !response.skip_assignment {
                 response.leader = text(&former.unwrap_or_default());
                 response.members.clear();
             }
         }
-        turn.answer(ticket, Answer::Joined(response));
+        turn.respond(ticket, DelayedResponse::Joined(response));
         Ok(())
     }
 
-    /// The id under which a joiner is a member already.
+    /// Returns the joiner's existing member id, if any.
     fn former_id(&self, request: &JoinGroupRequest) -> Result<Option<String>, ResponseError> {
         let (id, instance) = (&*request.member_id, request.group_instance_id.as_deref());
         if id.is_empty() {
             return Ok(member::holder(&self.members, instance));
         }
-        if instance.is_none() && self.promised.iter().any(|(promised, _)| promised == id) {
+        if instance.is_none()
+            && self
+                .pending_members
+                .iter()
+                .any(|(pending, _)| pending == id)
+        {
             return Ok(None);
         }
         member::identify(&self.members, id, instance).map(|_| Some(id.to_owned()))
     }
 
-    /// SyncGroup. Unless it is refused here, the ticket is answered now or later.
+    /// Handles SyncGroup. Unless this returns an error, the ticket gets a response now or later.
     pub fn sync(
         &mut self,
         who: Identity,
@@ -227,14 +233,14 @@ impl ClassicGroup {
             return Err(ResponseError::InconsistentGroupProtocol);
         }
         let member = self.member(who.member);
-        member.sync_by = None;
+        member.sync_deadline = None;
         turn.refuse(
             member.waiting.replace(ticket),
             ResponseError::RebalanceInProgress,
         );
         let early = turn.bugs.has(SeededBug::DualOwner) && !member.assignment.is_empty();
         if early || self.phase == Phase::Stable {
-            self.tell_assignment(who.member, turn);
+            self.send_assignment(who.member, turn);
         }
         if self.phase == Phase::Completing && self.leader.as_deref() == Some(who.member) {
             let given = request.assignments.iter();
@@ -248,45 +254,45 @@ impl ClassicGroup {
             self.phase = Phase::Stable;
             self.store(turn);
             for id in self.ids(|member| member.waiting.is_some()) {
-                self.tell_assignment(&id, turn);
+                self.send_assignment(&id, turn);
             }
         }
         Ok(())
     }
 
-    fn tell_assignment(&mut self, id: &str, turn: &mut Turn) {
+    fn send_assignment(&mut self, id: &str, turn: &mut Turn) {
         uphold(Invariant::OneOwner, turn.bugs, self.phase == Phase::Stable);
         let response = SyncGroupResponse::default()
             .with_protocol_type(Some(text(&self.protocol_type)))
             .with_protocol_name(self.protocol.as_deref().map(text))
             .with_assignment(self.members[id].assignment.clone());
-        self.end_wait(id, Answer::Synced(response), turn);
+        self.end_wait(id, DelayedResponse::Synced(response), turn);
     }
 
     pub fn heartbeat(&mut self, who: Identity, turn: &Turn) -> Result<(), ResponseError> {
-        self.hear(who, turn)?;
+        self.renew_session(who, turn)?;
         match self.phase {
             Phase::Preparing { .. } => Err(ResponseError::RebalanceInProgress),
             Phase::Empty | Phase::Completing | Phase::Stable => Ok(()),
         }
     }
 
-    /// Whether it may commit. While the group prepares it may: that is when members give up their
-    /// partitions. While it completes nobody knows what is whose.
+    /// Checks that a member may commit offsets. It may while the group prepares, when members
+    /// revoke their partitions, but not while it completes, when ownership is undefined.
     pub fn admit_commit(&mut self, who: Identity, turn: &Turn) -> Result<(), ResponseError> {
-        self.hear(who, turn)?;
+        self.renew_session(who, turn)?;
         match self.phase {
             Phase::Completing => Err(ResponseError::RebalanceInProgress),
             Phase::Empty | Phase::Preparing { .. } | Phase::Stable => Ok(()),
         }
     }
 
-    fn hear(&mut self, who: Identity, turn: &Turn) -> Result<(), ResponseError> {
+    fn renew_session(&mut self, who: Identity, turn: &Turn) -> Result<(), ResponseError> {
         member::identify(&self.members, who.member, who.instance)?;
         if who.generation != self.generation {
             return Err(ResponseError::IllegalGeneration);
         }
-        self.member(who.member).heard = turn.now;
+        self.member(who.member).last_heartbeat = turn.now;
         Ok(())
     }
 
@@ -297,11 +303,11 @@ impl ClassicGroup {
         turn: &mut Turn,
     ) -> Result<(), ResponseError> {
         if let Some(at) = self
-            .promised
+            .pending_members
             .iter()
-            .position(|(promised, _)| promised == id)
+            .position(|(pending, _)| pending == id)
         {
-            self.promised.remove(at);
+            self.pending_members.remove(at);
             return Ok(());
         }
         let id = member::leaver(&self.members, id, instance)?;
@@ -310,9 +316,9 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// Time has passed.
+    /// Expires members and unused ids, and completes a rebalance that is due.
     pub fn tick(&mut self, turn: &mut Turn) {
-        self.promised.retain(|(_, until)| turn.now < *until);
+        self.pending_members.retain(|(_, until)| turn.now < *until);
         for id in self.ids(|member| member.is_overdue(turn.now)) {
             self.remove(&id, turn);
         }
@@ -339,10 +345,10 @@ impl ClassicGroup {
             Phase::Completing | Phase::Stable => turn.now,
         };
         for id in self.ids(|_| true) {
-            self.member(&id).sync_by = None;
+            self.member(&id).sync_deadline = None;
             self.end_wait(
                 &id,
-                Answer::Refused(ResponseError::RebalanceInProgress),
+                DelayedResponse::Refused(ResponseError::RebalanceInProgress),
                 turn,
             );
         }
@@ -350,7 +356,7 @@ impl ClassicGroup {
         self.phase = Phase::Preparing { until, not_before };
     }
 
-    /// Begins the next generation when all have joined, or the time for it is up.
+    /// Starts the next generation once all members have joined or the rebalance times out.
     fn complete_if_due(&mut self, turn: &mut Turn) {
         let Phase::Preparing { until, not_before } = self.phase else {
             return;
@@ -359,7 +365,7 @@ impl ClassicGroup {
         if !(self.members.is_empty() || all && turn.now >= not_before || turn.now >= until) {
             return;
         }
-        // Static members keep their place until their session ends.
+        // Static members remain until their session expires.
         self.members
             .retain(|_, member| member.waiting.is_some() || member.instance.is_some());
         let joined = self.ids(|member| member.waiting.is_some());
@@ -378,23 +384,23 @@ impl ClassicGroup {
             Phase::Completing
         };
         self.store(turn);
-        let patience = self.rebalance_timeout();
+        let rebalance_timeout = self.rebalance_timeout();
         for id in joined {
             let member = self.member(&id);
-            member.sync_by = Some(turn.now + patience.max(member.session_timeout));
-            self.end_wait(&id, Answer::Joined(self.joined(&id)), turn);
+            member.sync_deadline = Some(turn.now + rebalance_timeout.max(member.session_timeout));
+            self.end_wait(&id, DelayedResponse::Joined(self.joined(&id)), turn);
         }
     }
 
-    fn end_wait(&mut self, id: &str, answer: Answer, turn: &mut Turn) {
+    fn end_wait(&mut self, id: &str, response: DelayedResponse, turn: &mut Turn) {
         let member = self.member(id);
         if let Some(ticket) = member.waiting.take() {
-            member.heard = turn.now;
-            turn.answer(ticket, answer);
+            member.last_heartbeat = turn.now;
+            turn.respond(ticket, response);
         }
     }
 
-    /// Of the protocols that all offer, each member votes for the one that it prefers.
+    /// Chooses a protocol: each member votes for its favorite among those that all support.
     pub fn choose_protocol(&self) -> Option<String> {
         let offers = || self.members.values().map(|member| &member.protocols);
         let shared = offers().next()?.shared_with(offers());
@@ -423,7 +429,7 @@ impl ClassicGroup {
             .with_members(members.collect())
     }
 
-    /// What a member offers for the group's protocol; before there is one, for its preferred.
+    /// Returns a member's metadata for the group's protocol, or else for its preferred one.
     pub fn metadata(&self, offer: &Protocols) -> Bytes {
         let names = self.protocol.as_deref().into_iter();
         let found = names
@@ -432,13 +438,13 @@ impl ClassicGroup {
         found.cloned().unwrap_or_default()
     }
 
-    /// `None`: its bytes are not a consumer's.
+    /// Returns the subscribed topics; `None` if the metadata is not a consumer subscription.
     fn topics_of(&self, offer: &Protocols, turn: &Turn) -> Option<BTreeSet<String>> {
         let metadata = (self.protocol_type == CONSUMER).then(|| self.metadata(offer))?;
         Some(embedded::subscription(&metadata, turn.image)?.topics)
     }
 
-    /// What any member subscribes to; `None` where that cannot be known.
+    /// Returns the topics that any member subscribes to; `None` if that is unknown.
     pub fn subscribed(&self, turn: &Turn) -> Option<BTreeSet<String>> {
         let mut topics = BTreeSet::new();
         for member in self.members.values() {

@@ -1,5 +1,5 @@
-//! A running group changes its protocol: up when the first member of the consumer protocol joins,
-//! down when the last has gone. Members keep their partitions, and generations count on as epochs.
+//! Online migration between group protocols: upgrade when the first consumer-protocol member joins,
+//! downgrade when the last leaves. Members keep their partitions; generations continue as epochs.
 
 use kafka_protocol::ResponseError;
 
@@ -11,27 +11,28 @@ use crate::record::Subject;
 use crate::turn::Turn;
 use crate::{classic, consumer, embedded};
 
-/// `None`, and nothing is done: its members are not plain consumers (Connect, Streams, an assignor
-/// with data of its own), so that the coordinator cannot assign in their leader's stead.
+/// Upgrades a classic group. Returns `None`, changing nothing, if its members are not plain
+/// consumers (Connect, Streams, an assignor with user data): the coordinator cannot assign for
+/// them.
 pub fn upgrade(old: &ClassicGroup, turn: &mut Turn) -> Option<ConsumerGroup> {
     let mut group = ConsumerGroup::new(&old.id, old.generation, turn);
     let mut taken = Partitions::new();
     let mut claims = Vec::new();
     for (id, member) in &old.members {
-        let said = embedded::subscription(&old.metadata(&member.protocols), turn.image)?;
+        let subscription = embedded::subscription(&old.metadata(&member.protocols), turn.image)?;
         let (mut assigned, own_data) = embedded::assignment(&member.assignment, turn.image)?;
         if old.protocol_type != CONSUMER || !own_data.is_empty() {
             return None;
         }
         assigned.retain(|tp| taken.insert(*tp));
-        claims.push(said.owned);
+        claims.push(subscription.owned);
         let member = consumer::Member {
             profile: Profile {
                 instance: member.instance.clone(),
                 rack: None,
                 client: member.client.clone(),
                 subscription: Subscription {
-                    topics: said.topics,
+                    topics: subscription.topics,
                     ..Subscription::default()
                 },
                 rebalance_timeout: member.rebalance_timeout,
@@ -44,8 +45,8 @@ pub fn upgrade(old: &ClassicGroup, turn: &mut Turn) -> Option<ConsumerGroup> {
                 assigned,
                 revoking: Partitions::new(),
             },
-            heard: turn.now,
-            act_by: None,
+            last_heartbeat: turn.now,
+            action_deadline: None,
         };
         group.members.insert(id.clone(), member);
     }
@@ -66,7 +67,7 @@ pub fn upgrade(old: &ClassicGroup, turn: &mut Turn) -> Option<ConsumerGroup> {
     Some(group)
 }
 
-/// For a group that has classic members only, or none. They rebalance among themselves.
+/// Downgrades a group that has only classic members, or none. They then rebalance.
 pub fn downgrade(old: &ConsumerGroup, turn: &mut Turn) -> ClassicGroup {
     let members = old.members.iter().filter_map(|(id, member)| {
         let (session_timeout, protocols) = member.profile.classic.clone()?;
@@ -78,9 +79,9 @@ pub fn downgrade(old: &ConsumerGroup, turn: &mut Turn) -> ClassicGroup {
             rebalance_timeout: member.profile.rebalance_timeout,
             protocols,
             assignment: embedded::write_assignment(&held, turn.image),
-            heard: member.heard,
+            last_heartbeat: member.last_heartbeat,
             waiting: None,
-            sync_by: None,
+            sync_deadline: None,
         };
         Some((id.clone(), member))
     });

@@ -1,9 +1,8 @@
-//! PURE: when somebody should look at a partition: its high watermark stands still below the
-//! log's end, or a follower is far behind.
+//! Alarms for an operator: a partition's high watermark is stalled below the log end offset, or a
+//! follower lags far behind. Pure.
 //!
-//! Replication mends both by itself when it can (laggards leave the ISR, the watermark goes on);
-//! an alarm says that it has not, for longer than the settings call normal. Watermarks do not
-//! depend on any of this: it only looks.
+//! Replication normally resolves both by removing lagging followers from the ISR. An alarm fires
+//! when it has not done so within the configured limits. Alarms never affect the high watermark.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,51 +10,51 @@ use std::time::Duration;
 
 use broker_base::types::{BrokerId, Offset};
 
-/// What counts as normal.
+/// Alarm thresholds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// `watermark.alarm.ms`: the watermark may stand still below the log's end for this long.
+    /// `watermark.alarm.ms`: how long the high watermark may stall below the log end offset.
     pub stalled_for: Duration,
-    /// `follower.lag.alarm.records`: a follower may be behind the log's end by this many.
+    /// `follower.lag.alarm.records`: how many records a follower may lag.
     pub behind: i64,
 }
 
-/// What the leader knows at one moment.
+/// A snapshot of the leader's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Facts {
     /// The high watermark.
     pub hw: Offset,
-    /// The log's end.
+    /// The log end offset.
     pub end: Offset,
-    /// Each follower, and the records by which it is behind.
+    /// Each follower's lag, in records.
     pub lags: Vec<(BrokerId, i64)>,
 }
 
-/// What began or ended with a look.
+/// An alarm that fired or cleared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// The watermark has stood still for this long.
+    /// The high watermark has been stalled for this long.
     Stalled(Duration),
-    /// It moves again.
+    /// The high watermark advances again.
     Moves,
-    /// The follower is behind by this many records.
+    /// The follower lags by this many records.
     Behind(BrokerId, i64),
-    /// It is not any more.
+    /// The follower's lag is within the limit again.
     CaughtUp(BrokerId),
 }
 
-/// One leadership, watched.
+/// The alarm state of one leader epoch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AlarmWatch {
-    /// The watermark, and since when it has been there with records above it.
+    /// The high watermark, and since when it has been at that offset with records above it.
     waits: Option<(Offset, Duration)>,
     stalled: bool,
     behind: BTreeSet<BrokerId>,
 }
 
 impl AlarmWatch {
-    /// Looks at the partition at `now`.
-    pub fn look(&mut self, limits: Limits, facts: &Facts, now: Duration) -> Vec<Change> {
+    /// Evaluates the alarms at `now`, and returns the changes.
+    pub fn check(&mut self, limits: Limits, facts: &Facts, now: Duration) -> Vec<Change> {
         let mut changes = Vec::new();
         self.waits = match self.waits {
             _ if facts.hw >= facts.end => None,
@@ -85,7 +84,7 @@ impl AlarmWatch {
         changes
     }
 
-    /// Whether the watermark stands still.
+    /// Whether the high watermark is stalled.
     #[must_use]
     pub fn is_stalled(&self) -> bool {
         self.stalled
@@ -98,23 +97,32 @@ impl AlarmWatch {
     }
 }
 
-/// Alarms that were raised in this process, over all partitions.
+/// Counts of the alarms that fired in this process, over all partitions.
 #[derive(Debug, Default)]
 pub struct AlarmCounts {
-    /// A watermark stood still.
+    /// Alarms for a stalled high watermark.
     pub stalled: AtomicU64,
-    /// A follower was far behind.
+    /// Alarms for a lagging follower.
     pub behind: AtomicU64,
 }
 
 impl AlarmCounts {
-    /// Counts what began.
+    /// Counts `change` if it is an alarm firing.
     pub fn count(&self, change: Change) {
         match change {
             Change::Stalled(_) => self.stalled.fetch_add(1, Ordering::Relaxed),
             Change::Behind(..) => self.behind.fetch_add(1, Ordering::Relaxed),
             Change::Moves | Change::CaughtUp(_) => 0,
         };
+    }
+}
+
+// Released names.
+impl AlarmWatch {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `check`"]
+    pub fn look(&mut self, limits: Limits, facts: &Facts, now: Duration) -> Vec<Change> {
+        self.check(limits, facts, now)
     }
 }
 
@@ -140,37 +148,37 @@ mod tests {
     }
 
     #[test]
-    fn a_watermark_that_stands_still_below_the_end_rings_once_and_ends_when_it_moves() {
+    fn the_stall_alarm_fires_once_and_clears_when_the_watermark_advances() {
         let mut watch = AlarmWatch::default();
         for second in 0..20 {
-            let idle = watch.look(LIMITS, &facts(7, 7, 0), seconds(second));
+            let idle = watch.check(LIMITS, &facts(7, 7, 0), seconds(second));
             assert_eq!(idle, [], "nothing to commit is no alarm");
         }
-        assert_eq!(watch.look(LIMITS, &facts(7, 9, 2), seconds(20)), []);
-        assert_eq!(watch.look(LIMITS, &facts(7, 12, 5), seconds(25)), []);
-        let rung = watch.look(LIMITS, &facts(7, 12, 5), seconds(26));
-        assert_eq!(rung, [Change::Stalled(seconds(6))]);
+        assert_eq!(watch.check(LIMITS, &facts(7, 9, 2), seconds(20)), []);
+        assert_eq!(watch.check(LIMITS, &facts(7, 12, 5), seconds(25)), []);
+        let fired = watch.check(LIMITS, &facts(7, 12, 5), seconds(26));
+        assert_eq!(fired, [Change::Stalled(seconds(6))]);
         assert!(watch.is_stalled());
-        assert_eq!(watch.look(LIMITS, &facts(7, 12, 5), seconds(40)), []);
-        let moved = watch.look(LIMITS, &facts(8, 12, 4), seconds(41));
+        assert_eq!(watch.check(LIMITS, &facts(7, 12, 5), seconds(40)), []);
+        let moved = watch.check(LIMITS, &facts(8, 12, 4), seconds(41));
         assert_eq!(moved, [Change::Moves]);
-        assert_eq!(watch.look(LIMITS, &facts(9, 12, 4), seconds(45)), []);
+        assert_eq!(watch.check(LIMITS, &facts(9, 12, 4), seconds(45)), []);
         assert_eq!(
-            watch.look(LIMITS, &facts(10, 12, 4), seconds(49)),
+            watch.check(LIMITS, &facts(10, 12, 4), seconds(49)),
             [],
             "it moves, slowly"
         );
     }
 
     #[test]
-    fn a_follower_far_behind_rings_once_and_ends_when_it_has_caught_up() {
+    fn the_lag_alarm_fires_once_and_clears_when_the_follower_catches_up() {
         let mut watch = AlarmWatch::default();
-        assert_eq!(watch.look(LIMITS, &facts(0, 0, 100), seconds(0)), []);
-        let rung = watch.look(LIMITS, &facts(0, 0, 101), seconds(1));
-        assert_eq!(rung, [Change::Behind(BrokerId(2), 101)]);
+        assert_eq!(watch.check(LIMITS, &facts(0, 0, 100), seconds(0)), []);
+        let fired = watch.check(LIMITS, &facts(0, 0, 101), seconds(1));
+        assert_eq!(fired, [Change::Behind(BrokerId(2), 101)]);
         assert_eq!(watch.behind(), 1);
-        assert_eq!(watch.look(LIMITS, &facts(0, 0, 5000), seconds(2)), []);
-        let over = watch.look(LIMITS, &facts(0, 0, 3), seconds(3));
+        assert_eq!(watch.check(LIMITS, &facts(0, 0, 5000), seconds(2)), []);
+        let over = watch.check(LIMITS, &facts(0, 0, 3), seconds(3));
         assert_eq!(over, [Change::CaughtUp(BrokerId(2))]);
         assert_eq!(watch, AlarmWatch::default());
     }

@@ -39,7 +39,7 @@ fn m13_counts_a_leaver_no_more_before_the_commit() {
 }
 
 #[test]
-fn a_proposal_is_sent_once_and_again_when_its_fate_is_unknown() {
+fn a_proposal_is_retried_when_its_outcome_is_unknown() {
     let mut isr = expanding();
     assert_eq!(isr.take_due(), None, "in flight");
     isr.reply(PartitionEpoch(4), &AlterReply::Unknown, BugSet::NONE);
@@ -83,7 +83,7 @@ fn only_newer_states_are_adopted() {
     assert!(!isr.is_settled());
     assert!(isr.adopt(&set(&[1, 2]), PartitionEpoch(6)));
     assert!(isr.is_settled());
-    // The late answer to what was proposed before.
+    // A late response to the earlier proposal.
     isr.reply(PartitionEpoch(4), &AlterReply::Ineligible, BugSet::NONE);
     assert_eq!(isr.committed(), &set(&[1, 2]));
 }

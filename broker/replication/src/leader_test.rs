@@ -7,7 +7,7 @@ use crate::test_support::{LAG_MAX, TestLog, fetch, ids, meta, settings};
 
 const T0: Duration = Duration::from_secs(100);
 
-/// Broker 1 leads epoch 5 with this ISR over a log of one record for each epoch.
+/// Broker 1 leads epoch 5 with this ISR. Its log has one record per entry of `epochs`.
 fn leader_with(bugs: BugSet, isr: &[i32], epochs: &[i32]) -> (ReplicaCore, TestLog) {
     let log = TestLog::of(epochs);
     let settings = Settings {
@@ -121,7 +121,7 @@ fn m11_takes_a_fetch_of_an_older_epoch_for_progress() {
 }
 
 #[test]
-fn a_follower_outside_of_the_log_is_told_where_it_starts() {
+fn an_out_of_range_fetch_returns_the_log_start_offset() {
     let (mut core, mut log) = leader(&[1, 2], &[4, 4]);
     log.start = 10;
     let out_of_range = FetchOutcome::OutOfRange {

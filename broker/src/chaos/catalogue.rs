@@ -1,50 +1,45 @@
-//! The seeded bugs as data: which rule each one removes, where that is decided, what breaks, what
-//! a black-box checker should see, under which faults, and which tests show it.
+//! The catalogue of seeded bugs: for each, the rule it removes and where, the invariants it breaks,
+//! the anomalies a black-box checker should report, the faults that expose it, and its tests.
+//! The entries are generated from `broker/base/src/seeded_bug/list.rs`.
 //!
-//! A bug is [`Fate::Found`] only with a test that sees the wrong outcome with it and the right one
-//! without. What is not built says why. Numbers are those of the catalogue: M31 to M37 are rules
-//! of transactions, which this broker does not have yet.
-
-mod groups;
-mod replication;
-mod storage_and_clients;
-mod topics;
+//! A bug is [`Status::Found`] only if a test sees the wrong outcome with it and the right one
+//! without. M31 to M37 are reserved for transactions, which this broker does not have yet.
 
 use std::fmt::Write;
 
 use super::seeded_bug::SeededBug;
-use crate::invariants::Link;
+use crate::invariants::{Link, link};
 
-/// The durability mode in which users can see the damage.
+/// The durability mode in which a bug is visible to users.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Needs {
-    /// Both.
+    /// Either mode.
     Any,
-    /// Writes count as held when they are durable.
+    /// Only fsync mode.
     Fsync,
-    /// Writes count as held when they are written: fsync mode hides the bug.
+    /// Only replicated mode: fsync mode hides the bug.
     Replicated,
 }
 
-/// What is known of a bug.
+/// Whether a bug is implemented and detected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
-    /// The tests of [`Entry::shown`] find it.
+pub enum Status {
+    /// The tests in [`Entry::shown`] find it.
     Found,
-    /// Without the rule everything is as with it; why. Nothing is built.
+    /// Not implemented, because removing the rule changes nothing. Holds the explanation.
     Equivalent(&'static str),
-    /// There is no rule to remove; why.
+    /// Not implemented, because there is no rule to remove. Holds the explanation.
     NotBuilt(&'static str),
 }
 
-/// One removed rule.
+/// The description of one seeded bug.
 #[derive(Clone, Copy, Debug)]
 pub struct Entry {
     /// Number in the catalogue.
     pub number: u8,
-    /// The switch, if it is built.
+    /// The bug, if it is implemented.
     pub bug: Option<SeededBug>,
-    /// What holds without the bug.
+    /// The rule that the bug removes.
     pub rule: &'static str,
     /// File under `broker/` where the rule is decided.
     pub decided: &'static str,
@@ -52,59 +47,150 @@ pub struct Entry {
     pub breaks: &'static [&'static str],
     /// Anomalies that a checker of histories should report, by name.
     pub anomalies: &'static [&'static str],
-    /// Faults that bring it out, by the nemesis's names; `none`: load alone does.
+    /// Names of the faults that expose it; `none` if load alone does.
     pub nemeses: &'static [&'static str],
-    /// In which durability mode.
+    /// The durability mode that exposes it.
     pub needs: Needs,
-    /// Whether it is found.
-    pub fate: Fate,
-    /// Tests that show it, or that show why it is no bug here.
+    /// Whether it is implemented and detected.
+    pub fate: Status,
+    /// Tests that demonstrate it, or that show why it is harmless here.
     pub shown: &'static [Link],
 }
 
 impl Entry {
-    /// `M01` to `M58`.
+    /// The id, such as `M01`.
     #[must_use]
     pub fn id(&self) -> String {
         format!("M{:02}", self.number)
     }
 
-    /// One line on what is known of it.
+    /// A one-line summary.
     #[must_use]
     pub fn about(&self) -> String {
         let id = self.id();
         let rule = self.rule;
         match self.fate {
-            Fate::Found => format!("{id}  removes: {rule}"),
-            Fate::Equivalent(why) => format!("{id}  (escapes) {rule} {why}"),
-            Fate::NotBuilt(why) => format!("{id}  (not built) {rule} {why}"),
+            Status::Found => format!("{id}  removes: {rule}"),
+            Status::Equivalent(why) => format!("{id}  (escapes) {rule} {why}"),
+            Status::NotBuilt(why) => format!("{id}  (not built) {rule} {why}"),
         }
     }
 }
 
-/// Every seeded bug of the catalogue, by number; M31 to M37 are absent.
-#[must_use]
-pub fn entries() -> Vec<&'static Entry> {
-    let parts = [
-        groups::GROUPS,
-        replication::REPLICATION,
-        storage_and_clients::STORAGE_AND_CLIENTS,
-        topics::TOPICS,
-    ];
-    let mut all: Vec<_> = parts.into_iter().flatten().collect();
-    all.sort_by_key(|entry| entry.number);
-    all
+/// The settings that `harness matrix` needs to reproduce a bug, in addition to its [`Entry`].
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Reproduction {
+    /// Whether the workload needs a consumer group.
+    pub with_group: bool,
+    /// Extra flags of `harness run`, on every runtime.
+    pub flags: &'static [&'static str],
+    /// Extra flags in a simulation: the timing or the clients that expose the bug.
+    pub sim_flags: &'static [&'static str],
+    /// Faults that replace [`Entry::nemeses`] in a simulation.
+    pub sim_nemeses: Option<&'static [&'static str]>,
+    /// The reason, if only a simulation can expose the bug.
+    pub sim_only: Option<&'static str>,
+    /// The reason, if the bug is hard to observe from outside although its own tests find it.
+    pub why_hidden: Option<&'static str>,
 }
 
-/// What is known of a bug that is built.
-///
-/// # Panics
-/// Never: a test checks that every bug has an entry.
+impl Reproduction {
+    const DEFAULT: Reproduction = Reproduction {
+        with_group: false,
+        flags: &[],
+        sim_flags: &[],
+        sim_nemeses: None,
+        sim_only: None,
+        why_hidden: None,
+    };
+}
+
+macro_rules! define_catalogue {
+    ($($(#[$doc:meta])* $number:literal $bug:ident $name:literal {
+        rule: $rule:literal,
+        decided: $decided:literal, breaks: $breaks:expr, needs: $needs:ident,
+        anomalies: $anomalies:expr, nemeses: $nemeses:expr,
+        shown: [$($file:literal: $symbol:literal),+],
+        $($field:ident: $value:expr,)*
+    })*) => {
+        /// Returns the catalogue entry of `bug`.
+        #[must_use]
+        pub fn entry(bug: SeededBug) -> &'static Entry {
+            match bug {
+                $(SeededBug::$bug => &const {
+                    Entry {
+                        number: $number,
+                        bug: Some(SeededBug::$bug),
+                        rule: $rule,
+                        decided: $decided,
+                        breaks: &$breaks,
+                        anomalies: &$anomalies,
+                        nemeses: &$nemeses,
+                        needs: Needs::$needs,
+                        fate: Status::Found,
+                        shown: &const { [$(link($file, $symbol)),+] },
+                    }
+                },)*
+            }
+        }
+
+        /// Returns the settings that reproduce `bug`.
+        #[must_use]
+        pub fn reproduction(bug: SeededBug) -> Reproduction {
+            match bug {
+                $(SeededBug::$bug => Reproduction { $($field: $value,)* ..Reproduction::DEFAULT },)*
+            }
+        }
+    };
+}
+broker_base::with_seeded_bugs!(define_catalogue);
+
+/// Catalogue entries that have no [`SeededBug`], each with the reason.
+const NOT_IMPLEMENTED: &[Entry] = &[
+    Entry {
+        number: 6,
+        bug: None,
+        rule: "acks=all waits for the last record of a batch.",
+        decided: "replica/src/actor.rs",
+        breaks: &["I17"],
+        anomalies: &[],
+        nemeses: &["kill"],
+        needs: Needs::Any,
+        fate: Status::Equivalent(
+            "An equivalent mutant: a produce request holds one batch, which is \
+                appended, fetched and cut as a whole, so no watermark lies within one.",
+        ),
+        shown: &[link(
+            "replica/src/actor_test.rs",
+            "m06_is_no_bug_here_because_a_watermark_never_lies_within_a_batch",
+        )],
+    },
+    Entry {
+        number: 47,
+        bug: None,
+        rule: "A broker acts on committed metadata only.",
+        decided: "meta/src/raft_machine.rs",
+        breaks: &["I14"],
+        anomalies: &["dual-leader"],
+        nemeses: &["partition", "kill"],
+        needs: Needs::Any,
+        fate: Status::NotBuilt(
+            "openraft hands out committed entries only, and images are published from \
+                there and nowhere else: acting on others needs a second way into the \
+                state machine, not one rule less.",
+        ),
+        shown: &[],
+    },
+];
+
+/// Returns all entries, ordered by number; M31 to M37 are absent.
 #[must_use]
-pub fn entry(bug: SeededBug) -> &'static Entry {
-    let mut all = entries().into_iter();
-    let found = all.find(|entry| entry.bug == Some(bug));
-    found.expect("every seeded bug has an entry")
+pub fn entries() -> Vec<&'static Entry> {
+    let implemented = SeededBug::ALL.iter().map(|&bug| entry(bug));
+    let mut all: Vec<_> = implemented.chain(NOT_IMPLEMENTED).collect();
+    all.sort_by_key(|entry| entry.number);
+    all
 }
 
 /// The catalogue as a Markdown table.
@@ -117,9 +203,9 @@ pub fn markdown() -> String {
     for entry in entries() {
         let name = entry.bug.map_or("-", SeededBug::name);
         let why = match entry.fate {
-            Fate::Found => String::new(),
-            Fate::Equivalent(why) => format!(" *Escapes:* {why}"),
-            Fate::NotBuilt(why) => format!(" *Not built:* {why}"),
+            Status::Found => String::new(),
+            Status::Equivalent(why) => format!(" *Escapes:* {why}"),
+            Status::NotBuilt(why) => format!(" *Not built:* {why}"),
         };
         let shown: Vec<_> = entry.shown.iter().map(Link::to_string).collect();
         let row = [
@@ -138,35 +224,33 @@ pub fn markdown() -> String {
     out
 }
 
+// Released names.
+#[doc(hidden)]
+pub use Status as Fate;
+
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use super::*;
     use crate::invariants::links;
 
     #[test]
-    fn every_seeded_bug_has_one_entry_and_every_entry_a_place() {
-        let entries = entries();
-        let numbers: BTreeSet<u8> = entries.iter().map(|entry| entry.number).collect();
-        let expected: BTreeSet<u8> = (1..=30).chain(38..=58).collect();
+    fn numbers_are_unique_consecutive_and_listed_in_order() {
+        let numbers: Vec<u8> = entries().iter().map(|entry| entry.number).collect();
+        let expected: Vec<u8> = (1..=30).chain(38..).take(numbers.len()).collect();
         assert_eq!(numbers, expected);
-        assert_eq!(entries.len(), expected.len(), "once each");
-        for bug in SeededBug::ALL {
-            assert_eq!(entry(*bug).number, *bug as u8, "{}", bug.name());
-        }
+        assert!(SeededBug::ALL.is_sorted());
     }
 
     #[test]
-    fn what_is_found_is_built_and_shown_and_what_is_not_says_why() {
+    fn implemented_bugs_have_tests_and_the_others_a_reason() {
         for entry in entries() {
             let id = entry.id();
             match entry.fate {
-                Fate::Found => {
+                Status::Found => {
                     assert!(entry.bug.is_some() && !entry.shown.is_empty(), "{id}");
                     assert!(!entry.anomalies.is_empty(), "{id}");
                 }
-                Fate::Equivalent(why) | Fate::NotBuilt(why) => {
+                Status::Equivalent(why) | Status::NotBuilt(why) => {
                     assert!(entry.bug.is_none() && why.len() > 40, "{id}");
                 }
             }
@@ -178,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn every_bug_is_decided_where_the_catalogue_says_and_nowhere_else() {
+    fn every_bug_has_one_branch_in_the_file_that_its_entry_names() {
         for entry in entries() {
             let Some(bug) = entry.bug else { continue };
             let switch = format!("has(SeededBug::{bug:?})");
@@ -205,7 +289,7 @@ mod tests {
         }
     }
 
-    /// How often `switch` stands in code, without the tests at the end of a file.
+    /// Counts `switch` in code, excluding comments and the tests at the end of a file.
     fn production(text: &str, switch: &str) -> usize {
         let code = text.split("#[cfg(test)]\nmod tests").next().unwrap_or(text);
         let lines = code.lines().map(str::trim_start);

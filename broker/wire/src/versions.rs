@@ -1,6 +1,6 @@
-//! THE table of APIs: which versions each listener advertises and serves.
+//! The table of APIs: which versions each listener advertises and serves.
 //!
-//! What is not in it does not exist: unadvertised beats half-implemented. Ranges are those that
+//! An API that is not fully implemented is not advertised. A range covers the versions that
 //! kafka-protocol can decode and whose every field we honour.
 
 use broker_base::types::ListenerKind;
@@ -8,12 +8,12 @@ use kafka_protocol::messages::ApiKey;
 
 use crate::shape::Api;
 
-/// One row.
+/// The supported versions of one API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ApiVersionRange {
     /// The API.
     pub key: ApiKey,
-    /// Lowest version that ApiVersions names.
+    /// The lowest version that ApiVersions advertises.
     pub advertised_min: i16,
     /// Lowest version that is served; lower ones close the connection.
     pub served_min: i16,
@@ -30,7 +30,7 @@ const fn api(api: Api, min: i16, max: i16) -> ApiVersionRange {
     }
 }
 
-/// What clients may ask for.
+/// The APIs of the client listener.
 pub const CLIENT: &[ApiVersionRange] = &{
     let mut rows = [api(Api::Produce, 0, 0); Api::ALL.len()];
     let mut at = 0;
@@ -45,8 +45,8 @@ pub const CLIENT: &[ApiVersionRange] = &{
     rows
 };
 
-/// What followers may ask for: Fetch by topic id (13+), with the replica's epoch (15+) and the
-/// watermark that it knows of (18).
+/// The APIs of the replication listener: Fetch by topic id (13+), with the replica's epoch (15+)
+/// and the high watermark that it knows (18).
 pub const REPLICATION: &[ApiVersionRange] = &[api(Api::Fetch, 15, 18), api(Api::ApiVersions, 0, 3)];
 
 /// The table of a listener.

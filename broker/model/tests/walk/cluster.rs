@@ -1,5 +1,5 @@
-//! Three brokers (their pure cores), a network that delays, reorders and loses, and disks that
-//! lose what was not synced: everything that a walk can do next.
+//! The cluster of a random walk and its actions: three pure replica cores, a network that delays,
+//! reorders and drops messages, and disks that lose unsynced data.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use broker_base::seeded_bug::BugSet;
 use broker_base::types::{Acks, BrokerEpoch, BrokerId, Durability, LeaderEpoch, Offset};
 use broker_controller::command::LogClaim;
 use broker_replication::core::{Effect, ReplicaCore, Settings};
-use broker_replication::follower::{FetchAnswer, FetchPosition, FollowStep, LeaderSaid};
+use broker_replication::follower::{FetchAnswer, FetchPosition, FollowStep, LeaderResponse};
 use broker_replication::isr::{AlterReply, Proposal};
 use broker_replication::leader::{Completion, FetchOutcome, FollowerFetch};
 use broker_replication::log_facts::LogFacts;
@@ -26,21 +26,21 @@ pub struct Node {
     pub core: Option<ReplicaCore>,
     pub log: Log,
     pub broker_epoch: BrokerEpoch,
-    /// How many of the controller's images it has been told.
+    /// How many of the controller's images it has received.
     adopted: usize,
     /// It lost a tail, and the controller does not know yet.
     pub has_lost: bool,
-    /// The watermark that it will find after a restart.
+    /// The checkpointed high watermark.
     checkpoint: Offset,
 }
 
-/// What is under way, to one incarnation of its receiver.
+/// A message in flight, addressed to one incarnation of its receiver.
 #[derive(Clone)]
 pub enum Message {
-    /// With the start of the follower's log.
+    /// A request, with the follower's log start offset.
     Fetch(FollowerFetch, Offset),
-    /// With the start of the leader's log.
-    Answer(FetchAnswer, Vec<Record>, Offset),
+    /// A response, with the leader's log start offset.
+    Response(FetchAnswer, Vec<Record>, Offset),
     Alter(BrokerId, BrokerEpoch, Proposal),
     Altered(Proposal, AlterReply),
 }
@@ -62,7 +62,7 @@ pub struct Cluster {
     pub network: Vec<Sent>,
     pub oracle: Option<Oracle>,
     pub acknowledged_count: usize,
-    /// A follower that fetches nothing, though the controller hears it.
+    /// A follower that stops fetching but keeps sending heartbeats.
     pub silent: Option<BrokerId>,
     waiters: Vec<Waiter>,
     values: u32,
@@ -125,7 +125,7 @@ impl Cluster {
         nodes.map(|(id, _)| *id).collect()
     }
 
-    /// Who leads in the newest epoch, if it knows.
+    /// The leader of the newest epoch, if it knows that it leads.
     pub fn leader(&self) -> Option<BrokerId> {
         let image = self.controller.partition();
         let node = &self.nodes[&image.leader?];
@@ -138,7 +138,7 @@ impl Cluster {
         core.is_some_and(|core| core.as_leader().is_some())
     }
 
-    /// Feeds `event` to the core of `id`, if it is up, and carries out what it asks for.
+    /// Feeds `event` to the core of `id`, if it is up, and executes the effects.
     fn feed(
         &mut self,
         id: BrokerId,
@@ -163,11 +163,11 @@ impl Cluster {
                 Effect::HighWatermark(_) | Effect::EpochBegan(_) => {}
             }
         }
-        self.look_at(id);
+        self.observe_replica(id);
     }
 
-    /// Consumers read, and producers are told.
-    fn look_at(&mut self, id: BrokerId) {
+    /// Lets consumers read, and acknowledges waiting producers.
+    fn observe_replica(&mut self, id: BrokerId) {
         let node = &self.nodes[&id];
         let Some(core) = &node.core else { return };
         let oracle = self.oracle.as_mut().expect("put back");
@@ -193,16 +193,16 @@ impl Cluster {
         });
     }
 
-    /// Every follower of the walk's rules looks at everything.
+    /// Runs the oracle's checks on the whole cluster.
     pub fn check(&mut self) -> bool {
         let mut oracle = self.oracle.take().expect("put back");
-        oracle.look(self);
+        oracle.check(self);
         let sound = oracle.broken.is_none();
         self.oracle = Some(oracle);
         sound
     }
 
-    /// Tells `id` the next image, or the newest.
+    /// Delivers the next image, or the newest, to `id`.
     pub fn adopt(&mut self, id: BrokerId, newest: bool) {
         let last = self.controller.images.len() - 1;
         let node = self.nodes.get_mut(&id).expect("1 to 3");
@@ -234,7 +234,7 @@ impl Cluster {
         self.feed(id, |core, log, now| core.log_grew(log, now));
     }
 
-    /// The leader's log begins later, at most at the high watermark.
+    /// Advances the leader's log start offset, at most to the high watermark.
     pub fn delete(&mut self, id: BrokerId, rng: &mut ChaCha8Rng) {
         self.feed(id, |core, log, now| {
             let (start, hw) = (log.log_start().get(), core.hw().get());
@@ -258,8 +258,8 @@ impl Cluster {
         self.now += time;
     }
 
-    /// The follower's next request goes under way.
-    pub fn ask(&mut self, id: BrokerId) -> bool {
+    /// Sends the follower's next fetch request.
+    pub fn send_fetch(&mut self, id: BrokerId) -> bool {
         let node = &self.nodes[&id];
         let position = node.core.as_ref().and_then(|core| core.position(&node.log));
         let Some(position) = position else {
@@ -278,7 +278,7 @@ impl Cluster {
         true
     }
 
-    /// A message arrives, if the incarnation that it was sent to is still there.
+    /// Delivers a message, if the incarnation that it was sent to is still running.
     pub fn deliver(&mut self, (to, message): Sent) {
         if let Some((id, epoch)) = to
             && self.nodes[&id].broker_epoch != epoch
@@ -287,9 +287,9 @@ impl Cluster {
         }
         match (to, message) {
             (Some((id, _)), Message::Fetch(fetch, start)) => self.serve(id, &fetch, start),
-            (Some((id, _)), Message::Answer(answer, records, start)) => {
+            (Some((id, _)), Message::Response(response, records, start)) => {
                 self.feed(id, |core, log, _| {
-                    follow(core, log, &answer, (&records, start))
+                    follow(core, log, &response, (&records, start))
                 });
             }
             (Some((id, _)), Message::Altered(proposal, reply)) => {
@@ -306,13 +306,13 @@ impl Cluster {
         }
     }
 
-    /// A message is lost; who waits for a decision gives up waiting. A proposal may be decided
-    /// nevertheless.
+    /// Drops a message. A leader that waits for a decision times out, although its proposal may
+    /// still be committed.
     pub fn lose(&mut self, (to, message): Sent, late: bool) {
         let proposal = match &message {
             Message::Alter(from, epoch, proposal) => Some(((*from, *epoch), proposal.clone())),
             Message::Altered(proposal, _) => to.map(|to| (to, proposal.clone())),
-            Message::Fetch(..) | Message::Answer(..) => None,
+            Message::Fetch(..) | Message::Response(..) => None,
         };
         if late && matches!(message, Message::Alter(..)) {
             self.network.push((to, message));
@@ -331,9 +331,9 @@ impl Cluster {
             let records = log.records[from..].to_vec();
             said = match outcome {
                 FetchOutcome::Refused(_) => None,
-                FetchOutcome::Diverging(end) => Some((LeaderSaid::Diverging(end), vec![])),
+                FetchOutcome::Diverging(end) => Some((LeaderResponse::Diverging(end), vec![])),
                 FetchOutcome::OutOfRange { log_start } => {
-                    Some((LeaderSaid::OutOfRange { log_start }, vec![]))
+                    Some((LeaderResponse::OutOfRange { log_start }, vec![]))
                 }
                 FetchOutcome::Recorded => {
                     log.begin_at(its_start.min(core.hw()));
@@ -341,7 +341,7 @@ impl Cluster {
                         .first()
                         .map(|r| (fetch.offset, LeaderEpoch(r.epoch)));
                     let leader_hw = core.hw();
-                    Some((LeaderSaid::Records { first, leader_hw }, records))
+                    Some((LeaderResponse::Records { first, leader_hw }, records))
                 }
             };
             start = log.log_start();
@@ -355,14 +355,14 @@ impl Cluster {
                 last_epoch: fetch.last_epoch,
             };
             let to = Some((fetch.replica, fetch.broker_epoch));
-            let answer = Message::Answer(FetchAnswer { asked, said }, records, start);
-            self.network.push((to, answer));
+            let response = Message::Response(FetchAnswer { asked, said }, records, start);
+            self.network.push((to, response));
         }
     }
 
-    /// Whether the power of `id` may fail. With records held by being written, what is promised
-    /// is to survive one unclean stop at a time (`min.insync.replicas` is 2): everybody else has
-    /// registered since theirs, and somebody else can lead.
+    /// Whether `id` may lose power. Replicated mode guarantees to survive one unclean shutdown at a
+    /// time (`min.insync.replicas` is 2): all other brokers must have re-registered since theirs,
+    /// and one of them must be electable.
     pub fn may_crash(&self, id: BrokerId) -> bool {
         if self.durability == Durability::Fsync {
             return true;
@@ -372,7 +372,7 @@ impl Cluster {
         candidates.any(|other| *other != id) && self.ids(false).is_empty()
     }
 
-    /// Power fails: some or all of what was not synced is lost.
+    /// Simulates a power loss, which drops some or all unsynced data.
     pub fn crash(&mut self, id: BrokerId, rng: &mut ChaCha8Rng) {
         let node = self.nodes.get_mut(&id).expect("1 to 3");
         let Some(core) = node.core.take() else { return };
@@ -398,14 +398,14 @@ impl Cluster {
         self.boot(id);
     }
 
-    /// Everything works: `rounds` times, messages arrive and time passes.
+    /// Runs `rounds` fault-free rounds, in which messages arrive and time passes.
     pub fn settle_down(&mut self, rounds: usize) {
         for _ in 0..rounds {
             for id in self.ids(true) {
                 self.adopt(id, true);
                 self.sync(id);
                 if !self.leads(id) && self.silent != Some(id) {
-                    self.ask(id);
+                    self.send_fetch(id);
                 }
             }
             while let Some(sent) = (!self.network.is_empty()).then(|| self.network.remove(0)) {
@@ -419,22 +419,22 @@ impl Cluster {
     }
 }
 
-/// A follower takes over what its leader said.
+/// Applies a leader's response on a follower.
 fn follow(
     core: &mut ReplicaCore,
     log: &mut Log,
-    answer: &FetchAnswer,
+    response: &FetchAnswer,
     (records, leader_start): (&[Record], Offset),
 ) -> Vec<Effect> {
-    match core.follow(answer, log) {
+    match core.follow(response, log) {
         FollowStep::Ignore | FollowStep::Refuse => return Vec::new(),
         FollowStep::Keep => {}
         FollowStep::Append => log.records.extend_from_slice(records),
         FollowStep::Truncate(to) => log.truncate(to),
         FollowStep::RestartAt(at) => log.restart_at(at),
     }
-    let leader_hw = match answer.said {
-        LeaderSaid::Records { leader_hw, .. } => Some(leader_hw),
+    let leader_hw = match response.said {
+        LeaderResponse::Records { leader_hw, .. } => Some(leader_hw),
         _ => None,
     };
     let effects = core.followed(leader_hw, log);

@@ -1,4 +1,4 @@
-//! The rules of groups with a log and a clock, over one topic `t`.
+//! The group logic with a log and a clock, over one topic `t`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
@@ -12,21 +12,21 @@ use broker_group::Identity;
 use broker_group::groups::{Groups, Outcome};
 use broker_group::offsets::Position;
 use broker_group::record::Key;
-use broker_group::turn::{Answer, Effects, Ticket, Turn};
+use broker_group::turn::{DelayedResponse, Effects, Ticket, Turn};
 use bytes::Bytes;
 
 pub const GROUP: &str = "g";
 pub const TOPIC: TopicId = TopicId(uuid::Uuid::from_u128(7));
 pub const PARTITIONS_MAX: usize = 6;
 pub const MAX_SIZE: usize = 1 << 20;
-/// Who commits or asks without being a member.
+/// The identity of a non-member that commits or fetches offsets.
 pub const OUTSIDER: Identity = Identity {
     member: "",
     instance: None,
     generation: -1,
 };
 
-/// By the number of partitions; with none, the topic was deleted and made anew with one.
+/// Images by partition count. At index 0, the topic was deleted and recreated with one partition.
 static IMAGES: LazyLock<Vec<MetadataImage>> = LazyLock::new(|| {
     let partition = Arc::new(PartitionImage {
         replicas: Vec::new(),
@@ -83,7 +83,7 @@ pub struct Coordinator {
     bugs: BugSet,
 }
 
-pub type Answers = Vec<(Ticket, Answer)>;
+pub type Responses = Vec<(Ticket, DelayedResponse)>;
 
 impl Coordinator {
     pub fn new(partitions: usize, bugs: BugSet) -> Self {
@@ -98,7 +98,10 @@ impl Coordinator {
         }
     }
 
-    pub fn decide<T>(&mut self, decide: impl FnOnce(&mut Groups, &mut Turn) -> T) -> (T, Answers) {
+    pub fn decide<T>(
+        &mut self,
+        decide: impl FnOnce(&mut Groups, &mut Turn) -> T,
+    ) -> (T, Responses) {
         let mut turn = turn(self.now, self.partitions, self.bugs);
         let result = decide(&mut self.groups, &mut turn);
         for (key, value) in turn.effects.records {
@@ -111,7 +114,7 @@ impl Coordinator {
         (result, turn.effects.answers)
     }
 
-    pub fn pass(&mut self, seconds: u64) -> Answers {
+    pub fn pass(&mut self, seconds: u64) -> Responses {
         self.now += Duration::from_secs(seconds);
         self.decide(Groups::tick).1
     }

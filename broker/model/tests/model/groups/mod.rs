@@ -1,5 +1,5 @@
-//! The rules of groups, as they ship, among consumers of every protocol: every order of events for
-//! two members and one fault, and random walks for more of both.
+//! The shipped group logic with consumers of every protocol: exhaustive search for two members and
+//! one fault, and random walks for more of both.
 
 mod cases;
 mod consumer;
@@ -15,8 +15,8 @@ use stateright::{Checker, Model, Property};
 use self::consumer::Protocol::{self, Cooperative, Eager, Kip848};
 use self::world::{Event, World};
 
-/// A cooperative static member that misses a generation comes back with claims that only its
-/// assignor can sort out, so the coordinator promises nothing of it.
+/// Excludes cooperative static members: one that misses a generation returns with claims that only
+/// its assignor can resolve, so the coordinator guarantees nothing for it.
 const KINDS: [(Protocol, bool); 5] = [
     (Eager, false),
     (Cooperative, false),
@@ -28,7 +28,7 @@ const KINDS: [(Protocol, bool); 5] = [
 fn faults(world: &World) -> Vec<Event> {
     let mut events = vec![Event::Pass(30), Event::Pass(45), Event::FailOver];
     for (at, consumer) in world.consumers.iter().enumerate() {
-        events.push(Event::LoseAnswer(at));
+        events.push(Event::LoseResponse(at));
         for (protocol, _) in KINDS
             .iter()
             .filter(|kind| kind.1 == consumer.instance.is_some())
@@ -71,7 +71,7 @@ impl Model for Pairs {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::always("promises are kept", |_, world: &World| {
-                world.breach().is_none()
+                world.violation().is_none()
             }),
             Property::sometimes("both protocols consume side by side", |_, world: &World| {
                 let consumes = |protocol| {
@@ -112,8 +112,10 @@ fn walk(seed: u64, bugs: BugSet) -> Result<(), String> {
         };
         events.push(event);
         world.happen(event);
-        if let Some(breach) = world.breach() {
-            return Err(format!("seed {seed}: {breach} after {events:?}\n{world:?}"));
+        if let Some(violation) = world.violation() {
+            return Err(format!(
+                "seed {seed}: {violation} after {events:?}\n{world:?}"
+            ));
         }
     }
     match !bugs.is_empty() || world.settles() {
@@ -124,7 +126,7 @@ fn walk(seed: u64, bugs: BugSet) -> Result<(), String> {
     }
 }
 
-/// `GROUP_WALKS` asks for more of them.
+/// `GROUP_WALKS` sets the number of walks.
 #[test]
 fn random_walks_keep_every_promise_and_settle() {
     let walks = std::env::var("GROUP_WALKS").map_or(1000, |count| count.parse().unwrap());

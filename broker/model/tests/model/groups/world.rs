@@ -1,18 +1,18 @@
-//! Consumers around a coordinator, what can happen to them, and what must hold.
+//! A coordinator with its consumers, the possible events, and the invariants.
 
 use std::collections::BTreeMap;
 
 use broker_base::seeded_bug::BugSet;
 
 use super::consumer::{Consumer, Next, Protocol};
-use super::coordinator::{Answers, Coordinator, GROUP, PARTITIONS_MAX};
+use super::coordinator::{Coordinator, GROUP, PARTITIONS_MAX, Responses};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Event {
-    /// A consumer sends its next request, or gets the answer.
+    /// A consumer sends its next request, or receives the response.
     Step(usize),
     Commit(usize),
-    LoseAnswer(usize),
+    LoseResponse(usize),
     Crash(usize, Protocol),
     Restart(usize, Protocol),
     Pass(u64),
@@ -56,10 +56,10 @@ impl World {
             ..
         } = self;
         self.faults += i64::from(!matches!(event, Event::Step(_)));
-        let mut answers = Answers::new();
+        let mut answers = Responses::new();
         match event {
             Event::Step(at) => match consumers[at].inbox.take() {
-                Some(told) => consumers[at].receive(told),
+                Some(response) => consumers[at].receive(response),
                 None if consumers[at].waits => {}
                 None => answers = consumers[at].send(coordinator),
             },
@@ -73,7 +73,7 @@ impl World {
                     }
                 }
             }
-            Event::LoseAnswer(at) => consumers[at].give_up(),
+            Event::LoseResponse(at) => consumers[at].give_up(),
             Event::Crash(at, protocol) => consumers[at].restart(protocol),
             Event::Restart(at, protocol) => {
                 answers = consumers[at].close(coordinator);
@@ -82,10 +82,10 @@ impl World {
             Event::Pass(seconds) => answers = coordinator.pass(seconds),
             Event::FailOver => {
                 coordinator.fail_over();
-                let unanswered = consumers
+                let pending = consumers
                     .iter_mut()
                     .filter(|one| one.waits && one.inbox.is_none());
-                unanswered.for_each(Consumer::give_up);
+                pending.for_each(Consumer::give_up);
             }
             Event::AddPartition => {
                 coordinator.partitions = PARTITIONS_MAX.min(coordinator.partitions + 1)
@@ -99,9 +99,9 @@ impl World {
         }
     }
 
-    /// The promise that is broken, if one is. A consumer that was expelled may think that it owns a
-    /// partition; what counts is whose commits are taken.
-    pub fn breach(&self) -> Option<&'static str> {
+    /// Returns the violated guarantee, if any. A removed consumer may think that it owns a
+    /// partition; ownership here means that its commits are accepted.
+    pub fn violation(&self) -> Option<&'static str> {
         let counts = |one: &Consumer| {
             self.coordinator
                 .clone()
@@ -119,7 +119,7 @@ impl World {
             .then_some("offsets are not as acknowledged")
     }
 
-    /// Nothing fails any more. Whether all partitions come to be shared evenly.
+    /// Runs without further faults, and returns whether the assignment becomes balanced.
     pub fn settles(&mut self) -> bool {
         for _ in 0..16 {
             for at in (0..self.consumers.len())
