@@ -1,5 +1,5 @@
-//! Search by time. The index says in which extent to look, the batches' headers in which batch,
-//! and only that one is decompressed.
+//! Offset lookup by timestamp. The index locates the extent and the batch headers locate the batch,
+//! so only that batch is decompressed.
 
 use broker_base::seeded_bug::SeededBug;
 use broker_base::types::Offset;
@@ -11,8 +11,8 @@ use crate::error::ReadError;
 use crate::snapshot::{LogSnapshot, TimestampOffset};
 
 impl LogSnapshot {
-    /// The first record of `timestamp` or later (KIP-79), of the batches that end below or at
-    /// `up_to`.
+    /// Returns the first record at or after `timestamp` (KIP-79), among the batches that end at or
+    /// below `up_to`.
     ///
     /// # Errors
     /// A batch cannot be read from disk.
@@ -25,8 +25,8 @@ impl LogSnapshot {
         self.first_reaching(timestamp.saturating_add(i64::from(strict)), up_to)
     }
 
-    /// The first record with the largest timestamp (KIP-734), of the batches that end below or at
-    /// `up_to`.
+    /// Returns the first record with the largest timestamp (KIP-734), among the batches that end at
+    /// or below `up_to`.
     ///
     /// # Errors
     /// A batch cannot be read from disk.
@@ -45,7 +45,7 @@ impl LogSnapshot {
                 if header.base_offset >= self.log_start() {
                     largest = largest.max(header.max_timestamp);
                 } else {
-                    // What the header tells of may be a record that was deleted.
+                    // The header's maximum may belong to a deleted record.
                     self.times_of(&header, |record| largest = largest.max(record.timestamp))?;
                 }
             }
@@ -85,8 +85,9 @@ impl LogSnapshot {
         self.log_start() < header.next_offset() && header.next_offset() <= up_to
     }
 
-    /// Shows `visit` the records of one batch that are still in the log. A batch that was stored
-    /// unread and cannot be decoded counts as one record at its beginning: nothing is skipped.
+    /// Visits the records of one batch that are still in the log. A batch that was stored
+    /// unvalidated and cannot be decoded counts as one record at its first offset, so nothing is
+    /// skipped.
     fn times_of(
         &self,
         header: &BatchHeader,

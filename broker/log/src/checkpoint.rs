@@ -1,20 +1,20 @@
-//! All partitions of a log directory at one LSN, as one record of the WAL.
+//! Checkpoints: the state of all partitions at one LSN, stored as one WAL record.
 //!
-//! A checkpoint says nothing that the records before it do not say. It is written so that
-//! * opening the log need not begin at the WAL's beginning: a small file names the newest one;
-//! * WAL files of which nothing lives on can be removed, and with them what they said.
+//! A checkpoint only summarizes earlier records. It exists so that
+//! * recovery need not replay the whole WAL: a small pointer file locates the newest checkpoint;
+//! * WAL files without live batches can be removed.
 //!
-//! The file is derived: without it the WAL is searched for the newest checkpoint, or replayed
-//! whole when its beginning is there. It is written after the checkpoint's frame was synced, so
-//! that what it says is also a proof of how far the WAL went.
+//! The pointer file is derived. Without it, recovery replays the whole WAL, or searches for the
+//! newest checkpoint if the oldest files are gone. It is written after the checkpoint's frame is
+//! synced, so it also proves that the WAL was durable up to there.
 //!
 //! Layout, integers little-endian: version (u32, 2), as-of LSN (u64); number of deleted topics
-//! (u32), their ids (16 bytes each); number of partitions (u32), each: topic id, number (i32), log
-//! start, end, high watermark (i64 each), bytes about producers (u32 and they), as of which offset
-//! more was said of them (i64, -1: it was not) and those bytes (u32 and they; version 1 has
-//! neither), number of epochs (u32) and each epoch (i32) with its start (i64), number of extents
-//! (u32) and each extent: base, next (i64), LSN (u64), length, batches (u32), epoch (i32), largest
-//! timestamp (i64).
+//! (u32) and their ids (16 bytes each); number of partitions (u32), and for each: topic id,
+//! partition (i32), log start offset, log end offset, high watermark (i64 each), producer state at
+//! the log start (u32 length and bytes), offset of the later producer snapshot (i64, -1 if none)
+//! and that snapshot (u32 length and bytes; version 1 has neither), number of epochs (u32) and each
+//! epoch (i32) with its start offset (i64), number of extents (u32) and each extent: base, next
+//! (i64), LSN (u64), length, batches (u32), epoch (i32), largest timestamp (i64).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -32,37 +32,37 @@ use crate::ledger::Ledger;
 use crate::partition_state::PartitionState;
 
 const VERSION: u32 = 2;
-/// Bytes of an extent.
+/// Encoded size of an extent.
 const EXTENT_BYTES: usize = 44;
-/// The file that names the newest checkpoint.
+/// Name of the pointer file.
 const FILE: &str = "checkpoint";
 
-/// Where the newest checkpoint is.
+/// Location of the newest checkpoint; the content of the pointer file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Pointer {
-    /// Its frame.
+    /// Start of the checkpoint's frame.
     pub lsn: Lsn,
-    /// Where the frame ends: the WAL was durable up to here.
+    /// End of the frame. The WAL was durable up to here.
     pub end: Lsn,
-    /// It holds what the frames below this LSN say.
+    /// The checkpoint covers the frames below this LSN.
     pub as_of: Lsn,
 }
 
 impl Pointer {
-    /// What `dir` says; what cannot be read counts as not there.
+    /// Reads the pointer file in `dir`. An unparsable file counts as missing.
     pub fn read(storage: &dyn Storage, dir: &Path) -> io::Result<Option<Self>> {
         let text = read_small(storage, &dir.join(FILE))?;
         Ok(text.and_then(|text| serde_json::from_slice(&text).ok()))
     }
 
-    /// Writes it durably. The frame must have been synced.
+    /// Writes the pointer file durably. The checkpoint's frame must already be synced.
     pub fn write(self, storage: &dyn Storage, dir: &Path) -> io::Result<()> {
         let text = serde_json::to_vec(&self).expect("three integers");
         storage.replace(&dir.join(FILE), &text)
     }
 }
 
-/// The record for `ledger`, which holds what the frames below `as_of` say.
+/// Encodes a checkpoint of `state`, which covers the frames below `as_of`.
 pub(super) fn encode(ledger: &Ledger, as_of: Lsn) -> BytesMut {
     let extents: usize = ledger.partitions.values().map(|s| s.index.len()).sum();
     let mut out = BytesMut::with_capacity(64 + extents * EXTENT_BYTES);
@@ -118,13 +118,13 @@ fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
     out.put_slice(bytes);
 }
 
-/// What is wrong with a checkpoint.
+/// The reason why a checkpoint is invalid.
 type Wrong = String;
 
-/// Reads [`encode`]'s record, and as of which LSN it is.
+/// Decodes the output of [`encode`] into the state and its as-of LSN.
 ///
 /// # Errors
-/// In words; nothing is allocated for what is not there.
+/// The checkpoint is malformed. Lengths are checked before anything is allocated.
 pub(super) fn decode(mut bytes: &[u8]) -> Result<(Ledger, Lsn), Wrong> {
     let from = &mut bytes;
     let version = u32_of(from)?;

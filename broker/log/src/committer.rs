@@ -1,12 +1,12 @@
-//! Group commit: the queue in front of the WAL's writer, and what drives it.
+//! Group commit: the queue in front of the WAL writer, and the loop that drains it.
 //!
-//! Whoever appends puts a frame into the queue and gets its LSN at once. While one group is being
-//! written and synced the next one gathers, so that the number of fdatasyncs does not depend on
-//! the number of appends. When a group is held, the ends are published, then each partition that
-//! had a frame in it is told once, in LSN order.
+//! An append enqueues a frame and gets its LSN immediately. While one group is written and synced
+//! the next accumulates, so the number of fdatasyncs is independent of the number of appends. Once
+//! a group is held, the committer publishes the written and durable LSNs, then notifies each
+//! partition in the group once, in LSN order.
 //!
-//! Locks: `queue`, held for a push or a take, never during IO; `writer`, held by whoever drives
-//! (the committer thread, or a test), never taken with `queue` held.
+//! Locks: `queue` is held to push or take frames, never during IO. `writer` is held by the driver
+//! (the committer thread, or a test) and is never acquired while holding `queue`.
 
 use std::collections::VecDeque;
 use std::io;
@@ -26,10 +26,10 @@ use crate::metrics::LogMetrics;
 use crate::receipt::Receipt;
 use crate::wal::{Frame, Lack, Wal, WalError};
 
-/// Bytes of one group at most (a single larger frame is a group by itself).
+/// Maximum size of a group. A larger frame forms its own group.
 const GROUP_BYTES_MAX: usize = 16 << 20;
 
-/// Why a frame was not taken into the queue.
+/// Why a frame was not enqueued.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Refusal {
     Lacks(Lack),
@@ -37,41 +37,41 @@ pub(super) enum Refusal {
     Closed(String),
 }
 
-/// Called once, with the reason, when nothing can be written any more.
+/// Called once, with the reason, when the WAL fails permanently.
 pub(super) type OnFatal = Box<dyn Fn(&str) + Send + Sync>;
 
 struct Queue {
     frames: Vec<Frame>,
-    /// A job is done, and its outcome not taken.
+    /// A background job has finished and its outcome has not been collected.
     news: bool,
     next: Lsn,
-    /// Why nothing can be written for now.
+    /// The resource whose shortage currently blocks writes.
     lack: Option<Lack>,
-    /// Why nothing is taken any more.
+    /// Why the queue was closed.
     closed: Option<String>,
-    /// The driver is done: nothing more will be written. `Err`: something was not.
+    /// Set when the driver has exited; `Err` if it could not write everything.
     finished: Option<Result<(), String>>,
 }
 
 struct Writer {
     wal: Wal,
     keeper: Keeper,
-    /// Taken from the queue, not written yet: more than one group, or left by a full disk.
+    /// Dequeued but unwritten frames: the excess over one group, or those left by a full disk.
     pending: VecDeque<Frame>,
     /// Written batches still in memory, oldest first.
     cached: VecDeque<(Arc<Cached>, usize)>,
     cached_bytes: usize,
     group: u64,
-    /// Nothing may be written or synced any more.
+    /// The WAL has failed: no further write or sync is allowed.
     failed: bool,
 }
 
-/// How a committer is set up.
+/// Settings of a committer.
 pub(super) struct CommitterConfig {
     pub durability: Durability,
     pub cache_bytes: usize,
     pub queue_bytes: usize,
-    /// Says whether the disk has too little room for appends.
+    /// Returns whether the disk has too little free space for appends.
     pub disk_is_full: Box<dyn Fn() -> bool + Send + Sync>,
     pub on_fatal: OnFatal,
     pub metrics: Arc<LogMetrics>,
@@ -81,14 +81,14 @@ pub(super) struct CommitterConfig {
 pub(super) struct Committer {
     config: CommitterConfig,
     queue: Mutex<Queue>,
-    /// There are frames, or the store was closed.
+    /// Signalled when there is work, or the store is closed.
     wake: Condvar,
     finished: Condvar,
     writer: Mutex<Writer>,
     written: AtomicU64,
     durable: AtomicU64,
     room: Notify,
-    /// `wake` for a driver that is a task.
+    /// The equivalent of `wake` for an async driver.
     queued: Notify,
 }
 
@@ -129,12 +129,12 @@ impl Committer {
         })
     }
 
-    /// End of what survives power loss.
+    /// The LSN up to which the WAL survives a power loss.
     pub fn durable(&self) -> Lsn {
         Lsn(self.durable.load(Ordering::Acquire))
     }
 
-    /// End of what counts as held in this durability mode.
+    /// The LSN up to which the WAL counts as held in this durability mode.
     pub fn held(&self) -> Lsn {
         match self.config.durability {
             Durability::Fsync => self.durable(),
@@ -146,8 +146,8 @@ impl Committer {
         self.queue.lock()
     }
 
-    /// Puts a record into the WAL; its frame begins at the LSN that is returned. Appends are
-    /// refused on a full disk; the rest is small and waits for room.
+    /// Enqueues a record and returns the LSN of its frame. On a full disk, appends are rejected;
+    /// other records are small and wait for space.
     pub fn enqueue(&self, payload: Payload, receipt: Receipt) -> Result<Lsn, Refusal> {
         let bytes = payload.frame_len();
         let mut queue = self.queue();
@@ -177,7 +177,7 @@ impl Committer {
         Ok(lsn)
     }
 
-    /// Waits until the queue has room, or until waiting would not help.
+    /// Waits until the queue has capacity, or writes are blocked or closed.
     pub async fn wait_for_room(&self) {
         let limit = self.config.queue_bytes as u64;
         loop {
@@ -192,7 +192,7 @@ impl Committer {
         }
     }
 
-    /// Takes no more frames. What is queued is still written.
+    /// Closes the queue. Frames already queued are still written.
     pub fn stop(&self) {
         let reason = || "it was closed".to_owned();
         self.queue().closed.get_or_insert_with(reason);
@@ -208,10 +208,10 @@ impl Committer {
         queue.finished.clone().unwrap_or(Ok(()))
     }
 
-    /// Lets a thread do what the writer need not wait for.
+    /// Starts the thread for background jobs.
     ///
     /// # Errors
-    /// The operating system refuses a thread.
+    /// The thread cannot be spawned.
     pub fn start_jobs(self: &Arc<Self>) -> io::Result<()> {
         let committer = Arc::downgrade(self);
         self.writer.lock().wal.jobs.start_thread(move || {
@@ -222,7 +222,7 @@ impl Committer {
         })
     }
 
-    /// Drives the store until it is closed: the body of the committer's thread.
+    /// The committer thread's main loop. Runs until the store is closed.
     pub fn run(&self) {
         let mut more = false;
         loop {
@@ -245,8 +245,8 @@ impl Committer {
         }
     }
 
-    /// [`Self::run`] as a task, for simulation: `sync_time` is waited before each group, as if
-    /// it were what the disk takes.
+    /// [`Self::run`] as a task, for simulation. Sleeps for `sync_time` before each group to model
+    /// disk latency.
     pub async fn drive(self: Arc<Self>, mut sync_time: impl FnMut() -> Duration) {
         let mut more = false;
         loop {
@@ -269,7 +269,7 @@ impl Committer {
         }
     }
 
-    /// Makes everything durable and says that it is done.
+    /// Syncs the WAL and signals that the driver has finished.
     pub fn finish(&self) {
         let mut writer = self.writer.lock();
         let result = match writer.pending.len() {
@@ -285,7 +285,7 @@ impl Committer {
         self.finished.notify_all();
     }
 
-    /// Writes one group. Whether there is more that could be written at once.
+    /// Commits one group. Returns whether more work is ready.
     pub fn commit_group(&self) -> bool {
         let mut writer = self.writer.lock();
         if writer.failed {
@@ -324,7 +324,7 @@ impl Committer {
         self.settle(outcome) && more
     }
 
-    /// Lets the keeper work; whether it queued something.
+    /// Runs one step of the cleaner. Returns whether it enqueued anything.
     fn keep(&self, writer: &mut Writer) -> bool {
         let full = self.queue().lack.is_some();
         let mut enqueue = |payload: Payload| {
@@ -336,8 +336,8 @@ impl Committer {
         keeper.work(wal, &mut enqueue, full)
     }
 
-    /// Makes the log begin with a record, durably, so that one without any is known to be damaged.
-    /// `first` is that record. Before the driver is started. Returns whether it is durable.
+    /// Durably writes the log's `first` record, so that a log without records is known to be
+    /// damaged. Call it before starting the driver. Returns whether the record is durable.
     pub fn begin(&self, first: Payload) -> bool {
         let queued = self.enqueue(first, Receipt::default()).is_ok();
         let _ = self.commit_group();
@@ -347,13 +347,13 @@ impl Committer {
         synced && writer.wal.durable() > Lsn(0)
     }
 
-    /// Publishes how far the writer is. Before anything that tells somebody to look.
+    /// Publishes the written and durable LSNs. Must precede any notification.
     fn publish(&self, wal: &Wal) {
         self.written.store(wal.written().get(), Ordering::Release);
         self.durable.store(wal.durable().get(), Ordering::Release);
     }
 
-    /// Tells the owners of the first `done` frames, and gives memory back.
+    /// Notifies the owners of the first `done` frames, and evicts from the cache.
     fn complete(&self, writer: &mut Writer, done: usize) {
         if done == 0 {
             return;
@@ -397,7 +397,7 @@ impl Committer {
         self.room.notify_waiters();
     }
 
-    /// Draws the consequences of a commit; whether to go on at once.
+    /// Handles the outcome of a commit. Returns whether to continue immediately.
     fn settle(&self, outcome: Result<(), WalError>) -> bool {
         let (lack, failed) = match &outcome {
             Ok(()) => ((self.config.disk_is_full)().then_some(Lack::Space), None),
@@ -429,14 +429,14 @@ impl Committer {
         failed.is_none() && lack.is_none()
     }
 
-    /// Whether the disk has too little room for appends, looked at now.
+    /// Checks now whether the disk has too little free space for appends.
     pub fn disk_is_full(&self) -> bool {
         self.queue().lack == Some(Lack::Space) || (self.config.disk_is_full)()
     }
 }
 
 impl Writer {
-    /// Takes note of jobs that are done.
+    /// Collects finished background jobs and submits their follow-ups.
     fn note_done(&mut self) -> Result<(), WalError> {
         for done in self.wal.done()? {
             if let Some(next) = self.keeper.note_done(done) {
@@ -446,7 +446,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Frames of the next group.
+    /// The number of frames in the next group.
     fn next_group(&self) -> usize {
         let mut bytes = 0;
         let fits = |frame: &&Frame| {

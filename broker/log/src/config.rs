@@ -1,4 +1,4 @@
-//! How a log store is opened.
+//! Settings of a log store.
 
 use std::path::PathBuf;
 
@@ -12,30 +12,30 @@ use crate::identity::LogIdentity;
 /// The log's directory in a broker's data directory.
 pub const LOG_DIR: &str = "log";
 
-/// How a log store is opened.
+/// Settings of a log store.
 #[derive(Clone, Debug)]
 pub struct LogConfig {
-    /// Directory of the WAL; it is made if it is not there.
+    /// Directory of the WAL; created if missing.
     pub dir: PathBuf,
     /// When a write counts as held.
     pub durability: Durability,
-    /// A WAL file is closed and a new one begun at this size, in bytes.
+    /// The size in bytes at which the WAL rolls to a new file.
     pub wal_roll_bytes: u64,
-    /// A checkpoint is made after this many bytes: so many are replayed at most, or eight times
-    /// the checkpoint's own size.
+    /// Bytes between checkpoints, which bounds replay. Eight times the checkpoint's own size is
+    /// used if that is larger.
     pub checkpoint_bytes: u64,
-    /// Of what needs no replay, the newest bytes that are checked all the same before the log is
-    /// opened.
+    /// Bytes before the newest checkpoint that recovery verifies, although it need not replay them.
     pub verify_bytes: u64,
     /// Bytes of recent batches kept in memory for tailing readers, over all partitions.
     pub cache_bytes: usize,
-    /// Bytes that may wait for the committer before [`LogStore::wait_for_room`] waits.
+    /// Queued bytes at which [`LogStore::wait_for_room`] starts to wait.
     pub queue_bytes: usize,
-    /// Appends are refused while the disk has less than this free, in bytes.
+    /// Appends are rejected while the disk has fewer free bytes than this.
     pub min_free_bytes: u64,
-    /// Rules that are switched off.
+    /// The enabled seeded bugs.
     pub bugs: BugSet,
-    /// Whose log it has to be, and the id that it gets if it is begun now; `None`: anybody's.
+    /// The broker that must own the log, and the id for a newly created log. `None` skips the
+    /// check.
     pub identity: Option<LogIdentity>,
 }
 
@@ -57,8 +57,7 @@ impl LogConfig {
         }
     }
 
-    /// The log of a broker with these settings; if it is begun now, `id` becomes its identity,
-    /// which no other log may have.
+    /// The log settings of `broker`. A newly created log gets `id`, which must be unique.
     #[must_use]
     pub fn of(broker: &BrokerConfig, id: Uuid) -> Self {
         Self {

@@ -1,12 +1,14 @@
-//! Batches that are not what was written: found when they are read or by looking through the log
-//! from time to time, and replaced by the leader's.
+//! Detection and repair of corrupt batches. Reads and the periodic scrub detect them, and the
+//! leader's copy replaces them.
 //!
-//! A follower that finds some fetches them again, in their place: its log keeps its end and all
-//! that is sound. Until then it tells the leader, by where it fetches, that it holds only what is
-//! below; so it counts for no watermark above, and leaves the ISR when it stays behind. The copy is
-//! written at the WAL's end, as what is copied to make room is. A leader has nobody to ask: it
-//! writes again what was known when the store was opened (one flipped bit can be undone); where
-//! that is not known it answers readers with an error, and mends its log once another leads.
+//! A follower refetches only the corrupt batches, and keeps its log end offset and all intact data.
+//! Until then its fetch offset is the start of the damage, so the high watermark cannot pass that
+//! point on its account, and it leaves the ISR if it keeps lagging. The repaired copy goes to the
+//! end of the WAL, like the cleaner's copies.
+//!
+//! A leader has no replica to fetch from. It rewrites the batches that recovery could correct (a
+//! single flipped bit). For other damage it returns an error to consumers, and repairs its log once
+//! it is a follower.
 
 use broker_base::types::{LeaderEpoch, Offset};
 use broker_records::batch;
@@ -19,25 +21,25 @@ use crate::partition_log::PartitionLog;
 use crate::recovery::Flipped;
 use crate::snapshot::LogSnapshot;
 
-/// What became of damaged batches when a leader's came.
+/// The outcome of repairing corrupt batches with the leader's records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mended {
-    /// They are as they were, as far as the leader's records went.
+    /// The batches were restored, as far as the leader's records reached.
     Replaced,
-    /// The leader's log has others there: it parts from this one.
+    /// The leader's log diverges from this one within the damage.
     Parted {
-        /// Where the damaged batches begin.
+        /// First offset of the corrupt batches.
         from: Offset,
-        /// Where the leader's first record of another epoch stands.
+        /// Offset of the leader's first record of another epoch.
         at: Offset,
-        /// Bytes of the leader's records before that: both logs have them.
+        /// Bytes of the leader's records before `at`, which both logs share.
         shared: usize,
     },
 }
 
 impl PartitionLog {
-    /// Looks at the batches around `offset`, of which somebody said that they are damaged; whether
-    /// they are, and were not known to be.
+    /// Verifies the batches around `offset`, which were reported as corrupt. Returns whether this
+    /// found new damage.
     pub fn note_damage(&mut self, offset: Offset) -> bool {
         let snapshot = self.snapshot();
         let index = &snapshot.state.index;
@@ -50,8 +52,8 @@ impl PartitionLog {
         new
     }
 
-    /// Notes the batches in which a bit was flipped when the store was opened, and that are still
-    /// to be read there.
+    /// Marks as damaged the batches that are still read from frames in which recovery found a
+    /// flipped bit.
     pub(super) fn note_flipped(&mut self) {
         let store = self.store.clone();
         if store.flipped.is_empty() {
@@ -69,7 +71,7 @@ impl PartitionLog {
         }
     }
 
-    /// Where a follower fetches next, and the epoch of the record before that.
+    /// A follower's next fetch offset, and the epoch of the record before it.
     #[must_use]
     pub fn fetch_position(&self) -> (Offset, Option<LeaderEpoch>) {
         let Some(damaged) = self.damaged.first() else {
@@ -82,19 +84,19 @@ impl PartitionLog {
         (from, before)
     }
 
-    /// Whether something is to be fetched again.
+    /// Whether any batches need to be refetched.
     #[must_use]
     pub fn is_damaged(&self) -> bool {
         !self.damaged.is_empty()
     }
 
-    /// Puts the leader's batches in the place of the first damaged ones. They have to be the same:
-    /// offsets, epoch and size; and each one's CRC right. What the log's start has passed may be
-    /// missing. Where the leader's log ends, or goes on with another epoch, within the damaged
-    /// batches, those before are replaced, and what comes then is told by the next answer.
+    /// Replaces the first corrupt batches with the leader's. These must match in offsets, epoch and
+    /// size, and have valid CRCs; batches below the log start offset may be missing. If the
+    /// leader's log ends or changes epoch within the damage, the batches before that point are
+    /// replaced, and the next fetch response decides the rest.
     ///
     /// # Errors
-    /// They are not the same, or the WAL is closed.
+    /// The batches do not match, or the WAL is closed.
     pub fn mend(&mut self, records: &Bytes) -> Result<Mended, AppendError> {
         let Some(damaged) = self.damaged.first().copied() else {
             return Ok(Mended::Replaced);
@@ -141,8 +143,8 @@ impl PartitionLog {
         }
     }
 
-    /// Writes damaged batches again as they were, where that was known when the store was opened:
-    /// what a leader can do, who has nobody to ask. Whether there were any.
+    /// Rewrites the corrupt batches that recovery could correct. This is the only repair available
+    /// to a leader. Returns whether there were any.
     ///
     /// # Errors
     /// The WAL is closed.
@@ -172,7 +174,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Forgets damage that has passed: a disk that could not be read for a while.
+    /// Verifies damaged extents again and unmarks intact ones: a read error may have been
+    /// transient.
     pub fn look_again(&mut self) {
         let snapshot = self.snapshot();
         let index = &snapshot.state.index;
@@ -182,7 +185,7 @@ impl PartitionLog {
         });
     }
 
-    /// What is no more in the log need not be mended.
+    /// Unmarks damaged extents that are no longer in the log.
     pub(super) fn forget_damage(&mut self) {
         let index = &self.state.index;
         self.damaged.retain(|base| {
@@ -193,8 +196,8 @@ impl PartitionLog {
 }
 
 impl LogSnapshot {
-    /// Looks through batches on disk, from `from` on, about `bytes` of them: where to go on (the
-    /// log's end: all was seen), and an offset around which they are not what was written.
+    /// Verifies about `bytes` of on-disk batches, starting at `from`. Returns the offset to resume
+    /// at (the log end offset when finished), and an offset in the first corrupt extent, if any.
     #[must_use]
     pub fn look_through(&self, from: Offset, bytes: usize) -> (Offset, Option<Offset>) {
         let index = &self.state.index;

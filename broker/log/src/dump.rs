@@ -1,23 +1,22 @@
-//! What a stopped broker's log holds, as JSON lines: `broker dump-log DIR`.
+//! Dumps a stopped broker's log as JSON lines: `broker dump-log DIR`.
 //!
-//! Reads only: a torn tail is passed over as recovery would cut it, and stays. Lines,
-//! in this order:
+//! The dump is read-only: it skips a torn tail that recovery would truncate. It prints, in order:
 //!
-//! * one `{"kind":"wal", "dir", "files", "end", "torn", "clean_shutdown"}`: bytes in the WAL, the
-//!   torn tail if there is one (`file`, `position`, `bytes`, `reason`), and the broker epoch of
-//!   the last clean stop, or null;
+//! * one `{"kind":"wal", "dir", "files", "end", "torn", "clean_shutdown"}`: the WAL's end LSN, the
+//!   torn tail if any (`file`, `position`, `bytes`, `reason`), and the broker epoch of the last
+//!   clean shutdown, or null;
 //! * for each partition `{"kind":"partition", "topic_id", "partition", "log_start", "log_end",
-//!   "high_watermark", "last_epoch"}`: the log's bounds as recovered (end: the next offset) and
-//!   the last checkpointed high watermark; then, unless only partitions were asked for,
+//!   "high_watermark", "last_epoch"}`: the recovered log start and end offsets and the last
+//!   checkpointed high watermark; then, unless only partitions were requested,
 //!   * for each batch `{"kind":"batch", "topic_id", "partition", "base_offset", "last_offset",
-//!     "leader_epoch", "size", "records", "compression", "control", "transactional",
-//!     "producer_id", "producer_epoch", "base_sequence", "max_timestamp"}`, with `"undecoded"`
-//!     and the reason when its records are not shown (compressed ones are not);
-//!   * for each record of it `{"kind":"record", "topic_id", "partition", "offset",
-//!     "leader_epoch", "timestamp", "key", "value"}`: key and value are strings where they are
-//!     UTF-8, else in `"key_base64"`, `"value_base64"`; null where there is none;
-//!   * `{"kind":"damage", "topic_id", "partition", "offset", "reason"}` where a batch is not what
-//!     was written; the dump then goes on with the next partition.
+//!     "leader_epoch", "size", "records", "compression", "control", "transactional", "producer_id",
+//!     "producer_epoch", "base_sequence", "max_timestamp"}`, plus `"undecoded"` with the reason if
+//!     its records are omitted (as compressed ones are);
+//!   * for each of its records `{"kind":"record", "topic_id", "partition", "offset",
+//!     "leader_epoch", "timestamp", "key", "value"}`: key and value are strings if valid UTF-8,
+//!     null if absent, and otherwise in `"key_base64"` and `"value_base64"`;
+//!   * `{"kind":"damage", "topic_id", "partition", "offset", "reason"}` for a corrupt batch; the
+//!     dump then continues with the next partition.
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -42,13 +41,13 @@ use crate::snapshot::LogSnapshot;
 use crate::store::read_marker;
 use crate::wal_files::WalFiles;
 
-/// Bytes read at once.
+/// Bytes per read.
 const PAGE: usize = 4 << 20;
 
-/// What to show.
+/// Selects what the dump includes.
 #[derive(Clone, Copy, Debug)]
 pub struct DumpOptions {
-    /// Batches and records, not only partitions.
+    /// Include batches and records, not only partitions.
     pub records: bool,
 }
 
@@ -58,16 +57,15 @@ pub enum DumpError {
     /// The log cannot be read.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// Nobody takes the output.
+    /// Writing the output failed.
     #[error("cannot write the dump: {0}")]
     Write(#[from] io::Error),
 }
 
-/// Writes what the log in `dir` holds to `out`; `dir` is a broker's data directory or the log's
-/// own.
+/// Dumps the log in `dir` to `out`. `dir` is a broker's data directory or its log directory.
 ///
 /// # Errors
-/// The log is corrupt or cannot be read; or `out` fails.
+/// The log is corrupt or unreadable, or writing to `out` fails.
 pub fn dump_log(dir: &Path, options: DumpOptions, out: &mut dyn Write) -> Result<(), DumpError> {
     dump(
         &(Arc::new(Disk) as Arc<dyn Storage>),
@@ -77,7 +75,7 @@ pub fn dump_log(dir: &Path, options: DumpOptions, out: &mut dyn Write) -> Result
     )
 }
 
-/// [`dump_log`] on any storage; `dir` is the log's own directory.
+/// [`dump_log`] on any storage; `dir` is the log directory.
 pub(super) fn dump(
     storage: &Arc<dyn Storage>,
     dir: &Path,
@@ -102,14 +100,14 @@ pub(super) fn dump(
     Ok(())
 }
 
-/// Replays `dir` without changing it: the WAL as found, and each partition with its checkpointed
+/// Replays `dir` read-only. Returns the recovered WAL, and each partition with its checkpointed
 /// high watermark.
 fn recover(
     storage: &Arc<dyn Storage>,
     dir: &Path,
 ) -> Result<(Replica, Vec<(LogSnapshot, Offset)>), OpenError> {
     let marker = read_marker(&**storage, dir)?;
-    // Everything is checked.
+    // Verify the whole WAL.
     let mut replica = Replica::recover(&**storage, dir, marker, (u64::MAX, BugSet::NONE))?;
     let files = Arc::new(WalFiles::new(storage.clone(), dir, &replica.wal.bases));
     let states = std::mem::take(&mut replica.ledger.partitions).into_iter();
@@ -129,37 +127,37 @@ fn recover(
     Ok((replica, snapshots))
 }
 
-/// One thing that a stopped broker's log holds, for programs that compare replicas.
+/// An item that [`scan_log`] found in a stopped broker's log, for programs that compare replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Found<'a> {
-    /// A partition; what is in it follows.
+    /// A partition. Its records follow.
     Partition {
-        /// Which.
+        /// The partition.
         tp: TopicPartition,
-        /// First offset.
+        /// The log start offset.
         log_start: Offset,
-        /// Next offset.
+        /// The log end offset.
         log_end: Offset,
         /// The last checkpointed high watermark.
         high_watermark: Offset,
     },
-    /// A record of the partition last found.
+    /// A record of the current partition.
     Record {
         /// Its offset.
         offset: Offset,
         /// Leader epoch of its batch.
         epoch: LeaderEpoch,
-        /// Its value as it was sent.
+        /// Its value, as produced.
         value: Option<&'a [u8]>,
     },
-    /// From this offset on the partition last found is not what was written, or not shown.
+    /// The current partition is corrupt or cannot be decoded from this offset on.
     Damage {
-        /// First offset that cannot be shown.
+        /// First offset that cannot be read.
         offset: Offset,
     },
 }
 
-/// Tells `found` everything that the log in `dir` holds, without any text in between.
+/// Calls `found` with each item of the log in `dir`, without going through JSON.
 ///
 /// # Errors
 /// As [`dump_log`].
@@ -167,7 +165,7 @@ pub fn scan_log(dir: &Path, found: &mut dyn FnMut(Found<'_>)) -> Result<(), Dump
     scan_log_on(&(Arc::new(Disk) as Arc<dyn Storage>), &log_dir(dir), found)
 }
 
-/// [`scan_log`] on any storage; `dir` is the log's own directory.
+/// [`scan_log`] on any storage; `dir` is the log directory.
 ///
 /// # Errors
 /// As [`dump_log`].
@@ -209,7 +207,7 @@ fn tell(item: Item<'_>, found: &mut dyn FnMut(Found<'_>)) {
     }
 }
 
-/// The log's own directory, given that or the broker's data directory.
+/// Resolves a data directory or a log directory to the log directory.
 fn log_dir(dir: &Path) -> PathBuf {
     let inside = dir.join(LOG_DIR);
     if inside.is_dir() {
@@ -221,9 +219,9 @@ fn log_dir(dir: &Path) -> PathBuf {
 
 /// One step of a walk through a partition.
 enum Item<'a> {
-    /// A batch, and its records or why they are not shown.
+    /// A batch with its records, or the reason why they are not decoded.
     Batch(BatchHeader, Result<Vec<Record<'a>>, &'static str>),
-    /// The walk ends here.
+    /// Corruption, which ends the walk.
     Damage { offset: Offset, reason: String },
 }
 
@@ -361,7 +359,7 @@ fn insert_bytes(fields: &mut Fields, name: &str, bytes: Option<&[u8]>) {
     };
 }
 
-/// The records of an uncompressed batch, all or none.
+/// Decodes all records of an uncompressed batch, or fails.
 fn decode<'a>(header: &BatchHeader, records: &'a [u8]) -> Result<Vec<Record<'a>>, &'static str> {
     let mut decoded = Vec::new();
     records::walk(header, records, |record| decoded.push(record))?;

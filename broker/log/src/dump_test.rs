@@ -133,7 +133,7 @@ fn a_real_directory_is_found_by_either_name() {
 proptest! {
     #![proptest_config(cases(500))]
 
-    /// Records are the producer's bytes: whatever they are, decoding ends, and never panics.
+    /// Record bytes come from producers, so decoding any input must terminate without a panic.
     #[test]
     fn any_bytes_decode_or_not(
         records in prop::collection::vec(any::<u8>(), 0..200),

@@ -1,9 +1,10 @@
-//! Leader epoch -> offset of its first record: a fold over the headers of the log's batches.
+//! The leader epoch cache: maps each epoch to the offset of its first record, derived from the
+//! batch headers.
 //!
-//! Invariants: epochs and start offsets both rise; of what the log's start has passed, the epoch of
-//! the last record remains, with its true start. A log that parted from this one there is told
-//! apart by it: the records are gone, but their producers are remembered. Never stored: it is
-//! rebuilt by replay (invariant I19).
+//! Invariants: epochs and start offsets both increase. The epoch of the last record below the log
+//! start offset is retained, with its true start offset. It detects a log that diverged there,
+//! which matters because producer state outlives deleted records. The cache has no file of its own;
+//! recovery rebuilds it (invariant I19).
 
 use std::sync::Arc;
 
@@ -16,7 +17,7 @@ pub(super) struct EpochCache {
 }
 
 impl EpochCache {
-    /// As it was listed by [`Self::list`]; `None` when no log has such epochs.
+    /// The inverse of [`Self::list`]. Returns `None` unless epochs and offsets both increase.
     pub fn from_list(starts: Vec<(LeaderEpoch, Offset)>) -> Option<Self> {
         let rising =
             |pair: &[(LeaderEpoch, Offset)]| pair[0].0 < pair[1].0 && pair[0].1 < pair[1].1;
@@ -29,12 +30,13 @@ impl EpochCache {
         &self.starts
     }
 
-    /// Epoch of the last batch that the log has or had.
+    /// Epoch of the last batch, even if it has been deleted.
     pub fn last(&self) -> Option<LeaderEpoch> {
         self.starts.last().map(|(epoch, _)| *epoch)
     }
 
-    /// Epoch of the batch at `offset` (in the batch that the log's start lies in, the first).
+    /// Epoch of the batch at `offset`. Returns the first epoch for a lower offset, which occurs in
+    /// the batch that contains the log start offset.
     pub fn at(&self, offset: Offset) -> Option<LeaderEpoch> {
         let after = self.starts.partition_point(|(_, start)| *start <= offset);
         self.starts
@@ -42,7 +44,7 @@ impl EpochCache {
             .map(|(epoch, _)| *epoch)
     }
 
-    /// Takes in a batch that begins at `base`.
+    /// Records a batch that starts at `base`.
     pub fn push(&mut self, epoch: LeaderEpoch, base: Offset) {
         assert!(
             self.last().is_none_or(|last| last <= epoch),
@@ -53,7 +55,7 @@ impl EpochCache {
             return;
         }
         let starts = Arc::make_mut(&mut self.starts);
-        // An epoch that begins where this one does has no record left.
+        // An epoch that starts at or after `base` has no records left.
         while starts.pop_if(|(_, start)| *start >= base).is_some() {}
         starts.push((epoch, base));
     }
@@ -70,7 +72,7 @@ impl EpochCache {
         }
     }
 
-    /// The log now ends at `end`.
+    /// Removes the epochs that start at or above `end`.
     pub fn truncate(&mut self, end: Offset) {
         let keep = self.starts.partition_point(|(_, start)| *start < end);
         if keep < self.starts.len() {
@@ -78,7 +80,7 @@ impl EpochCache {
         }
     }
 
-    /// The log now begins at `start`: the epoch of the record before it stays.
+    /// Removes the epochs below `start`, except that of the record just before it.
     pub fn advance_start(&mut self, start: Offset) {
         let before = self.starts.partition_point(|(_, first)| *first < start);
         if before > 1 {
@@ -86,13 +88,13 @@ impl EpochCache {
         }
     }
 
-    /// Whether the epoch of the record before `offset` is known: not where a log began anew.
+    /// Whether the epoch of the record before `offset` is known. It is not after a full truncation.
     pub fn knows_before(&self, offset: Offset) -> bool {
         let first = self.starts.first();
         offset <= Offset::ZERO || first.is_some_and(|(_, start)| *start < offset)
     }
 
-    /// The log was emptied.
+    /// Removes all epochs.
     pub fn clear(&mut self) {
         self.starts = Arc::default();
     }

@@ -1,36 +1,36 @@
-//! Getting a deleted topic's bytes off the disk, however few they are.
+//! Scheduling of erasure: removing a deleted topic's bytes from the disk, however few they are.
 //!
-//! They lie between the records of other topics, and WAL files go oldest first: all that lives in
-//! the files up to the deletion has to be written again. So an erasure waits the longer the more it
-//! costs, and takes along every deletion that came meanwhile. The keeper carries it out; the time
-//! is kept by whoever calls [`super::LogStore::erase_deleted`].
+//! Those bytes are interleaved with other topics' records, and WAL files are removed oldest first,
+//! so all live data up to the deletion must be rewritten. An erasure is therefore delayed in
+//! proportion to its cost, and covers all deletions in the meantime. The cleaner performs it; the
+//! caller of [`super::LogStore::erase_deleted`] keeps the time.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// What erasures write at most, on average.
+/// Upper bound on the average write rate of erasures.
 const BYTES_PER_SECOND: u64 = 8 << 20;
 
-/// Between the keeper and the store.
+/// Erasure state shared by the cleaner and the store.
 #[derive(Debug, Default)]
 pub(super) struct Erasure {
-    /// Bytes that the next one would write, and one more; 0: none is needed, or one is going on.
+    /// Bytes that the next erasure would write, plus one; 0 if none is needed or one is running.
     cost: AtomicU64,
     ordered: AtomicBool,
 }
 
 impl Erasure {
-    /// An erasure is needed, and would write this many bytes.
+    /// Records that an erasure is needed and would write `bytes`.
     pub fn offer(&self, bytes: u64) {
         self.cost.store(bytes + 1, Ordering::Release);
     }
 
-    /// None is needed, or it has begun.
+    /// Records that no erasure is needed, or that it has started.
     pub fn withdraw(&self) {
         self.cost.store(0, Ordering::Release);
     }
 
-    /// What the one that is needed costs: bytes, and how long it is to wait.
+    /// The pending erasure's size in bytes and its required delay.
     pub fn cost(&self) -> Option<(u64, Duration)> {
         let bytes = self.cost.load(Ordering::Acquire).checked_sub(1)?;
         Some((bytes, Duration::from_secs(1 + bytes / BYTES_PER_SECOND)))

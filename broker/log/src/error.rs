@@ -1,4 +1,4 @@
-//! Why a log is not opened, appended to, or read.
+//! Errors from opening, appending to and reading a log.
 
 use std::io;
 
@@ -6,16 +6,16 @@ use broker_base::types::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use broker_records::batch::BatchError;
 use thiserror::Error;
 
-/// Why a log directory was not opened. Nothing in it was changed.
+/// Why a log directory could not be opened. The directory is unchanged.
 #[derive(Debug, Error)]
 pub enum OpenError {
-    /// Another process has it.
+    /// Another process has locked the directory.
     #[error("{dir} is in use by another process: stop it, or choose another data directory")]
     InUse {
         /// The directory.
         dir: String,
     },
-    /// It belongs to another broker.
+    /// The log belongs to another broker.
     #[error(
         "{dir} is the log of broker {owner}, and this is broker {asked}: give it the data \
          directory of broker {asked}, or its own id"
@@ -23,12 +23,12 @@ pub enum OpenError {
     Foreign {
         /// The directory.
         dir: String,
-        /// Whose it is.
+        /// The broker that owns the log.
         owner: BrokerId,
-        /// Who wants it.
+        /// The broker that tried to open it.
         asked: BrokerId,
     },
-    /// What is on disk is not what was written, below a point known to have been durable.
+    /// The WAL is corrupt below a point known to have been durable.
     #[error(
         "{file} is corrupt at byte {position}: {reason}; nothing was changed: restore the file, \
          or move the log directory away to start over from the other replicas: what only this \
@@ -38,12 +38,12 @@ pub enum OpenError {
     Corrupt {
         /// The WAL file.
         file: String,
-        /// Where in it.
+        /// Byte position in the file.
         position: u64,
-        /// What is wrong.
+        /// Description of the corruption.
         reason: String,
     },
-    /// A log was begun here, and nothing of it is left.
+    /// The directory has an identity file but no WAL files.
     #[error(
         "{dir} says whose log it is, but has no file of it: they were removed, or their disk is \
          not mounted; nothing was changed: bring them back, or move the log directory away to \
@@ -54,54 +54,54 @@ pub enum OpenError {
         /// The directory.
         dir: String,
     },
-    /// The operating system said no.
+    /// An IO error.
     #[error("cannot open the log in {dir}: {source}")]
     Io {
         /// The directory, or the file in it.
         dir: String,
-        /// What it said.
+        /// The underlying error.
         source: io::Error,
     },
 }
 
-/// Why a partition's log was not handed out.
+/// Why a partition's log could not be opened.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum PartitionError {
-    /// It has an owner already: a partition has one writer.
+    /// The log is already open. A partition has a single writer.
     #[error("the log of partition {0} is open already")]
     AlreadyOpen(TopicPartition),
-    /// The topic was deleted; topic ids are not used twice.
+    /// The topic was deleted. Topic ids are never reused.
     #[error("partition {0} was deleted")]
     Deleted(TopicPartition),
 }
 
-/// Why nothing was read.
+/// Why a read failed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ReadError {
-    /// Below the log's start or above its end.
+    /// The offset is below the log start offset or above the log end offset.
     #[error("offset {from} is outside the log, which holds {start} to {end}")]
     OutOfRange {
-        /// Asked for.
+        /// The requested offset.
         from: Offset,
-        /// The log's start.
+        /// The log start offset.
         start: Offset,
-        /// The log's written end.
+        /// The log end offset.
         end: Offset,
     },
-    /// What is on disk is not what was written.
+    /// The data on disk is corrupt.
     #[error("{file} is corrupt at byte {position}: {reason}; other replicas have the data")]
     Corrupt {
         /// The WAL file.
         file: String,
-        /// Where in it.
+        /// Byte position in the file.
         position: u64,
-        /// What is wrong.
+        /// Description of the corruption.
         reason: String,
     },
-    /// The log's start has passed them since the snapshot was made, and their file is gone.
+    /// The records were deleted after the snapshot was taken, and their file is gone.
     #[error("the records at WAL position {position} were deleted")]
     Gone {
-        /// Where they were.
+        /// Their former WAL position.
         position: u64,
     },
     /// Too many files are open.
@@ -109,23 +109,23 @@ pub enum ReadError {
     Busy {
         /// The WAL file.
         file: String,
-        /// What the operating system said.
+        /// The operating system's error.
         reason: String,
     },
-    /// The operating system could not read.
+    /// An IO error.
     #[error("cannot read {file} at byte {position}: {reason}")]
     Io {
         /// The WAL file.
         file: String,
-        /// Where in it.
+        /// Byte position in the file.
         position: u64,
-        /// What it said.
+        /// The operating system's error.
         reason: String,
     },
 }
 
 impl ReadError {
-    /// The Kafka error code that says this to a client.
+    /// The corresponding Kafka error code.
     #[must_use]
     pub const fn code(&self) -> i16 {
         match self {
@@ -135,43 +135,43 @@ impl ReadError {
     }
 }
 
-/// Why nothing was appended. The log is as it was.
+/// Why an append failed. The log is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum AppendError {
-    /// The disk is full, or nearly: reads go on, appends come back when there is room.
+    /// The disk is full or nearly full. Reads continue, and appends resume once there is space.
     #[error("the log's disk is full: free some space under {dir}; appends then resume")]
     DiskFull {
         /// The log's directory.
         dir: String,
     },
-    /// A new file of the log is due, and this process may open no more: reads go on, appends come
-    /// back when some were closed.
+    /// The WAL must roll, but the process is out of file descriptors. Reads continue, and appends
+    /// resume once some are closed.
     #[error(
         "the log cannot begin its next file: this process, or the machine, has as many files open \
          as it may (ulimit -n); appends resume when some are closed"
     )]
     TooManyOpenFiles,
-    /// The WAL has failed for good (the process is about to end) or was closed.
+    /// The WAL was closed, or has failed permanently and the process is about to exit.
     #[error("the log is closed to writes: {reason}")]
     Closed {
-        /// What happened.
+        /// The cause.
         reason: String,
     },
     /// The topic was deleted.
     #[error("the partition was deleted")]
     Deleted,
-    /// What came is not a sound batch.
+    /// The batch is invalid.
     #[error(transparent)]
     Batch(#[from] BatchError),
-    /// A follower's records do not continue its log (rule R12).
+    /// The fetched records are not contiguous with the follower's log (rule R12).
     #[error("records at offset {found} do not continue a log that ends at {end}")]
     NotContiguous {
-        /// The log's end.
+        /// The log end offset.
         end: Offset,
         /// Base offset of the batch.
         found: Offset,
     },
-    /// A batch is of an older epoch than the log's last one, or of no epoch (rule R12).
+    /// A batch has no epoch, or an older one than the log's last (rule R12).
     #[error("a batch of epoch {found} may not follow epoch {last}")]
     EpochGoesBack {
         /// Last epoch in the log.
@@ -179,7 +179,7 @@ pub enum AppendError {
         /// Epoch of the batch.
         found: LeaderEpoch,
     },
-    /// A truncation must know where in an extent to cut, and could not read it.
+    /// A truncation could not read the extent in which it must find a batch boundary.
     #[error(transparent)]
     Read(#[from] ReadError),
 }

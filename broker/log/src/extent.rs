@@ -1,13 +1,13 @@
-//! A partition's index: which bytes of the WAL hold which offsets.
+//! A partition's offset index: maps offsets to byte ranges of the WAL.
 //!
-//! An extent is a run of whole batches that lie one after another in one WAL frame, all of one
-//! leader epoch, at most [`EXTENT_TARGET`] bytes unless a single batch is larger. The index is
-//! sparse in this sense: inside an extent one walks from batch to batch.
+//! An extent is a run of whole, adjacent batches of one leader epoch in one WAL frame. It has at
+//! most [`EXTENT_TARGET`] bytes, unless a single batch is larger. The index is sparse: a lookup
+//! scans the batches within an extent.
 //!
-//! [`Index`] is persistent: cloning it costs two counters and an `Arc`, and a clone never changes.
-//! It is a list of chunks with a fixed number of slots; the writer fills a slot once and only
-//! then counts it, so a clone that counted fewer never looks there. Truncation copies the chunk
-//! that it cuts. One writer (the partition's owner), any number of readers, no locks.
+//! [`Index`] is a persistent data structure: a clone copies a few counters and an `Arc`, and never
+//! changes. It is a list of fixed-size chunks of write-once slots. The writer fills a slot before
+//! counting it, so an older clone never reads it. Truncation copies the chunk that it cuts. There
+//! is one writer (the partition's owner), any number of readers, and no lock.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -16,15 +16,15 @@ use arc_swap::ArcSwapOption;
 use broker_base::types::{LeaderEpoch, Lsn, Offset};
 use bytes::Bytes;
 
-/// Batches are gathered into extents of about this many bytes.
+/// Batches are grouped into extents of about this many bytes.
 pub(super) const EXTENT_TARGET: usize = 64 << 10;
 
 /// Extents in one chunk.
 const CHUNK_SLOTS: usize = 64;
 
-/// The batches of one WAL frame, in memory until the cache gives them up.
+/// The batches of one WAL frame, cached in memory.
 ///
-/// The committer empties it, after the frame was written, when newer frames need the room.
+/// The committer evicts them after the frame is written, when newer frames need the space.
 #[derive(Debug, Default)]
 pub(super) struct Cached(ArcSwapOption<Bytes>);
 
@@ -38,7 +38,7 @@ impl Cached {
         self.0.load().as_deref().cloned()
     }
 
-    /// Gives the memory back; readers go to the file from now on.
+    /// Frees the memory. Later reads go to the file.
     pub fn evict(&self) {
         self.0.store(None);
     }
@@ -63,15 +63,15 @@ pub(super) struct Extent {
     pub max_timestamp: i64,
     /// The batches of the frame, if they were appended since the store was opened.
     pub cached: Option<Arc<Cached>>,
-    /// Where this extent begins in them.
+    /// Byte position of this extent in `cached`.
     pub cached_at: u32,
 }
 
 #[derive(Debug)]
 struct Chunk {
     slots: Box<[OnceLock<Extent>]>,
-    /// No slot holds a later timestamp. A clone that counted fewer slots than there are now may
-    /// see a larger value than its own slots have, which costs it a look and nothing else.
+    /// Upper bound of the slots' timestamps. An older clone may see a value from slots that it does
+    /// not count, which only costs it a needless scan.
     max_timestamp: AtomicI64,
 }
 
@@ -94,7 +94,7 @@ impl Chunk {
         copy
     }
 
-    /// Before the extent can be counted by anybody.
+    /// Must be called before the extent becomes visible to readers.
     fn note(&self, extent: &Extent) {
         self.max_timestamp
             .fetch_max(extent.max_timestamp, Ordering::AcqRel);
@@ -105,9 +105,9 @@ impl Chunk {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Index {
     chunks: Arc<Vec<Arc<Chunk>>>,
-    /// Extents at the front of the first chunk that the log's start has passed.
+    /// Number of extents at the front of the first chunk that are below the log start offset.
     skip: usize,
-    /// Slots in use, counted from the first chunk's first.
+    /// Slots in use, including the skipped ones.
     used: usize,
     /// Bytes of all extents.
     bytes: u64,
@@ -123,7 +123,7 @@ impl Index {
         self.bytes
     }
 
-    /// The same extents for another writer: a slot has one. Without what is in memory.
+    /// Copies the index for another writer, since a slot has only one. Omits the cached bytes.
     pub fn fork(&self) -> Self {
         let mut fork = Self::default();
         for extent in self.iter_from(0) {
@@ -136,8 +136,8 @@ impl Index {
         fork
     }
 
-    /// Puts `extents`, which hold the same offsets, in place of those from `at` on. The first of
-    /// all may begin later than before, where the log's start lies in it.
+    /// Replaces the extents from `at` on with `extents`, which cover the same offsets. The index's
+    /// first extent may start later than before if it contains the log start offset.
     pub fn replace(&mut self, at: usize, extents: Vec<Extent>) {
         let Some(last) = (at + extents.len()).checked_sub(1) else {
             return;
@@ -156,7 +156,7 @@ impl Index {
                 let Some(old) = slot.get().filter(|_| here < self.used) else {
                     break;
                 };
-                // Others may have been passed by the log's start, and be counted no more.
+                // Other slots may be below the log start offset, and no longer counted.
                 let new = match slots.contains(&here) {
                     true => {
                         let new = extents.next().expect("one for each slot");
@@ -174,7 +174,7 @@ impl Index {
         self.bytes = bytes;
     }
 
-    /// Puts two extents in place of the one at `at`. It costs as much as there are later ones.
+    /// Replaces the extent at `at` with two. Linear in the number of later extents.
     pub fn split(&mut self, at: usize, parts: [Extent; 2]) {
         let later: Vec<Extent> = self.iter_from(at + 1).cloned().collect();
         self.truncate(at);
@@ -187,7 +187,7 @@ impl Index {
         self.len() == 0
     }
 
-    /// The extent at `at`, counted from the first that is left.
+    /// The extent at `at`, counted from the first live one.
     pub fn get(&self, at: usize) -> Option<&Extent> {
         let slot = self.skip + at;
         if slot >= self.used {
@@ -205,7 +205,7 @@ impl Index {
         (at..self.len()).map_while(|at| self.get(at))
     }
 
-    /// Which extent holds `offset`, or else is the first above it (`len()`: none).
+    /// Position of the extent that contains `offset`, or of the first above it; `len()` if none.
     pub fn position(&self, offset: Offset) -> usize {
         let (mut low, mut high) = (0, self.len());
         while low < high {
@@ -220,8 +220,8 @@ impl Index {
         low
     }
 
-    /// The first extent from `at` on that has a record of `timestamp` or later. Looks at one
-    /// number for each chunk that has none.
+    /// The first extent from `at` on with a record at or after `timestamp`. Skips a chunk without
+    /// one in a single comparison.
     pub fn next_reaching(&self, at: usize, timestamp: i64) -> Option<(usize, &Extent)> {
         let mut at = at;
         while at < self.len() {
@@ -295,7 +295,7 @@ mod tests {
 
     use super::*;
 
-    /// Up and down, so that chunks differ.
+    /// Not monotonic, so that chunks differ.
     const fn timestamp(base: i64) -> i64 {
         base.wrapping_mul(7919) % 10_007
     }

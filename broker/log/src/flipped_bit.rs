@@ -1,12 +1,11 @@
-//! PURE: one flipped bit, found by its CRC.
+//! PURE: locates and corrects a single flipped bit by its CRC.
 //!
-//! CRC-32C tells all single flipped bits of up to 2^31 - 1 bits apart: what the CRC of the damaged
-//! bytes has too much is another number for each place. So when undoing one flip makes the CRC
-//! right, then either that was the damage, or more than one bit is wrong and happens to look like
-//! it: one chance in 2^32 for each bit of the frame. Whoever uses it has to check the contents by
-//! something else, too.
+//! CRC-32C distinguishes all single-bit errors in up to 2^31 - 1 bits: each position has its own
+//! syndrome (actual CRC XOR expected CRC). If undoing one flip restores the CRC, either that flip
+//! was the damage, or a multi-bit error has the same syndrome, with probability 2^-32 for each bit
+//! of the frame. The caller must therefore verify the result independently.
 
-/// The polynomial of CRC-32C, as crc32c crates have it (reflected).
+/// The CRC-32C polynomial in reflected form, as the crc32c crates use it.
 const POLYNOMIAL: u32 = 0x82f6_3b78;
 
 const TABLE: [u32; 256] = {
@@ -29,11 +28,11 @@ const TABLE: [u32; 256] = {
     table
 };
 
-/// Undoes the one flip in `bytes` after which their CRC-32C is `crc`; returns in which byte it was,
-/// or `None`, with the bytes as they were, where there is no such flip.
+/// Flips the one bit that makes the CRC-32C of `bytes` equal `crc`, and returns its byte index.
+/// Returns `None` and leaves `bytes` unchanged if there is no such bit.
 pub(super) fn undo(bytes: &mut [u8], crc: u32) -> Option<usize> {
     let surplus = crc32c::crc32c(bytes) ^ crc;
-    // What a flip of each bit of the last byte, then of the one before it, and so on, adds.
+    // The syndrome of each bit of the current byte, from the last byte backwards.
     let mut adds: [u32; 8] = std::array::from_fn(|bit| TABLE[1 << bit]);
     for at in (0..bytes.len()).rev() {
         if let Some(bit) = adds.iter().position(|adds| *adds == surplus) {
@@ -80,7 +79,7 @@ mod tests {
                 damaged[place / 8] ^= 1 << (place % 8);
             }
             let before = damaged.clone();
-            // At this length no two flips look like one.
+            // At this length, no two-bit error has the syndrome of a single-bit error.
             prop_assert_eq!(undo(&mut damaged, crc), None);
             prop_assert_eq!(damaged, before);
         }

@@ -1,7 +1,7 @@
-//! The WAL's frames: how a record lies in a file, and how it is told from anything else.
+//! The on-disk format of WAL frames and records.
 //!
-//! A frame is a header of 40 bytes, a payload, and zeros up to a multiple of 8. All integers of
-//! the header are little-endian:
+//! A frame is a 40-byte header, a payload, and zero padding to a multiple of 8. The header's
+//! integers are little-endian:
 //!
 //! | at | bytes | field |
 //! |---|---|---|
@@ -14,8 +14,8 @@
 //! | 32 | 1 | kind |
 //! | 33 | 7 | zero |
 //!
-//! The header has a CRC of its own so that, after a bad frame, later ones can be found by their
-//! headers alone: recovery must know what they say about durability.
+//! The header has its own CRC so that recovery can find the frames after a bad one by their headers
+//! alone, and read their durable LSNs.
 
 use broker_base::types::{Lsn, Offset, TopicId, TopicPartition};
 use bytes::{BufMut, Bytes, BytesMut};
@@ -26,9 +26,9 @@ pub(super) const FRAME_HEADER: usize = 40;
 pub(super) const FRAME_ALIGN: usize = 8;
 /// Bytes of an append's payload before its batches.
 pub(super) const APPEND_PREFIX: usize = 20;
-/// Largest payload; a length above it is not believed.
+/// Maximum payload size. A larger length is treated as invalid.
 pub(super) const PAYLOAD_MAX: usize = 1 << 30;
-/// Largest run of batches that one append frame takes.
+/// Maximum bytes of batches in one append frame.
 pub(super) const BATCHES_MAX: usize = PAYLOAD_MAX - APPEND_PREFIX;
 
 const MAGIC: [u8; 4] = *b"wALf";
@@ -36,65 +36,65 @@ const MAGIC: [u8; 4] = *b"wALf";
 /// One decoded record of the WAL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Record<'a> {
-    /// Batches at the end of a partition, offsets and epochs already set.
+    /// Appends batches, whose offsets and epochs are already assigned.
     Append {
         tp: TopicPartition,
         batches: &'a [u8],
     },
-    /// The partition now ends at `to`, a batch boundary.
+    /// Truncates the partition to `to`, a batch boundary.
     Truncate {
         tp: TopicPartition,
         to: Offset,
-        /// What is left of the extent that `to` lies within, if it lies within one.
+        /// The remainder of the extent that `to` cuts, if it cuts one.
         kept: Kept,
     },
-    /// The partition was emptied and begins again at `at`.
+    /// Truncates the partition fully and starts it at `at`.
     Restart { tp: TopicPartition, at: Offset },
-    /// The partition now begins at `to`.
+    /// Advances the log start offset to `to`.
     LogStart {
         tp: TopicPartition,
         to: Offset,
-        /// What is remembered of its producers, although their batches are gone (opaque here).
+        /// Producer state of the deleted batches (opaque to this crate).
         producers: &'a [u8],
     },
-    /// What was known of its producers from the batches before `as_of` (opaque here): a fold over
-    /// the log may begin there.
+    /// A snapshot of producer state from the batches before `as_of` (opaque to this crate).
+    /// Rebuilding the state can start there.
     Producers {
         tp: TopicPartition,
         as_of: Offset,
         known: &'a [u8],
     },
-    /// The partition now ends with these batches: they stand in the place of everything from their
-    /// first on.
+    /// Truncates the partition to the first of these batches and appends them, atomically.
     Replaced {
         tp: TopicPartition,
         batches: &'a [u8],
     },
-    /// All partitions of the topic are gone, for good.
+    /// Deletes all partitions of the topic permanently.
     DeleteTopic { topic: TopicId },
-    /// High watermarks as of now.
+    /// The current high watermarks.
     HighWatermarks(Vec<(TopicPartition, Offset)>),
     /// All partitions as of an earlier LSN (see `checkpoint`).
     Checkpoint(&'a [u8]),
-    /// Batches that are in the log already, byte for byte: this copy is the one to read.
+    /// A byte-exact copy of batches already in the log. Reads use this copy from now on.
     Moved {
         tp: TopicPartition,
         batches: &'a [u8],
     },
 }
 
-/// What is left of an extent that a truncation cut: replay need not read it to know.
+/// The remainder of an extent cut by a truncation, recorded so that replay need not read the
+/// extent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Kept {
-    /// Bytes.
+    /// Size in bytes.
     pub len: u32,
-    /// Batches.
+    /// Number of batches.
     pub batches: u32,
     /// Largest timestamp.
     pub max_timestamp: i64,
 }
 
-/// Kinds as they are stored. New kinds get new numbers.
+/// Record kinds as stored on disk. New kinds get new numbers.
 const APPEND: u8 = 1;
 const TRUNCATE: u8 = 2;
 const RESTART: u8 = 3;
@@ -106,7 +106,7 @@ const MOVED: u8 = 8;
 const PRODUCERS: u8 = 9;
 const REPLACED: u8 = 10;
 
-/// Bytes of a payload before what is said of producers: the partition and an offset.
+/// Bytes of a payload before its producer state: the partition and an offset.
 const ABOUT_PRODUCERS: usize = 28;
 
 fn put_tp(out: &mut impl BufMut, tp: TopicPartition) {
@@ -114,12 +114,12 @@ fn put_tp(out: &mut impl BufMut, tp: TopicPartition) {
     out.put_i32_le(tp.partition);
 }
 
-/// A record on its way into the WAL.
+/// An encoded record, ready to be enqueued.
 #[derive(Clone, Debug)]
 pub(super) struct Payload {
     pub kind: u8,
     pub bytes: Bytes,
-    /// Computed here, by the caller's thread: the committer only sums up headers.
+    /// Computed on the caller's thread, so that the committer only checksums headers.
     pub crc: u32,
 }
 
@@ -138,12 +138,12 @@ impl Payload {
         Self::batches_of(APPEND, tp, size, fill)
     }
 
-    /// Another copy of `batches`.
+    /// A relocated copy of `batches`.
     pub fn moved(tp: TopicPartition, batches: &[u8]) -> Self {
         Self::batches_of(MOVED, tp, batches.len(), |out| out.put_slice(batches))
     }
 
-    /// `batches` in the place of everything from their first on.
+    /// An atomic truncation to the first of `batches`, followed by their append.
     pub fn replaced(tp: TopicPartition, batches: &[u8]) -> Self {
         Self::batches_of(REPLACED, tp, batches.len(), |out| out.put_slice(batches))
     }
@@ -219,18 +219,18 @@ impl Payload {
         self.bytes.slice(APPEND_PREFIX..)
     }
 
-    /// Whether batches, or a copy of them, may live no more because of it.
+    /// Whether this record can make batches, or a copy of them, dead.
     pub const fn ends_something(&self) -> bool {
         !matches!(self.kind, APPEND | HIGH_WATERMARKS | CHECKPOINT | PRODUCERS)
     }
 
-    /// Bytes of the frame that will hold it.
+    /// Size of this payload's frame.
     pub fn frame_len(&self) -> u64 {
         frame_len(self.bytes.len())
     }
 }
 
-/// Bytes of a frame with such a payload, padding included.
+/// Size of a frame with `payload` bytes, including padding.
 pub(super) const fn frame_len(payload: usize) -> u64 {
     (FRAME_HEADER + payload).next_multiple_of(FRAME_ALIGN) as u64
 }
@@ -239,13 +239,13 @@ const fn has_batches(kind: u8) -> bool {
     matches!(kind, APPEND | MOVED | REPLACED)
 }
 
-/// Of which partition the payload of a frame of this kind holds records, if it does, as it says.
+/// The partition named in the payload, if this kind of frame carries batches.
 pub(super) fn whose(kind: u8, payload: &[u8]) -> Option<TopicPartition> {
     let records = has_batches(kind) && payload.len() > APPEND_PREFIX;
     records.then(|| tp_at(payload, 0))
 }
 
-/// Whether a frame of this kind says only what can be told from others.
+/// Whether frames of this kind can be rebuilt from other frames.
 pub(super) const fn is_note(kind: u8) -> bool {
     kind == PRODUCERS
 }
@@ -279,7 +279,7 @@ impl FrameHeader {
         out
     }
 
-    /// The header at the front of `bytes`, if it is one: magic and CRC hold.
+    /// Decodes the header at the start of `bytes`, if its magic and CRC are valid.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let bytes = bytes.get(..FRAME_HEADER)?;
         if bytes[0..4] != MAGIC || crc32c::crc32c(&bytes[8..]) != u32_at(bytes, 4) {
@@ -319,7 +319,7 @@ fn topic_at(bytes: &[u8], at: usize) -> TopicId {
     TopicId(uuid::Uuid::from_bytes(id))
 }
 
-/// Decodes a payload whose CRC was right. What it cannot be is said in words.
+/// Decodes a payload that passed its CRC check. The error describes what is malformed.
 pub(super) fn decode_record(kind: u8, payload: &[u8]) -> Result<Record<'_>, String> {
     let len = payload.len();
     let exactly = |expected: usize| match len == expected {
@@ -386,7 +386,7 @@ pub(super) fn decode_record(kind: u8, payload: &[u8]) -> Result<Record<'_>, Stri
     })
 }
 
-/// Where an append's first batch lies, for the frame at `lsn`.
+/// The LSN of the first batch in the append frame at `lsn`.
 pub(super) const fn batches_at(lsn: Lsn) -> Lsn {
     Lsn(lsn.get() + (FRAME_HEADER + APPEND_PREFIX) as u64)
 }

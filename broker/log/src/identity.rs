@@ -1,9 +1,9 @@
-//! Whose log a directory holds: written when the log is begun, read before anything of it is
-//! believed.
+//! The identity file: a log's id and the broker that owns it. Written when the log is created, and
+//! checked before recovery.
 //!
-//! A broker's membership in ISRs rests on its log, and is remembered elsewhere (in the metadata).
-//! A log that is gone, that was exchanged with another broker's, or that is opened under another
-//! broker id must not be taken for the one on which the membership rests.
+//! A broker's ISR memberships are stored in the metadata but depend on its log. A log that was
+//! lost, swapped with another broker's, or opened under another broker id must not be mistaken for
+//! the one behind those memberships.
 
 use std::io;
 use std::path::Path;
@@ -15,29 +15,29 @@ use uuid::Uuid;
 
 use crate::error::OpenError;
 
-/// The file in the log directory.
+/// Name of the identity file in the log directory.
 const FILE: &str = "identity";
 
 /// Identity of one log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogIdentity {
-    /// The broker that it belongs to.
+    /// The broker that owns the log.
     pub broker: BrokerId,
-    /// Drawn when the log was begun.
+    /// A random id, generated when the log was created.
     pub log: Uuid,
 }
 
-/// What is known of a log that was opened.
+/// A log's id and state at the time it was opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogFound {
-    /// Its identity.
+    /// The log's id.
     pub id: Uuid,
-    /// It holds no record: it may have been begun just now.
+    /// The log has no records, and may have just been created.
     pub empty: bool,
 }
 
 impl LogIdentity {
-    /// What `dir` says, if it says anything; refused when it is another broker's.
+    /// Reads the identity in `dir`, if any. Fails if it is another broker's.
     pub(super) fn read(self, storage: &dyn Storage, dir: &Path) -> Result<Option<Self>, OpenError> {
         let path = dir.join(FILE);
         let file = path.display().to_string();
@@ -63,7 +63,7 @@ impl LogIdentity {
         Ok(Some(found))
     }
 
-    /// Writes it into `dir`, durably, before the first record.
+    /// Writes the identity into `dir` durably, before any partition's first record.
     pub(super) fn write(self, storage: &dyn Storage, dir: &Path) -> io::Result<()> {
         let text = serde_json::to_vec(&self).expect("a number and an id");
         storage.replace(&dir.join(FILE), &text)

@@ -1,17 +1,17 @@
-//! What is done for the WAL's files besides writing them: checkpoints, and room for new records.
+//! The WAL cleaner: writes checkpoints and reclaims disk space.
 //!
-//! A WAL file is removed when nothing in it lives: no batch of it is in a log, and what its other
-//! records say is said by a checkpoint that is durable. The files are removed from the oldest on,
-//! so that what is left is always the end of the WAL. When more than half of the WAL is dead but
-//! something in the oldest file lives on (a partition that keeps everything, among others that do
-//! not), it is written again at the WAL's end, as a record that says that it is a copy; readers of
-//! older snapshots find the copy (`wal_files`). So the WAL is never much more than twice what
-//! lives, and each byte is on average written twice at most.
-//! The same is done for the files that hold bytes of a deleted topic (`erasure`).
+//! A WAL file is removed once it has no live batch and a durable checkpoint covers its other
+//! records. Files are removed oldest first, so the rest is always a suffix of the WAL. When more
+//! than half of the WAL is dead but the oldest file still has live batches (for example, of one
+//! partition with unlimited retention), they are copied to the end of the WAL as `Moved` records.
+//! Readers of older snapshots are forwarded to the copy (`wal_files`). The WAL thus stays within
+//! about twice its live size, and each byte is written at most twice on average. Files with bytes
+//! of a deleted topic are cleaned the same way (`erasure`).
 //!
-//! It lives in the committer, which sees all frames in order, and works a little after each group.
+//! The cleaner runs inside the committer, which sees all frames in order, and does one step after
+//! each group.
 //!
-//! Order of what is made durable: checkpoint, then the file that names it, then removals.
+//! Durability order: the checkpoint, then its pointer file, then file removals.
 
 use std::sync::Arc;
 
@@ -29,64 +29,65 @@ use crate::wal::{Frame, Wal};
 use crate::wal_files::WalFiles;
 use crate::wal_jobs::{Done, Job};
 
-/// Bytes of batches that are copied at once.
+/// Bytes of batches copied in one step.
 const MOVE_BYTES: usize = 4 << 20;
-/// A checkpoint is worth this many times its own size, in records not replayed or in room.
+/// A checkpoint must save this multiple of its own size, in replay or in disk space.
 const WORTH: u64 = 8;
 
-/// How a keeper works.
+/// Settings of a cleaner.
 pub(super) struct KeeperConfig {
     pub files: Arc<WalFiles>,
     pub metrics: Arc<LogMetrics>,
     pub erasure: Arc<Erasure>,
     /// Size of a WAL file.
     pub roll_bytes: u64,
-    /// A checkpoint is made after this many bytes.
+    /// Bytes between checkpoints.
     pub checkpoint_bytes: u64,
 }
 
-/// A checkpoint on its way into the WAL.
+/// A checkpoint that is enqueued but not yet recorded in the pointer file.
 #[derive(Clone, Copy)]
 struct InFlight {
     pointer: Pointer,
-    /// WAL files that end at or below it are not needed any more.
+    /// WAL files that end at or below this LSN are no longer needed.
     floor: Lsn,
-    /// The file that names it is being written, or could not be when this much was held.
+    /// `Lsn(u64::MAX)` while the pointer file is being written; after a failure, the LSN that was
+    /// held then.
     naming_since: Option<Lsn>,
 }
 
-/// See the module.
+/// Writes checkpoints and reclaims WAL files. See the module documentation.
 pub(super) struct Keeper {
     config: KeeperConfig,
     ledger: Ledger,
-    /// The ledger holds the frames below.
+    /// `state` covers the frames below this LSN.
     folded: Lsn,
-    /// The newest checkpoint's frame ends here, and has this many bytes.
+    /// End LSN and size of the newest checkpoint's frame.
     last: (Lsn, u64),
     in_flight: Option<InFlight>,
-    /// Files are being removed. Until that is known to have worked no others may go: the WAL has no
-    /// holes.
+    /// A removal is in progress. No other may start until it succeeds, because the WAL must have no
+    /// gaps.
     removing: bool,
-    /// The last copy that was queued ends here.
+    /// End LSN of the last enqueued copy.
     copying_to: Lsn,
-    /// Something may have died since it was last looked at.
+    /// Some data may have become dead since the last check.
     shrunk: bool,
-    /// A batch could not be copied: it is not what was written, or cannot be read.
+    /// A batch could not be copied because it is corrupt or unreadable.
     stuck: bool,
-    /// Bytes of this deleted topic, and of earlier ones, may be in the files below this LSN.
+    /// Bytes of this deleted topic, and of earlier ones, may remain in the files below this LSN.
     remains: Option<(TopicId, Lsn)>,
-    /// The files below this LSN are being given up, whatever lives in them.
+    /// The files below this LSN are being erased, however much live data they hold.
     erasing: Option<Lsn>,
-    /// Copies of this group of which readers have not been told: telling costs as much for one as
-    /// for many.
+    /// This group's relocations that are not yet published to readers. They are batched because
+    /// publishing one costs as much as publishing many.
     moved: Vec<Relocation>,
 }
 
-/// Puts a record into the WAL's queue, if it takes any: begin and end of its frame.
+/// Enqueues a record. Returns its frame's start and end LSN, or `None` if it is rejected.
 pub(super) type Enqueue<'a> = &'a mut dyn FnMut(Payload) -> Option<(Lsn, Lsn)>;
 
 impl Keeper {
-    /// A keeper of a WAL that ends at `end`, of which `ledger` is the fold; the newest checkpoint
+    /// Creates a cleaner for a WAL that ends at `end` and replays to `state`. The newest checkpoint
     /// ends at `last`.
     pub fn new(config: KeeperConfig, ledger: Ledger, end: Lsn, last: Lsn) -> Self {
         let remains = ledger.last_deleted.map(|topic| (topic, end));
@@ -109,7 +110,7 @@ impl Keeper {
         }
     }
 
-    /// Takes note of a frame that is held, in LSN order.
+    /// Applies a held frame. Must be called in LSN order.
     pub fn fold(&mut self, frame: &Frame) {
         let payload = &frame.payload;
         let record = decode_record(payload.kind, &payload.bytes).expect("written by ourselves");
@@ -117,7 +118,7 @@ impl Keeper {
         let partitions = self.ledger.partitions.len();
         let moved = self.ledger.fold(frame.lsn, record);
         let moved = moved.expect("every partition's writer folds the same records");
-        // What could not be copied may be deleted by now, or be the copy of a leader's.
+        // The batch that could not be copied may now be deleted, or repaired from the leader.
         self.stuck &= moved.is_empty() && !payload.ends_something();
         let untold = self.moved.first().map_or(Lsn(u64::MAX), |first| first.to);
         if moved.iter().any(|again| again.from >= untold) {
@@ -126,14 +127,14 @@ impl Keeper {
         self.moved.extend(moved);
         self.folded = frame.end();
         if self.ledger.partitions.len() < partitions {
-            // Copies of its batches may be in the queue, behind the deletion.
+            // Copies of the topic's batches may be queued behind the deletion.
             let below = self.folded.max(self.copying_to);
             self.remains = self.ledger.last_deleted.map(|topic| (topic, below));
             self.offer_erasure();
         }
     }
 
-    /// Tells readers where the batches lie that the frames folded since the last call have moved.
+    /// Publishes to readers the relocations since the last call.
     pub fn forward(&mut self) {
         self.config.files.forward(&std::mem::take(&mut self.moved));
     }
@@ -145,8 +146,8 @@ impl Keeper {
         }
     }
 
-    /// Begins an erasure that was ordered, or notes that one has ended. Returns whether something
-    /// was queued.
+    /// Starts a requested erasure, or completes a finished one. Returns whether it enqueued
+    /// anything.
     fn turn_erasure(&mut self, wal: &mut Wal, enqueue: Enqueue<'_>) -> bool {
         let Some((topic, below)) = self.remains else {
             return false;
@@ -158,7 +159,7 @@ impl Keeper {
         if below <= first {
             self.remains = None;
             self.offer_erasure();
-            // One without a reminder, or the next start would do it all again.
+            // Checkpoint without repeating the deletion, or the next start would erase again.
             return self.queue_checkpoint(wal, enqueue);
         }
         if self.erasing.is_some() || self.folded < below || !self.config.erasure.take_order() {
@@ -167,11 +168,11 @@ impl Keeper {
         self.erasing = Some(below);
         self.offer_erasure();
         wal.seal();
-        // Any record begins the next file.
+        // Any record will do to start the next file.
         enqueue(Payload::delete_topic(topic)).is_some()
     }
 
-    /// Does what is due. Returns whether something was queued.
+    /// Performs the next step that is due. Returns whether it enqueued anything.
     pub fn work(&mut self, wal: &mut Wal, enqueue: Enqueue<'_>, full: bool) -> bool {
         self.name_checkpoint(wal);
         if self.in_flight.is_some() || self.removing {
@@ -199,7 +200,7 @@ impl Keeper {
         copied
     }
 
-    /// The frame that the next checkpoint makes the first that is needed: the base of a file.
+    /// Base LSN of the oldest file that is still needed after the next checkpoint.
     fn floor(&self, wal: &Wal) -> Lsn {
         let lowest = self.ledger.lowest().unwrap_or(self.folded);
         let needed = lowest.min(self.folded).min(wal.current_base());
@@ -209,7 +210,7 @@ impl Keeper {
     fn queue_checkpoint(&mut self, wal: &Wal, enqueue: Enqueue<'_>) -> bool {
         let mut encoded = checkpoint::encode(&self.ledger, self.folded);
         if encoded.len() > PAYLOAD_MAX {
-            // What is known of producers is in the log as well, further back.
+            // Producer snapshots can be rebuilt from the log, so drop them.
             let states = self.ledger.partitions.values_mut();
             states.for_each(|state| state.producers_later = None);
             encoded = checkpoint::encode(&self.ledger, self.folded);
@@ -224,7 +225,7 @@ impl Keeper {
             return false;
         }
         if let Some((topic, _)) = self.remains {
-            // A reminder: a start replays only what the checkpoint does not hold.
+            // Repeat the deletion: recovery replays only what the checkpoint does not cover.
             enqueue(Payload::delete_topic(topic));
         }
         let payload = Payload::checkpoint(encoded);
@@ -245,7 +246,7 @@ impl Keeper {
         true
     }
 
-    /// Once the checkpoint is durable, a file is to name it.
+    /// Submits the write of the pointer file once the checkpoint is durable.
     fn name_checkpoint(&mut self, wal: &mut Wal) {
         let Some(written) = self.in_flight.as_mut().filter(|checkpoint| {
             checkpoint
@@ -262,7 +263,7 @@ impl Keeper {
         wal.jobs.submit(Job::Name(written.pointer));
     }
 
-    /// Takes note of what is done, and says what is to be done next.
+    /// Handles a finished job and returns the next one, if any.
     pub fn note_done(&mut self, done: Done) -> Option<Job> {
         match done {
             Done::Synced { .. } => None,
@@ -273,7 +274,7 @@ impl Keeper {
                 self.drop_below(floor)
             }
             Done::Named(Err(error)) => {
-                // It is tried again after the next group; nothing is removed until then.
+                // Retry after the next group. Nothing is removed until then.
                 tracing::warn!(%error, "the checkpoint cannot be named");
                 self.in_flight.as_mut()?.naming_since = Some(self.folded);
                 None
@@ -283,10 +284,10 @@ impl Keeper {
                 self.config.metrics.files_removed.add(gone);
                 let (left, error) = left?;
                 tracing::warn!(%error, "a file of the WAL that is not needed cannot be removed");
-                // An erasure waits for its next order instead of trying without a pause.
+                // An erasure waits for the next request, to avoid a busy retry loop.
                 self.erasing = None;
                 self.offer_erasure();
-                // They are still the oldest, and go before any other.
+                // These files are still the oldest, and must be removed first.
                 for base in left.iter().rev() {
                     self.config.files.keep_first(*base);
                 }
@@ -296,8 +297,8 @@ impl Keeper {
         }
     }
 
-    /// Forgets the files below `floor`, which are to be removed: readers first, since none may find
-    /// a file that is not there.
+    /// Returns the job that removes the files below `floor`. Hides them from readers first, so that
+    /// no reader opens a missing file.
     fn drop_below(&mut self, floor: Lsn) -> Option<Job> {
         let files = self.config.files.below(floor);
         for base in &files {
@@ -323,7 +324,8 @@ impl Keeper {
             && (self.erasing.is_some() || dead > (all / 2).max(least))
     }
 
-    /// Copies batches of the oldest file in which something lives to the WAL's end; whether any.
+    /// Copies live batches from the oldest file that has any to the end of the WAL. Returns whether
+    /// it copied any.
     fn copy_oldest(&mut self, wal: &Wal, enqueue: Enqueue<'_>) -> bool {
         let Some(lowest) = self.ledger.lowest() else {
             return false;
@@ -368,7 +370,7 @@ impl Keeper {
         copied
     }
 
-    /// An extent's bytes, if they are what was written: damage is not spread.
+    /// Reads an extent and verifies it, so that corruption is not copied.
     fn read(&self, lsn: Lsn, len: u32) -> Result<Vec<u8>, String> {
         let mut bytes = vec![0; len as usize];
         let read = self.config.files.read(lsn, &mut bytes);

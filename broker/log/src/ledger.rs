@@ -1,10 +1,10 @@
-//! What the WAL's records say of all partitions: the fold that recovery, the committer and
-//! `dump` share.
+//! The state of all partitions as a fold over the WAL's records, shared by recovery, the committer
+//! and `dump`.
 //!
-//! The running broker has two folds of the same records: each partition's own, in the hands of its
-//! writer, which is ahead by what is not held yet; and this one, in the hands of the committer,
-//! which at any time is what recovery would find. Checkpoints are made from it, and it says which
-//! WAL files hold nothing that lives.
+//! A running broker folds the same records twice. Each partition's writer has its own state, which
+//! includes records that are not yet held. The committer has this one, which always equals what
+//! recovery would find. It is the source of checkpoints, and determines which WAL files have no
+//! live data.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,13 +14,13 @@ use bytes::Bytes;
 use crate::frame::{Record, batches_at};
 use crate::partition_state::{PartitionState, Relocation};
 
-/// See the module.
+/// The state of all partitions. See the module documentation.
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
     pub partitions: BTreeMap<TopicPartition, PartitionState>,
-    /// Topics that are gone for good: their records are passed over.
+    /// Permanently deleted topics, whose records are skipped.
     pub deleted: BTreeSet<TopicId>,
-    /// The last deletion among the records that were folded. It is in no checkpoint.
+    /// The last deletion among the folded records. Checkpoints do not store it.
     pub last_deleted: Option<TopicId>,
 }
 
@@ -36,7 +36,7 @@ impl Ledger {
         }
     }
 
-    /// The same for another writer.
+    /// Copies the state for another writer.
     pub fn fork(&self) -> Self {
         let fork = |(tp, state): (&TopicPartition, &PartitionState)| (*tp, state.fork());
         Self {
@@ -46,12 +46,12 @@ impl Ledger {
         }
     }
 
-    /// Bytes of all batches that are in a log.
+    /// Total size of all live batches.
     pub fn live_bytes(&self) -> u64 {
         self.partitions.values().map(|s| s.index.bytes()).sum()
     }
 
-    /// The lowest LSN of a batch that is in a log.
+    /// The lowest LSN of a live batch.
     pub fn lowest(&self) -> Option<Lsn> {
         self.partitions
             .values()
@@ -59,8 +59,8 @@ impl Ledger {
             .min()
     }
 
-    /// Takes in the record at `lsn`. What contradicts the records before it is said in words.
-    /// Returns what was moved.
+    /// Applies the record at `lsn` and returns the relocations that it causes. Fails if it
+    /// contradicts earlier records.
     pub fn fold(&mut self, lsn: Lsn, record: Record<'_>) -> Result<Vec<Relocation>, String> {
         let Self {
             partitions,

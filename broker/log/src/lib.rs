@@ -1,16 +1,19 @@
 //! The log: one group-committed WAL per broker, and each partition's view of it.
 //!
-//! * [`LogStore`] owns the directory: it is opened once, replays the WAL, and hands out each
+//! * [`LogStore`] owns the directory. It is opened once, replays the WAL, and hands each
 //!   partition's log to one owner.
-//! * [`PartitionLog`] is the single writer of one partition. Its methods do not wait: they put
-//!   frames into the WAL's queue, and a committer thread makes many of them durable with one
-//!   write and one fdatasync. The owner is told through the callback that it gave to
-//!   [`LogStore::partition`], and asks [`PartitionLog::held_end`].
-//! * [`LogSnapshot`] is what readers see: immutable, cheap to clone, no locks.
+//! * [`PartitionLog`] is the single writer of one partition. Its methods do not block: they enqueue
+//!   frames, and a committer thread makes many frames durable with one write and one fdatasync. The
+//!   committer then invokes the callback passed to [`LogStore::partition`], and the owner reads
+//!   [`PartitionLog::held_end`].
+//! * [`LogSnapshot`] is the readers' view: immutable, cheap to clone and lock-free.
 //!
-//! A partition has no files of its own: its log is an index over extents of the WAL, plus the
-//! bytes of recent batches in memory. The WAL is append-only, truncation included, so whatever a
-//! snapshot points to stays readable.
+//! Data is *held* once it meets the durability mode: fdatasynced in fsync mode, written to the
+//! operating system in replicated mode.
+//!
+//! A partition has no files of its own. Its log is an index over extents of the WAL, plus a cache
+//! of recent batches. The WAL is append-only, even for truncations, so the data behind a snapshot
+//! stays readable.
 
 mod config;
 pub mod dump;

@@ -1,42 +1,42 @@
-//! What the log counts: plain numbers, read at any time, turned into text elsewhere.
+//! Metrics of the log: atomic values that can be read at any time and are formatted elsewhere.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A number that is added to, or set.
+/// A counter or gauge.
 #[derive(Debug, Default)]
 pub struct Counter(AtomicU64);
 
 impl Counter {
-    /// Adds.
+    /// Increments the value.
     pub fn add(&self, more: u64) {
         self.0.fetch_add(more, Ordering::Relaxed);
     }
 
-    /// Takes away, for gauges.
+    /// Decrements a gauge.
     pub fn subtract(&self, less: u64) {
         self.0.fetch_sub(less, Ordering::Relaxed);
     }
 
-    /// Sets, for gauges.
+    /// Sets a gauge.
     pub fn set(&self, value: u64) {
         self.0.store(value, Ordering::Relaxed);
     }
 
-    /// The value now.
+    /// The current value.
     #[must_use]
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 }
 
-/// Counts of values by power of two: bucket `i` holds values below `2^i`.
+/// A histogram with power-of-two buckets: bucket `i` counts values below `2^i`.
 #[derive(Debug)]
 pub struct Histogram {
     buckets: [AtomicU64; Self::BUCKETS],
     sum: AtomicU64,
 }
 
-/// A histogram at one moment.
+/// A point-in-time copy of a histogram.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HistogramSnapshot {
     /// (inclusive upper bound, values at or below it), ascending: Prometheus' `le` buckets.
@@ -50,14 +50,14 @@ pub struct HistogramSnapshot {
 impl Histogram {
     const BUCKETS: usize = 32;
 
-    /// Counts one value.
+    /// Records one value.
     pub fn record(&self, value: u64) {
         let bits = (u64::BITS - value.leading_zeros()) as usize;
         self.buckets[bits.min(Self::BUCKETS - 1)].fetch_add(1, Ordering::Relaxed);
         self.sum.fetch_add(value, Ordering::Relaxed);
     }
 
-    /// Everything counted so far.
+    /// Returns the current counts.
     #[must_use]
     pub fn snapshot(&self) -> HistogramSnapshot {
         let mut count = 0;
@@ -84,7 +84,7 @@ impl Default for Histogram {
 }
 
 impl HistogramSnapshot {
-    /// The bound below which at least `quantile` (0 to 1) of the values are; 0 if there are none.
+    /// The upper bound of the bucket that contains `quantile` (0 to 1); 0 if there are no values.
     #[must_use]
     pub fn quantile(&self, quantile: f64) -> u64 {
         let rank = (self.count as f64 * quantile).ceil() as u64;
@@ -96,7 +96,7 @@ impl HistogramSnapshot {
     }
 }
 
-/// The numbers of one log store.
+/// The metrics of one log store.
 #[derive(Debug, Default)]
 pub struct LogMetrics {
     /// Group commits.
@@ -105,23 +105,23 @@ pub struct LogMetrics {
     pub frames: Counter,
     /// Bytes written, frame headers included.
     pub bytes: Counter,
-    /// Files of the WAL (gauge).
+    /// Number of WAL files (gauge).
     pub files: Counter,
-    /// Files of the WAL that were removed because nothing in them lived.
+    /// WAL files removed because they had no live data.
     pub files_removed: Counter,
-    /// Checkpoints made.
+    /// Checkpoints written.
     pub checkpoints: Counter,
-    /// Bytes of batches that were written again so that an old file could be removed.
+    /// Bytes of batches copied so that an old file could be removed.
     pub copied_bytes: Counter,
-    /// Runs of batches that were found not to be what was written.
+    /// Extents found to be corrupt.
     pub damaged: Counter,
-    /// Those that were replaced by the leader's.
+    /// Corrupt extents that were repaired.
     pub mended: Counter,
-    /// Bytes that wait for the committer (gauge).
+    /// Bytes queued for the committer (gauge).
     pub queued_bytes: Counter,
     /// Bytes of recent batches in memory (gauge).
     pub cached_bytes: Counter,
-    /// 1 while appends are refused because the disk is full (gauge).
+    /// 1 while appends are rejected because the disk is full (gauge).
     pub disk_full: Counter,
     /// Frames per group commit.
     pub group_frames: Histogram,

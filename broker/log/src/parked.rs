@@ -1,4 +1,4 @@
-//! What is kept of a partition's log while it has no owner.
+//! The state of a partition's log that the store keeps while the log has no owner.
 
 use std::collections::VecDeque;
 
@@ -6,20 +6,20 @@ use broker_base::types::{Lsn, Offset};
 
 use crate::partition_state::PartitionState;
 
-/// Frames of one partition that may not be held yet; beyond this many they are counted coarsely.
+/// Maximum number of a partition's pending frames to track. Beyond it, tracking becomes coarser.
 const PENDING_MAX: usize = 4096;
 
-/// Which end of the log is held once which LSN is.
+/// Maps a held LSN to the partition's held end offset.
 #[derive(Debug, Default)]
 pub(crate) struct Pending {
-    /// The log's end as of the last frame that is known to be held.
+    /// The log end offset as of the last frame known to be held.
     pub(crate) settled: Offset,
-    /// (end of the frame in the WAL, the log's end with it), in order.
+    /// Each pending frame's end LSN and the resulting log end offset, in order.
     pub(crate) waiting: VecDeque<(Lsn, Offset)>,
 }
 
 impl Pending {
-    /// The log's end as far as the WAL is good up to `lsn`.
+    /// The log end offset as of `lsn`.
     pub(crate) fn end_at(&self, lsn: Lsn) -> Offset {
         let done = self.waiting.partition_point(|(end, _)| *end <= lsn);
         match done.checked_sub(1) {
@@ -32,14 +32,14 @@ impl Pending {
         self.waiting.back().is_none_or(|(end, _)| *end <= lsn)
     }
 
-    /// A frame that ends at `lsn` was enqueued; the log now ends at `end`. All is held up to
-    /// `held`: only frames above it may be forgotten, since what is held was told already.
+    /// Records an enqueued frame that ends at `lsn` and makes `end` the log end offset. Only frames
+    /// above `held` may be thinned out, since held offsets have already been reported.
     pub(crate) fn push(&mut self, lsn: Lsn, end: Offset, held: Lsn) {
         self.settled = self.end_at(held);
         let done = self.waiting.partition_point(|(end, _)| *end <= held);
         self.waiting.drain(..done);
         if self.waiting.len() >= PENDING_MAX {
-            // Every second one is forgotten: an end is then told later, never too early.
+            // Drop every second entry. An offset is then reported as held late, never early.
             let mut keep = false;
             self.waiting.retain(|_| {
                 keep = !keep;
@@ -49,7 +49,7 @@ impl Pending {
         self.waiting.push_back((lsn, end));
     }
 
-    /// Nothing at or above `to` is in the log any more, whatever older frames say.
+    /// Caps all tracked offsets at `to`, including those of older frames.
     pub(crate) fn truncate(&mut self, to: Offset) {
         self.settled = self.settled.min(to);
         for (_, end) in &mut self.waiting {
@@ -66,7 +66,7 @@ pub(super) struct Parked {
 }
 
 impl Parked {
-    /// As replay found it: everything is durable.
+    /// Wraps a recovered state, all of which is durable.
     pub fn recovered(state: PartitionState) -> Self {
         let pending = Pending {
             settled: state.end,

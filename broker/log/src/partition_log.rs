@@ -1,10 +1,10 @@
-//! One partition's log as its owner sees it: the single writer.
+//! The single writer of one partition's log.
 //!
-//! Two ends are told apart:
-//! * `written_end` (the LEO): appended, readable, what followers may fetch;
-//! * `held_end`: what counts as held by this replica in the store's durability mode, that is what
-//!   was fdatasynced in fsync mode, and in replicated mode what was handed to the operating
-//!   system. It feeds the high watermark and a follower's fetch offset, in both modes.
+//! The log has two end offsets:
+//! * `written_end` is the log end offset (LEO): appended, readable, and available to followers.
+//! * `held_end` is the end of what meets the durability mode: fdatasynced in fsync mode, written to
+//!   the operating system in replicated mode. In both modes it drives the high watermark and a
+//!   follower's fetch offset.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -27,35 +27,36 @@ use crate::receipt::{Owner, Receipt};
 use crate::shared::StoreInner;
 use crate::snapshot::LogSnapshot;
 
-/// Where an append landed.
+/// The offsets assigned to an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
     /// Offset of the first record.
     pub base_offset: Offset,
-    /// The log's new written end: offset of the last record + 1.
+    /// The new log end offset: the last record's offset + 1.
     pub end: Offset,
 }
 
-/// Batches on their way into the WAL.
+/// Batches enqueued for the WAL.
 pub(super) struct Queued {
-    /// Where they will lie.
+    /// LSN of the first batch.
     pub at: Lsn,
-    /// Where their frame ends.
+    /// End LSN of their frame.
     pub end: Lsn,
     pub batches: Bytes,
     pub cached: Arc<Cached>,
 }
 
-/// The single writer of one partition. Dropping it gives the log back to the store.
+/// The single writer of one partition. Dropping it returns the log to the store.
 pub struct PartitionLog {
     pub(super) store: Arc<StoreInner>,
     pub(super) tp: TopicPartition,
     pub(super) owner: Arc<Owner>,
     pub(super) state: PartitionState,
     pending: Pending,
-    /// The log's start moved with a frame that ends here; until that is held, it is the old one.
+    /// End LSN of the frame that last advanced the log start offset, and the previous offset, which
+    /// applies until that frame is held.
     moved_start: Option<(Lsn, Offset)>,
-    /// Extents that are not what was written, by their first offset (`damage`).
+    /// Base offsets of corrupt extents (see `damage`).
     pub(super) damaged: BTreeSet<Offset>,
 }
 
@@ -84,19 +85,19 @@ impl PartitionLog {
         }
     }
 
-    /// Which partition this is.
+    /// The partition of this log.
     #[must_use]
     pub const fn topic_partition(&self) -> TopicPartition {
         self.tp
     }
 
-    /// First offset that may be read.
+    /// The log start offset.
     #[must_use]
     pub const fn log_start(&self) -> Offset {
         self.state.log_start
     }
 
-    /// The log's start as far as it is held: what is below stays deleted whatever happens here.
+    /// The held log start offset. Records below it stay deleted after a restart.
     #[must_use]
     pub fn held_log_start(&self) -> Offset {
         let held = self.store.committer.held();
@@ -112,7 +113,7 @@ impl PartitionLog {
         self.state.end
     }
 
-    /// End of what this replica counts as held, by the durability mode.
+    /// The end offset of what this replica holds under its durability mode.
     #[must_use]
     pub fn held_end(&self) -> Offset {
         if self.store.bugs.has(SeededBug::AckBeforeFsync) {
@@ -121,37 +122,37 @@ impl PartitionLog {
         self.pending.end_at(self.store.committer.held())
     }
 
-    /// Whether everything done to this log so far, truncations included, is held.
+    /// Whether all changes to this log, including truncations, are held.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         self.pending.is_settled_at(self.store.committer.held())
     }
 
-    /// Epoch of the last batch, if there is or was one.
+    /// Epoch of the last batch, even if it has been deleted.
     #[must_use]
     pub fn last_epoch(&self) -> Option<LeaderEpoch> {
         self.state.epochs.last()
     }
 
-    /// Whether the epoch of the record before the log's start is known.
+    /// Whether the epoch of the record before the log start offset is known.
     #[must_use]
     pub fn knows_before_start(&self) -> bool {
         self.state.epochs.knows_before(self.log_start())
     }
 
-    /// Where `epoch` ends in this log.
+    /// The end offset of `epoch` in this log.
     #[must_use]
     pub fn end_offset_for(&self, epoch: LeaderEpoch) -> EpochEnd {
         self.state.epochs.end_offset_for(epoch, self.state.end)
     }
 
-    /// Appends a producer's batch as the leader of `epoch`: assigns offsets, stamps the epoch.
+    /// Appends a producer's batch as the leader of `epoch`, assigning its offsets and leader epoch.
     ///
     /// # Errors
     /// See [`AppendError`].
     ///
     /// # Panics
-    /// If `epoch` is older than the log's last one: a leader never goes back.
+    /// If `epoch` is older than the log's last epoch.
     pub fn append(
         &mut self,
         epoch: LeaderEpoch,
@@ -171,8 +172,8 @@ impl PartitionLog {
         })
     }
 
-    /// Appends what a leader sent: whole batches, CRC right, contiguous with this log, epochs
-    /// not going back (rule R12). All of it or nothing.
+    /// Appends fetched records, all or none. They must be whole batches with valid CRCs, contiguous
+    /// with this log, and with non-decreasing epochs (rule R12).
     ///
     /// # Errors
     /// See [`AppendError`].
@@ -196,8 +197,8 @@ impl PartitionLog {
         self.write(records.len(), |out| out.extend_from_slice(records))
     }
 
-    /// Ends the log with `records` of the leader: they stand in the place of everything from their
-    /// first on. All of it or nothing, also after a crash.
+    /// Replaces the log from the first of the leader's `records` on with those records. This is
+    /// atomic, even across a crash.
     ///
     /// # Errors
     /// See [`AppendError`].
@@ -218,7 +219,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Puts a record with batches into the WAL. They may be read before they are written.
+    /// Enqueues a record with batches. They are readable before they are written.
     pub(super) fn enqueue_batches(&self, payload: Payload) -> Result<Queued, AppendError> {
         let (batches, frame_len) = (payload.batches(), payload.frame_len());
         let cached = Cached::new(batches.clone());
@@ -235,8 +236,8 @@ impl PartitionLog {
         })
     }
 
-    /// Enqueues one append frame and indexes it. The one copy that a record costs is made here:
-    /// what is kept in memory then pins no request buffer.
+    /// Enqueues one append frame and indexes it. This is the only copy made of a record, and it
+    /// keeps the cache from pinning request buffers.
     fn write(
         &mut self,
         size: usize,
@@ -259,16 +260,16 @@ impl PartitionLog {
         })
     }
 
-    /// Removes every batch that ends above `to` (rule R11); nothing happens at or above the end.
-    /// Returns the log's end, which is below `to` if that is not a batch boundary. Whether it is
-    /// on disk is told by [`Self::is_settled`].
+    /// Removes every batch that ends above `to` (rule R11); a no-op at or above the log end offset.
+    /// Returns the new log end offset, which is below `to` if that is not a batch boundary.
+    /// [`Self::is_settled`] reports when the truncation is held.
     ///
     /// # Errors
-    /// The WAL is closed, or the extent to be cut cannot be read. A full disk does not refuse a
+    /// The WAL is closed, or the extent to be cut is unreadable. A full disk does not prevent
     /// truncation.
     ///
     /// # Panics
-    /// If `to` is below the log's start.
+    /// If `to` is below the log start offset.
     pub fn truncate(&mut self, to: Offset) -> Result<Offset, AppendError> {
         assert!(to >= self.log_start(), "truncation of {self:?} to {to}");
         if to >= self.state.end {
@@ -287,7 +288,7 @@ impl PartitionLog {
         Ok(to)
     }
 
-    /// The batch boundary at or below `to`, and what is left of the extent that it lies in.
+    /// The batch boundary at or below `to`, and the remainder of the extent that contains it.
     fn cut_at(&self, to: Offset) -> Result<(Offset, Kept), AppendError> {
         let extent = self.state.cut_by(to);
         let Some(extent) = extent.filter(|_| to > self.log_start()) else {
@@ -308,14 +309,15 @@ impl PartitionLog {
             kept.batches += 1;
             kept.max_timestamp = kept.max_timestamp.max(header.max_timestamp);
         }
-        // The log's start may lie inside the batch that goes: the log is then empty.
+        // If the removed batch contains the log start offset, the log becomes empty.
         match end <= self.log_start() {
             true => Ok((self.log_start(), Kept::default())),
             false => Ok((end, kept)),
         }
     }
 
-    /// Forgets everything and begins again, empty, at `at` (a follower below its leader's start).
+    /// Truncates the log fully and starts it at `at`, for a follower below its leader's log start
+    /// offset.
     ///
     /// # Errors
     /// The WAL is closed.
@@ -332,8 +334,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Raises the log's start to `to`, at most to the log's end; never lowers it. `producers` is
-    /// what is to be remembered of those whose batches go, in the caller's own form (see
+    /// Advances the log start offset to `to`, capped at the log end offset; never lowers it.
+    /// `producers` is the opaque producer state of the deleted batches (see
     /// [`LogSnapshot::producers`]).
     ///
     /// # Errors
@@ -352,8 +354,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Notes what is known of producers from the batches before `as_of`, in the caller's own form:
-    /// who reads the log for them may begin there (see [`LogSnapshot::producers`]).
+    /// Stores an opaque snapshot of producer state from the batches before `as_of`. Rebuilding the
+    /// state can start there (see [`LogSnapshot::producers`]).
     ///
     /// # Errors
     /// The WAL is closed.
@@ -364,11 +366,11 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Has the owner told when what was begun under another is held.
+    /// Ensures that the owner is notified when a previous owner's pending writes are held.
     pub(super) fn ask_for_news(&mut self) {
         if !self.is_settled() {
             let as_it_is = [(self.tp, self.checkpointed_high_watermark())];
-            // Where the WAL is closed there will be no news.
+            // A closed WAL sends no notifications anyway.
             let _ = self.enqueue(Payload::high_watermarks(&as_it_is));
         }
     }
@@ -383,27 +385,27 @@ impl PartitionLog {
         Ok(Lsn(lsn.get() + frame_len))
     }
 
-    /// What the log is now is held once the WAL is good up to `lsn`.
+    /// Records that the log's current state is held once the WAL is held up to `lsn`.
     pub(super) fn wait_for(&mut self, lsn: Lsn) {
         let held = self.store.committer.held();
         self.pending.push(lsn, self.state.end, held);
     }
 
-    /// The last high watermark that was checkpointed, within the log's bounds (its start if none
-    /// was).
+    /// The last checkpointed high watermark, clamped to the log's bounds; the log start offset if
+    /// there is none.
     #[must_use]
     pub fn checkpointed_high_watermark(&self) -> Offset {
         let noted = Offset(self.owner.high_watermark.load(Ordering::Relaxed));
         noted.max(self.state.log_start).min(self.state.end)
     }
 
-    /// Notes the high watermark for the next checkpoint (`LogStore::checkpoint`): no IO.
+    /// Records the high watermark for the next `LogStore::checkpoint`. Does no IO.
     pub fn note_high_watermark(&self, high_watermark: Offset) {
         let noted = &self.owner.high_watermark;
         noted.store(high_watermark.get(), Ordering::Relaxed);
     }
 
-    /// What readers see from now on: immutable, cheap to make and to clone.
+    /// Returns an immutable view for readers, cheap to create and to clone.
     #[must_use]
     pub fn snapshot(&self) -> LogSnapshot {
         LogSnapshot {

@@ -1,7 +1,8 @@
-//! What is known of one partition's log: a fold over the WAL's records.
+//! The state of one partition's log: a fold over the WAL's records.
 //!
-//! The same methods serve the running broker and replay, so that what recovery builds is what
-//! was there (invariant I19). No IO: a truncation is told what is left of the extent it cuts.
+//! The running broker and replay use the same methods, so recovery rebuilds exactly the previous
+//! state (invariant I19). There is no IO: the caller of a truncation supplies the remainder of the
+//! cut extent.
 
 use std::sync::Arc;
 
@@ -14,22 +15,22 @@ use crate::epoch_cache::EpochCache;
 use crate::extent::{Cached, EXTENT_TARGET, Extent, Index};
 use crate::frame::Kept;
 
-/// The log of one partition, without its bytes.
+/// One partition's log, without the record bytes.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PartitionState {
     pub log_start: Offset,
     pub end: Offset,
     pub index: Index,
     pub epochs: EpochCache,
-    /// As last checkpointed.
+    /// The last checkpointed high watermark.
     pub high_watermark: Offset,
-    /// What was said of producers when the log's start last moved: only who said it reads it.
+    /// Opaque producer state, stored when the log start offset last advanced.
     pub producers: Bytes,
-    /// What was said of them later, as of an offset further on.
+    /// A later snapshot of producer state, and its offset.
     pub producers_later: Option<(Offset, Bytes)>,
 }
 
-/// Why batches do not continue a log.
+/// Why batches cannot be appended to a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Break {
     Batch(batch::BatchError),
@@ -38,14 +39,14 @@ pub(super) enum Break {
 }
 
 impl PartitionState {
-    /// Whether `batches` continue this log: contiguous, epochs not going back. Gives the end
-    /// that the log would have. CRCs are the caller's business.
+    /// Checks that `batches` are contiguous with this log and that epochs do not decrease. Returns
+    /// the resulting log end offset. The caller checks CRCs.
     ///
-    /// The log's start may lie inside a batch. So the first batch of an empty log may begin
-    /// below the end, if it reaches above it.
+    /// The log start offset may lie inside a batch, so the first batch of an empty log may start
+    /// below the log end offset if it extends above it.
     pub fn check(&self, batches: &[u8]) -> Result<Offset, Break> {
         let mut empty = self.index.is_empty();
-        // Of an empty log, the epoch is that of a deleted record, which others may not have had.
+        // An empty log's epoch is that of a deleted record, which other replicas may not have had.
         let mut epoch = self.epochs.last().filter(|_| !empty);
         let mut end = self.end;
         for header in batch::headers(batches) {
@@ -65,7 +66,7 @@ impl PartitionState {
         Ok(end)
     }
 
-    /// What [`Self::check`] found, in words.
+    /// Describes an error from [`Self::check`].
     pub fn explain(&self, broken: &Break) -> String {
         match broken {
             Break::Batch(error) => error.to_string(),
@@ -77,8 +78,8 @@ impl PartitionState {
         }
     }
 
-    /// Puts `batches`, which lie at `lsn`, in the place of everything from their first on. What
-    /// cannot be is said in words; part of it may be done then. Returns where they begin.
+    /// Replaces the log from the first of `batches` on with `batches`, stored at `lsn`. Returns
+    /// their start offset. On error, the state may be partly modified.
     pub fn replace_from(
         &mut self,
         lsn: Lsn,
@@ -96,17 +97,17 @@ impl PartitionState {
         Ok(from)
     }
 
-    /// What is known of producers from the batches before `as_of`.
+    /// Stores a snapshot of producer state from the batches before `as_of`.
     pub fn note_producers(&mut self, as_of: Offset, known: Bytes) {
         if self.log_start <= as_of && as_of <= self.end {
             self.producers_later = Some((as_of, known));
         }
     }
 
-    /// Takes in batches that passed [`Self::check`] and lie at `lsn`.
+    /// Indexes batches that passed [`Self::check`] and are stored at `lsn`.
     ///
     /// # Panics
-    /// If they do not continue the log.
+    /// If they are not contiguous with the log.
     pub fn append(&mut self, lsn: Lsn, batches: &[u8], cached: Option<&Arc<Cached>>) {
         let mut at = 0;
         let mut extent: Option<Extent> = None;
@@ -140,14 +141,14 @@ impl PartitionState {
         }
     }
 
-    /// The extent that a truncation to `to` would cut in two, if it is not at its edge.
+    /// The extent that a truncation to `to` would split, unless `to` is an extent boundary.
     pub fn cut_by(&self, to: Offset) -> Option<&Extent> {
         let extent = self.index.get(self.index.position(to))?;
         (extent.base < to && to < extent.next).then_some(extent)
     }
 
-    /// The log now ends at `to`, a batch boundary or the log's start; `kept` is what is left of
-    /// the extent that it cuts. What cannot be true is said in words, and nothing changes then.
+    /// Truncates to `to`, a batch boundary or the log start offset. `kept` is the remainder of the
+    /// cut extent. Invalid arguments return an error and change nothing.
     pub fn truncate(&mut self, to: Offset, kept: Kept) -> Result<(), String> {
         if to < self.log_start || to > self.end {
             return Err(format!(
@@ -181,7 +182,7 @@ impl PartitionState {
         Ok(())
     }
 
-    /// The log is empty and begins at `at`.
+    /// Empties the log and starts it at `at`.
     pub fn restart(&mut self, at: Offset) {
         self.index.clear();
         self.epochs.clear();
@@ -189,7 +190,7 @@ impl PartitionState {
         (self.log_start, self.end, self.high_watermark) = (at, at, at);
     }
 
-    /// The log begins at `to`, which is not above its end; it never goes back.
+    /// Advances the log start offset to `to`, capped at the log end offset; never lowers it.
     pub fn advance_log_start(&mut self, to: Offset, producers: Bytes) {
         let to = to.min(self.end).max(self.log_start);
         self.producers = producers;
@@ -200,7 +201,7 @@ impl PartitionState {
         self.high_watermark = self.high_watermark.max(to);
     }
 
-    /// The same state for another writer (see [`Index::fork`]).
+    /// Copies the state for another writer (see [`Index::fork`]).
     pub fn fork(&self) -> Self {
         Self {
             index: self.index.fork(),
@@ -208,9 +209,8 @@ impl PartitionState {
         }
     }
 
-    /// `batches`, which are in this log, lie at `lsn` as well: they are read there from now on.
-    /// An extent of which they are the first part becomes two; extents of which they are another
-    /// part stay as they are. Returns what was where.
+    /// Points the index at a copy of `batches` at `lsn`, and returns the relocations. An extent of
+    /// which they are a prefix is split; an extent of which they are any other part is unchanged.
     pub fn moved(
         &mut self,
         lsn: Lsn,
@@ -251,9 +251,9 @@ impl PartitionState {
         done
     }
 
-    /// The extent as `batches` begin with it: all of it, or all but whole batches that the log's
-    /// start has passed; or its first part, where they end or go on with another epoch. `None` if
-    /// they do not begin with it.
+    /// Matches the start of `batches` against `extent` and returns the matching part: the whole
+    /// extent, the extent without whole batches below the log start offset, or a prefix if
+    /// `batches` end or change epoch. Returns `None` if they do not match.
     pub fn copy_of(&self, extent: &Extent, batches: &[u8]) -> Option<Extent> {
         let mut copy: Option<Extent> = None;
         for header in batch::headers(batches).map_while(Result::ok) {
@@ -278,12 +278,13 @@ impl PartitionState {
                 return copy.filter(|_| whole && fits);
             }
         }
-        // How long what the log's start has passed is, only the extent's own bytes could say.
+        // A prefix must start at the base: the size of omitted batches is unknown without reading
+        // them.
         copy.filter(|part| part.base == extent.base && part.len < extent.len)
     }
 }
 
-/// What is left of `extent` behind its first part, if it is not the whole.
+/// The rest of `extent` after its prefix `part`, if any.
 fn rest_of(extent: &Extent, part: &Extent) -> Option<Extent> {
     (part.next < extent.next).then(|| Extent {
         base: part.next,
@@ -295,7 +296,7 @@ fn rest_of(extent: &Extent, part: &Extent) -> Option<Extent> {
     })
 }
 
-/// An extent that lies elsewhere now.
+/// The move of an extent to another LSN.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Relocation {
     pub from: Lsn,

@@ -1,4 +1,4 @@
-//! Who is told when a frame is held.
+//! Notification of a partition's owner when its frames are held.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,14 +8,14 @@ use broker_base::types::Offset;
 
 use crate::extent::Cached;
 
-/// The open log of a partition, as the committer knows it.
+/// The committer's handle on a partition's open log.
 pub(super) struct Owner {
     pub on_held: OnHeld,
-    /// Set before the deletion's frame is queued: nothing of the partition may follow it.
+    /// Set before the deletion is enqueued, so that no frame of the partition follows it.
     pub deleted: AtomicBool,
-    /// For the next checkpoint.
+    /// The high watermark for the next checkpoint.
     pub high_watermark: AtomicI64,
-    /// The last group in which it was told, so that it is told once a group.
+    /// The last group for which the owner was notified, to notify it once per group.
     pub(crate) told_in: AtomicU64,
 }
 
@@ -30,7 +30,7 @@ impl Owner {
     }
 }
 
-/// Who hears that a frame is held, and the memory that may be given back from then on.
+/// The owner to notify when a frame is held, and the cache entry that becomes evictable then.
 #[derive(Clone, Default)]
 pub(super) struct Receipt {
     pub owner: Option<Arc<Owner>>,
@@ -43,6 +43,6 @@ impl fmt::Debug for Receipt {
     }
 }
 
-/// Called by the committer after it made something of this partition durable (or held): it must
-/// not wait, nor own the store. The owner of the partition then asks [`PartitionLog::held_end`].
+/// Called by the committer when more of this partition is held. It must not block or own the store.
+/// The partition's owner then reads [`PartitionLog::held_end`].
 pub type OnHeld = Arc<dyn Fn() + Send + Sync>;

@@ -1,25 +1,24 @@
-//! Replay: the log is a fold over the WAL's frames, in order.
+//! WAL replay, which also distinguishes a torn tail from corruption.
 //!
-//! A frame is good when its header's CRC holds, its LSN is the one expected there, its payload is
-//! all there and its payload's CRC holds. At the first bad frame, at LSN P, one question decides:
-//! does anything that was written later say that P was durable?
-//! * A later WAL file says in its header that all before it was synced when it was made.
-//! * A later frame, in this file or one after it, has a good header whose durable LSN is above P.
-//! * The clean-shutdown marker says that the WAL ended above P, or the file that names the newest
-//!   checkpoint says that it was durable there.
+//! A frame is valid if its header CRC matches, its LSN is the expected one, and its payload is
+//! complete and matches its CRC. At the first invalid frame, at LSN P, replay looks for later
+//! evidence that P was durable:
+//! * a later WAL file whose header states that all earlier files were synced;
+//! * a later frame, in this or a later file, with a valid header whose durable LSN is above P;
+//! * a clean-shutdown marker or checkpoint pointer file with an LSN above P.
 //!
-//! Yes: corruption; the store is not opened and nothing is changed. No: a torn tail, and the WAL
-//! ends at P. Un-synced pages, and names of files, may reach the disk in any order, so good frames
-//! after a bad one prove nothing by being good.
+//! With such evidence, the frame is corrupt: the store is not opened and nothing is changed.
+//! Without it, the frame is a torn tail and the WAL ends at P. Unsynced pages and directory entries
+//! can reach the disk in any order, so valid frames after an invalid one prove nothing by
+//! themselves.
 //!
-//! One sort of damage is neither: records of which a single bit was flipped, as the CRC of their
-//! frame tells, and the CRC of each batch confirms. What they are is known for certain, and they
-//! are folded as they were, also where the WAL may end: they may have been acknowledged. What is on
-//! disk is left alone; a follower fetches those batches again from its leader, and a leader writes
-//! them again as they were (`damage`).
+//! A single flipped bit in a batch is a third case, identified by the frame's CRC and confirmed by
+//! each batch's CRC. The original records are then certain and are replayed, even at the tail,
+//! since they may have been acknowledged. The bytes on disk are left alone: a follower refetches
+//! those batches, and a leader rewrites them (`damage`).
 //!
-//! Deliberately absent: writes. Cutting the tail is the store's business, so that `dump` can
-//! read a directory without changing it.
+//! Replay never writes. The store truncates the tail, so that `dump` can read a directory without
+//! changing it.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -39,21 +38,21 @@ use crate::frame::{
 use crate::wal_files::{FILE_HEADER, parse_name, position_in, proves_durable};
 use crate::{flipped_bit, frame};
 
-/// Bytes read from a file at once.
+/// Bytes per file read.
 const READ_CHUNK: usize = 1 << 20;
 
-/// A tail that was being written when the power went.
+/// An incomplete write at the end of the WAL, as left by a power loss.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TornTail {
-    /// The WAL file in which good frames end.
+    /// The WAL file in which the valid frames end.
     pub file: PathBuf,
-    /// Files after it, newest first: they hold nothing that counts.
+    /// Later files, newest first. Their content is discarded.
     pub later: Vec<PathBuf>,
-    /// Where its good frames end.
+    /// Byte position in `file` at which the valid frames end.
     pub position: u64,
     /// Bytes after that, in all files.
     pub bytes: u64,
-    /// What is wrong with the first of them.
+    /// Why the first discarded frame is invalid.
     pub reason: String,
 }
 
@@ -73,34 +72,34 @@ impl fmt::Display for TornTail {
     }
 }
 
-/// What replay found.
+/// The result of replay.
 #[derive(Clone, Debug)]
 pub(super) struct Replayed {
-    /// First LSN of each file that counts, in order.
+    /// Base LSN of each retained file, in order.
     pub bases: Vec<Lsn>,
-    /// Where the WAL ends.
+    /// End LSN of the WAL.
     pub end: Lsn,
-    /// What comes before was durable when something after it was written; of the rest nobody knows.
+    /// Later writes prove the WAL durable up to here. The durability of the rest is unknown.
     pub proven: Lsn,
-    /// The last file must be cut before anything is appended.
+    /// The tail to truncate before anything is appended.
     pub torn: Option<TornTail>,
     /// Bytes read.
     pub bytes: u64,
-    /// Frames in whose records one bit was flipped.
+    /// Frames with a single flipped bit in their batches.
     pub flipped: Vec<Flipped>,
 }
 
-/// A frame in whose records one bit was flipped.
+/// A frame with a single flipped bit in its batches.
 #[derive(Clone, Debug)]
 pub(super) struct Flipped {
-    /// Where it begins.
+    /// The frame's LSN.
     pub at: Lsn,
-    /// Its payload as it was.
+    /// The corrected payload.
     pub payload: Arc<[u8]>,
 }
 
 impl Flipped {
-    /// The `len` bytes that lay at `lsn`, if they are of this frame's records.
+    /// The `len` corrected bytes at `lsn`, if they lie within this frame's batches.
     pub fn bytes(&self, lsn: Lsn, len: u32) -> Option<&[u8]> {
         let from = lsn.get().checked_sub(batches_at(self.at).get())?;
         let from = usize::try_from(from).ok()? + frame::APPEND_PREFIX;
@@ -125,18 +124,18 @@ impl OpenError {
     }
 }
 
-/// Where replay begins, and what is known of where it should end.
+/// Where replay starts, and the evidence of where it should end.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Origin {
-    /// Records from this LSN on are folded.
+    /// Records from this LSN on are applied.
     pub from: Lsn,
-    /// This many bytes before it are read, too, and checked; in whole files.
+    /// This many bytes before `from` are also verified, rounded up to whole files.
     pub verify: u64,
-    /// Where the WAL ended when it was closed cleanly; and an LSN up to which it was durable.
+    /// The WAL's end at a clean shutdown, and an LSN known to have been durable.
     pub claims: (Option<Lsn>, Option<Lsn>),
 }
 
-/// The WAL's files in order: first LSN, path.
+/// Lists the WAL files in order, as base LSN and path.
 pub(super) fn wal_files(
     storage: &dyn Storage,
     dir: &Path,
@@ -150,7 +149,7 @@ pub(super) fn wal_files(
     Ok(files.collect())
 }
 
-/// The payload of the checkpoint whose frame is at `lsn`, if it is one and undamaged.
+/// Reads the payload of the frame at `lsn`, if it is an intact checkpoint.
 pub(super) fn read_checkpoint(
     storage: &dyn Storage,
     files: &[(Lsn, PathBuf)],
@@ -174,8 +173,8 @@ pub(super) fn read_checkpoint(
     Ok((crc32c::crc32c(payload) == head.payload_crc).then(|| payload.to_vec()))
 }
 
-/// Gives every record of the WAL from the origin on to `fold`, which may refuse one that
-/// contradicts what came before.
+/// Passes every record from the origin on to `fold`, which may reject one that contradicts earlier
+/// records.
 pub(super) fn replay(
     storage: &dyn Storage,
     files: &[(Lsn, PathBuf)],
@@ -229,7 +228,7 @@ pub(super) fn replay(
     Ok(found)
 }
 
-/// The highest LSN below which all was durable, as the files' headers tell.
+/// The highest LSN that the file headers prove durable.
 fn proven_by_files(
     storage: &dyn Storage,
     files: &[(Lsn, PathBuf)],
@@ -246,25 +245,25 @@ fn proven_by_files(
     Ok(None)
 }
 
-/// Reading one file from front to back.
+/// A sequential scan of one WAL file.
 struct Scan<'a> {
     storage: &'a dyn Storage,
     path: &'a Path,
     file: std::sync::Arc<dyn File>,
     base: Lsn,
-    /// Bytes of the file.
+    /// Size of the file.
     len: u64,
     header_is_right: bool,
     /// LSN of the next frame.
     lsn: Lsn,
-    /// The highest LSN that a frame says was durable when it was written.
+    /// The highest durable LSN in any frame header so far.
     proven: Lsn,
-    /// What was read, and where in the file it begins.
+    /// The read buffer, and its position in the file.
     buffer: Vec<u8>,
     buffer_at: u64,
     /// The files that follow.
     later: &'a [(Lsn, PathBuf)],
-    /// An LSN below which all was durable once, as others than frames say.
+    /// An LSN proven durable by evidence other than frames.
     claimed: Option<Lsn>,
     /// See [`Replayed::flipped`].
     flipped: Vec<Flipped>,
@@ -299,7 +298,7 @@ impl<'a> Scan<'a> {
         })
     }
 
-    /// Where the next frame is, or the file's header while that is not known to be right.
+    /// Position of the next frame, or 0 until the file header is validated.
     fn position(&self) -> u64 {
         match self.header_is_right {
             true => position_in(self.base, self.lsn),
@@ -329,7 +328,7 @@ impl<'a> Scan<'a> {
         Ok(&self.buffer[from..to])
     }
 
-    /// Takes it on trust that the file holds good frames, but not that they reach `next`.
+    /// Skips the file without verifying its frames, but checks that its size reaches `next`.
     fn skip_to(&mut self, next: Lsn) -> Result<(), OpenError> {
         let end = position_in(self.base, next);
         if self.len == end {
@@ -344,7 +343,7 @@ impl<'a> Scan<'a> {
         Err(OpenError::corrupt(self.path, position, reason))
     }
 
-    /// Folds frames until the end of the file (`None`) or a bad one (what is wrong with it).
+    /// Applies frames up to the end of the file (`None`) or an invalid frame (its description).
     fn run(
         &mut self,
         fold: &mut impl FnMut(Lsn, Record<'_>) -> Result<(), String>,
@@ -381,7 +380,7 @@ impl<'a> Scan<'a> {
                 uphold(Invariant::BatchesUntouched, bugs, sound);
                 payload
             } else if frame::is_note(head.kind) {
-                // What it says of producers is in the log, too, for who reads it from further back.
+                // Producer state can be rebuilt by reading the log from further back.
                 tracing::warn!(file = %self.path.display(), position, "a damaged note is passed over");
                 self.lsn = Lsn(lsn.get() + frame_len(size));
                 self.proven = self.proven.max(head.durable);
@@ -396,7 +395,7 @@ impl<'a> Scan<'a> {
                     None => return Ok(Some(describe_bad_payload(whose))),
                 }
             };
-            // The CRC holds, so whatever is wrong from here on is no torn write.
+            // The CRC matches, so any error from here on is not a torn write.
             let dropped = last && bugs.has(SeededBug::RecoveryDropsLast);
             let folded = decode_record(head.kind, payload).and_then(|record| match dropped {
                 false => fold(lsn, record),
@@ -408,8 +407,8 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// The payload as it was, where one bit of a batch is all that is wrong with it. Whether it was
-    /// durable does not matter: a whole frame may be kept in any case.
+    /// Returns the corrected payload if its only defect is one flipped bit in a batch. Whether it
+    /// was durable is irrelevant: keeping a complete frame is always safe.
     fn undo_flip(&mut self, mut payload: Vec<u8>, head: &FrameHeader) -> Option<Vec<u8>> {
         frame::whose(head.kind, &payload)?;
         let flipped = flipped_bit::undo(&mut payload, head.payload_crc);
@@ -442,8 +441,8 @@ impl<'a> Scan<'a> {
         })
     }
 
-    /// Torn tail or corruption: see the module's documentation. `bad`: what is wrong here; else the
-    /// file ends too early, or too late.
+    /// Classifies the current position as a torn tail or corruption (see the module documentation).
+    /// `bad` describes the invalid frame; `None` means that the file has the wrong length.
     fn judge(&mut self, bad: Option<String>) -> Result<TornTail, OpenError> {
         let (position, lsn) = (self.position(), self.lsn);
         let reason = bad.unwrap_or_else(|| "the file ends".to_owned());
@@ -471,7 +470,7 @@ impl<'a> Scan<'a> {
         Ok(torn)
     }
 
-    /// What says that the frame at `self.lsn` was durable: an LSN above it that was.
+    /// Searches for a durable LSN above `self.lsn`, which proves that its frame was durable.
     fn claim(&mut self) -> Result<Option<Lsn>, OpenError> {
         let bad = self.lsn;
         if let Some(claimed) = self.claimed.filter(|claimed| *claimed > bad) {
@@ -489,7 +488,7 @@ impl<'a> Scan<'a> {
         Ok(None)
     }
 
-    /// Whether a frame of this file, from `position` on, says that `bad` was durable.
+    /// Searches this file's frame headers, from `position` on, for a durable LSN above `bad`.
     fn claim_from(&mut self, position: u64, bad: Lsn) -> Result<Option<Lsn>, OpenError> {
         let base = self.base.get();
         let mut position = position.max(FILE_HEADER as u64);

@@ -1,8 +1,8 @@
-//! A log directory as it is found: the fold that `LogStore::open` and `dump` share. Nothing in
-//! the directory is changed.
+//! Read-only recovery of a log directory, shared by `LogStore::open` and `dump`.
 //!
-//! It begins with the newest checkpoint, if the file that names it is there; else with the newest
-//! that is found by reading the whole WAL, if the WAL's beginning is gone; else with nothing.
+//! Replay starts from the checkpoint in the pointer file. Without that, it starts from an empty
+//! state, or, if the oldest WAL files are gone, from the newest checkpoint found by scanning the
+//! WAL.
 
 use std::path::{Path, PathBuf};
 
@@ -17,7 +17,7 @@ use crate::frame::Record;
 use crate::ledger::Ledger;
 use crate::recovery::{Origin, Replayed, read_checkpoint, replay, wal_files};
 
-/// One broker's copy of every partition that it holds.
+/// The recovered content of a log directory: all partitions of one broker.
 pub(super) struct Replica {
     pub dir: PathBuf,
     pub ledger: Ledger,
@@ -27,18 +27,18 @@ pub(super) struct Replica {
     pub wal: Replayed,
 }
 
-/// What replay begins with.
+/// The initial state for replay.
 struct Start {
     ledger: Ledger,
-    /// The ledger holds the frames below.
+    /// `state` covers the frames below this LSN.
     as_of: Lsn,
     /// The checkpoint's frame ends here.
     end: Lsn,
 }
 
 impl Replica {
-    /// Replays `dir`. `marker` is what the clean-shutdown marker says, if there is one; of what
-    /// the checkpoint makes superfluous, the newest `verify` bytes are checked all the same.
+    /// Replays `dir`. `marker` is the content of the clean-shutdown marker, if any. The last
+    /// `verify` bytes before the checkpoint are verified as well.
     pub fn recover(
         storage: &dyn Storage,
         dir: &Path,
@@ -79,7 +79,7 @@ impl Replica {
         })?;
         let claimed = claims.0.max(claims.1).max(Some(start.end));
         if let Some(end) = claimed.filter(|end| *end > wal.end) {
-            // No file at all: replay had nothing to judge.
+            // There are no WAL files, so replay could not detect this.
             let known = match claims.0 == Some(end) {
                 true => "it was closed cleanly at",
                 false => "it was durable up to",
@@ -100,7 +100,7 @@ impl Replica {
     }
 }
 
-/// The newest checkpoint of a WAL whose beginning is gone.
+/// Finds the newest checkpoint in a WAL whose oldest files are gone.
 fn search(
     storage: &dyn Storage,
     files: &[(Lsn, PathBuf)],

@@ -1,17 +1,16 @@
-//! Which records are old, or too many: where a log is to begin.
+//! Retention by time and size: computes the new log start offset.
 //!
-//! Records are deleted in segments, as in Kafka: a run of records that is closed when the next
-//! ones would make it larger than `segment.bytes`, or are more than `segment.ms` younger than its
-//! first. A segment is no file here (all partitions share the WAL's files); where segments end
-//! follows from the log and the topic's settings alone, counted from the log's start on, so that
-//! nothing about them is stored.
+//! As in Kafka, records are deleted in segments. A segment closes when the next records would
+//! exceed `segment.bytes`, or are more than `segment.ms` newer than its first. Segments are not
+//! files, since all partitions share the WAL. Their boundaries are computed from the log and the
+//! topic's settings, starting at the log start offset, and are never stored.
 //!
-//! By size, the oldest segment goes while what is left is still at least `retention.bytes`. By age,
-//! it goes when its youngest record is older than `retention.ms`. Both may take the last segment,
-//! too, and neither takes what is not committed.
+//! By size, the oldest segment is deleted while the rest is at least `retention.bytes`. By time, it
+//! is deleted when its newest record is older than `retention.ms`. Both can delete the last
+//! segment, and neither deletes uncommitted records.
 //!
-//! Records without a timestamp are as old as the time for which this process has had them
-//! ([`Arrivals`]): after a restart they go late, never early.
+//! Records without a timestamp age from their arrival in this process ([`Arrivals`]), so after a
+//! restart they expire late, never early.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -21,18 +20,18 @@ use broker_base::types::{Offset, Retention};
 use crate::extent::Extent;
 use crate::snapshot::LogSnapshot;
 
-/// Where a log ended at some moments of the last `retention.ms`.
+/// Samples of a log's committed offset over the last `retention.ms`.
 #[derive(Debug, Default)]
 pub struct Arrivals {
     marks: VecDeque<(Duration, Offset)>,
 }
 
 impl Arrivals {
-    /// Moments in one `retention.ms`.
+    /// Samples per `retention.ms`.
     const MARKS: u32 = 32;
 
-    /// Notes what is `committed` at `now`, on a clock that never jumps. Returns the offset below
-    /// which everything has been here for longer than `retention` keeps it.
+    /// Samples the `committed` offset at `now`, on a monotonic clock. Returns the offset below
+    /// which all records arrived more than `retention.ms` ago.
     pub fn note(&mut self, retention: &Retention, now: Duration, committed: Offset) -> Offset {
         let Ok(kept) = u64::try_from(retention.retention_ms).map(Duration::from_millis) else {
             return Offset::ZERO;
@@ -62,8 +61,8 @@ struct Segment {
 }
 
 impl LogSnapshot {
-    /// Where the log begins once what is old, or too much, is deleted, at `now` (milliseconds
-    /// since 1970). Never above `committed`.
+    /// The log start offset after applying `retention` at `now` (milliseconds since 1970). Never
+    /// above `committed`.
     #[must_use]
     pub fn start_to_keep(&self, retention: &Retention, now: i64, committed: Offset) -> Offset {
         let mut kept = self.log_start();
@@ -72,7 +71,7 @@ impl LogSnapshot {
         while let Some(segment) = self.segment(retention, at) {
             let by_size =
                 retention.retention_bytes >= 0 && size - segment.bytes >= retention.retention_bytes;
-            // What has no timestamp is left to `start_after_timeless`.
+            // `start_after_untimestamped` handles records without a timestamp.
             let by_age = retention.retention_ms >= 0
                 && segment.youngest >= 0
                 && now.saturating_sub(segment.youngest) > retention.retention_ms;
@@ -86,8 +85,8 @@ impl LogSnapshot {
         kept
     }
 
-    /// Where the log begins once the records without a timestamp at its start are deleted, as far
-    /// as they are below `old`.
+    /// The log start offset after deleting the leading records without a timestamp that are below
+    /// `old`.
     #[must_use]
     pub fn start_after_timeless(&self, old: Offset) -> Offset {
         let extents = self.state.index.iter_from(0);

@@ -1,4 +1,4 @@
-//! What the store shares with the logs that it has handed out.
+//! State shared between the store and its open partition logs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -22,7 +22,7 @@ use crate::replayed::Replica;
 use crate::wal::Lack;
 use crate::wal_files::WalFiles;
 
-/// Who has a partition's log.
+/// The current owner of a partition's log.
 pub(crate) enum Slot {
     /// The store.
     Parked(Box<Parked>),
@@ -34,7 +34,7 @@ pub(crate) enum Slot {
 pub(crate) struct Partitions {
     pub(crate) slots: BTreeMap<TopicPartition, Slot>,
     pub(crate) deleted: BTreeSet<TopicId>,
-    /// As last checkpointed.
+    /// The last checkpointed high watermarks.
     pub(crate) high_watermarks: BTreeMap<TopicPartition, Offset>,
 }
 
@@ -70,18 +70,18 @@ pub(super) struct StoreInner {
     pub(crate) metrics: Arc<LogMetrics>,
     pub(crate) partitions: Mutex<Partitions>,
     pub(crate) erasure: Arc<Erasure>,
-    /// Size of a WAL file, and what has to stay free of the disk.
+    /// Size of a WAL file, and the disk space that must stay free.
     pub(crate) roll_bytes: u64,
     pub(crate) min_free_bytes: u64,
     pub(crate) found: LogFound,
     pub(crate) clean_shutdown: Option<BrokerEpoch>,
     pub(crate) torn_tail: Option<TornTail>,
-    /// Frames in whose records one bit was flipped when the log was opened.
+    /// Frames in which recovery found a single flipped bit.
     pub flipped: Vec<Flipped>,
     pub bugs: BugSet,
-    /// Whether a thread of its own commits.
+    /// Whether the committer has its own thread.
     pub(crate) threaded: bool,
-    /// Keeps other processes out until the last write is done.
+    /// The directory lock, held until the last write is done.
     pub(crate) _lock: Box<dyn Send + Sync>,
 }
 
@@ -94,7 +94,7 @@ impl StoreInner {
         self.partitions.lock()
     }
 
-    /// Puts a record that is no append into the WAL.
+    /// Enqueues a record, and maps a rejection to an [`AppendError`].
     pub fn enqueue(&self, payload: Payload, receipt: Receipt) -> Result<Lsn, AppendError> {
         let enqueued = self.committer.enqueue(payload, receipt);
         enqueued.map_err(|refusal| match refusal {
@@ -107,7 +107,7 @@ impl StoreInner {
         })
     }
 
-    /// An owner gives its log back.
+    /// Takes back a log from its owner.
     pub fn park(&self, tp: TopicPartition, owner: &Arc<Owner>, parked: Parked) {
         let mut partitions = self.partitions();
         if let Some(slot) = partitions.slots.get_mut(&tp)
@@ -122,7 +122,7 @@ impl Drop for StoreInner {
     fn drop(&mut self) {
         self.committer.stop();
         if self.threaded {
-            // What fails here has been reported, or was never acknowledged.
+            // A failure here was already reported, or concerns unacknowledged data.
             let _ = self.committer.wait_finished();
         }
     }

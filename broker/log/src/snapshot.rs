@@ -1,9 +1,8 @@
-//! An immutable picture of one partition's log, for readers: no locks, no second look.
+//! An immutable, lock-free snapshot of one partition's log, for readers.
 //!
-//! Whatever it points to stays readable: the WAL is append-only, and truncation only makes newer
-//! snapshots point elsewhere. Bytes come from memory while the cache has them, else from the
-//! file by pread; what comes from a file is checked before it is served (CRC, offset and epoch of
-//! every batch), so that a flipped bit is an error and never data.
+//! Its data stays readable: the WAL is append-only, and truncation affects only newer snapshots.
+//! Reads use the cache if possible, and otherwise pread. Every batch read from a file is verified
+//! (CRC, offset and epoch), so a flipped bit causes an error and is never served.
 
 use std::sync::Arc;
 
@@ -23,15 +22,15 @@ use crate::wal_files::WalFiles;
 pub struct Records {
     /// Runs of whole batches.
     pub chunks: Vec<Bytes>,
-    /// Bytes of all chunks.
+    /// Total size of the chunks.
     pub size: usize,
-    /// Offset after the last record; where the next read goes on. Equal to the offset asked for
-    /// when there is nothing.
+    /// Offset after the last record, where the next read starts. Equals the requested offset if
+    /// there are no records.
     pub next_offset: Offset,
 }
 
 impl Records {
-    /// All bytes in one piece, as a Fetch response wants them: copies only if there are several.
+    /// Returns one contiguous buffer for a Fetch response. Copies only if there are several chunks.
     #[must_use]
     pub fn into_bytes(mut self) -> Bytes {
         if self.chunks.len() <= 1 {
@@ -45,18 +44,18 @@ impl Records {
     }
 }
 
-/// A timestamp and the offset it leads to (`ListOffsets`).
+/// The result of an offset lookup by timestamp (`ListOffsets`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimestampOffset {
     /// Milliseconds since 1970.
     pub timestamp: i64,
     /// The offset.
     pub offset: Offset,
-    /// Epoch of the batch that has it.
+    /// Leader epoch of the record's batch.
     pub leader_epoch: LeaderEpoch,
 }
 
-/// An immutable picture of one partition's log.
+/// An immutable snapshot of one partition's log.
 #[derive(Clone)]
 pub struct LogSnapshot {
     pub(super) tp: TopicPartition,
@@ -72,61 +71,61 @@ impl std::fmt::Debug for LogSnapshot {
     }
 }
 
-/// How much a read may still take.
+/// The remaining limits of a read.
 struct Budget {
     from: Offset,
     limit: Offset,
     bytes: usize,
-    /// The next batch is taken whatever its size.
+    /// The next batch is included regardless of its size.
     free: bool,
 }
 
 impl LogSnapshot {
-    /// Which partition this is.
+    /// The partition of this log.
     #[must_use]
     pub const fn topic_partition(&self) -> TopicPartition {
         self.tp
     }
 
-    /// First offset that may be read.
+    /// The log start offset.
     #[must_use]
     pub const fn log_start(&self) -> Offset {
         self.state.log_start
     }
 
-    /// The written end (LEO).
+    /// The log end offset (LEO).
     #[must_use]
     pub const fn end(&self) -> Offset {
         self.state.end
     }
 
-    /// What is known of producers without reading the log, newest first, each with the offset from
-    /// which on their batches say the rest: what was given to
-    /// [`super::PartitionLog::note_producers`], and to [`super::PartitionLog::advance_log_start`].
+    /// The stored producer state snapshots, newest first, each with the offset from which batches
+    /// must be replayed on top of it. They come from [`super::PartitionLog::note_producers`] and
+    /// [`super::PartitionLog::advance_log_start`].
     pub fn producers(&self) -> impl Iterator<Item = (Offset, &Bytes)> {
         let later = self.state.producers_later.iter();
         let later = later.map(|(as_of, known)| (*as_of, known));
         later.chain([(self.state.log_start, &self.state.producers)])
     }
 
-    /// Epoch of the last batch, if there is or was one.
+    /// Epoch of the last batch, even if it has been deleted.
     #[must_use]
     pub fn last_epoch(&self) -> Option<LeaderEpoch> {
         self.state.epochs.last()
     }
 
-    /// Where `epoch` ends in this log.
+    /// The end offset of `epoch` in this log.
     #[must_use]
     pub fn end_offset_for(&self, epoch: LeaderEpoch) -> EpochEnd {
         self.state.epochs.end_offset_for(epoch, self.state.end)
     }
 
-    /// Reads whole batches from the one that holds `from` (it may begin below) up to `up_to`,
-    /// which no batch crosses, and to `max_bytes` in all; the first batch comes even if it is
-    /// larger when `at_least_one`. `from` at or above `up_to`, up to the end: empty, no error.
+    /// Reads whole batches, starting with the one that contains `from`, that end at or below
+    /// `up_to` and total at most `max_bytes`. With `at_least_one`, the first batch may exceed
+    /// `max_bytes`. A `from` between `up_to` and the log end offset yields no records and no error.
     ///
     /// # Errors
-    /// See [`ReadError`]. A corrupt batch that is not the first ends the read before it.
+    /// See [`ReadError`]. A corrupt batch other than the first only ends the read early.
     pub fn read(
         &self,
         from: Offset,
@@ -152,7 +151,7 @@ impl LogSnapshot {
         while let Some(mut run) = self.run_at(at, &budget) {
             let mut taken = self.take(&run, &mut budget);
             if matches!(taken, Err(ReadError::Io { .. })) && run.extents > 1 {
-                // What cannot be read may lie further on: what is sound before it is served.
+                // The unreadable part may be in a later extent, so serve the intact data before it.
                 run = Run::of(run.first);
                 taken = self.take(&run, &mut budget);
             }
@@ -175,7 +174,7 @@ impl LogSnapshot {
         Ok(records)
     }
 
-    /// The extent to read when it is the turn of `at`: M50 passes over the first after a roll.
+    /// The extent to read next, normally `at`. Seeded bug M50 skips the first extent after a roll.
     fn reading_from(&self, at: usize) -> usize {
         let skips = self.bugs.has(SeededBug::SegmentBoundary)
             && self.state.index.get(at).is_some_and(|extent| {
@@ -185,7 +184,7 @@ impl LogSnapshot {
         at + usize::from(skips)
     }
 
-    /// The extents from `at` on that lie side by side in one frame, as far as the budget reaches.
+    /// The extents from `at` on that are adjacent in one frame and within the budget.
     fn run_at(&self, at: usize, budget: &Budget) -> Option<Run<'_>> {
         let first = self.state.index.get(at)?;
         if first.base >= budget.limit || (budget.bytes == 0 && !budget.free) {
@@ -208,7 +207,7 @@ impl LogSnapshot {
         Some(run)
     }
 
-    /// The batches of a run that the budget allows, with the offset after the last of them.
+    /// Reads the batches of a run that fit the budget, and returns them with their end offset.
     fn take(
         &self,
         run: &Run<'_>,
@@ -260,8 +259,8 @@ impl LogSnapshot {
         Ok((bytes.freeze(), true))
     }
 
-    /// Whether an extent's bytes on disk are known not to be what was written. Where the process
-    /// has no file to spare, or the records were deleted, nothing is known.
+    /// Whether an extent is known to be corrupt on disk. False if the process is out of file
+    /// descriptors or the records were deleted.
     pub(super) fn is_damaged(&self, extent: &Extent) -> bool {
         let mut bytes = vec![0; extent.len as usize];
         match self.files.read(extent.lsn, &mut bytes) {
@@ -283,7 +282,7 @@ impl LogSnapshot {
         }
     }
 
-    /// Checks a batch that came from a file: it is the one that the index says.
+    /// Verifies a batch read from a file against its CRC and the index.
     fn check_stored(&self, bytes: &[u8], expected: Offset) -> Result<BatchHeader, String> {
         let header = batch::check(bytes).map_err(|error| error.to_string())?;
         if header.base_offset != expected {
@@ -301,8 +300,8 @@ impl LogSnapshot {
         Ok(header)
     }
 
-    /// Bytes that a read of `from..up_to` would find, at most `enough` (for `min_bytes`): no IO.
-    /// Counts in whole extents, so it may say somewhat more.
+    /// Estimates the bytes in `from..up_to` without IO, capped at `enough` (for `min_bytes`). It
+    /// counts whole extents, so it may overestimate.
     #[must_use]
     pub fn available(&self, from: Offset, up_to: Offset, enough: usize) -> usize {
         let mut found = 0;
@@ -318,8 +317,8 @@ impl LogSnapshot {
         found.min(enough)
     }
 
-    /// The headers of all batches from the one that holds `from`, in order: what producer state
-    /// is folded from. Reads 61 bytes a batch; CRCs are not checked.
+    /// Iterates over batch headers, starting with the batch that contains `from`, to rebuild
+    /// producer state. Reads 61 bytes per batch and does not check CRCs.
     pub fn headers(
         &self,
         from: Offset,
@@ -337,7 +336,7 @@ impl LogSnapshot {
             })
     }
 
-    /// Bytes of the batches that it holds.
+    /// Total size of the log's batches.
     #[must_use]
     pub const fn size(&self) -> u64 {
         self.state.index.bytes()
@@ -352,7 +351,7 @@ impl LogSnapshot {
     }
 }
 
-/// Extents that lie side by side.
+/// Extents that are adjacent in the WAL.
 struct Run<'a> {
     first: &'a Extent,
     next: Offset,

@@ -1,8 +1,7 @@
-//! The log directory: opened once, replayed, and each partition handed to one owner.
+//! The log store: opens and recovers the log directory, and hands each partition to one owner.
 //!
-//! Lock: `partitions`, held for a look-up or a change of who owns what, never during IO. That a
-//! partition is looked up and taken under one hold of it is what keeps two callers from making
-//! the same partition twice.
+//! Lock: `partitions` is held for a lookup or a change of ownership, never during IO. A partition
+//! is looked up and taken in one critical section, so two callers cannot both create it.
 
 use std::io;
 use std::path::Path;
@@ -36,10 +35,10 @@ use crate::shared::{Partitions, Slot, StoreInner};
 use crate::wal::{Wal, cut_tail};
 use crate::wal_files::WalFiles;
 
-/// File that says that the last incarnation stopped cleanly.
+/// Name of the marker file that a clean shutdown leaves.
 const CLEAN_SHUTDOWN: &str = "clean-shutdown";
 
-/// What the clean-shutdown marker holds.
+/// The content of the clean-shutdown marker.
 #[derive(Debug, Serialize, Deserialize)]
 struct CleanShutdown {
     broker_epoch: BrokerEpoch,
@@ -53,9 +52,9 @@ pub struct LogStore {
 }
 
 impl LogStore {
-    /// Opens or makes the store on the real file system, and starts its committer thread. When
-    /// nothing can be written any more (an fsync failed), the process aborts: what it has not
-    /// acknowledged may be lost, what it has is not.
+    /// Opens or creates the store on the real file system, and starts its committer thread. If the
+    /// WAL fails permanently (a failed fsync), the process aborts. Only unacknowledged records can
+    /// be lost then.
     ///
     /// # Errors
     /// See [`OpenError`].
@@ -73,9 +72,9 @@ impl LogStore {
         }
     }
 
-    /// Opens or makes the store on `storage`, for tests and simulation: nothing is committed but
-    /// by [`Self::commit_pending`] or [`Self::driver`], and `on_fatal` is called in place of an
-    /// abort.
+    /// Opens or creates the store on `storage`, for tests and simulation. Only
+    /// [`Self::commit_pending`] or [`Self::driver`] commits, and `on_fatal` is called instead of
+    /// aborting.
     ///
     /// # Errors
     /// See [`OpenError`].
@@ -109,7 +108,7 @@ impl LogStore {
             dir: dir.display().to_string(),
             source,
         };
-        // From here on the directory may be changed: it is known to be sound.
+        // The directory has passed validation, and may be modified from here on.
         let bases = make_appendable(&*storage, &replica).map_err(fail)?;
         storage.remove(&dir.join(CLEAN_SHUTDOWN)).map_err(fail)?;
         let found = LogFound {
@@ -124,7 +123,8 @@ impl LogStore {
         let erasure = Arc::new(Erasure::default());
         let committer = committer(&config, parts, erasure.clone(), &replica, on_fatal);
         if let (None, Some(identity)) = (begun, config.identity) {
-            // The record first: an identity without any says that the log's files are gone.
+            // Write a record first: an identity without any record means that the WAL files were
+            // lost.
             let nothing = checkpoint::encode(&Ledger::default(), Lsn(0));
             let is_begun = !bases.is_empty() || committer.begin(Payload::checkpoint(nothing));
             if !is_begun {
@@ -154,21 +154,21 @@ impl LogStore {
         Ok(Self { inner })
     }
 
-    /// One group commit of everything that waits (stores of [`Self::open_manual`] only). Returns
-    /// whether there is more to commit.
+    /// Runs one group commit, for stores from [`Self::open_manual`]. Returns whether there is more
+    /// to commit.
     ///
     /// # Panics
-    /// On a store with a committer thread.
+    /// If the store has a committer thread.
     pub fn commit_pending(&self) -> bool {
         assert!(!self.inner.threaded, "the committer's thread commits");
         self.inner.committer.commit_group()
     }
 
-    /// What commits a store of [`Self::open_manual`] as a task until it is closed or dropped;
-    /// `sync_time` is how long the disk takes for the next group.
+    /// Returns a task that commits a store from [`Self::open_manual`] until it is closed or
+    /// dropped. `sync_time` gives the simulated disk latency of each group.
     ///
     /// # Panics
-    /// On a store with a committer thread.
+    /// If the store has a committer thread.
     pub fn driver(
         &self,
         sync_time: impl FnMut() -> Duration + Send + 'static,
@@ -177,11 +177,11 @@ impl LogStore {
         self.inner.committer.clone().drive(sync_time)
     }
 
-    /// Takes the log of one partition, made empty if it is new. `on_held` is called from the
-    /// committer's thread until the log is dropped.
+    /// Opens the log of one partition, creating it if necessary. The committer calls `on_held`
+    /// until the log is dropped.
     ///
     /// # Errors
-    /// It has an owner, or was deleted.
+    /// The log is already open, or was deleted.
     pub fn partition(
         &self,
         tp: TopicPartition,
@@ -212,7 +212,7 @@ impl LogStore {
         self.inner.partitions().slots.keys().copied().collect()
     }
 
-    /// Forgets every partition of a deleted topic; their open logs refuse appends.
+    /// Removes every partition of a deleted topic. Their open logs reject further appends.
     ///
     /// # Errors
     /// The WAL is closed.
@@ -230,11 +230,11 @@ impl LogStore {
         Ok(())
     }
 
-    /// Has the files that hold bytes of deleted topics given up, if that has `waited` long enough
-    /// for what it costs and does not fill the disk. Returns whether it has to wait on.
+    /// Requests the erasure of files with bytes of deleted topics, if the caller has `waited` long
+    /// enough for its cost and the disk has space. Returns whether an erasure must keep waiting.
     #[must_use]
     pub fn erase_deleted(&self, waited: Duration) -> bool {
-        /// Copies are ahead of removals by fewer files than this.
+        /// Copying runs ahead of removal by fewer files than this.
         const FILES_AHEAD: u64 = 3;
         let inner = &self.inner;
         let Some((bytes, wait)) = inner.erasure.cost() else {
@@ -245,30 +245,32 @@ impl LogStore {
             return true;
         }
         inner.erasure.order();
-        // The keeper works after each group. A WAL that is closed is erased after the next start.
+        // Trigger a group, since the cleaner runs after each. A closed WAL is erased after a
+        // restart.
         let _ = inner.enqueue(Payload::high_watermarks(&[]), Receipt::default());
         false
     }
 
-    /// Bytes that are free on the log's disk, if the system tells.
+    /// Free bytes on the log's disk, if known.
     #[must_use]
     pub fn free_space(&self) -> Option<u64> {
         self.inner.storage.free_space(&self.inner.dir).ok()
     }
 
-    /// Bytes of the log's disk, if the system tells.
+    /// Capacity of the log's disk in bytes, if known.
     #[must_use]
     pub fn total_space(&self) -> Option<u64> {
         self.inner.storage.total_space(&self.inner.dir)
     }
 
-    /// Whether the log's disk has too little room for new records, looked at now.
+    /// Checks now whether the log's disk has too little free space for appends.
     #[must_use]
     pub fn disk_is_full(&self) -> bool {
         self.inner.committer.disk_is_full()
     }
 
-    /// Waits until the committer's queue has room: called before taking in more data.
+    /// Waits until the committer's queue has capacity. Call it for backpressure before accepting
+    /// more data.
     pub async fn wait_for_room(&self) {
         self.inner.committer.wait_for_room().await;
     }
@@ -302,36 +304,36 @@ impl LogStore {
         Ok(())
     }
 
-    /// The broker epoch of the last incarnation if it stopped cleanly. Reading it consumed the
-    /// marker: it is gone from disk since `open`.
+    /// The previous incarnation's broker epoch, if it shut down cleanly. `open` has already removed
+    /// the marker from disk.
     #[must_use]
     pub fn clean_shutdown(&self) -> Option<BrokerEpoch> {
         self.inner.clean_shutdown
     }
 
-    /// Which log this is, as it was found at `open`.
+    /// The log's id and state at the time of `open`.
     #[must_use]
     pub fn found(&self) -> LogFound {
         self.inner.found
     }
 
-    /// The tail that was cut off at `open`, if the last incarnation died while writing.
+    /// The tail that `open` truncated, if the previous incarnation crashed while writing.
     #[must_use]
     pub fn torn_tail(&self) -> Option<&TornTail> {
         self.inner.torn_tail.as_ref()
     }
 
-    /// What it counts.
+    /// The store's metrics.
     #[must_use]
     pub fn metrics(&self) -> &LogMetrics {
         &self.inner.metrics
     }
 
-    /// Checkpoints high watermarks, commits what waits, closes the WAL to writes, and leaves the
-    /// clean-shutdown marker. Blocks until all is durable.
+    /// Checkpoints high watermarks, commits queued frames, closes the WAL, and writes the
+    /// clean-shutdown marker. Blocks until everything is durable.
     ///
     /// # Errors
-    /// The WAL has failed or the disk is full; no marker is left then.
+    /// The WAL has failed or the disk is full. No marker is written then.
     pub fn close(&self, broker_epoch: BrokerEpoch) -> Result<(), AppendError> {
         self.checkpoint()?;
         let committer = &self.inner.committer;
@@ -353,7 +355,7 @@ impl LogStore {
     }
 }
 
-/// What writes the log from where replay ended.
+/// Builds the committer, which continues where replay ended.
 fn committer(
     config: &LogConfig,
     (storage, files, metrics): (Arc<dyn Storage>, Arc<WalFiles>, Arc<LogMetrics>),
@@ -406,7 +408,7 @@ fn take_dir(storage: &dyn Storage, dir: &Path) -> Result<Box<dyn Send + Sync>, O
     })
 }
 
-/// What the clean-shutdown marker says: the broker epoch, and where the WAL ended.
+/// Reads the clean-shutdown marker: the broker epoch and the WAL's end LSN.
 pub(super) fn read_marker(
     storage: &dyn Storage,
     dir: &Path,
@@ -416,19 +418,19 @@ pub(super) fn read_marker(
         dir: path.display().to_string(),
         source,
     })?;
-    // A marker that cannot be read proves nothing: the stop then counts as unclean.
+    // An unparsable marker proves nothing, so the shutdown counts as unclean.
     let marker = text.and_then(|text| serde_json::from_slice::<CleanShutdown>(&text).ok());
     Ok(marker.map(|marker| (marker.broker_epoch, marker.end)))
 }
 
-/// Cuts a torn tail, removes files without frames that count, and makes the rest durable: a process
-/// that died between a write and its sync, or of a sync that failed, left bytes and names that only
-/// the kernel has. What is left are the WAL's files.
+/// Truncates a torn tail, removes files without valid frames, and makes the rest durable. A process
+/// that died before or during a sync may have left bytes and directory entries only in the page
+/// cache. Returns the base LSNs of the remaining files.
 fn make_appendable(storage: &dyn Storage, replica: &Replica) -> io::Result<Vec<Lsn>> {
     let mut bases = replica.wal.bases.clone();
     if let Some(torn) = &replica.wal.torn {
         tracing::warn!("{torn}");
-        // From the newest on: whatever is left by a crash now is judged as it was before.
+        // Remove the newest first, so that recovery reaches the same result after a crash here.
         torn.later
             .iter()
             .try_for_each(|path| storage.remove(path))?;
@@ -463,7 +465,7 @@ fn disk_probe(
     Box::new(move || storage.free_space(&dir).is_ok_and(|free| free < least))
 }
 
-/// What production does when the WAL has failed.
+/// The production handler for a failed WAL.
 fn abort(reason: &str) {
     tracing::error!("the log has failed and cannot be trusted to hold what comes next: {reason}");
     eprintln!("broker: the log has failed: {reason}; aborting");

@@ -1,21 +1,20 @@
-//! The write-ahead log's writer.
+//! The writer of the write-ahead log.
 //!
-//! [`Wal::commit`] is pure but for the files it writes: given frames in LSN order it lays them
-//! out as one write per file (one file, unless it rolls), one fdatasync each in fsync mode, and
-//! moves `written` and `durable`. It is driven by `committer`: from a thread in production, by
-//! hand in tests and simulation.
+//! [`Wal::commit`] takes frames in LSN order and issues one write per file (several only when it
+//! rolls), each followed by an fdatasync in fsync mode. It then advances `written` and `durable`.
+//! `committer` drives it: from a thread in production, manually in tests and simulation.
 //!
 //! Invariants:
-//! * in fsync mode a file is synced as a whole before the next one is made; in replicated mode the
-//!   next one is made at once, and what was written is synced meanwhile, a few MiB at a time
-//!   (`wal_jobs`). A file says in its header which it was, so that recovery can tell a torn tail
-//!   from corruption;
-//! * `durable` moves only after fdatasync returned Ok (invariant I18);
-//! * a failed fdatasync is never tried again: the kernel may have dropped the pages and would
-//!   then report success ("fsyncgate"). The caller ends the process.
+//! * In fsync mode, a file is fully synced before the next is created. In replicated mode, the next
+//!   is created immediately and syncs run in the background, a few MiB at a time (`wal_jobs`). Each
+//!   file header records which case applied, so that recovery can distinguish a torn tail from
+//!   corruption.
+//! * `durable` advances only after a successful fdatasync (invariant I18).
+//! * A failed fdatasync is never retried: the kernel may have dropped the pages and would then
+//!   report success ("fsyncgate"). The caller terminates the process.
 //!
-//! A full disk is no failure, nor are too many open files: what was written before stands, and the
-//! same frames are written to the same place when there is room.
+//! A full disk or a lack of file descriptors is not fatal. Earlier writes stand, and the same
+//! frames are retried at the same position.
 
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
@@ -34,26 +33,25 @@ use crate::receipt::Receipt;
 use crate::wal_files::{FILE_HEADER, WalFiles, encode_header, file_name, position_in};
 use crate::wal_jobs::{Done, Job, Jobs};
 
-/// In replicated mode: bytes that are handed to the disk at once, long before they are synced.
+/// In replicated mode: writeback starts after this many bytes, long before they are synced.
 const WRITEBACK_BYTES: u64 = 1 << 20;
 
-/// In replicated mode: a sync is begun after this many bytes, if none is going on. What all files
-/// of a file system have not written yet is written by whichever sync comes first, and appends wait
-/// for it: 64 MiB at once hold them up for 100 to 300 ms.
+/// In replicated mode: a sync starts after this many bytes, unless one is running. Any sync flushes
+/// the dirty data of the whole file system and stalls appends meanwhile: 100 to 300 ms for 64 MiB.
 const SYNC_BYTES: u64 = 8 << 20;
 
-/// In replicated mode: files that are full and not synced yet. A disk that is slower than the
-/// appends for longer than that holds them up.
+/// In replicated mode: maximum number of full but unsynced files. Beyond it, a slow disk blocks
+/// appends.
 const UNSYNCED_MAX: usize = 8;
 
 const PADDING: [u8; FRAME_ALIGN] = [0; FRAME_ALIGN];
 
-/// A record with its place in the WAL.
+/// A record with its LSN.
 #[derive(Clone, Debug)]
 pub(super) struct Frame {
     pub lsn: Lsn,
     pub payload: Payload,
-    /// Who hears of it; nothing to the writer.
+    /// Used by the committer for notification; the writer ignores it.
     pub receipt: Receipt,
 }
 
@@ -64,17 +62,17 @@ impl Frame {
     }
 }
 
-/// Why a commit did not go through to its end.
+/// Why a commit did not complete.
 #[derive(Debug, Error)]
 pub(super) enum WalError {
-    /// Frames above `written` can be committed again later.
+    /// A resource is exhausted. Frames above `written` can be retried later.
     #[error("{file}: {source}")]
     Lacks {
         what: Lack,
         file: String,
         source: io::Error,
     },
-    /// Nothing may be written any more.
+    /// A permanent failure: no further write is allowed.
     #[error("cannot {what} {file}: {source}")]
     Failed {
         what: &'static str,
@@ -83,12 +81,12 @@ pub(super) enum WalError {
     },
 }
 
-/// What has to be waited for.
+/// A resource that can be temporarily exhausted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lack {
-    /// Room on the disk.
+    /// Disk space.
     Space,
-    /// Another open file.
+    /// File descriptors.
     Handles,
 }
 
@@ -98,9 +96,9 @@ struct Current {
     base: Lsn,
     /// Whether something was written since the last sync.
     dirty: bool,
-    /// Its name was not synced yet.
+    /// The file's directory entry is not yet synced.
     new: bool,
-    /// Position up to which the disk was asked to take what was written.
+    /// File position up to which writeback has been started.
     asked: u64,
 }
 
@@ -117,19 +115,19 @@ pub(super) struct Wal {
     written: Lsn,
     durable: Lsn,
     pub jobs: Jobs,
-    /// Syncs that were begun and of which nothing was heard.
+    /// Number of background syncs whose outcome is outstanding.
     syncing: usize,
-    /// The last of them makes the WAL durable up to here.
+    /// The LSN that the last of those syncs will make durable.
     asked: Lsn,
-    /// Outcomes that are somebody else's.
+    /// Outcomes of the cleaner's jobs, not yet collected.
     heard: Vec<Done>,
-    /// A file that begins below this takes no more frames.
+    /// A file that starts below this LSN accepts no more frames.
     sealed: Lsn,
 }
 
 impl Wal {
-    /// A writer that goes on at `end`, which is durable, in a new file. The file is made with the
-    /// first commit.
+    /// Creates a writer that continues at the durable LSN `end`. The first commit creates a new
+    /// file.
     pub fn new(
         storage: Arc<dyn Storage>,
         dir: &Path,
@@ -157,12 +155,12 @@ impl Wal {
         }
     }
 
-    /// End of what was handed to the operating system.
+    /// The LSN up to which the WAL has been written to the operating system.
     pub const fn written(&self) -> Lsn {
         self.written
     }
 
-    /// End of what survives power loss.
+    /// The LSN up to which the WAL survives a power loss.
     pub const fn durable(&self) -> Lsn {
         self.durable
     }
@@ -172,13 +170,13 @@ impl Wal {
         self.current.as_ref().map_or(self.written, |file| file.base)
     }
 
-    /// The next frame begins a new file, so that the current one can be given up.
+    /// Forces a roll at the next frame, so that the current file can be removed.
     pub const fn seal(&mut self) {
         self.sealed = self.written;
     }
 
-    /// Writes `frames`, which begin at [`Self::written`] and follow one another, and in fsync
-    /// mode makes them durable. After an error both ends tell how far it came.
+    /// Writes `frames`, which are contiguous from [`Self::written`], and syncs them in fsync mode.
+    /// After an error, `written` and `durable` reflect the progress made.
     pub fn commit(&mut self, frames: &[Frame]) -> Result<(), WalError> {
         let mut rest = frames;
         while let Some(first) = rest.first() {
@@ -197,7 +195,7 @@ impl Wal {
         Ok(())
     }
 
-    /// Makes everything that was written durable, and waits for it.
+    /// Syncs everything written so far, and blocks until it is durable.
     pub fn sync(&mut self) -> Result<(), WalError> {
         while self.syncing > 0 {
             self.note_done(true)?;
@@ -216,7 +214,7 @@ impl Wal {
         self.synced(&path, self.written, elapsed_micros(began), outcome)
     }
 
-    /// Begins to make durable what was written, and does not wait for it: `durable` tells.
+    /// Starts a background sync of everything written so far. `durable` advances when it completes.
     pub fn sync_soon(&mut self) {
         let lacks = self.durable.max(self.asked) < self.written;
         let Some(current) = self.current.as_mut().filter(|_| lacks) else {
@@ -232,7 +230,7 @@ impl Wal {
         });
     }
 
-    /// Takes note of jobs that are done; `wait`: of one at least, if any is open.
+    /// Collects finished jobs. With `wait`, blocks for at least one if any is outstanding.
     fn note_done(&mut self, mut wait: bool) -> Result<(), WalError> {
         while let Some(done) = self.jobs.next(std::mem::take(&mut wait)) {
             match done {
@@ -251,18 +249,18 @@ impl Wal {
         Ok(())
     }
 
-    /// Takes note of all jobs that are done; gives those that are not the writer's own.
+    /// Collects all finished jobs, and returns those that are not the writer's own syncs.
     pub fn done(&mut self) -> Result<Vec<Done>, WalError> {
         self.note_done(false)?;
         Ok(std::mem::take(&mut self.heard))
     }
 
-    /// Waits until nothing is done to the directory any more.
+    /// Waits for all background jobs to finish.
     pub fn rest(&mut self) {
         while self.jobs.next(true).is_some() {}
     }
 
-    /// The outcome of a sync of everything below `end`.
+    /// Handles the outcome of a sync of everything below `end`.
     fn synced(
         &mut self,
         path: &Path,
@@ -284,7 +282,7 @@ impl Wal {
         Ok(())
     }
 
-    /// The file that takes `frame`: the current one while it has room, else a new one.
+    /// Returns the file for `frame`, rolling to a new one if the current one is full.
     fn file_for(&mut self, frame: &Frame) -> Result<&Current, WalError> {
         let full = |current: &Current| {
             current.base < self.sealed
@@ -310,9 +308,9 @@ impl Wal {
         let base = self.written;
         let path = self.dir.join(file_name(base));
         let fail = |source| failure("create", &path, source);
-        // What an earlier try on a full disk left has no frames and is no file of the WAL yet.
+        // An earlier attempt on a full disk may have left a file without frames.
         self.storage.remove(&path).map_err(fail)?;
-        // The oldest file's name must not be lost while those of later ones are kept.
+        // The oldest file's directory entry must not be lost while later ones survive.
         let new = self.durable < base;
         let file = match new {
             true => self.storage.create_soon(&path),
@@ -333,7 +331,7 @@ impl Wal {
         })
     }
 
-    /// One write of frames that belong into the current file.
+    /// Writes frames to the current file in one call.
     fn write(&mut self, run: &[Frame]) -> Result<(), WalError> {
         let durable = self.durable;
         let headers: Vec<[u8; FRAME_HEADER]> = run
@@ -356,8 +354,8 @@ impl Wal {
             .write_at(position, &slices)
             .map_err(|source| failure("write", &current.path, source))?;
         self.written = run.last().map_or(self.written, Frame::end);
-        // Else the whole file waits in memory until the sync of its end, which then holds up
-        // everybody's appends for as long as the disk takes for all of it.
+        // Without early writeback, the whole file stays dirty until its final sync, which then
+        // stalls all appends while it is flushed.
         let end = position_in(current.base, self.written);
         if self.durability == Durability::Replicated && end - current.asked >= WRITEBACK_BYTES {
             current
@@ -404,8 +402,8 @@ fn elapsed_micros(since: Instant) -> u64 {
     u64::try_from(since.elapsed().as_micros()).unwrap_or(u64::MAX)
 }
 
-/// Cuts a torn tail off the last file, durably, before anything is appended after it. A file with
-/// no frame left is removed.
+/// Durably truncates a torn tail, before anything is appended after it. Removes the file if no
+/// frame remains.
 pub(super) fn cut_tail(storage: &dyn Storage, path: &Path, position: u64) -> io::Result<()> {
     if position <= FILE_HEADER as u64 {
         return storage.remove(path);

@@ -1,12 +1,12 @@
-//! Which file holds which part of the WAL, for readers: found without locks, opened when needed.
+//! Maps LSNs to WAL files for readers. Lookups are lock-free, and files are opened lazily.
 //!
-//! A file is named by the LSN of its first frame, and begins with a header of 32 bytes: magic,
-//! that LSN (u64), a CRC-32C of both (u32), zeros. Frame bytes follow. LSNs count frame bytes only,
-//! so that `position = 32 + lsn - base`. The magic tells what the file proves by being there:
-//! `bwal0001` that everything before it was durable when it was made, `bwal0002` nothing.
+//! A file is named by the LSN of its first frame. It starts with a 32-byte header: magic, that LSN
+//! (u64), a CRC-32C of both (u32), and zeros. Frames follow. LSNs count only frame bytes, so
+//! `position = 32 + lsn - base`. The magic `bwal0001` proves that all earlier files were durable
+//! when this one was created; `bwal0002` proves nothing.
 //!
-//! Old files go (`keeper`). What lives of them was copied before; a reader that still knows the
-//! old place is sent to the copy, and to nothing when the records were deleted.
+//! `cleaner` removes old files after copying their live batches. A read at an old LSN is forwarded
+//! to the copy, or fails if the records were deleted.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -21,17 +21,17 @@ use broker_storage::{File, Storage, is_no_handle};
 use crate::error::ReadError;
 use crate::partition_state::Relocation;
 
-/// Bytes of a file before its first frame.
+/// Size of the file header.
 pub(super) const FILE_HEADER: usize = 32;
 
 const AFTER_DURABLE: [u8; 8] = *b"bwal0001";
 const AFTER_WRITTEN: [u8; 8] = *b"bwal0002";
 const SUFFIX: &str = ".wal";
 
-/// Files that readers keep open at once.
+/// Maximum number of files kept open for readers.
 const OPEN_MAX: usize = 128;
 
-/// The header of the file whose first frame is at `base`; `proves`: all before it is durable.
+/// Encodes the header of the file at `base`. `proves` means that all earlier files are durable.
 pub(super) fn encode_header(base: Lsn, proves: bool) -> [u8; FILE_HEADER] {
     let mut out = [0; FILE_HEADER];
     out[0..8].copy_from_slice(match proves {
@@ -44,8 +44,8 @@ pub(super) fn encode_header(base: Lsn, proves: bool) -> [u8; FILE_HEADER] {
     out
 }
 
-/// Whether the header of the file that begins at `base` proves that all before it was durable;
-/// `None`: it is no such header.
+/// Whether the header of the file at `base` proves that all earlier files were durable; `None` if
+/// the header is invalid.
 pub(super) fn proves_durable(header: &[u8], base: Lsn) -> Option<bool> {
     [true, false]
         .into_iter()
@@ -56,7 +56,7 @@ pub(super) fn file_name(base: Lsn) -> String {
     format!("{:020}{SUFFIX}", base.get())
 }
 
-/// The LSN in a WAL file's name; `None` when it is another file.
+/// Parses the LSN from a WAL file's name; `None` for any other file.
 pub(super) fn parse_name(name: &str) -> Option<Lsn> {
     let digits = name.strip_suffix(SUFFIX)?;
     if digits.len() != 20 {
@@ -65,7 +65,7 @@ pub(super) fn parse_name(name: &str) -> Option<Lsn> {
     digits.parse().ok().map(Lsn)
 }
 
-/// `File` behind a type of known size, as `ArcSwapOption` wants it.
+/// A sized wrapper around `File`, as `ArcSwapOption` requires.
 struct Handle(Arc<dyn File>);
 
 /// One file of the WAL.
@@ -84,7 +84,7 @@ impl WalFile {
         }
     }
 
-    /// What errors call it.
+    /// The file's path, for error messages.
     pub fn name(&self) -> String {
         self.path.display().to_string()
     }
@@ -95,9 +95,9 @@ pub(super) struct WalFiles {
     storage: Arc<dyn Storage>,
     dir: PathBuf,
     files: ArcSwap<Vec<Arc<WalFile>>>,
-    /// Where batches lie now that lay in files that are gone, or soon will be.
+    /// Maps the old LSNs of relocated batches to their length and new LSN.
     forwards: ArcSwap<BTreeMap<Lsn, (u32, Lsn)>>,
-    /// Files in the order in which they were opened. Taken only to open one.
+    /// Open files, in order of opening. Locked only to open or drop one.
     opened: Mutex<VecDeque<Arc<WalFile>>>,
 }
 
@@ -113,7 +113,7 @@ impl WalFiles {
         }
     }
 
-    /// A new file begins at `base`. Only the committer adds files.
+    /// Adds the file that starts at `base`. Only the committer adds files.
     pub fn add(&self, base: Lsn) {
         let mut files: Vec<_> = self.files.load().to_vec();
         assert!(
@@ -129,12 +129,12 @@ impl WalFiles {
         self.files.load().len()
     }
 
-    /// First LSN of the oldest file; of a WAL without files, 0.
+    /// Base LSN of the oldest file, or 0 if there is none.
     pub fn first(&self) -> Lsn {
         self.files.load().first().map_or(Lsn(0), |file| file.base)
     }
 
-    /// First LSN of the file after the one that holds `lsn`; without one, beyond every LSN.
+    /// Base LSN of the file after the one that contains `lsn`, or the maximum LSN if there is none.
     pub fn after(&self, lsn: Lsn) -> Lsn {
         let files = self.files.load();
         let after = files.partition_point(|file| file.base <= lsn);
@@ -155,13 +155,13 @@ impl WalFiles {
         bases.take_while(|base| *base < floor).collect()
     }
 
-    /// The oldest file, which begins at `base`, is about to be removed. Only the committer does.
+    /// Drops the oldest file, at `base`, before its removal. Only the committer calls this.
     pub fn drop_first(&self, base: Lsn) {
         let mut files: Vec<_> = self.files.load().to_vec();
         assert_eq!(files.remove(0).base, base, "from the oldest on");
         let first = files.first().map_or(Lsn(u64::MAX), |file| file.base);
         self.files.store(Arc::new(files));
-        // As long as it is open its room on the disk is not free.
+        // Its disk space is not freed while it is open.
         let mut opened = self.opened.lock();
         opened.retain(|file| {
             let stays = file.base != base;
@@ -179,14 +179,14 @@ impl WalFiles {
         self.forwards.store(Arc::new(forwards));
     }
 
-    /// The file that was to be removed is still there.
+    /// Restores the oldest file after a failed removal.
     pub fn keep_first(&self, base: Lsn) {
         let mut files: Vec<_> = self.files.load().to_vec();
         files.insert(0, Arc::new(WalFile::new(&self.dir, base)));
         self.files.store(Arc::new(files));
     }
 
-    /// Batches lie elsewhere from now on: for readers that still know the old places.
+    /// Publishes relocations for readers that still use the old LSNs.
     pub fn forward(&self, moved: &[Relocation]) {
         if moved.is_empty() {
             return;
@@ -199,7 +199,7 @@ impl WalFiles {
                 continue;
             };
             if newest.len < *len {
-                // Only its first part lies elsewhere again.
+                // Only a prefix has moved again.
                 let rest = |lsn: Lsn| Lsn(lsn.get() + u64::from(newest.len));
                 rests.push((rest(*from), (*len - newest.len, rest(*to))));
                 *len = newest.len;
@@ -228,7 +228,7 @@ impl WalFiles {
         }
     }
 
-    /// What lives of a file that is gone lies elsewhere, in pieces.
+    /// Reads relocated data, which may now be in several pieces.
     fn read_forwarded(&self, lsn: Lsn, buffer: &mut [u8]) -> Result<(), ReadError> {
         let forwards = self.forwards.load();
         let mut done = 0;
@@ -280,7 +280,7 @@ impl WalFiles {
         Ok(())
     }
 
-    /// A corruption found at `lsn`, with the place's name.
+    /// Builds the error for corruption at `lsn`, with its file and position.
     pub fn corrupt(&self, lsn: Lsn, reason: String) -> ReadError {
         match self.holding(lsn) {
             Ok(file) => ReadError::Corrupt {
@@ -292,7 +292,7 @@ impl WalFiles {
         }
     }
 
-    /// Whether the batches at `lsn` are the first of a file that is not the first.
+    /// Whether the batches at `lsn` are the first in a file other than the oldest.
     pub fn is_begun_by_a_roll(&self, lsn: Lsn) -> bool {
         let files = self.files.load();
         files
@@ -332,7 +332,7 @@ impl WalFiles {
     }
 }
 
-/// Where in the file that begins at `base` the frame bytes at `lsn` are.
+/// Byte position of `lsn` in the file that starts at `base`.
 pub(super) const fn position_in(base: Lsn, lsn: Lsn) -> u64 {
     FILE_HEADER as u64 + (lsn.get() - base.get())
 }
@@ -358,7 +358,7 @@ mod tests {
         assert!(file_name(Lsn(9)) < file_name(Lsn(10)));
     }
 
-    /// A copy of which only the first part was written again: the rest is still found.
+    /// When only a prefix of a copy moves again, the rest stays readable.
     #[test]
     fn a_part_that_moves_again_leaves_the_rest_where_it_was() {
         let storage = MemoryStorage::new();

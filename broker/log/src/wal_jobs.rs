@@ -1,12 +1,12 @@
-//! Background jobs: what the WAL's writer starts and does not wait for.
+//! Background jobs of the WAL writer: syncs, pointer file writes and file removals.
 //!
-//! Each of them makes something durable, and on a busy disk that takes as long as a hundred
-//! writes. They are done one after the other in the order in which they were submitted, which is
-//! what recovery relies on: a checkpoint is synced before a file names it, and named before files
-//! are removed that only it replaces.
+//! Each job makes something durable, which on a busy disk takes as long as a hundred writes. Jobs
+//! run one at a time in submission order. Recovery relies on this: a checkpoint is synced before
+//! the pointer file refers to it, and the pointer file is written before the files that the
+//! checkpoint replaces are removed.
 //!
-//! In production a thread does them. Inline (tests, simulation) they are done when their outcome is
-//! next asked for, so that a crash can come before them.
+//! In production, a thread runs the jobs. In tests and simulation they run inline when their
+//! outcome is next polled, so that a crash can precede them.
 
 use std::collections::VecDeque;
 use std::io;
@@ -22,23 +22,23 @@ use tokio::time::Instant;
 use crate::checkpoint::Pointer;
 use crate::wal_files::file_name;
 
-/// Something to be made durable.
+/// A background job.
 pub(super) enum Job {
-    /// Whatever was written to a file, and its name if it is `new`.
+    /// Syncs a file, and its directory entry if it is `new`.
     Sync {
         file: Arc<dyn File>,
         path: PathBuf,
         new: bool,
-        /// The WAL is durable up to here then.
+        /// The LSN that this sync makes durable.
         end: Lsn,
     },
-    /// The file that names the newest checkpoint.
+    /// Writes the checkpoint pointer file.
     Name(Pointer),
-    /// The oldest files of the WAL go, these, in this order.
+    /// Removes these oldest WAL files, in order.
     Remove(Vec<Lsn>),
 }
 
-/// What came of a job.
+/// The outcome of a job.
 pub(super) enum Done {
     Synced {
         path: PathBuf,
@@ -48,15 +48,15 @@ pub(super) enum Done {
     },
     Named(io::Result<()>),
     Removed {
-        /// Number of files.
+        /// Number of files removed.
         gone: u64,
-        /// Those that are still there, and why.
+        /// The files that could not be removed, and the error.
         left: Option<(Vec<Lsn>, io::Error)>,
     },
 }
 
 enum Executor {
-    /// Jobs wait here until somebody asks for their outcome.
+    /// Jobs are queued here until their outcome is polled.
     Inline(VecDeque<Job>),
     Thread(Sender<Job>, Receiver<Done>),
 }
@@ -65,11 +65,11 @@ enum Executor {
 pub(super) struct Jobs {
     directory: Directory,
     executor: Executor,
-    /// Submitted, and their outcome not yet taken.
+    /// Number of submitted jobs whose outcome has not been collected.
     open: usize,
 }
 
-/// The log directory, and how to reach it.
+/// The log directory and its storage.
 #[derive(Clone)]
 struct Directory {
     storage: Arc<dyn Storage>,
@@ -77,7 +77,7 @@ struct Directory {
 }
 
 impl Jobs {
-    /// Jobs that are done when their outcome is asked for.
+    /// Creates an executor that runs jobs when their outcome is polled.
     pub fn inline(storage: Arc<dyn Storage>, dir: &Path) -> Self {
         let dir = dir.to_owned();
         Self {
@@ -87,10 +87,10 @@ impl Jobs {
         }
     }
 
-    /// From now on a thread does them, and calls `on_done` after each.
+    /// Moves execution to a thread, which calls `on_done` after each job.
     ///
     /// # Errors
-    /// The operating system refuses a thread.
+    /// The thread cannot be spawned.
     pub fn start_thread(&mut self, on_done: impl Fn() + Send + 'static) -> io::Result<()> {
         let (submit, submitted) = channel::<Job>();
         let (report, reports) = channel();
@@ -122,7 +122,7 @@ impl Jobs {
         }
     }
 
-    /// The next outcome, if there is one; `wait`: or when there is one, if anything is open.
+    /// Returns the next outcome, if any. With `wait`, blocks for it if a job is outstanding.
     pub fn next(&mut self, wait: bool) -> Option<Done> {
         if self.open == 0 {
             return None;
@@ -136,7 +136,7 @@ impl Jobs {
         done
     }
 
-    /// Whether something would be done if it were asked for.
+    /// Whether inline jobs are waiting to be polled.
     pub fn any_inline(&self) -> bool {
         matches!(&self.executor, Executor::Inline(waiting) if !waiting.is_empty())
     }
@@ -169,7 +169,7 @@ impl Directory {
         }
     }
 
-    /// Stops at the first that cannot be removed: the WAL has no holes.
+    /// Stops at the first file that cannot be removed, because the WAL must have no gaps.
     fn remove(&self, files: &[Lsn]) -> Done {
         let mut gone = 0;
         let remove = |base: &Lsn| self.storage.remove(&self.dir.join(file_name(*base)));

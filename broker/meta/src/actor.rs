@@ -1,7 +1,7 @@
-//! The actor's life: open the store, listen, join the quorum, run the tasks, stop.
+//! The metadata actor's lifecycle: open the store, listen, join the quorum, run the tasks, stop.
 //!
-//! Everything runs on one thread (in production one of its own, so that a flood of produce
-//! requests cannot cause elections) and ends with [`run`]: each task is owned by it.
+//! Everything runs on one thread. In production that thread is dedicated, so that a flood of
+//! produce requests cannot cause elections. [`run`] owns all tasks, and they end with it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -34,33 +34,33 @@ use crate::{balance, election, fencing, latest, lifecycle, proposals, raft, rpc_
 
 /// Directory of the metadata store in `data_dir`.
 const DIR: &str = "meta";
-/// Proposals that wait for the actor.
+/// Capacity of the proposal queue.
 const INBOX: usize = 1024;
-/// Questions for the quorum that wait for it.
+/// Capacity of the queue of quorum status requests.
 const QUORUM_ASKS: usize = 32;
-/// For the clean-shutdown marker to reach the disk; on a full one it never does.
+/// Timeout for writing the clean-shutdown marker, which never completes on a full disk.
 const MARKER: Duration = Duration::from_secs(10);
-/// What Raft gets to end in order; its store is safe without.
+/// Timeout for Raft's graceful shutdown. The store is safe without one.
 const FAREWELL: Duration = Duration::from_secs(1);
 
-/// The order to stop.
+/// A request to stop.
 pub struct Stop {
     /// The partitions' logs were closed and synced.
     pub logs_closed: bool,
 }
 
-/// The ends that the rest of the broker holds.
+/// The actor's handles, held by the rest of the broker.
 pub struct Ends {
-    /// The door.
+    /// For proposals and images.
     pub handle: MetadataHandle,
-    /// Figures.
+    /// The actor's metrics.
     pub metrics: watch::Receiver<MetaMetrics>,
-    /// Why the actor cannot go on.
+    /// The fatal error, once the actor has failed.
     pub ended: watch::Receiver<Option<MetaError>>,
 }
 
-/// Runs the actor until it is told to stop, or `stop` is dropped (then nothing is tidied up). The
-/// store's thread is handed back, to be joined once everything else of the actor is gone.
+/// Runs the actor until `stop` fires, or is dropped (which skips all cleanup). Returns the store's
+/// thread, to be joined after the rest of the actor is dropped.
 pub async fn run(
     options: MetaOptions,
     drive: Drive,
@@ -84,7 +84,7 @@ pub async fn run(
             let _ = ready.send(Err(error));
         }
         Ok((actor, ends)) => {
-            // If nobody waits for the start any more, `stop` is gone too.
+            // If the caller has stopped waiting, `stop` has been dropped too.
             let _ = ready.send(Ok(ends));
             actor.run(stop).await;
         }
@@ -92,8 +92,8 @@ pub async fn run(
     Some(writer)
 }
 
-/// Opens the store. One that was not closed in order has to be written before it can be read, so
-/// a full disk is waited for: a broker that died on it comes back by itself when there is room.
+/// Opens the store. After an unclean shutdown this requires writes, so it waits while the disk is
+/// full. A broker that died on a full disk thus recovers once there is space.
 async fn open(options: &MetaOptions, drive: Drive) -> Result<(MetaStore, WriterThread), MetaError> {
     check(&options.config)?;
     let dir = options.config.data_dir.join(DIR);
@@ -111,7 +111,7 @@ async fn open(options: &MetaOptions, drive: Drive) -> Result<(MetaStore, WriterT
     }
 }
 
-/// Refuses settings that contradict themselves.
+/// Rejects inconsistent settings.
 fn check(config: &BrokerConfig) -> Result<(), MetaError> {
     let refuse = |reason: String| Err(MetaError::Config(reason));
     let ids: BTreeSet<BrokerId> = config.voters.iter().map(|voter| voter.id).collect();
@@ -169,7 +169,7 @@ impl Actor {
                 .await?;
         }
         let log = lifecycle::claim(&config, options.recovered, options.log, &store).await?;
-        // Each broker draws its own series, also when all are given one seed.
+        // Each broker gets its own random sequence, even if all share one seed.
         let seed = config.seed.wrapping_add(node_id(config.id) << 32);
         seed_thread(seed);
         let (unfence, unfenced) = mpsc::channel(64);
@@ -248,7 +248,7 @@ impl Actor {
     }
 }
 
-/// Starts Raft on what `store` holds.
+/// Starts Raft from the content of `store`.
 async fn join_quorum(
     options: &MetaOptions,
     store: MetaStore,
@@ -290,9 +290,8 @@ fn peers_of(config: &BrokerConfig) -> Peers {
     Peers::new(config.id, others.map(peer).collect(), backoff)
 }
 
-/// Sees to it that the group is formed at the first start of a cluster. The voter with the lowest
-/// id does it at once, the others after a while, if it has not: so that usually one stands for the
-/// leadership and not three against each other.
+/// Forms the Raft group at a cluster's first start. The voter with the lowest id does so
+/// immediately, and the others only after a timeout, so that there is usually a single candidate.
 async fn bootstrap(core: Arc<Core>) {
     if core.recovery_state().is_recovering()
         && let Err(error) = recover(&core).await
@@ -301,7 +300,7 @@ async fn bootstrap(core: Arc<Core>) {
         return;
     }
     if core.recovery_state().founding.is_none() {
-        // The group exists, and will send what there is.
+        // The group already exists, and its leader will replicate the log.
         return;
     }
     let lowest = core.config.voters.iter().map(|voter| voter.id).min();
@@ -318,7 +317,7 @@ async fn bootstrap(core: Arc<Core>) {
     }
 }
 
-/// Asks the others until it is known what a voter with this disk may have promised.
+/// Polls the other voters until it is known what this voter may have promised with a previous disk.
 async fn recover(core: &Core) -> Result<(), MetaError> {
     let store = core.recovery_state().store;
     let period = core.config.raft_heartbeat_interval;
@@ -365,7 +364,7 @@ async fn recover(core: &Core) -> Result<(), MetaError> {
     Ok(())
 }
 
-/// What this broker is in the cluster.
+/// This broker's identity as a cluster member.
 struct Member {
     core: Arc<Core>,
     incarnation: uuid::Uuid,
@@ -373,10 +372,10 @@ struct Member {
     epoch: latest::Publisher<Option<BrokerEpoch>>,
 }
 
-/// Tells the rest of the broker what becomes of the actor.
+/// Publishes the actor's status to the rest of the broker.
 struct Publisher {
     core: Arc<Core>,
-    /// The end was asked for.
+    /// A shutdown was requested.
     stopping: Arc<AtomicBool>,
     elections: Arc<AtomicU64>,
     metrics: watch::Sender<MetaMetrics>,
@@ -403,11 +402,11 @@ impl Publisher {
             tracing::error!(broker = %self.core.config.id, error = %why, "metadata has ended");
             self.ended.send_replace(Some(why));
         }
-        // What was told last stays readable until the broker stops.
+        // Keep the last published values readable until the broker stops.
         std::future::pending::<()>().await;
     }
 
-    /// Keeps the figures and the controller up to date, until Raft stops.
+    /// Publishes the metrics and the current controller until Raft stops.
     async fn tell(&self) -> MetaError {
         let mut raft = self.core.metrics.clone();
         let mut told_leader = None;

@@ -1,8 +1,8 @@
-//! The active controller gives leaderships back to their preferred replicas, so that a broker that
-//! was restarted does its share again.
+//! Preferred leader election: the active controller moves leaderships back to preferred replicas,
+//! so that a restarted broker takes its share of the load again.
 //!
-//! A partition must have been unchanged from one look to the next: a broker that comes and goes is
-//! not handed leaderships that it would drop.
+//! A partition must be unchanged across two consecutive checks, so that a flapping broker is not
+//! given leaderships that it would lose again.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use broker_controller::controller;
 
 use crate::raft::Core;
 
-/// Looks again and again. Runs until it is dropped.
+/// Checks for leader imbalance periodically. Runs until it is dropped.
 pub async fn run(core: Arc<Core>) {
     if !core.config.auto_leader_rebalance {
         return;
@@ -31,7 +31,7 @@ pub async fn run(core: Arc<Core>) {
             let steady: Vec<_> = steady.map(|(at, epoch, _)| (*at, *epoch)).collect();
             for some in steady.chunks(MAX_ELECTIONS) {
                 tracing::info!(partitions = some.len(), "electing preferred leaders");
-                // What is not decided is found again.
+                // The next check retries an undecided election.
                 core.propose_here(Command::ElectPreferred(some.to_vec()))
                     .await;
             }

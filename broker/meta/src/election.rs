@@ -1,9 +1,9 @@
-//! When this broker stands for the Raft leadership: after a random time without a leader, and only
-//! if a majority would vote for it.
+//! The Raft election timer with pre-vote: this broker starts an election after a randomized timeout
+//! without a leader, and only if a majority would vote for it.
 //!
-//! The question before the election (pre-vote, Raft thesis 9.6) keeps a broker that was cut off
-//! from coming back with a higher term and ending a leadership that works. openraft 0.9 has none,
-//! so its own election timer is off and this one triggers its elections.
+//! Pre-vote (Raft thesis 9.6) prevents a partitioned broker from rejoining with a higher term and
+//! deposing a healthy leader. openraft 0.9 lacks it, so its own timer is disabled and this one
+//! triggers its elections.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,19 +17,19 @@ use rand_chacha::ChaCha8Rng;
 use crate::raft::Core;
 use crate::rpc::{Answer, Request};
 
-/// Draws between the two, the first included.
+/// Returns a random duration in `from..to`.
 fn draw(rng: &mut ChaCha8Rng, (from, to): (Duration, Duration)) -> Duration {
     let spread = to.saturating_sub(from).as_micros();
     let extra = rng.random_range(0..u64::try_from(spread).unwrap_or(u64::MAX).max(1));
     from + Duration::from_micros(extra)
 }
 
-/// Watches for the leader's silence, and stands when it lasts. Runs until it is dropped.
+/// Starts an election whenever the election timeout expires. Runs until it is dropped.
 pub async fn run(core: Arc<Core>, mut rng: ChaCha8Rng, started: Arc<AtomicU64>) {
     let (least, most) = core.config.raft_election_timeout;
     let heartbeat = core.config.raft_heartbeat_interval;
     let alone = core.peers.majority() == 1;
-    // Who restarts does not know of a leader yet, but a pre-vote disturbs nobody: ask early.
+    // A restarted broker knows no leader yet, and a pre-vote is harmless, so start one early.
     let mut patience = if alone {
         Duration::ZERO
     } else {
@@ -57,7 +57,7 @@ pub async fn run(core: Arc<Core>, mut rng: ChaCha8Rng, started: Arc<AtomicU64>) 
             if core.raft.trigger().elect().await.is_err() {
                 return;
             }
-            // Votes are being written to disks; a split vote is tried again apart from others.
+            // Allow time to persist the votes. Retry a split vote after a randomized timeout.
             since = core.now();
             patience = draw(&mut rng, (least / 2, least));
         } else {
@@ -67,7 +67,7 @@ pub async fn run(core: Arc<Core>, mut rng: ChaCha8Rng, started: Arc<AtomicU64>) 
     }
 }
 
-/// Whether the group has been formed, with this broker in it.
+/// Whether the group has been formed with this broker as a voter.
 fn is_voter(core: &Core) -> bool {
     let metrics = core.metrics.borrow();
     let voters = metrics.membership_config.membership();
@@ -75,7 +75,7 @@ fn is_voter(core: &Core) -> bool {
     voters.voter_ids().any(is_me)
 }
 
-/// Asks everybody at once; true as soon as a majority would vote for this broker.
+/// Sends a pre-vote to all peers concurrently. Returns true as soon as a majority grants it.
 async fn would_win(core: &Core) -> bool {
     let last_log_id = core.store.last_log_id();
     let patience = core.lease() / 2;

@@ -1,21 +1,21 @@
-//! Why a broker's part of the quorum does not start, or ends.
+//! Fatal errors of the metadata actor.
 
 use broker_base::types::BrokerId;
 
 use crate::store_writer::StoreError;
 
-/// Why the metadata actor did not start, or stopped by itself. All are final: the process stops.
+/// Why the metadata actor failed to start or exited unexpectedly. All are fatal to the process.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum MetaError {
-    /// The settings contradict themselves.
+    /// The settings are inconsistent.
     #[error("metadata: {0}")]
     Config(String),
-    /// The controller listener cannot be had.
+    /// The controller listener cannot be bound.
     #[error("controller listener {address}: {reason}; give --controller-listen a free address")]
     Listen {
-        /// Asked for.
+        /// The requested address.
         address: String,
-        /// The operating system's answer.
+        /// The operating system's error.
         reason: String,
     },
     /// The store of votes, log and snapshot cannot be read or written.
@@ -23,7 +23,7 @@ pub enum MetaError {
     Store {
         /// The file.
         path: String,
-        /// What went wrong.
+        /// The cause.
         reason: String,
     },
     /// Another process registered under the same broker id after this one.

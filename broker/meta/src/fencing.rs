@@ -1,9 +1,8 @@
-//! The active controller's duty: brokers that fell silent are fenced, those that are back unfenced.
-//! What their heartbeats tell of them is put into the log.
+//! The active controller's fencing task: it fences brokers whose sessions expire, unfences those
+//! that return, and writes the profiles from their heartbeats to the metadata log.
 //!
-//! The task runs on every broker and does nothing where the broker is not the active controller.
-//! What it decides goes through the log like everything else, so a deposed controller decides
-//! nothing.
+//! The task runs on every broker, and is idle unless the broker is the active controller. Its
+//! decisions go through the Raft log, so a deposed controller cannot apply any.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,20 +16,21 @@ use tokio::sync::mpsc;
 use crate::raft::Core;
 use crate::rpc::ProposeAnswer;
 
-/// Reviews the sessions again and again. Runs until it is dropped.
+/// Checks the sessions periodically. Runs until it is dropped.
 pub async fn run(core: Arc<Core>, mut unfence: mpsc::Receiver<(BrokerId, BrokerEpoch)>) {
     let pause = core.config.broker_heartbeat_interval / 2;
     let pause = pause.min(core.config.broker_session_timeout / 8);
     let mut tick = tokio::time::interval(pause);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    // Brokers about which a command is on its way.
+    // Brokers with a command in flight.
     let mut pending: BTreeSet<BrokerId> = BTreeSet::new();
     let mut profiles = FuturesUnordered::new();
     let mut commands = FuturesUnordered::new();
     loop {
         tokio::select! {
             biased;
-            // Before the unfencing: when a new cluster's brokers serve, it is upgraded.
+            // Poll this before unfencing, so that a new cluster is upgraded by the time its brokers
+            // serve.
             Some(_) = profiles.next(), if !profiles.is_empty() => continue,
             Some(id) = commands.next(), if !commands.is_empty() => {
                 pending.remove(&id);
@@ -68,7 +68,7 @@ fn review(core: &Core) -> Vec<(BrokerId, BrokerEpoch)> {
     sessions.review(core.now(), term, core.in_touch(), &core.image())
 }
 
-/// One try; if it fails, the next review or heartbeat finds the same reason again.
+/// Proposes once. After a failure, the next session check or heartbeat triggers a retry.
 async fn propose(core: Arc<Core>, id: BrokerId, command: Command) -> BrokerId {
     let answer = core.propose_here(command).await;
     if !matches!(answer, ProposeAnswer::Decided { .. }) {

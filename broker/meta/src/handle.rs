@@ -1,4 +1,4 @@
-//! The door to the metadata actor: propose a command, watch the image.
+//! The handle to the metadata actor, for proposing commands and watching the image.
 
 use std::sync::Arc;
 
@@ -10,13 +10,13 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::latest::Latest;
 
-/// Why a proposal has no decision.
+/// Why a proposal failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ProposeError {
-    /// Decided, and refused, in log order.
+    /// The command was committed, and the state machine rejected it.
     #[error("rejected: {0}")]
     Rejected(#[from] Rejected),
-    /// Not decided that we know of: it may still be committed later.
+    /// The outcome is unknown: the command may still be committed.
     #[error("no answer from the controller within the deadline: {0}")]
     Unknown(String),
     /// The broker is stopping.
@@ -24,11 +24,11 @@ pub enum ProposeError {
     Stopping,
 }
 
-/// What the actor receives.
+/// A proposal as the actor receives it.
 pub struct Proposal {
     /// The command.
     pub command: Command,
-    /// Where the decision goes.
+    /// Receives the result.
     pub reply: oneshot::Sender<Result<Applied, ProposeError>>,
 }
 
@@ -39,30 +39,30 @@ pub struct Quorum {
     pub leader: BrokerId,
     /// Raft's term.
     pub term: u64,
-    /// Entries that are committed and applied.
+    /// Number of committed and applied entries.
     pub committed: u64,
-    /// Entries that each voter holds, where that is known.
+    /// Number of entries that each voter has, if known.
     pub voters: Vec<(BrokerId, Option<u64>)>,
-    /// Every voter has told the leader that it reads metadata format 3.
+    /// Every voter has reported to the leader that it supports metadata format 3.
     #[serde(default)]
     pub all_read_users: bool,
 }
 
-/// Cheap to clone; every part of the broker has one.
+/// A handle to the metadata actor. Cheap to clone; every part of the broker has one.
 #[derive(Clone)]
 pub struct MetadataHandle {
     proposals: mpsc::Sender<Proposal>,
     image: Latest<Arc<MetadataImage>>,
-    /// This broker's current registration; `None` until it is registered.
+    /// This broker's current epoch; `None` until it is registered.
     broker_epoch: Latest<Option<BrokerEpoch>>,
     /// The active controller (the Raft leader), as far as this broker knows.
     controller: Latest<Option<BrokerId>>,
-    /// Where the actor is asked for the quorum.
+    /// Sends quorum status requests to the actor.
     quorum: Option<mpsc::Sender<oneshot::Sender<Quorum>>>,
 }
 
 impl MetadataHandle {
-    /// Ties the ends together; the actor keeps the others.
+    /// Builds a handle from channels whose other ends the actor keeps.
     #[must_use]
     pub fn new(
         proposals: mpsc::Sender<Proposal>,
@@ -84,32 +84,32 @@ impl MetadataHandle {
         Self { quorum, ..self }
     }
 
-    /// Asks the active controller how far each voter is; `None` when none answers.
+    /// Queries the active controller for each voter's progress. Returns `None` without a response.
     pub async fn quorum(&self) -> Option<Quorum> {
         let (reply, answer) = oneshot::channel();
         self.quorum.as_ref()?.try_send(reply).ok()?;
         answer.await.ok()
     }
 
-    /// The newest applied image: no lock.
+    /// The latest applied image. Lock-free.
     #[must_use]
     pub fn image(&self) -> Arc<MetadataImage> {
         self.image.get()
     }
 
-    /// To wait for newer images.
+    /// Subscribes to new images.
     #[must_use]
     pub fn watch_image(&self) -> watch::Receiver<Arc<MetadataImage>> {
         self.image.watch()
     }
 
-    /// This broker's registration, once there is one.
+    /// This broker's epoch, once it is registered.
     #[must_use]
     pub fn broker_epoch(&self) -> Option<BrokerEpoch> {
         self.broker_epoch.get()
     }
 
-    /// To wait for the registration.
+    /// Subscribes to changes of the broker epoch.
     #[must_use]
     pub fn watch_broker_epoch(&self) -> watch::Receiver<Option<BrokerEpoch>> {
         self.broker_epoch.watch()
@@ -121,12 +121,12 @@ impl MetadataHandle {
         self.controller.get()
     }
 
-    /// Puts `command` into the log, wherever the Raft leader is, and waits until it is applied
-    /// *here* (a following `image()` shows its effect).
+    /// Proposes `command` to the Raft leader and waits until it is applied *locally*, so that a
+    /// subsequent `image()` reflects it.
     ///
     /// # Errors
-    /// [`ProposeError::Rejected`] is a decision; [`ProposeError::Unknown`] is none: the command
-    /// may still be committed.
+    /// [`ProposeError::Rejected`] is definite. [`ProposeError::Unknown`] is indeterminate: the
+    /// command may still be committed.
     pub async fn propose(&self, command: Command) -> Result<Applied, ProposeError> {
         let (reply, answer) = oneshot::channel();
         self.proposals

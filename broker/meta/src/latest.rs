@@ -1,28 +1,28 @@
-//! The latest value of one publisher: read without a lock, or waited for.
+//! A single-publisher watch channel whose latest value can be read without a lock.
 //!
-//! The newest value stands in an `ArcSwap` before it is in the `watch` channel (which has a lock
-//! inside): who was woken by the channel reads nothing older.
+//! A value is stored in an `ArcSwap` before it is sent on the `watch` channel (which locks
+//! internally), so a reader woken by the channel never reads an older one.
 
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use tokio::sync::watch;
 
-/// The end that writes.
+/// The sending half.
 #[derive(Clone, Debug)]
 pub struct Publisher<T> {
     newest: Arc<ArcSwap<T>>,
     changes: watch::Sender<T>,
 }
 
-/// The end that reads. Cheap to clone.
+/// The receiving half. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Latest<T> {
     newest: Arc<ArcSwap<T>>,
     changes: watch::Receiver<T>,
 }
 
-/// Both ends of a value that is `first` for now.
+/// Creates a channel with the initial value `first`.
 #[must_use]
 pub fn channel<T: Clone>(first: T) -> (Publisher<T>, Latest<T>) {
     let publisher = Publisher::new(first);
@@ -44,13 +44,13 @@ impl<T: Clone> Publisher<T> {
         }
     }
 
-    /// From now on it is `value`.
+    /// Publishes `value`.
     pub fn send_replace(&self, value: T) {
         self.newest.store(Arc::new(value.clone()));
         self.changes.send_replace(value);
     }
 
-    /// Another end that reads.
+    /// Creates another receiver.
     #[must_use]
     pub fn subscribe(&self) -> Latest<T> {
         Latest {
@@ -61,13 +61,13 @@ impl<T: Clone> Publisher<T> {
 }
 
 impl<T: Clone> Latest<T> {
-    /// The newest value: no lock.
+    /// The latest value. Lock-free.
     #[must_use]
     pub fn get(&self) -> T {
         T::clone(&self.newest.load())
     }
 
-    /// To wait for others.
+    /// Subscribes to changes.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<T> {
         self.changes.clone()

@@ -1,16 +1,18 @@
 //! Cluster metadata: one Raft group, one state machine, one immutable image.
 //!
-//! Three rules (design: metadata through Raft as an actor):
+//! Three rules:
 //! * a command is validated when it is *applied*, in log order, never before it is proposed;
-//! * brokers act only on applied images, in order (`MetadataImage::index` grows);
-//! * heartbeat timing lives on the active controller and is not replicated.
+//! * brokers act only on applied images, in order (`MetadataImage::index` increases);
+//! * heartbeat timing is local to the active controller and is not replicated.
 //!
-//! The state machine is `broker-controller`; `sessions` and [`voter_recovery`] are pure, too.
-//! Around them: `node` (start, watch, stop) and `actor` (the tasks); `raft*` is all
-//! that knows openraft (`raft_store` and `store_writer` on redb, `raft_machine`, `raft_net`),
-//! `rpc` and `rpc_server` the controller port; `election`, `bootstrap` in `actor`, `proposals`,
-//! `fencing` and `balance` (the controller's side) and `lifecycle` (the broker's) are one task
-//! each.
+//! The state machine is `broker-controller`; `sessions` and [`voter_recovery`] are pure too. The
+//! other modules are:
+//! * `node` (start, watch, stop) and `actor` (owns the tasks);
+//! * `raft*`, the openraft integration: `raft_store` and `store_writer` on redb, `raft_machine` and
+//!   `raft_net`;
+//! * `rpc` and `rpc_server`, the protocol of the controller port;
+//! * one task each: `election`, `bootstrap` in `actor`, `proposals`, `fencing` and `balance`
+//!   (controller side), and `lifecycle` (broker side).
 
 mod actor;
 mod balance;

@@ -1,16 +1,15 @@
-//! This broker as a member of the cluster: registration, heartbeats, and whether it still is one.
+//! The broker's cluster membership: registration, heartbeats, and detection of a duplicate id.
 //!
-//! A process registers once and keeps its registration for life. When its session ends it is
-//! fenced, not removed: it goes on sending heartbeats, and the first that reaches the controller
-//! with everything applied gets it unfenced in the same broker epoch. That is sound because the
-//! process has lost nothing; only a new process (another incarnation) may have, and gets a new
-//! epoch.
+//! A process registers once and keeps its registration until it exits. When its session expires it
+//! is fenced, not removed. It keeps sending heartbeats, and is unfenced in the same broker epoch
+//! once it has caught up with the metadata. This is safe because the process has lost no data. Only
+//! a new process (another incarnation) may have, and that gets a new epoch.
 //!
-//! When the image shows another incarnation under this broker's id, it is either a late copy of
-//! its own former life's registration or another process with the same id. Once it registers
-//! anew, which undoes the first, but claims nothing for its log: what the broker id is a member of
-//! by then, the other process may have earned with other contents. The second time it stops, so of
-//! two processes that share an id by mistake only the younger goes on.
+//! If the image shows another incarnation under this broker's id, it is either a delayed
+//! registration of its predecessor or another process with the same id. The first time, the broker
+//! registers again, which overrides a delayed registration. It then claims nothing for its log,
+//! since the other process may have joined ISRs with different data. The second time it stops, so
+//! of two processes that share an id by mistake only the newer one survives.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,16 +29,16 @@ use crate::raft::Core;
 use crate::raft_store::MetaStore;
 use crate::rpc::{Answer, Heartbeat, HeartbeatAnswer, Request};
 
-/// What this broker can say of its log, and the marker's end: it is removed before the broker
-/// registers, so that it speaks for one stop only.
+/// Determines what this broker can claim about its log when it registers. Removes the
+/// clean-shutdown marker first, so that the marker covers one shutdown only.
 ///
-/// A store that never saw a registration belongs to a new disk: an empty log recovers without a
-/// fault and is worth nothing. The same goes for an empty log that is not the one with which this
-/// broker registered. And that a log was recovered proves that nothing is missing only when it was
-/// written in fsync mode, whatever the mode is now.
+/// A store without a past registration is on a new disk, where an empty log recovers without errors
+/// but proves nothing. The same applies to an empty log other than the one with which the broker
+/// registered. Recovery proves a log complete only if it was written in fsync mode, regardless of
+/// the current mode.
 ///
 /// # Errors
-/// When the store fails, or the log is another broker's or another life's.
+/// The store fails, or the log is not empty and not the one with which this broker registered.
 pub async fn claim(
     config: &BrokerConfig,
     recovered: bool,
@@ -70,14 +69,14 @@ pub async fn claim(
     })
 }
 
-/// Registers this broker, then sends heartbeats. Returns why it is no member any more.
+/// Registers this broker, then sends heartbeats. Returns the reason why its membership ended.
 pub async fn run(
     core: Arc<Core>,
     incarnation: Uuid,
     (log, log_id): (LogClaim, Uuid),
     epoch: Publisher<Option<BrokerEpoch>>,
 ) -> MetaError {
-    // What was earned since then may have been earned by the other process, with another log.
+    // The second claim is unclean: the other process may have joined ISRs with another log.
     for log in [log, LogClaim::Unclean] {
         let granted = register(&core, incarnation, log).await;
         tracing::info!(broker = %core.config.id, epoch = %granted, ?log, "registered");
@@ -99,7 +98,7 @@ pub async fn run(
     MetaError::Superseded(core.config.id)
 }
 
-/// Names the partitions that nobody may lead any more because this broker's log is gone.
+/// Logs the partitions that have no eligible leader because this broker's log is lost.
 fn tell_of_orphans(core: &Core) {
     let (id, image) = (core.config.id, core.image());
     for topic in image.topics.values() {
@@ -119,7 +118,8 @@ fn tell_of_orphans(core: &Core) {
     }
 }
 
-/// In Kafka's form: 22 characters, of which the first is no dash, which tools take for a flag.
+/// Formats a cluster id as Kafka does: 22 characters, without a leading dash, which tools would
+/// parse as a flag.
 fn cluster_id(drawn: Uuid) -> String {
     let mut bytes = drawn.into_bytes();
     bytes[0] &= 0x7f;
@@ -146,7 +146,7 @@ async fn register(core: &Core, incarnation: Uuid, log: LogClaim) -> BrokerEpoch 
     }
 }
 
-/// Ends when another process has registered under this broker's id.
+/// Completes when another process has registered under this broker's id.
 async fn superseded(core: &Core, incarnation: Uuid) {
     let id = core.config.id;
     let mut images = core.images.watch();
@@ -155,7 +155,7 @@ async fn superseded(core: &Core, incarnation: Uuid) {
         broker.is_some_and(|broker| broker.incarnation != incarnation)
     });
     if another.await.is_err() {
-        // The actor is being torn down: whoever does that says why.
+        // The actor is shutting down, and the cause is reported elsewhere.
         std::future::pending::<()>().await;
     }
 }
@@ -169,7 +169,7 @@ async fn send_heartbeats(core: &Core, epoch: BrokerEpoch) {
         let image = core.image();
         let fenced = image.live_broker(core.config.id).is_none();
         tracing::trace!(broker = %core.config.id, ?leader, ?answer, "heartbeat");
-        // A fenced broker is of no use to anybody: it asks more often.
+        // A fenced broker cannot serve, so it sends heartbeats more often.
         let pause = if fenced { interval / 5 } else { interval };
         let another_leader =
             metrics.wait_for(|now| now.current_leader.map(crate::raft_types::broker_id) != leader);
@@ -177,7 +177,7 @@ async fn send_heartbeats(core: &Core, epoch: BrokerEpoch) {
         let stopped = matches!(waited, Ok(Err(_)));
         drop(waited);
         if stopped {
-            // Raft has stopped: whoever stopped it says why.
+            // Raft has stopped, and the cause is reported elsewhere.
             std::future::pending::<()>().await;
         }
     }
@@ -223,7 +223,8 @@ mod tests {
     use super::*;
     use crate::store_writer::Drive;
 
-    /// One life on a disk: what it claims with this log; then what it left is done.
+    /// Runs one incarnation on a disk: returns its claim for this log, and writes what it leaves
+    /// behind.
     async fn life(
         (disk, durability): (&MemoryStorage, Durability),
         recovered: bool,
@@ -278,8 +279,8 @@ mod tests {
         }
     }
 
-    /// Power was lost in `replicated` mode, and the next life is one of `fsync`: what it recovers
-    /// may lack an acknowledged tail.
+    /// After a power loss in `replicated` mode, the broker restarts in `fsync` mode. The recovered
+    /// log may lack an acknowledged tail.
     #[tokio::test]
     async fn a_log_that_was_not_synced_is_not_believed_in_another_mode() {
         let disk = MemoryStorage::new();

@@ -1,10 +1,10 @@
-//! What an operator sees of a broker's part of the quorum.
+//! Metrics of a broker's metadata quorum member.
 
 use std::time::Duration;
 
 use broker_base::types::BrokerId;
 
-/// What the metadata actor tells of itself; a new value with every change.
+/// A snapshot of the metadata actor's status, republished on every change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MetaMetrics {
     /// Raft's current term.
@@ -13,14 +13,14 @@ pub struct MetaMetrics {
     pub leader: Option<BrokerId>,
     /// Whether this broker is the active controller.
     pub is_controller: bool,
-    /// Last index in the Raft log here.
+    /// Last index in the local Raft log.
     pub last_log_index: u64,
-    /// Last index applied here.
+    /// Last index applied locally.
     pub applied_index: u64,
-    /// Last index that the newest snapshot holds.
+    /// Last index covered by the newest snapshot.
     pub snapshot_index: u64,
-    /// Elections that this broker stood for.
+    /// Elections that this broker started.
     pub elections_started: u64,
-    /// Time since a majority last answered this broker as leader.
+    /// Time since a majority last acknowledged this broker as leader.
     pub since_quorum: Option<Duration>,
 }

@@ -1,4 +1,4 @@
-//! The metadata actor of one broker, as the rest of the broker sees it: start, watch, stop.
+//! The public interface of a broker's metadata actor: start, watch and stop.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,41 +17,41 @@ pub use crate::metrics::MetaMetrics;
 pub use crate::options::MetaOptions;
 use crate::store_writer::{Drive, WriterThread};
 
-/// A running metadata actor. Dropping it without [`MetaNode::stop`] ends it at once, as a crash
-/// would.
+/// A running metadata actor. Dropping it without [`MetaNode::stop`] ends it immediately, like a
+/// crash.
 pub struct MetaNode {
     handle: MetadataHandle,
     metrics: watch::Receiver<MetaMetrics>,
     ended: watch::Receiver<Option<MetaError>>,
     stop: oneshot::Sender<Stop>,
-    /// Ends when the actor is gone and its store is closed.
+    /// Completes when the actor has exited and its store is closed.
     closed: oneshot::Receiver<()>,
     id: BrokerId,
 }
 
 impl MetaNode {
-    /// The door that the rest of the broker uses.
+    /// Returns a handle for the rest of the broker.
     #[must_use]
     pub fn handle(&self) -> MetadataHandle {
         self.handle.clone()
     }
 
-    /// Figures for `/metrics`.
+    /// The values for `/metrics`.
     #[must_use]
     pub fn metrics(&self) -> watch::Receiver<MetaMetrics> {
         self.metrics.clone()
     }
 
-    /// Becomes `Some` when the actor cannot go on (its store failed, another process took this
-    /// broker's id): the process has to stop, and to say why.
+    /// Becomes `Some` on a fatal error, such as a failed store or another process with this
+    /// broker's id. The process must then report it and stop.
     #[must_use]
     pub fn ended(&self) -> watch::Receiver<Option<MetaError>> {
         self.ended.clone()
     }
 
-    /// Tells the controller that this broker is about to stop, which moves its leaderships and
-    /// keeps it out of ISRs (KIP-841). Returns when that shows in this broker's image, but after
-    /// `patience` at the latest: then the others find out by its silence.
+    /// Requests a controlled shutdown, which moves this broker's leaderships and keeps it out of
+    /// ISRs (KIP-841). Returns once the local image reflects it, or after `timeout`, in which case
+    /// the controller relies on session expiry.
     pub async fn controlled_shutdown(&self, patience: Duration) {
         let Some(epoch) = self.handle.broker_epoch() else {
             return;
@@ -65,28 +65,28 @@ impl MetaNode {
         }
     }
 
-    /// Stops the actor and closes its store. `logs_closed` says that the partitions' logs were
-    /// closed and synced before: then a clean-shutdown marker with the current broker epoch is
-    /// left behind, which the next start takes up.
+    /// Stops the actor and closes its store. If `logs_closed`, the partitions' logs are already
+    /// closed and synced, and a clean-shutdown marker with the current broker epoch is written for
+    /// the next start.
     pub async fn stop(self, logs_closed: bool) {
-        // An actor that has ended already needs no telling.
+        // The actor may have exited already.
         let _ = self.stop.send(Stop { logs_closed });
         let _ = self.closed.await;
     }
 
-    /// Ends the actor at once, as a crash would, and waits until its store is closed.
+    /// Ends the actor immediately, like a crash, and waits until its store is closed.
     pub async fn kill(self) {
         drop(self.stop);
         let _ = self.closed.await;
     }
 }
 
-/// Starts the metadata actor of this broker on a thread of its own: opens its store under
-/// `data_dir`, listens on `controller_listen`, forms or joins the quorum, registers the broker
-/// and sends heartbeats. Returns as soon as it listens; registration goes on in the background
-/// and shows in [`MetadataHandle::watch_broker_epoch`].
+/// Starts this broker's metadata actor on a dedicated thread. The actor opens its store under
+/// `data_dir`, listens on `controller_listen`, forms or joins the quorum, registers the broker and
+/// sends heartbeats. Returns as soon as it listens; [`MetadataHandle::watch_broker_epoch`] reports
+/// when registration completes.
 ///
-/// `recovered`: recovery found the partitions' logs as they must be (up to a torn tail).
+/// `recovered` means that recovery found the partitions' logs intact, apart from a torn tail.
 ///
 /// # Errors
 /// [`MetaError`].
@@ -94,7 +94,7 @@ pub async fn start(config: Arc<BrokerConfig>, recovered: bool) -> Result<MetaNod
     start_with(MetaOptions::new(config, recovered)).await
 }
 
-/// Like [`start`], with everything chosen by the caller.
+/// Like [`start`], with explicit options.
 ///
 /// # Errors
 /// [`MetaError`].
@@ -108,15 +108,15 @@ pub async fn start_with(options: MetaOptions) -> Result<MetaNode, MetaError> {
         if let Some(writer) = writer {
             writer.join();
         }
-        // Nobody waits when the node was dropped.
+        // The node may have been dropped.
         let _ = close.send(());
     });
     thread.map_err(|error| MetaError::Raft(format!("no thread for it: {error}")))?;
     node(id, started, stop, closed).await
 }
 
-/// Like [`start_with`], but as tasks of the current runtime, the store included: for simulations,
-/// where everything is on one thread.
+/// Like [`start_with`], but runs the actor and its store on the current runtime, for
+/// single-threaded simulation.
 ///
 /// # Errors
 /// [`MetaError`].
@@ -127,7 +127,7 @@ pub async fn start_here(options: MetaOptions) -> Result<MetaNode, MetaError> {
     let (close, closed) = oneshot::channel();
     exec::spawn("meta", async move {
         actor::run(options, Drive::Inline, ready, stopped).await;
-        // Nobody waits when the node was dropped.
+        // The node may have been dropped.
         let _ = close.send(());
     });
     node(id, started, stop, closed).await

@@ -1,4 +1,4 @@
-//! What a broker's part of the quorum is started with.
+//! Startup options of the metadata actor.
 
 use std::sync::Arc;
 
@@ -8,25 +8,26 @@ use broker_storage::Storage;
 use broker_storage::disk::Disk;
 use uuid::Uuid;
 
-/// How a metadata actor is started.
+/// Startup options of the metadata actor.
 pub struct MetaOptions {
     /// Settings.
     pub config: Arc<BrokerConfig>,
-    /// Where `data_dir` is.
+    /// The file system that contains `data_dir`.
     pub storage: Arc<dyn Storage>,
-    /// Recovery found the partitions' logs as they must be (up to a torn tail).
+    /// Recovery found the partitions' logs intact, apart from a torn tail.
     pub recovered: bool,
-    /// Which log that is.
+    /// The id and state of that log.
     pub log: LogFound,
-    /// Of this process: never used before, by any process of this broker, on any disk.
+    /// This process's incarnation id. No earlier process of this broker may have used it, on any
+    /// disk.
     pub incarnation: Uuid,
-    /// The log is compacted after this many entries.
+    /// A snapshot compacts the Raft log after this many entries.
     pub snapshot_every: u64,
 }
 
 impl MetaOptions {
-    /// For a real process: the real disk, and an incarnation from the operating system's
-    /// entropy. (Not from the seed: a restarted process with the same seed must be told apart.)
+    /// Options for a real process: the real disk and a random incarnation id. The id does not come
+    /// from the seed, because a restart with the same seed must get a different one.
     #[must_use]
     pub fn new(config: Arc<BrokerConfig>, recovered: bool) -> Self {
         Self {

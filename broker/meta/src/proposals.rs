@@ -1,9 +1,9 @@
-//! Proposals of this broker: forwarded to the Raft leader, wherever it is, until they are decided.
+//! Forwards this broker's proposals to the Raft leader, and retries until they are decided.
 //!
-//! A try whose outcome is unknown is repeated: every command may be applied twice (`state` says
-//! why), so what comes back is always a decision on this command, if not always the first one: a
-//! compare-and-swap that was carried out by the first try fails in the second. All proposals are
-//! in progress side by side; a slow one delays no other.
+//! An attempt with an unknown outcome is retried, which is safe because every command may be
+//! applied twice (see `state` in the controller). The result is thus a decision on this command,
+//! but not always the first: a compare-and-swap that succeeded in the first attempt fails in the
+//! second. Proposals run concurrently, so a slow one delays no other.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,9 +19,9 @@ use crate::handle::{Proposal, ProposeError};
 use crate::raft::Core;
 use crate::rpc::{Answer, ProposeAnswer, Request};
 
-/// Proposals of this broker in progress at a time; more wait in the handle.
+/// Maximum number of this broker's proposals in flight. Others wait in the handle's queue.
 const MAX_IN_PROGRESS: usize = 1024;
-/// Before the next try, when the leader is not known or not reached.
+/// Backoff before a retry, when the leader is unknown or unreachable.
 const PAUSE: Duration = Duration::from_millis(25);
 
 /// Serves the handle's proposals. Runs until it is dropped, or every handle is gone.
@@ -47,17 +47,17 @@ async fn decide(core: Arc<Core>, proposal: Proposal) {
         () = reply.closed() => return,
         decision = core.propose(command) => decision,
     };
-    // The proposer may have left in this very moment.
+    // The proposer may have just given up.
     let _ = reply.send(decision);
 }
 
 impl Core {
-    /// How long a proposal is tried: a leader may have to be elected first, and once more.
+    /// The timeout of a proposal, which allows for two elections.
     fn propose_deadline(&self) -> Duration {
         self.config.raft_election_timeout.1 * 2 + Duration::from_secs(1)
     }
 
-    /// Puts `command` into the log and waits until it is applied here.
+    /// Proposes `command` and waits until it is applied locally.
     ///
     /// # Errors
     /// [`ProposeError`].
@@ -90,7 +90,7 @@ impl Core {
         }
     }
 
-    /// Waits a little: the last broker may have come a moment ago.
+    /// Waits briefly for all brokers to be upgraded, since the last may have just registered.
     async fn upgraded(&self) -> Result<(), Rejected> {
         let mut images = self.images.watch();
         let upgraded = images.wait_for(|image| image.all_upgraded());
@@ -100,8 +100,9 @@ impl Core {
         }
     }
 
-    /// The first user begins format 3, so a cluster without users can go back to an older broker.
-    /// Waits a little: a new controller may not have heard everybody yet.
+    /// Checks that all voters support format 3. Only the first user introduces that format, so a
+    /// cluster without users can be downgraded. Waits briefly, since a new controller may not have
+    /// all heartbeats yet.
     async fn all_read_users(&self) -> Result<(), ProposeError> {
         let deadline = Instant::now() + self.lease();
         while self.image().users.is_empty() {
@@ -118,8 +119,8 @@ impl Core {
         Ok(())
     }
 
-    /// Brokers have to agree on what decides safety. Until all are upgraded the image has no
-    /// default for it, so it is fixed when a topic is made.
+    /// Fills in `min.insync.replicas` at topic creation. Brokers must agree on it for safety, and
+    /// the image has no default until all are upgraded.
     fn complete(&self, command: &mut Command) {
         if let Command::CreateTopic { configs, .. } = command
             && !self.image().all_upgraded()
@@ -130,7 +131,7 @@ impl Core {
         }
     }
 
-    /// One try with the leader that is known now.
+    /// One attempt with the currently known leader.
     async fn attempt(&self, command: &Command, deadline: Instant) -> ProposeAnswer {
         let Some(leader) = self.leader() else {
             return ProposeAnswer::NotLeader(None);
@@ -141,7 +142,7 @@ impl Core {
         let Some(peer) = self.peers.get(leader) else {
             return ProposeAnswer::NotLeader(None);
         };
-        // The leader itself gives up a little earlier and says so.
+        // The leader times out slightly earlier and reports that.
         let patience = self.config.raft_election_timeout.1 + Duration::from_millis(500);
         let left = deadline.saturating_duration_since(tokio::time::Instant::now());
         let request = Request::Propose(command.clone());

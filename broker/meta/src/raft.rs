@@ -1,6 +1,7 @@
-//! The actor around `openraft::Raft`: what its tasks share, and what it answers to others.
+//! The state around `openraft::Raft` that the actor's tasks share, and the handlers for peers'
+//! requests.
 //!
-//! This file and its neighbours `raft_*` are the only ones that know openraft.
+//! Only this file and the `raft_*` modules integrate openraft.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,8 +30,8 @@ use crate::rpc::{
 use crate::sessions::Sessions;
 use crate::voter_recovery::{Recovery, RecoveryState, Standing};
 
-/// openraft's settings for ours. Elections are not left to openraft: `election` decides when to
-/// stand, with a pre-vote that openraft 0.9 lacks.
+/// Derives openraft's settings from the broker's. Its own elections are disabled: `election`
+/// triggers them, after a pre-vote that openraft 0.9 lacks.
 ///
 /// # Errors
 /// [`MetaError::Config`].
@@ -40,8 +41,8 @@ pub fn raft_config(
 ) -> Result<Arc<openraft::Config>, MetaError> {
     let millis = |d: Duration| u64::try_from(d.as_millis()).unwrap_or(u64::MAX);
     let heartbeat = millis(config.raft_heartbeat_interval);
-    // A follower that has heard its leader within openraft's upper bound refuses to vote: the
-    // same span as our pre-vote's, so that a pre-vote that is granted is followed by a vote.
+    // A follower refuses to vote within openraft's maximum election timeout of its last leader
+    // contact. Pre-vote uses the same lease, so a granted pre-vote is followed by a granted vote.
     let lease = millis(config.raft_election_timeout.0);
     let raft = openraft::Config {
         cluster_name: "metadata".to_owned(),
@@ -51,7 +52,7 @@ pub fn raft_config(
         enable_elect: false,
         max_payload_entries: MAX_APPEND_ENTRIES,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(snapshot_every),
-        // A follower that is behind by less gets entries, not the whole state.
+        // A follower that lags by less than this gets entries instead of a snapshot.
         max_in_snapshot_log_to_keep: snapshot_every / 2,
         replication_lag_threshold: snapshot_every * 2,
         snapshot_max_chunk_size: SNAPSHOT_CHUNK_BYTES,
@@ -66,32 +67,32 @@ pub fn raft_config(
     Ok(Arc::new(valid))
 }
 
-/// What the tasks of the actor share.
+/// State shared by the actor's tasks.
 pub struct Core {
     /// Settings.
     pub config: Arc<BrokerConfig>,
-    /// openraft.
+    /// The openraft node.
     pub raft: Raft,
-    /// openraft's view of itself.
+    /// openraft's metrics.
     pub metrics: watch::Receiver<RaftMetrics<u64, openraft::EmptyNode>>,
     /// Votes, log and snapshot.
     pub store: MetaStore,
     /// The other voters.
     pub peers: Peers,
-    /// What is applied here.
+    /// The latest locally applied image.
     pub images: Latest<Arc<MetadataImage>>,
-    /// Brokers that are to be unfenced; for the controller's task.
+    /// Sends brokers to unfence to the fencing task.
     pub unfence: mpsc::Sender<(BrokerId, BrokerEpoch)>,
     sessions: Mutex<Sessions>,
-    /// When this broker last heard a leader, or voted for one.
+    /// When this broker last heard from a leader, or granted a vote.
     contact: Mutex<Option<Duration>>,
-    /// What was heard of the others while this store is new.
+    /// The other voters' statuses, collected while this store is recovering.
     pub recovery: Mutex<Recovery>,
     started: tokio::time::Instant,
 }
 
 impl Core {
-    /// Ties the parts together.
+    /// Assembles the shared state.
     #[must_use]
     pub fn new(
         config: Arc<BrokerConfig>,
@@ -134,7 +135,7 @@ impl Core {
         self.images.get()
     }
 
-    /// The sessions that this broker keeps while it is the active controller.
+    /// The broker sessions, maintained while this broker is the active controller.
     pub fn sessions(&self) -> MutexGuard<'_, Sessions> {
         self.sessions.lock()
     }
@@ -151,8 +152,8 @@ impl Core {
         self.metrics.borrow().state == ServerState::Leader
     }
 
-    /// The term in which this broker is the active controller: it leads, and has applied an
-    /// entry of its own term, and so everything that was committed before.
+    /// The term in which this broker is the active controller: it is the leader and has applied an
+    /// entry of its own term, and thus everything committed earlier.
     #[must_use]
     pub fn controller_term(&self) -> Option<u64> {
         let metrics = self.metrics.borrow();
@@ -161,19 +162,19 @@ impl Core {
         active.then_some(applied)
     }
 
-    /// Whether a majority followed this broker recently.
+    /// Whether a majority recently acknowledged this broker as leader.
     #[must_use]
     pub fn in_touch(&self) -> bool {
         self.peers.in_touch(self.lease())
     }
 
-    /// A leader that was heard within this span counts as alive.
+    /// How long after its last contact a leader counts as alive.
     #[must_use]
     pub fn lease(&self) -> Duration {
         self.config.raft_election_timeout.0
     }
 
-    /// When this broker last heard a leader, or voted for one.
+    /// When this broker last heard from a leader, or granted a vote.
     #[must_use]
     pub fn last_contact(&self) -> Option<Duration> {
         *self.contact.lock()
@@ -184,7 +185,7 @@ impl Core {
         *contact = Some(self.now());
     }
 
-    /// Answers another voter.
+    /// Handles a request from another voter.
     pub async fn answer(&self, request: Request) -> Answer {
         match request {
             Request::Append(append)
@@ -240,17 +241,17 @@ impl Core {
         }
     }
 
-    /// Answers the handle's questions for the quorum. Runs until it is dropped.
+    /// Serves the handle's quorum status requests. Runs until it is dropped.
     pub async fn tell_quorum(self: Arc<Self>, mut asks: mpsc::Receiver<oneshot::Sender<Quorum>>) {
         while let Some(reply) = asks.recv().await {
             if let Some(quorum) = self.quorum().await {
-                // Who has stopped waiting needs no answer.
+                // The requester may have given up.
                 let _ = reply.send(quorum);
             }
         }
     }
 
-    /// As the leader sees it.
+    /// The quorum status as the leader sees it.
     pub async fn quorum(&self) -> Option<Quorum> {
         let leader = self.peers.get(self.leader()?);
         let Some(leader) = leader.filter(|_| self.image().all_upgraded()) else {
@@ -277,7 +278,8 @@ impl Core {
         })
     }
 
-    /// Pre-vote: nobody leads that we know of, and the candidate has all that we have.
+    /// Grants a pre-vote if no live leader is known and the candidate's log is at least as up to
+    /// date as this one.
     fn would_vote_for(&self, last_log_id: Option<LogId>) -> bool {
         let now = self.now();
         let hears = |at: Duration| now.saturating_sub(at) < self.lease();
@@ -288,7 +290,7 @@ impl Core {
             && self.recovery_state().may_elect(last_log_id)
     }
 
-    /// How old this voter's store is: a new one takes no part yet.
+    /// The recovery state of this voter's store. A recovering voter does not take part in Raft.
     #[must_use]
     pub fn recovery_state(&self) -> RecoveryState {
         self.store.recovery_state()
@@ -299,7 +301,7 @@ impl Core {
         self.recovery_state().may_vote(term, request.last_log_id)
     }
 
-    /// What this voter says of itself to `asker`.
+    /// This voter's status, as reported to `requester`.
     #[must_use]
     pub fn standing(&self, asker: BrokerId, store: Uuid) -> Standing {
         let age = self.recovery_state();
@@ -313,7 +315,7 @@ impl Core {
         }
     }
 
-    /// Puts `command` into the log, if this broker is the Raft leader.
+    /// Appends `command` to the Raft log, if this broker is the leader.
     pub async fn propose_here(&self, command: Command) -> ProposeAnswer {
         let patience = self.config.raft_election_timeout.1;
         match tokio::time::timeout(patience, self.raft.client_write(command)).await {
@@ -335,7 +337,7 @@ impl Core {
         }
     }
 
-    /// A broker's sign of life, this one's included.
+    /// Handles a heartbeat from any broker, including this one.
     pub fn heartbeat(&self, heartbeat: Heartbeat) -> HeartbeatAnswer {
         if self.controller_term().is_none() {
             return HeartbeatAnswer::NotController;
@@ -343,17 +345,17 @@ impl Core {
         let image = self.image();
         let reaction = self.sessions().heartbeat(self.now(), heartbeat, &image);
         if let Some(registration) = reaction.unfence {
-            // When the queue is full, the next heartbeat asks again.
+            // If the queue is full, the next heartbeat retries.
             let _ = self.unfence.try_send(registration);
         }
         reaction.answer
     }
 
-    /// Forms the group with the voters of the settings, if this broker belongs to none yet.
-    /// Safe whoever else does the same, at any time: all begin with the same first entry.
+    /// Initializes the group with the configured voters, unless this broker already belongs to one.
+    /// Any voters may do so at any time, since all write the same first entry.
     ///
     /// # Errors
-    /// When Raft has stopped.
+    /// Raft has stopped.
     pub async fn form_group(&self) -> Result<(), MetaError> {
         let voters = self.config.voters.iter().map(|voter| node_id(voter.id));
         let voters: std::collections::BTreeSet<u64> = voters.collect();
@@ -364,7 +366,7 @@ impl Core {
     }
 }
 
-/// Whether a follower's answer says that the sender is no leader any more.
+/// Whether a follower's response shows that the sender is no longer the leader.
 fn answer_denies(answer: &AppendEntriesResponse<u64>) -> bool {
     matches!(answer, AppendEntriesResponse::HigherVote(_))
 }

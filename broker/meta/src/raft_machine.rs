@@ -1,8 +1,8 @@
-//! Raft's view of the metadata state: applies committed entries in order and publishes the image.
+//! The Raft state machine: applies committed entries in order and publishes the metadata image.
 //!
-//! The state lives in memory; what survives a restart is the snapshot and the log after it. An
-//! image is published before the proposer of its last command is answered, and only here: no
-//! part of the broker ever sees an entry that is not committed.
+//! The state is in memory, and is rebuilt after a restart from the snapshot and the log after it.
+//! Only this module publishes images, so no part of the broker sees an uncommitted entry. An image
+//! is published before the proposer of its last command gets a response.
 
 use std::io::Cursor;
 use std::sync::Arc;
@@ -24,23 +24,23 @@ use crate::raft_types::{
     Entry, LogId, MetaRaft, Response, SnapshotMeta, StorageError, StoredMembership,
 };
 
-/// The state, what was applied last, and who hears of it.
+/// The metadata state, its last applied entry, and the publisher of its images.
 pub struct Machine {
     state: MetadataState,
     applied: Option<LogId>,
     membership: StoredMembership,
     store: MetaStore,
     images: Publisher<Arc<MetadataImage>>,
-    /// Where the log ended when this process started.
+    /// The end of the Raft log when this process started.
     found: Option<LogId>,
     bugs: BugSet,
 }
 
 impl Machine {
-    /// The machine as the newest snapshot in `store` left it.
+    /// Restores the state machine from the newest snapshot in `store`.
     ///
     /// # Errors
-    /// When that snapshot cannot be read.
+    /// The snapshot cannot be decoded.
     pub fn new(
         store: MetaStore,
         images: Publisher<Arc<MetadataImage>>,
@@ -147,7 +147,7 @@ impl RaftStateMachine<MetaRaft> for Machine {
     }
 }
 
-/// Writes down the state as it was when the builder was made.
+/// Builds a snapshot of the state at the time of the builder's creation.
 pub struct SnapshotBuilder {
     state: MetadataState,
     applied: Option<LogId>,

@@ -1,9 +1,9 @@
-//! Calls to other brokers' controller ports: one connection a peer, many calls at a time.
+//! The RPC client for other brokers' controller ports: one multiplexed connection per peer.
 //!
-//! Every call has a deadline. A call that ends without an answer (timed out, or dropped by its
-//! caller) leaves the connection alone as long as other answers keep coming; once nothing has come
-//! for a while the connection is closed, and the next call makes a new one: after a partition a
-//! new connection works at once, an old one only when TCP tries again.
+//! Every call has a deadline. A call that times out or is cancelled leaves the connection open as
+//! long as other responses arrive. If none has for a while, the connection is closed and the next
+//! call reconnects. After a network partition a new connection works immediately, whereas an old
+//! one waits for TCP to retransmit.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,49 +33,49 @@ use crate::raft_types::{MetaRaft, broker_id, node_id};
 use crate::rpc;
 use crate::rpc::{Answer, Hello, MAX_FRAME_BYTES, Request};
 
-/// Frames that wait to be written to one peer.
+/// Capacity of the send queue for one peer, in frames.
 const QUEUE: usize = 256;
 
-/// Why a call has no answer. None of these tells whether it was carried out, but for the first.
+/// Why a call got no response. Except for `Connect`, the peer may have executed the request.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum CallError {
-    /// There is no connection: nothing was sent.
+    /// Connecting failed, so nothing was sent.
     #[error("cannot connect to broker {peer} at {endpoint}: {reason}")]
     Connect {
-        /// Whom.
+        /// The peer.
         peer: BrokerId,
-        /// Where.
+        /// Its address.
         endpoint: String,
-        /// The operating system's words.
+        /// The operating system's error.
         reason: String,
     },
-    /// The connection ended before the answer came.
+    /// The connection closed before the response arrived.
     #[error("broker {0} closed the connection")]
     Closed(BrokerId),
     /// The deadline passed.
     #[error("no answer from broker {peer} within {timeout:?}")]
     TimedOut {
-        /// Who.
+        /// The peer.
         peer: BrokerId,
-        /// How long it had.
+        /// The call's timeout.
         timeout: Duration,
     },
-    /// The peer answered something else: it speaks another protocol, or refuses us.
+    /// The response has the wrong type: the peer speaks another protocol, or refuses this broker.
     #[error("broker {peer} answered {what}")]
     Unexpected {
-        /// Who.
+        /// The peer.
         peer: BrokerId,
-        /// What it said.
+        /// The response.
         what: String,
     },
 }
 
-/// A task that ends with its owner.
+/// A task that is aborted when this handle is dropped.
 #[derive(Debug)]
 pub struct OwnedTask(JoinHandle<()>);
 
 impl OwnedTask {
-    /// Starts `task`; it is dropped when this is.
+    /// Spawns `task`.
     pub fn spawn(name: &'static str, task: impl Future<Output = ()> + Send + 'static) -> Self {
         Self(exec::spawn(name, task))
     }
@@ -87,7 +87,7 @@ impl Drop for OwnedTask {
     }
 }
 
-/// Who waits for which answer; `None` once the connection has ended.
+/// In-flight calls by call number; `None` once the connection has closed.
 type Waiting = Option<BTreeMap<u64, oneshot::Sender<Answer>>>;
 
 #[derive(Debug)]
@@ -106,7 +106,7 @@ impl LinkState {
         self.last_heard.lock()
     }
 
-    /// Ends every wait; the connection is of no more use.
+    /// Fails all in-flight calls and marks the connection as closed.
     fn end(&self) {
         self.waiting().take();
     }
@@ -163,7 +163,7 @@ async fn read_answers(peer: BrokerId, reader: OwnedReadHalf, state: Arc<LinkStat
         *state.last_heard() = tokio::time::Instant::now();
         let waiting = state.waiting().as_mut().and_then(|w| w.remove(&call));
         if let Some(caller) = waiting {
-            // A caller that is gone no longer cares.
+            // The caller may have given up.
             let _ = caller.send(answer);
         }
     }
@@ -183,7 +183,7 @@ async fn write_frames(
     state.end();
 }
 
-/// Removes a call that ended without an answer, and the connection if it has been silent.
+/// A guard that removes a call without a response, and closes the connection if it has been silent.
 struct Call<'a> {
     link: &'a Link,
     number: u64,
@@ -206,20 +206,20 @@ impl Drop for Call<'_> {
 /// Another voter.
 #[derive(Debug)]
 pub struct Peer {
-    /// Who.
+    /// The peer's broker id.
     pub id: BrokerId,
     endpoint: Endpoint,
     hello: Hello,
-    /// A connection on which nothing has come for this long while an answer was due is closed.
+    /// The connection is closed if it is silent for this long while a response is due.
     silence: Duration,
     /// Held while connecting, so that callers share the attempt.
     link: AsyncMutex<Option<Arc<Link>>>,
-    /// When it last answered an append as a follower of ours.
+    /// When the peer last acknowledged an append from this broker as leader.
     followed: Mutex<Option<Instant>>,
 }
 
 impl Peer {
-    /// A peer that is not connected yet.
+    /// Creates a peer without connecting.
     #[must_use]
     pub fn new(
         me: BrokerId,
@@ -243,7 +243,7 @@ impl Peer {
         }
     }
 
-    /// Calls the peer. Dropping the future gives the call up.
+    /// Sends a request and waits for its response. Dropping the future cancels the call.
     ///
     /// # Errors
     /// [`CallError`].
@@ -297,7 +297,7 @@ impl Peer {
         Ok(link.insert(made).clone())
     }
 
-    /// When it last answered one of our appends.
+    /// When the peer last acknowledged an append from this broker.
     #[must_use]
     pub fn last_followed(&self) -> Option<Instant> {
         *self.followed.lock()
@@ -317,7 +317,7 @@ pub struct Peers {
 }
 
 impl Peers {
-    /// The peers of `me`. `backoff` is how long Raft leaves a peer alone that cannot be reached.
+    /// The peers of `me`. `backoff` is Raft's delay before it retries an unreachable peer.
     #[must_use]
     pub fn new(me: BrokerId, peers: Vec<Peer>, backoff: Duration) -> Self {
         let peers = peers.into_iter().map(|peer| (peer.id, Arc::new(peer)));
@@ -328,24 +328,24 @@ impl Peers {
         }
     }
 
-    /// One of them.
+    /// Looks up a peer.
     #[must_use]
     pub fn get(&self, id: BrokerId) -> Option<&Arc<Peer>> {
         self.peers.get(&id)
     }
 
-    /// Each of them.
+    /// Iterates over all peers.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Peer>> {
         self.peers.values()
     }
 
-    /// How many brokers of the quorum are more than its half.
+    /// The size of a majority of all voters.
     #[must_use]
     pub fn majority(&self) -> usize {
         self.peers.len().div_ceil(2) + 1
     }
 
-    /// Whether a majority, this broker included, has followed this broker within `span`.
+    /// Whether a majority, including this broker, has acknowledged it as leader within `span`.
     #[must_use]
     pub fn in_touch(&self, span: Duration) -> bool {
         let fresh = |peer: &&Arc<Peer>| peer.last_followed().is_some_and(|at| at.elapsed() <= span);
@@ -366,9 +366,9 @@ impl RaftNetworkFactory<MetaRaft> for Peers {
     }
 }
 
-/// Raft's calls to one peer.
+/// openraft's network client for one peer.
 pub struct RaftClient {
-    /// `None` for a number that is in Raft's membership but not among the voters of the settings.
+    /// `None` for a node in Raft's membership that is not a configured voter.
     peer: Option<Arc<Peer>>,
     target: u64,
     me: u64,

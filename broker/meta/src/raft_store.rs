@@ -1,8 +1,9 @@
-//! Raft's log store: votes and entries in memory, and on disk before anything is answered.
+//! The Raft log store: keeps votes and entries in memory, and persists them before any
+//! acknowledgement.
 //!
-//! The whole log since the last snapshot is kept in memory as well: compaction keeps it short,
-//! and readers (one replication task per peer) never touch the disk. Memory changes at once, in
-//! the order of the calls; openraft is told of an append when the disk has it.
+//! The whole log since the last snapshot stays in memory. Compaction keeps it short, and readers
+//! (one replication task per peer) never touch the disk. Memory is updated immediately, in call
+//! order; openraft is notified of an append once it is durable.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -40,10 +41,10 @@ const AGE_FORMAT: Format = format("age");
 const EPOCH: Format = format("clean-shutdown marker");
 const MODE: Format = format("durability mode");
 
-/// A snapshot as it is on disk.
+/// A stored snapshot.
 #[derive(Clone, Debug)]
 pub struct StoredSnapshot {
-    /// What it covers.
+    /// The snapshot's last log id and membership.
     pub meta: SnapshotMeta,
     /// The encoded state.
     pub data: Arc<[u8]>,
@@ -56,7 +57,7 @@ struct Memory {
     purged: Option<LogId>,
     log: BTreeMap<u64, Entry>,
     snapshot: Option<StoredSnapshot>,
-    /// `None` in a store from before there were ages, and in one that was just made.
+    /// `None` in a new store, and in a legacy store that predates recovery states.
     age: Option<RecoveryState>,
 }
 
@@ -67,23 +68,23 @@ impl Memory {
     }
 }
 
-/// What earlier lives of this broker left, as it was when the store was opened.
+/// The state left by earlier incarnations of this broker, as of opening the store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Past {
-    /// The clean-shutdown marker, if the last stop left one.
+    /// The clean-shutdown marker, if the last shutdown wrote one.
     pub clean_epoch: Option<BrokerEpoch>,
-    /// Whether the broker was ever registered with this store. If not, the disk is new, or was
-    /// replaced, and says nothing of what the broker once held.
+    /// Whether the broker ever registered with this store. If not, the disk is new or was replaced,
+    /// and proves nothing about the broker's earlier data.
     pub registered: bool,
-    /// The log with which it was registered last, if that is known.
+    /// The id of the log with which it last registered, if known.
     pub log_id: Option<Uuid>,
-    /// The mode in which it wrote that log, if that is known.
+    /// The durability mode in which it wrote that log, if known.
     pub durability: Option<Durability>,
-    /// The store was empty: its recovery has to be noted before anything else.
+    /// The store was empty, so its recovery state must be written before anything else.
     pub is_new: bool,
 }
 
-/// Cheap to clone; all clones are one store.
+/// The Raft store. Cheap to clone; clones share it.
 #[derive(Clone, Debug)]
 pub struct MetaStore {
     memory: Arc<Mutex<Memory>>,
@@ -92,10 +93,10 @@ pub struct MetaStore {
 }
 
 impl MetaStore {
-    /// Opens the store in `dir`, or makes it.
+    /// Opens or creates the store in `dir`.
     ///
     /// # Errors
-    /// [`StoreError`], also for contents that this broker cannot read.
+    /// [`StoreError`], also if this broker cannot decode the content.
     pub fn open(
         storage: &dyn Storage,
         dir: &Path,
@@ -119,7 +120,7 @@ impl MetaStore {
         self.memory.lock()
     }
 
-    /// The last entry, or what was dropped last if there is none.
+    /// The id of the last entry, or of the last purged one if the log is empty.
     #[must_use]
     pub fn last_log_id(&self) -> Option<LogId> {
         self.memory().last_log_id()
@@ -131,9 +132,8 @@ impl MetaStore {
         self.memory().snapshot.clone()
     }
 
-    /// Makes `snapshot` the newest one, unless a newer one is there already (a snapshot of the
-    /// leader's may have been installed while ours was being built, and the log before it is
-    /// gone); on disk when this returns.
+    /// Durably stores `snapshot`, unless a newer one exists. The leader's snapshot may have been
+    /// installed, and the log before it purged, while this one was being built.
     ///
     /// # Errors
     /// [`StoreError`].
@@ -149,25 +149,25 @@ impl MetaStore {
                 return Ok(());
             }
             memory.snapshot = Some(snapshot);
-            // Queued under the lock: the disk sees snapshots in the order in which memory does.
+            // Enqueue under the lock, so that disk and memory see snapshots in the same order.
             self.writer.write_and_wait(changes)
         };
         written.await
     }
 
-    /// The term of its last vote.
+    /// The term of the last vote.
     #[must_use]
     pub fn term(&self) -> u64 {
         self.vote().leader_id().term
     }
 
-    /// Its last vote.
+    /// The last vote.
     #[must_use]
     pub fn vote(&self) -> Vote {
         self.memory().vote.unwrap_or_default()
     }
 
-    /// How old it is.
+    /// The voter's recovery state.
     #[must_use]
     pub fn recovery_state(&self) -> RecoveryState {
         self.memory()
@@ -176,7 +176,7 @@ impl MetaStore {
             .unwrap_or_else(RecoveryState::of_old)
     }
 
-    /// Notes how old it is; on disk when this returns.
+    /// Durably stores the recovery state.
     ///
     /// # Errors
     /// [`StoreError`].
@@ -187,14 +187,13 @@ impl MetaStore {
         Ok(())
     }
 
-    /// What earlier lives left.
+    /// The state left by earlier incarnations.
     #[must_use]
     pub fn past(&self) -> Past {
         self.past
     }
 
-    /// Notes that the broker is registered with this log, and writes it in this mode; on disk when
-    /// this returns.
+    /// Durably records that the broker is registered with this log and durability mode.
     ///
     /// # Errors
     /// [`StoreError`].
@@ -206,7 +205,7 @@ impl MetaStore {
         self.writer.write_and_wait(changes).await
     }
 
-    /// Writes or removes the clean-shutdown marker; on disk when this returns.
+    /// Durably writes or removes the clean-shutdown marker.
     ///
     /// # Errors
     /// [`StoreError`].
@@ -290,7 +289,7 @@ impl RaftLogStorage<MetaRaft> for MetaStore {
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
         self.memory().committed = committed;
-        // A hint for the next start, which may be behind: not worth an fdatasync.
+        // This is only a hint for the next start and may lag, so it needs no fdatasync.
         let value = committed.map(|id| LOG_ID.encode(&id));
         self.writer.ride_along(vec![Change::Set(COMMITTED, value)]);
         Ok(())
@@ -321,7 +320,7 @@ impl RaftLogStorage<MetaRaft> for MetaStore {
                 callback.log_io_completed(result.map_err(std::io::Error::other));
             }),
         );
-        // In a simulation the writer is the caller's: it is done, and nobody has heard of it yet.
+        // In simulation the writer runs inline: the entries are synced but not yet acknowledged.
         moments::reached(Moment::MetaSynced);
         Ok(())
     }

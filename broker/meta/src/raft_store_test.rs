@@ -1,4 +1,4 @@
-//! openraft's own test suite on our store, and what the store keeps over crashes.
+//! Runs openraft's test suite on the store, and tests its durability across crashes.
 
 use std::io::Cursor;
 use std::path::Path;
@@ -83,7 +83,7 @@ fn entry(term: u64, index: u64) -> Entry {
     }
 }
 
-/// What the store acknowledged, kept beside it.
+/// A model of what the store has acknowledged.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Shadow {
     vote: Option<Vote>,
@@ -106,7 +106,7 @@ impl Shadow {
     }
 }
 
-/// One random step on the store and on its shadow; the error of a dead disk ends the life.
+/// Applies one random step to the store and its shadow. A dead disk's error ends the incarnation.
 async fn step(
     store: &mut MetaStore,
     shadow: &mut Shadow,
@@ -180,7 +180,7 @@ async fn what_was_acknowledged_survives_every_kind_of_crash() {
     }
 }
 
-/// The last, unacknowledged step may have happened or not; everything before it did.
+/// The last, unacknowledged step may or may not have taken effect; all earlier ones must have.
 fn assert_recovered(found: &Shadow, shadow: &Shadow, seed: u64, life: u64) {
     let context = format!("seed {seed}, life {life}: {shadow:?} became {found:?}");
     let differences = usize::from(found.vote != shadow.vote)
@@ -189,8 +189,8 @@ fn assert_recovered(found: &Shadow, shadow: &Shadow, seed: u64, life: u64) {
     if found.log == shadow.log {
         return;
     }
-    // An append grew the log by at most three entries, a truncation cut its end, a purge its
-    // beginning; what is left is as it was.
+    // That step appended at most three entries, truncated the log's end or purged its start. The
+    // rest is unchanged.
     let grown = found.log.len() <= shadow.log.len() + 3;
     let kept = shadow
         .log
@@ -341,7 +341,7 @@ fn a_full_disk_is_waited_for_and_ends_no_store() {
         assert_eq!(outcome.recv_timeout(patience), Ok(true), "there is room");
     }
 
-    // A stop does not wait for room; what was not written was never acknowledged.
+    // A stop does not wait for disk space. Unwritten changes were never acknowledged.
     disk.refuse_writes(Some(libc::ENOSPC));
     write(3);
     until_full();

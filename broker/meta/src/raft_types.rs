@@ -1,5 +1,5 @@
-//! What openraft is instantiated with: commands, answers, node numbers, and a runtime whose
-//! random numbers come from the broker's seed.
+//! openraft's type configuration: commands, responses, node ids, and a runtime whose random numbers
+//! come from the broker's seed.
 
 use std::cell::RefCell;
 use std::future::Future;
@@ -15,8 +15,8 @@ use rand_chacha::rand_core::{RngCore, SeedableRng};
 use serde::{Deserialize, Serialize};
 
 openraft::declare_raft_types!(
-    /// The metadata group. A node's address is not part of its membership: it comes from the
-    /// settings, so that a broker can move.
+    /// The metadata group. Node addresses come from the settings, not from the membership, so that
+    /// a broker can move.
     pub MetaRaft:
         D = Command,
         R = Response,
@@ -27,45 +27,45 @@ openraft::declare_raft_types!(
         AsyncRuntime = SeededRuntime,
 );
 
-/// The decision on one log entry; `None` for entries that are not commands.
+/// The result of applying one log entry; `None` if the entry is not a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Response(pub Option<Result<Applied, Rejected>>);
 
 /// openraft's handle on the group.
 pub type Raft = openraft::Raft<MetaRaft>;
-/// Position in the metadata log, with the term that made it.
+/// A position in the metadata log, with its entry's term.
 pub type LogId = openraft::LogId<u64>;
 /// One entry of the metadata log.
 pub type Entry = openraft::Entry<MetaRaft>;
-/// A promise of this broker in an election.
+/// This broker's vote in an election.
 pub type Vote = openraft::Vote<u64>;
 /// Membership of the group, and the entry that set it.
 pub type StoredMembership = openraft::StoredMembership<u64, openraft::EmptyNode>;
-/// What a snapshot covers.
+/// A snapshot's last log id and membership.
 pub type SnapshotMeta = openraft::SnapshotMeta<u64, openraft::EmptyNode>;
-/// The store does not work; Raft stops.
+/// A storage failure, which stops Raft.
 pub type StorageError = openraft::StorageError<u64>;
 
-/// openraft's number of a broker.
+/// Converts a broker id to an openraft node id.
 ///
 /// # Panics
-/// For a negative broker id; the settings refuse those.
+/// If the broker id is negative, which the settings reject.
 #[must_use]
 pub fn node_id(id: BrokerId) -> u64 {
     u64::try_from(id.get()).expect("broker ids are not negative")
 }
 
-/// The broker with that number.
+/// Converts an openraft node id to a broker id.
 ///
 /// # Panics
-/// For a number that no broker id has; only [`node_id`] makes them.
+/// If the node id did not come from [`node_id`] and is out of range.
 #[must_use]
 pub fn broker_id(node: u64) -> BrokerId {
     BrokerId(i32::try_from(node).expect("node numbers are broker ids"))
 }
 
 thread_local! {
-    /// The draws of every Raft node on this thread (in production: one).
+    /// The generator of all Raft nodes on this thread (one node, in production).
     static RNG: RefCell<ChaCha8Rng> = RefCell::new(ChaCha8Rng::seed_from_u64(0));
 }
 
@@ -74,8 +74,8 @@ pub fn seed_thread(seed: u64) {
     RNG.set(ChaCha8Rng::seed_from_u64(seed));
 }
 
-/// tokio, started through `exec` and with seeded random numbers: openraft draws its election
-/// timeouts from the runtime's generator, and two runs of one seed must draw the same.
+/// The tokio runtime with tasks spawned through `exec` and a seeded generator. openraft draws its
+/// election timeouts from this generator, and two runs of one seed must be identical.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct SeededRuntime;
 

@@ -1,9 +1,9 @@
-//! What brokers say to each other on the controller port, and how it is framed.
+//! The messages and framing of the controller port.
 //!
-//! A frame is a length (four bytes, big-endian), a version byte, the call's number (eight bytes),
-//! the length of a JSON message (four bytes), that message, and raw bytes after it (only chunks of
-//! a snapshot have any). The first frame on a connection is a [`Hello`]. A frame is limited in
-//! size, and whatever bytes come, decoding ends in a value or an error.
+//! A frame consists of its length (four bytes, big-endian), a version byte, the call number (eight
+//! bytes), the length of a JSON message (four bytes), that message, and trailing raw bytes (only
+//! for snapshot chunks). The first frame on a connection is a [`Hello`]. Frame size is limited, and
+//! decoding any input yields a value or an error.
 
 use broker_base::types::{BrokerEpoch, BrokerId};
 use broker_controller::command::{Applied, Command, Rejected};
@@ -22,146 +22,146 @@ use crate::handle::Quorum;
 use crate::raft_types::{LogId, MetaRaft};
 use crate::voter_recovery::Standing;
 
-/// Largest frame, in bytes: a batch of the largest commands fits, a chunk of a snapshot too.
+/// Maximum frame size in bytes. It fits a batch of the largest commands, or a snapshot chunk.
 pub const MAX_FRAME_BYTES: usize = 8 << 20;
-/// Entries in one append, at most: times the largest command, they fit a frame.
+/// Maximum entries per append, chosen so that this many of the largest commands fit in a frame.
 pub const MAX_APPEND_ENTRIES: u64 = 64;
-/// Bytes of a snapshot in one frame, at most.
+/// Maximum snapshot bytes per frame.
 pub const SNAPSHOT_CHUNK_BYTES: u64 = 1 << 20;
 
 const VERSION: u8 = 1;
-/// Version, call number and length of the message.
+/// Size of the version, call number and message length.
 const HEAD: usize = 1 + 8 + 4;
 
-/// Who is calling whom. A peer that is not who the caller takes it for must not be given votes
-/// and entries meant for another.
+/// The handshake that identifies both ends, so that a peer never receives votes and entries meant
+/// for another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
     /// The caller.
     pub from: BrokerId,
-    /// Whom it believes to be calling.
+    /// The broker that the caller expects to reach.
     pub to: BrokerId,
-    /// Every voter in the caller's settings: brokers that disagree on them are no quorum.
+    /// The caller's configured voters. Brokers that disagree on them cannot form a quorum.
     pub voters: Vec<BrokerId>,
 }
 
-/// A call.
+/// A request on the controller port.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Request {
-    /// Raft: entries, or a heartbeat.
+    /// Raft's AppendEntries, which is also its heartbeat.
     Append(AppendEntriesRequest<MetaRaft>),
-    /// Raft: a vote is asked for.
+    /// Raft's RequestVote.
     Vote(VoteRequest<u64>),
-    /// Raft: a chunk of a snapshot; its bytes follow the message.
+    /// A chunk of Raft's InstallSnapshot. Its bytes follow the message.
     Snapshot(InstallSnapshotRequest<MetaRaft>),
-    /// Would you vote for a broker whose log ends there? Changes nothing (Raft thesis, 9.6).
+    /// A pre-vote, which changes no state (Raft thesis, 9.6).
     PreVote {
-        /// Where the asking broker's log ends.
+        /// The candidate's last log id.
         last_log_id: Option<LogId>,
     },
-    /// How old is your store, and what does it hold? With what the asker can say of its own.
+    /// Requests the peer's voter recovery status, and carries the requester's own.
     Standing(Standing),
-    /// Put this into the log; for the Raft leader.
+    /// Proposes a command to the Raft leader.
     Propose(Command),
-    /// I am alive; for the active controller.
+    /// A broker heartbeat, for the active controller.
     Heartbeat(Heartbeat),
-    /// How far is each voter? For the Raft leader, once all are upgraded.
+    /// Requests each voter's progress from the Raft leader. Sent only once all are upgraded.
     Quorum,
 }
 
-/// A broker's sign of life (KIP-631).
+/// A broker heartbeat (KIP-631).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Heartbeat {
-    /// Who.
+    /// The sending broker.
     pub id: BrokerId,
-    /// Its registration.
+    /// Its broker epoch.
     pub epoch: BrokerEpoch,
     /// The last metadata entry that it has applied.
     pub applied: u64,
-    /// Says that it reads metadata format 2. It is told here and not at registration, because a
-    /// controller of format 1 drops what it does not know, and logs must not differ.
+    /// Present if the broker supports metadata format 2. It is not part of the registration,
+    /// because a format 1 controller drops unknown fields and the voters' logs must not differ.
     #[serde(default)]
     pub profile: Option<Profile>,
-    /// Says that it reads metadata format 3.
+    /// The broker supports metadata format 3.
     #[serde(default)]
     pub reads_users: bool,
 }
 
-/// The answer to a call of the same kind.
+/// The response to the request of the same name.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Answer {
-    /// Raft's.
+    /// Raft's response.
     Append(Result<AppendEntriesResponse<u64>, RaftError<u64>>),
-    /// Raft's.
+    /// Raft's response.
     Vote(Result<VoteResponse<u64>, RaftError<u64>>),
-    /// Raft's.
+    /// Raft's response.
     Snapshot(Result<InstallSnapshotResponse<u64>, RaftError<u64, InstallSnapshotError>>),
-    /// Whether it would vote so.
+    /// The result of a pre-vote.
     PreVote {
-        /// It would.
+        /// Whether the peer would grant its vote.
         granted: bool,
     },
-    /// What it can say of its own store.
+    /// The peer's voter recovery status.
     Standing(Standing),
-    /// Its store is new: it takes no part in Raft yet, or not in so old a term.
+    /// The peer's store is new: it is still recovering, or the request's term is below its floor.
     Young,
-    /// What came of a proposal.
+    /// The outcome of a proposal.
     Propose(ProposeAnswer),
-    /// What the controller thinks of the broker.
+    /// The controller's response to a heartbeat.
     Heartbeat(HeartbeatAnswer),
-    /// `None`: it does not lead.
+    /// The quorum status; `None` if the peer is not the leader.
     Quorum(Option<Quorum>),
-    /// The caller is not welcome; the connection ends.
+    /// The handshake was rejected, and the connection closes.
     Refused(String),
 }
 
-/// What came of a proposal.
+/// The outcome of a proposal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ProposeAnswer {
-    /// Committed and decided.
+    /// The command was committed and applied.
     Decided {
-        /// Where in the log: the proposer waits until it has applied that itself.
+        /// Its log index. The proposer waits until it has applied that index itself.
         index: u64,
         /// The decision.
         decision: Result<Applied, Rejected>,
     },
-    /// Not here; perhaps there.
+    /// This broker is not the leader. Carries the leader, if known.
     NotLeader(Option<BrokerId>),
-    /// Too much is in progress; nothing was proposed.
+    /// Too many proposals are in flight; nothing was proposed.
     Busy,
-    /// It may be committed yet.
+    /// The outcome is unknown: the command may still be committed.
     Unknown(String),
 }
 
-/// What the controller thinks of the broker that sent a heartbeat.
+/// The controller's response to a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HeartbeatAnswer {
-    /// Ask somebody else.
+    /// The receiver is not the active controller.
     NotController,
-    /// The controller knows another registration of that broker, or none.
+    /// The broker is not registered, or is registered with another epoch.
     UnknownRegistration,
     /// The session was extended.
     Alive {
-        /// It may not lead yet, or no longer.
+        /// The broker is fenced and may not lead.
         fenced: bool,
     },
 }
 
-/// Why bytes are no message.
+/// Why a frame cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RpcError {
-    /// Shorter than it says.
+    /// The frame is shorter than its header or declared length.
     #[error("a frame of {0} bytes is too short")]
     Short(usize),
-    /// Another version of this protocol.
+    /// An unsupported protocol version.
     #[error("version {0} of the controller protocol, this broker speaks version {VERSION}")]
     Version(u8),
-    /// Not a message.
+    /// The JSON message is invalid.
     #[error("{0}")]
     Malformed(String),
 }
 
-/// One frame, ready to be written, length included.
+/// Encodes one frame, including its length prefix.
 #[must_use]
 pub fn encode<T: Serialize>(call: u64, message: &T, tail: &[u8]) -> Bytes {
     let json = serde_json::to_vec(message).expect("messages are plain data with string keys");
@@ -176,7 +176,7 @@ pub fn encode<T: Serialize>(call: u64, message: &T, tail: &[u8]) -> Bytes {
     bytes.freeze()
 }
 
-/// A call as one frame. The bytes of a snapshot chunk travel raw, not as JSON numbers.
+/// Encodes a request. A snapshot chunk's bytes are sent raw instead of as JSON numbers.
 #[must_use]
 pub fn encode_request(call: u64, mut request: Request) -> Bytes {
     let tail = match &mut request {
@@ -186,7 +186,7 @@ pub fn encode_request(call: u64, mut request: Request) -> Bytes {
     encode(call, &request, &tail)
 }
 
-/// The call's number, the message and what follows it, from a frame without its length.
+/// Decodes a frame without its length prefix into the call number, message and trailing bytes.
 ///
 /// # Errors
 /// [`RpcError`].
@@ -212,7 +212,7 @@ pub fn decode<T: DeserializeOwned>(mut frame: Bytes) -> Result<(u64, T, Bytes), 
     Ok((call, message, tail))
 }
 
-/// A call from a frame without its length.
+/// Decodes a request from a frame without its length prefix.
 ///
 /// # Errors
 /// [`RpcError`].

@@ -1,8 +1,8 @@
-//! The controller listener: who may call, and how many calls at a time.
+//! The controller listener: handshake validation and limits on concurrent calls.
 //!
-//! Of each peer only the newest connection is served: a peer that reconnects has given up what it
-//! sent before, and a copy of a proposal that was still under way in the old connection must not
-//! be carried out after its successor in the new one.
+//! Only each peer's newest connection is served. A peer that reconnects has abandoned its earlier
+//! requests, and a proposal still in flight on the old connection must not be executed after its
+//! successor on the new one.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -25,18 +25,18 @@ use crate::raft_net::OwnedTask;
 use crate::rpc;
 use crate::rpc::{Answer, Hello, MAX_FRAME_BYTES, ProposeAnswer, Request};
 
-/// Connections at a time. Peers need one each; more is somebody else, or what is left of old ones.
+/// Maximum concurrent connections. Each peer needs one; any others are stale or not from peers.
 const MAX_CONNECTIONS: usize = 64;
-/// Proposals of one connection in progress at a time; more are turned away.
+/// Maximum proposals in flight per connection. Further ones get `Busy`.
 const MAX_PROPOSALS: usize = 512;
-/// Calls of one connection in progress at a time; beyond this it is not read from.
+/// Maximum calls in flight per connection. Beyond it, the connection is not read.
 const MAX_CALLS: usize = 1024;
-/// How long a new connection may take to say who it is, and a peer to take an answer.
+/// Timeout for the handshake, and for writing a response.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 type InProgress = FuturesUnordered<Pin<Box<dyn Future<Output = Bytes> + Send>>>;
 
-/// Accepts connections until it is dropped; with it end all of them.
+/// Accepts connections until it is dropped, which closes all of them.
 pub async fn serve(core: Arc<Core>, listener: TcpListener) {
     let newest = Arc::new(Newest::default());
     let mut connections: BTreeMap<u64, OwnedTask> = BTreeMap::new();
@@ -50,7 +50,8 @@ pub async fn serve(core: Arc<Core>, listener: TcpListener) {
             }
             accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => {
                 let Ok((stream, _)) = accepted else {
-                    // Out of file descriptors, mostly: others have to close some first.
+                    // Usually the process is out of file descriptors, so wait for some to be
+                    // closed.
                     tokio::time::sleep(Duration::from_millis(100)).await;
                     continue;
                 };
@@ -64,7 +65,7 @@ pub async fn serve(core: Arc<Core>, listener: TcpListener) {
                 let task = async move {
                     let serial = connection.serial;
                     connection.run(stream).await;
-                    // The listener is gone when nobody hears this.
+                    // The listener may be gone.
                     let _ = ended.send(serial).await;
                 };
                 connections.insert(serial, OwnedTask::spawn("controller-connection", task));
@@ -73,7 +74,7 @@ pub async fn serve(core: Arc<Core>, listener: TcpListener) {
     }
 }
 
-/// The newest connection of each peer, by the order in which they were accepted.
+/// The serial number of each peer's most recently accepted connection.
 struct Newest(Mutex<BTreeMap<BrokerId, u64>>);
 
 impl Default for Newest {
@@ -83,7 +84,7 @@ impl Default for Newest {
 }
 
 impl Newest {
-    /// Whether connection `serial` is the newest of `peer`, which it becomes if it is.
+    /// Whether connection `serial` is the newest of `peer`, recording it if so.
     fn is(&self, peer: BrokerId, serial: u64) -> bool {
         let mut newest = self.0.lock();
         let known = newest.entry(peer).or_insert(serial);
@@ -163,8 +164,8 @@ impl Connection {
         }
     }
 
-    /// Whether nobody listens where `peer` does for as long as it lives: then it need not be waited
-    /// for.
+    /// Whether the controller port of `peer` refuses connections. A live broker always listens
+    /// there, so its session can then expire immediately.
     async fn is_refused_by(&self, peer: BrokerId) -> bool {
         let mut voters = self.core.config.voters.iter();
         let Some(voter) = voters.find(|voter| voter.id == peer) else {
@@ -174,7 +175,7 @@ impl Connection {
         connected.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
     }
 
-    /// Carries out requests side by side and writes each answer when it is there.
+    /// Executes requests concurrently, and writes each response as soon as it is ready.
     async fn work(
         &self,
         peer: BrokerId,

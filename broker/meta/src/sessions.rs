@@ -1,9 +1,8 @@
-//! PURE: who is alive, as the active controller sees it.
+//! PURE: broker sessions, by which the active controller tracks liveness.
 //!
-//! Sessions are not replicated. A new controller has heard nobody yet, so it gives every broker a
-//! full session before it fences anybody; and time in which the controller itself was out of
-//! touch with a majority, or stood still (a paused process), does not count against anybody,
-//! because the silence may be its own.
+//! Sessions are not replicated, so a new controller gives every broker a full session before
+//! fencing it. Time during which the controller was out of touch with a majority, or was paused,
+//! does not count either, because the missing heartbeats may be its own fault.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,15 +13,15 @@ use broker_controller::image::{MetadataImage, Profile};
 
 use crate::rpc::{Heartbeat, HeartbeatAnswer};
 
-/// What the controller knows of one broker.
+/// One broker's session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Session {
-    /// Not fenced: it is to be fenced at the deadline.
+    /// The broker is unfenced, and will be fenced at the deadline.
     Open {
         epoch: BrokerEpoch,
         deadline: Duration,
     },
-    /// Fenced: it is unfenced by a heartbeat that has applied the entry that fenced it.
+    /// The broker is fenced until a heartbeat shows that it has applied the entry that fenced it.
     Fenced { epoch: BrokerEpoch, caught_up: u64 },
 }
 
@@ -34,25 +33,25 @@ pub struct Sessions {
     term: Option<u64>,
     last_review: Duration,
     brokers: BTreeMap<BrokerId, Session>,
-    /// What each has told of itself, and in which registration.
+    /// Each broker's reported profile, with the epoch in which it was reported.
     profiles: BTreeMap<BrokerId, (BrokerEpoch, Profile)>,
-    /// The registrations that have said that they read metadata format 3.
+    /// The registrations that have reported support for metadata format 3.
     read_users: BTreeMap<BrokerId, BrokerEpoch>,
-    /// Rules that are switched off.
+    /// The enabled seeded bugs.
     bugs: BugSet,
 }
 
-/// What a heartbeat leads to.
+/// The result of handling a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reaction {
-    /// For the broker.
+    /// The response to the broker.
     pub answer: HeartbeatAnswer,
-    /// Propose to unfence that registration.
+    /// The registration to propose for unfencing, if any.
     pub unfence: Option<(BrokerId, BrokerEpoch)>,
 }
 
 impl Sessions {
-    /// No sessions yet; each will last for `timeout` after the last heartbeat.
+    /// Creates an empty set of sessions, each of which expires `timeout` after its last heartbeat.
     #[must_use]
     pub fn new(timeout: Duration) -> Self {
         Self {
@@ -66,29 +65,28 @@ impl Sessions {
         }
     }
 
-    /// This broker is not the active controller (any more).
+    /// Clears the sessions, because this broker is not the active controller.
     pub fn resign(&mut self) {
         self.term = None;
         self.forget();
     }
 
-    /// What was known in one term says nothing in another.
+    /// Sessions from one term are meaningless in another.
     fn forget(&mut self) {
         if !self.bugs.has(SeededBug::StickyControllerClock) {
             self.brokers.clear();
         }
     }
 
-    /// The same, without the rules that `bugs` switches off.
+    /// Enables the seeded `bugs`.
     #[must_use]
     pub fn with_bugs(self, bugs: BugSet) -> Self {
         Self { bugs, ..self }
     }
 
-    /// Called at least four times a session while this broker is the active controller of `term`:
-    /// follows `image`, and
-    /// returns the registrations whose sessions have ended. `in_touch`: a majority was heard
-    /// recently.
+    /// Synchronizes the sessions with `image` and returns the registrations whose sessions have
+    /// expired. The active controller of `term` must call it at least four times per session
+    /// timeout. `in_touch` means that a majority responded recently.
     pub fn review(
         &mut self,
         now: Duration,
@@ -116,18 +114,18 @@ impl Sessions {
         ended
     }
 
-    /// The broker's connection to the controller port ended. A process that lives makes a new one
-    /// for its next heartbeat; one that was killed has no more to say, and its partitions need not
-    /// wait for the whole session. A hint only: fencing somebody who lives costs an election, never
-    /// a record. Nothing is concluded from a connection that merely fell silent.
+    /// Shortens a session to `grace` because the broker's connection to the controller port closed.
+    /// A live process reconnects for its next heartbeat, and a killed one's partitions need not
+    /// wait for the full session. This is only a hint: fencing a live broker costs an election,
+    /// never a record. A connection that is merely silent does not trigger it.
     pub fn hung_up(&mut self, now: Duration, id: BrokerId, grace: Duration) {
         if let Some(Session::Open { deadline, .. }) = self.brokers.get_mut(&id) {
             *deadline = (*deadline).min(now + grace);
         }
     }
 
-    /// What brokers have told and `image` does not say. Nothing while one of the `voters` may be of
-    /// format 1, and could not read the command.
+    /// The reported profiles that `image` lacks. Empty while one of the `voters` may be on format 1
+    /// and unable to read the command.
     #[must_use]
     pub fn new_profiles(
         &self,
@@ -147,7 +145,7 @@ impl Sessions {
         }
     }
 
-    /// Whether each of the `voters`, as it is registered now, reads metadata format 3.
+    /// Whether the current registrations of all `voters` support metadata format 3.
     #[must_use]
     pub fn all_read_users(&self, voters: usize, image: &MetadataImage) -> bool {
         let said = self.read_users.iter();
@@ -156,7 +154,7 @@ impl Sessions {
             == voters
     }
 
-    /// One session for every registration in `image`, and no other.
+    /// Keeps exactly one session for each registration in `image`.
     fn follow(&mut self, now: Duration, image: &MetadataImage) {
         self.brokers.retain(|id, _| image.brokers.contains_key(id));
         for broker in image.brokers.values() {
@@ -180,7 +178,7 @@ impl Sessions {
         }
     }
 
-    /// A broker's heartbeat. `image` is the newest that is applied here.
+    /// Handles a broker's heartbeat. `image` is the latest locally applied image.
     pub fn heartbeat(
         &mut self,
         now: Duration,
@@ -277,7 +275,7 @@ mod tests {
         }
     }
 
-    /// Reviews every second, `from` to `to`; what the last one found.
+    /// Checks for expiry every second over a range, and returns the last check's result.
     fn review(
         sessions: &mut Sessions,
         seconds: std::ops::RangeInclusive<u64>,
@@ -383,12 +381,12 @@ mod tests {
         assert_eq!(answer, HeartbeatAnswer::NotController);
         assert_eq!(review(&mut sessions, 100..=109, 3, true, &image), 0);
         assert_eq!(review(&mut sessions, 110..=110, 3, true, &image), 1);
-        // Also when it was never told to resign in between.
+        // This also holds if it never resigned in between.
         assert_eq!(review(&mut sessions, 111..=120, 5, true, &image), 0);
         assert_eq!(review(&mut sessions, 121..=121, 5, true, &image), 1);
     }
 
-    /// A short absence: the standing-still rule does not see it.
+    /// The absence is too short for the pause detection to notice.
     #[test]
     fn m52_fences_a_broker_that_had_no_full_session_under_the_new_controller() {
         let sticky = BugSet::NONE.with(SeededBug::StickyControllerClock);
@@ -443,7 +441,7 @@ mod tests {
             let answer = sessions.heartbeat(at(1), beat(epoch, 9), &image(9, 5, false));
             assert_eq!(answer.answer, HeartbeatAnswer::UnknownRegistration);
         }
-        // A new registration begins a session of its own.
+        // A new registration starts its own session.
         assert_eq!(sessions.review(at(9), 1, true, &image(12, 10, false)), []);
         assert_eq!(sessions.review(at(18), 1, true, &image(12, 10, false)), []);
     }

@@ -1,14 +1,13 @@
-//! The writing half of the metadata store: one redb database, one writer, everything in order.
+//! The write side of the metadata store: one redb database with a single, ordered writer.
 //!
-//! What is queued while a commit is under way goes into the next one together, so that a burst of
-//! entries costs one fdatasync. The writer runs on a thread of its own ([`Drive::Thread`]): Raft's
-//! thread never waits for the disk, so a slow disk does not delay its heartbeats. In a simulation
-//! it runs where it is called ([`Drive::Inline`]).
+//! Changes queued during a commit are grouped into the next, so a burst of entries costs one
+//! fdatasync. The writer has a dedicated thread ([`Drive::Thread`]), so a slow disk does not delay
+//! Raft's heartbeats. In simulation it runs on the caller's thread ([`Drive::Inline`]).
 //!
-//! On a full disk the thread waits for room: metadata stands still, and reads go on.
+//! On a full disk the thread waits for space: metadata changes stall, and reads continue.
 //!
-//! Every other failed write is final: everything after it fails too. Raft stops then, and with it
-//! the process; what reached the disk is found out at the next start.
+//! Any other write failure is permanent and fails all later writes. Raft then stops, and so does
+//! the process. The next start discovers what reached the disk.
 
 use std::path::Path;
 use std::sync::{Arc, mpsc};
@@ -25,76 +24,76 @@ use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 const FILE: &str = "raft.redb";
 /// The metadata log: encoded entries by index.
 const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
-/// Everything else, one value a name.
+/// All other values, by key.
 const VALUES: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("values");
 /// Page cache of the database, in bytes: it holds a few thousand small entries.
 const CACHE_BYTES: usize = 4 << 20;
 
-/// The values that are stored by name.
+/// Key of the last vote. This and the following are keys in the `values` table.
 pub const VOTE: &str = "vote";
-/// Last entry known to be committed; may be behind.
+/// The last entry known to be committed; may lag.
 pub const COMMITTED: &str = "committed";
-/// Last entry that was dropped from the log's beginning.
+/// The last entry purged from the start of the log.
 pub const PURGED: &str = "purged";
-/// What the snapshot covers.
+/// The snapshot's metadata.
 pub const SNAPSHOT_META: &str = "snapshot-meta";
 /// The snapshot.
 pub const SNAPSHOT: &str = "snapshot";
-/// The clean-shutdown marker: the broker epoch at the stop.
+/// The clean-shutdown marker: the broker epoch at shutdown.
 pub const CLEAN_EPOCH: &str = "clean-epoch";
-/// There once the broker was registered: the id of the log with which it was, last.
+/// The id of the log with which the broker last registered. Absent before the first registration.
 pub const REGISTERED: &str = "registered";
-/// How it holds what it writes into that log.
+/// The durability mode in which that log is written.
 pub const DURABILITY: &str = "durability";
 
-/// How far the voter has recovered, see `voter_recovery`.
+/// The voter's recovery state; see `voter_recovery`.
 pub const AGE: &str = "age";
 
 /// The store cannot be read or written.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("metadata store {path}: {reason}")]
 pub struct StoreError {
-    /// The database.
+    /// Path of the database.
     pub path: String,
-    /// What went wrong.
+    /// The cause.
     pub reason: String,
-    /// The disk is full, and nothing else is wrong: it may be tried again.
+    /// The only problem is a full disk, so the operation can be retried.
     pub full: bool,
 }
 
-/// One change.
+/// One change to the store.
 #[derive(Debug)]
 pub enum Change {
-    /// Entries at the log's end.
+    /// Appends log entries.
     Append(Vec<(u64, Vec<u8>)>),
-    /// The log ends before this index.
+    /// Removes the entries from this index on.
     TruncateFrom(u64),
-    /// The log begins after this index.
+    /// Removes the entries up to and including this index.
     PurgeTo(u64),
-    /// A named value, or none.
+    /// Sets or removes a value.
     Set(&'static str, Option<Vec<u8>>),
 }
 
-/// Called once the change is on disk, or cannot be.
+/// Called once the change is durable or has failed.
 pub type Done = Box<dyn FnOnce(Result<(), StoreError>) + Send>;
 
-/// Changes that are made together or not at all. Without `done` they ride along with the next
-/// job that has one.
+/// Changes that are applied atomically. Without `done`, they are deferred until the next job that
+/// has one.
 struct Job {
     changes: Vec<Change>,
     done: Option<Done>,
 }
 
-/// What runs the writer.
+/// Where the writer runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Drive {
-    /// A thread of its own.
+    /// On a dedicated thread.
     Thread,
-    /// The caller's: it waits for the disk.
+    /// On the caller's thread, which blocks on the disk.
     Inline,
 }
 
-/// What the database held when it was opened.
+/// The content of the database when it was opened.
 #[derive(Debug, Default)]
 pub struct Contents {
     /// Encoded log entries, in order.
@@ -107,7 +106,7 @@ struct Writer {
     database: Database,
     path: String,
     failed: Option<StoreError>,
-    /// Jobs without `done`, for the next commit.
+    /// Changes of jobs without `done`, deferred to the next commit.
     riding: Vec<Change>,
 }
 
@@ -116,7 +115,7 @@ enum Door {
     Inline(Mutex<Writer>),
 }
 
-/// Hands changes to the writer, in order. The database closes when the last clone is gone and
+/// Sends changes to the writer, in order. The database closes once the last clone is dropped and
 /// the writer has finished.
 #[derive(Clone)]
 pub struct StoreWriter {
@@ -130,7 +129,7 @@ impl fmt::Debug for StoreWriter {
     }
 }
 
-/// Joins the writer's thread: afterwards the database is closed.
+/// The join handle of the writer's thread. The database is closed after joining.
 #[derive(Debug)]
 pub struct WriterThread {
     thread: Option<std::thread::JoinHandle<()>>,
@@ -138,8 +137,8 @@ pub struct WriterThread {
 }
 
 impl WriterThread {
-    /// Waits until the last [`StoreWriter`] is gone and the database is closed.
-    /// A full disk is not waited for any more.
+    /// Waits until the last [`StoreWriter`] is dropped and the database is closed. The writer stops
+    /// waiting on a full disk.
     pub fn join(self) {
         self.room.wait_when_full(false);
         if let Some(thread) = self.thread
@@ -149,17 +148,17 @@ impl WriterThread {
         }
     }
 
-    /// Whether the writer waits for room on its disk.
+    /// Whether the writer is waiting for disk space.
     #[cfg(test)]
     pub fn is_full(&self) -> bool {
         self.room.is_full()
     }
 }
 
-/// Opens the database in `dir`, or makes it.
+/// Opens or creates the database in `dir`.
 ///
 /// # Errors
-/// [`StoreError`]: it is damaged, another process has it, or the disk does not work.
+/// [`StoreError`]: the database is corrupt or locked by another process, or the disk fails.
 pub fn open(
     storage: &dyn Storage,
     dir: &Path,
@@ -299,8 +298,7 @@ impl Writer {
 }
 
 impl StoreWriter {
-    /// Queues `changes`; `done` hears when they are on disk. Jobs are carried out in the order
-    /// of these calls.
+    /// Queues `changes` and calls `done` once they are durable. Jobs run in call order.
     pub fn write(&self, changes: Vec<Change>, done: Done) {
         self.queue(Job {
             changes,
@@ -308,7 +306,7 @@ impl StoreWriter {
         });
     }
 
-    /// Queues `changes` that nobody waits for: they reach the disk with the next [`Self::write`].
+    /// Queues `changes` without a callback. They become durable with the next [`Self::write`].
     pub fn ride_along(&self, changes: Vec<Change>) {
         self.queue(Job {
             changes,
@@ -316,10 +314,10 @@ impl StoreWriter {
         });
     }
 
-    /// Queues `changes` at once; the future ends when they are on disk.
+    /// Queues `changes` immediately. The future completes once they are durable.
     ///
     /// # Errors
-    /// [`StoreError`], final.
+    /// [`StoreError`], which is permanent.
     pub fn write_and_wait(
         &self,
         changes: Vec<Change>,
@@ -328,7 +326,7 @@ impl StoreWriter {
         self.write(
             changes,
             Box::new(move |result| {
-                // Nobody waits any more when Raft is being torn down.
+                // The receiver is gone if Raft is shutting down.
                 let _ = done.send(result);
             }),
         );

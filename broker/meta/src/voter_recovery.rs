@@ -1,24 +1,24 @@
-//! PURE: what a voter may do whose metadata store is new.
+//! PURE: recovery of a Raft voter whose metadata store is new.
 //!
-//! Raft rests on two promises: a vote is not given twice in one term, and what was acknowledged is
-//! kept. A voter whose disk was replaced has forgotten both. If it voted, two leaders could be
-//! elected in one term; if it voted for a log that lacks what it once held, committed metadata
-//! would vanish. So a new store votes for nobody and takes no entries: it is *recovering*, until it
-//! knows what it may have promised (the recovery of Viewstamped Replication, section 4.3 of Liskov
-//! and Cowling 2012, for Raft).
+//! Raft requires that a voter never votes twice in one term and never loses acknowledged entries. A
+//! voter whose disk was replaced can guarantee neither: its vote could elect a second leader in one
+//! term, or a leader that lacks committed metadata. A new store is therefore *recovering*, and
+//! neither votes nor accepts entries until it knows what it may have promised. This adapts the
+//! recovery protocol of Viewstamped Replication (Liskov and Cowling 2012, section 4.3).
 //!
-//! It asks every other voter for its term and the end of its log. Every answer comes after this
-//! store was made, and so after the last promise that was forgotten:
-//! * whoever was promised a vote in a term had that term itself, and a leader with that vote has a
-//!   majority that has it: the forgotten votes are of terms up to the highest answer. Below and in
-//!   that term it will not vote, nor follow leaders of lower terms;
-//! * what was committed with its help is held by somebody else of the majority that committed it,
-//!   so the longest log among the answers holds it: it votes for no shorter log.
+//! The voter requests every other voter's term and last log id. Each response postdates the
+//! creation of the store, and thus every forgotten promise:
+//! * A candidate that got a forgotten vote had that term itself, as does a majority if it won. So
+//!   no forgotten vote is above the highest reported term. The voter does not vote in or below that
+//!   term, and does not follow leaders of lower terms.
+//! * An entry committed with its help is stored on another member of that majority, so the most
+//!   up-to-date reported log contains it. The voter does not vote for a log behind that one.
 //!
-//! That is sound if every majority has a member that has forgotten nothing, so most of the others
-//! must not be new themselves. When *all* are, the cluster is new, and there is nothing to know.
-//! A voter that recovered at this founding remembers the stores of the others: one of them that
-//! restarts before it has recovered itself is told so, and need ask nobody else.
+//! This is sound if every majority has a member that has forgotten nothing, so most other voters
+//! must not be new. If *all* are new, the cluster is being bootstrapped and there is nothing to
+//! recover. A voter that recovered during bootstrap remembers the others' store ids. If one of
+//! those restarts before finishing its own recovery, this voter vouches for it, and it needs no
+//! other response.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,28 +28,29 @@ use uuid::Uuid;
 
 use crate::raft_types::LogId;
 
-/// What a voter that has recovered must respect for ever.
+/// The lower bounds that a recovered voter must always respect.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Floor {
     /// The highest term in which a forgotten vote may have been given.
     pub term: u64,
-    /// The end of the longest log that it may have helped to commit.
+    /// The last log id of the most up-to-date log that it may have helped to commit.
     pub last: Option<LogId>,
 }
 
-/// A voter's store: which it is, and how far it has come. Kept on disk.
+/// The persistent id and recovery progress of a voter's store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoveryState {
-    /// Drawn when the store was made; nil for a store from before there were ages.
+    /// A random id generated with the store; nil for a legacy store.
     pub store: Uuid,
-    /// Set once it has recovered.
+    /// Set once the voter has recovered.
     pub floor: Option<Floor>,
-    /// The cluster was new then: this voter may form the group. With the others' stores.
+    /// The other voters' store ids, if this voter recovered during bootstrap and may thus form the
+    /// group.
     pub founding: Option<BTreeMap<BrokerId, Uuid>>,
 }
 
 impl RecoveryState {
-    /// A store that was just made.
+    /// The state of a newly created store.
     #[must_use]
     pub fn recovering(store: Uuid) -> Self {
         Self {
@@ -59,7 +60,8 @@ impl RecoveryState {
         }
     }
 
-    /// A store that holds votes or entries, but no age: nothing was forgotten.
+    /// The state of a legacy store, which has votes or entries but no recovery state. It has
+    /// forgotten nothing.
     #[must_use]
     pub fn of_old() -> Self {
         Self {
@@ -69,31 +71,31 @@ impl RecoveryState {
         }
     }
 
-    /// Whether it may neither vote nor follow yet.
+    /// Whether the voter may neither vote nor follow yet.
     #[must_use]
     pub fn is_recovering(&self) -> bool {
         self.floor.is_none()
     }
 
-    /// Whether a candidate of `term` whose log ends at `last` may be voted for.
+    /// Whether the voter may vote for a candidate of `term` whose log ends at `last`.
     #[must_use]
     pub fn may_vote(&self, term: u64, last: Option<LogId>) -> bool {
         self.may_elect(last) && self.floor.is_some_and(|floor| term > floor.term)
     }
 
-    /// The same without a term, for pre-votes and for its own candidacy.
+    /// Like `may_vote` without the term check, for pre-votes and the voter's own candidacy.
     #[must_use]
     pub fn may_elect(&self, last: Option<LogId>) -> bool {
         self.floor.is_some_and(|floor| last >= floor.last)
     }
 
-    /// Whether entries of a leader of `term` may be taken.
+    /// Whether the voter may accept entries from a leader of `term`.
     #[must_use]
     pub fn may_follow(&self, term: u64) -> bool {
         self.floor.is_some_and(|floor| term >= floor.term)
     }
 
-    /// Whether the store of `id` was there when the cluster was founded.
+    /// Whether `id` had this `store` when the cluster was bootstrapped.
     #[must_use]
     pub fn knew(&self, id: BrokerId, store: Uuid) -> bool {
         let founding = self.founding.as_ref();
@@ -101,46 +103,46 @@ impl RecoveryState {
     }
 }
 
-/// What one voter says to another.
+/// The recovery status that one voter reports to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Standing {
-    /// Who says it.
+    /// The reporting voter.
     pub id: BrokerId,
-    /// Its store.
+    /// Its store id.
     pub store: Uuid,
-    /// It has not recovered.
+    /// It is still recovering.
     pub young: bool,
-    /// Its term, as on its disk.
+    /// Its persisted term.
     pub term: u64,
-    /// The end of its log.
+    /// Its last log id.
     pub last: Option<LogId>,
-    /// It was there when the cluster was founded, and so was the asker's store.
+    /// Both it and the requester's store took part in the cluster's bootstrap.
     pub knew_you: bool,
 }
 
-/// What a recovering voter has heard since its process began.
+/// The statuses that a recovering voter has collected since its process started.
 #[derive(Debug)]
 pub struct Recovery {
     others: BTreeSet<BrokerId>,
-    /// The first answer of each: it may have recovered since.
+    /// Voters whose first status was "recovering". They may have recovered since.
     young: BTreeMap<BrokerId, Uuid>,
     grown: BTreeMap<BrokerId, Floor>,
     vouched: bool,
 }
 
-/// What comes of what was heard.
+/// The result of evaluating the collected statuses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Not yet: these have not answered.
+    /// These voters have not responded yet.
     Wait(Vec<BrokerId>),
-    /// All have, but too many stores are new: what they forgot cannot be known.
+    /// All have responded, but too many stores are new to determine what they forgot.
     TooManyNew(Vec<BrokerId>),
-    /// It has recovered.
+    /// The voter has recovered.
     Grown(RecoveryState),
 }
 
 impl Recovery {
-    /// Nothing is heard yet.
+    /// Starts without any status.
     #[must_use]
     pub fn new(others: impl IntoIterator<Item = BrokerId>) -> Self {
         Self {
@@ -151,7 +153,7 @@ impl Recovery {
         }
     }
 
-    /// Another voter has spoken (it answered, or asked).
+    /// Records another voter's status, from a response or a request.
     pub fn hear(&mut self, said: &Standing) {
         if !self.others.contains(&said.id) {
             return;
@@ -174,7 +176,7 @@ impl Recovery {
         }
     }
 
-    /// Whether `store` has recovered.
+    /// Decides whether `store` has recovered.
     #[must_use]
     pub fn judge(&self, store: Uuid) -> Verdict {
         let grown = |floor, founding| {
@@ -197,7 +199,7 @@ impl Recovery {
         if !missing.is_empty() {
             return Verdict::Wait(missing);
         }
-        // Every majority has one that has forgotten nothing.
+        // Every majority must have a member that has forgotten nothing.
         let voters = self.others.len() + 1;
         let majority = voters / 2 + 1;
         if self.grown.len() + majority <= voters {
@@ -270,7 +272,7 @@ mod tests {
         recovery.hear(&said(2, None, None));
         assert_eq!(recovery.judge(MINE), Verdict::Wait(vec![BrokerId(3)]));
         recovery.hear(&said(3, None, None));
-        // The first answer counts: one that has recovered since did so at the same founding.
+        // The first response counts: a voter that has recovered since did so in the same bootstrap.
         recovery.hear(&said(3, Some(1), log_id(1, 1)));
         let Verdict::Grown(age) = recovery.judge(MINE) else {
             panic!("all are young");

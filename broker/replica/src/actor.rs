@@ -1,8 +1,9 @@
-//! The single writer of one partition: a task that owns its log, its core and its producers.
+//! The partition actor: the single writer that owns a partition's log, replication core and
+//! producer state.
 //!
-//! It takes everything that waits in its mailbox, works on it, and only then publishes one view
-//! and answers: an answer never says more than the published view shows. The core decides; this
-//! file carries out.
+//! In each turn it drains its mailbox, handles the messages, publishes one view, and only then
+//! sends responses. A response is thus never ahead of the published view. The pure core makes the
+//! decisions, and this module executes them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -41,13 +42,13 @@ mod deletion;
 mod mending;
 mod remembering;
 
-/// Messages worked on between two views.
+/// Maximum messages handled between two views.
 const MESSAGES_PER_TURN: usize = 256;
 
 /// The epoch in which a batch may be acknowledged, and its first and last offset.
 type Place = (LeaderEpoch, Offset, Offset);
 
-/// A produce that waits for its records to be held.
+/// A produce request that waits for its records to be held.
 struct Waiting {
     epoch: LeaderEpoch,
     base_offset: Offset,
@@ -61,32 +62,32 @@ pub(super) struct Actor {
     tp: TopicPartition,
     log: PartitionLog,
     core: ReplicaCore,
-    /// `None`: the log could not be read.
+    /// `None` if the log could not be read.
     producers: Option<Producers>,
-    /// When it may be tried again, on the core's clock.
+    /// When to retry reading the producer state, on the core's clock.
     read_again_at: Duration,
-    /// The first place that a disk refuses to read, and since when.
+    /// The first offset whose read fails with an IO error, and since when.
     unreadable: Option<(Offset, Duration)>,
-    /// The controller is being asked for another leader.
+    /// A request to resign the leadership is in flight.
     resigning: Arc<AtomicBool>,
-    /// Appended, not folded yet: only with the seeded bug check-then-act-sequences.
+    /// Batches appended but not yet folded; only with the seeded bug check-then-act-sequences.
     unfolded: Vec<(SequencedBatch, Offset)>,
     mailbox: mpsc::UnboundedReceiver<Message>,
     own_mailbox: mpsc::WeakUnboundedSender<Message>,
-    /// A [`Message::Held`] is on its way.
+    /// A [`Message::Held`] is already queued.
     held_pending: Arc<AtomicBool>,
     published: Published,
     visible_hw: VisibleHw,
     produces: ProduceWaiters<Waiting>,
-    /// Fetchers that wait for the next position.
+    /// Fetchers that wait for the next fetch position.
     settling: Vec<oneshot::Sender<Taken>>,
-    /// The view shows where to fetch next.
+    /// The view has a fetch position.
     has_position: bool,
-    /// Where each follower's log starts, as it said last in this epoch.
+    /// Each follower's log start offset, as last reported in this epoch.
     starts: BTreeMap<BrokerId, Offset>,
-    /// Answers of this turn, sent after the view is published.
+    /// This turn's responses, sent after the view is published.
     answers: Vec<Answer>,
-    /// The log or what is held of it changed in this turn.
+    /// The log or its held end changed in this turn.
     grew: bool,
     alarms: AlarmWatch,
     arrivals: Arrivals,
@@ -101,7 +102,7 @@ enum Answer {
     ),
 }
 
-/// What an actor is made of.
+/// The arguments of [`Actor::new`].
 pub(super) struct Parts {
     pub shared: Arc<Shared>,
     pub log: PartitionLog,
@@ -111,7 +112,7 @@ pub(super) struct Parts {
 }
 
 impl Actor {
-    /// A replica after a start: it follows nobody until the first image comes.
+    /// Creates a replica that has no leader until the first image arrives.
     pub(super) fn new(parts: Parts) -> Self {
         let Parts {
             shared,
@@ -154,12 +155,12 @@ impl Actor {
         actor
     }
 
-    /// Where its views appear.
+    /// The publication of this actor's views.
     pub(super) fn published(&self) -> Published {
         Arc::clone(&self.published)
     }
 
-    /// Runs until it is stopped or nobody can reach it any more.
+    /// Runs until it is stopped or all senders are dropped.
     pub(super) async fn run(mut self) {
         let mut turn = Vec::with_capacity(MESSAGES_PER_TURN);
         loop {
@@ -261,19 +262,20 @@ impl Actor {
         }
     }
 
-    /// A follower fetches, whose log begins at `its_start`.
+    /// Handles a fetch from a follower whose log starts at `follower_start`.
     fn serve(&mut self, fetch: &FollowerFetch, its_start: Offset) -> FetchOutcome {
         self.starts.insert(fetch.replica, its_start);
         let (outcome, effects) = self.core.fetch(fetch, &self.log, self.now());
         self.carry_out(effects);
         if outcome == FetchOutcome::Recorded {
-            // What it has deleted, a leader had: it is not to be read again.
+            // An earlier leader deleted what the follower has deleted, so it must not be served
+            // again.
             self.begin_at(its_start);
         }
         outcome
     }
 
-    /// One high watermark, one view and one round of answers for all that was done.
+    /// Updates the high watermark, publishes one view and sends the responses for the whole turn.
     fn end_turn(&mut self) {
         if std::mem::take(&mut self.grew) {
             let effects = self.core.log_grew(&self.log, self.now());
@@ -291,18 +293,18 @@ impl Actor {
         self.settle();
     }
 
-    /// Tells fetchers that the next position is there, or that there will be none.
+    /// Notifies fetchers that the next fetch position is available, or that there will be none.
     fn settle(&mut self) {
         let has_position = self.core.position(&self.log).is_some();
         let newly = has_position && !std::mem::replace(&mut self.has_position, has_position);
         let follows = self.core.as_leader().is_none() && self.core.leader_id().is_some();
         if newly && self.settling.is_empty() {
-            // No fetcher knows of it yet.
+            // No fetcher knows of this partition yet.
             self.shared.following.send_modify(|version| *version += 1);
         }
         if has_position || !follows {
             for taken in self.settling.drain(..) {
-                // The fetcher may have ended.
+                // The fetcher may have exited.
                 let _ = taken.send(Taken::Held);
             }
         }
@@ -326,7 +328,7 @@ impl Actor {
                 };
                 self.produces.park(acks, last, waiting);
             }
-            // It names the partition already, as the client does.
+            // The message already names the partition, as the client does.
             Err((error, message)) if inadmissible == Some(error) => {
                 let failure = ProduceFailure { error, message };
                 self.answers.push(Answer::Produce(reply, Err(failure)));
@@ -335,7 +337,7 @@ impl Actor {
         }
     }
 
-    /// Appends, or finds where the same batch is already. Returns its largest timestamp, too.
+    /// Appends the batch, or finds the original of a duplicate. Also returns its largest timestamp.
     fn try_append(
         &mut self,
         header: &BatchHeader,
@@ -385,15 +387,14 @@ impl Actor {
         Ok((place, header.max_timestamp))
     }
 
-    /// A repetition of `first` is acknowledged like the original: with its offsets, when those
-    /// are held.
+    /// A duplicate of `first` is acknowledged with the original's offsets, once those are held.
     fn repeated(&self, epoch: LeaderEpoch, first: &AppendedBatch) -> Place {
         let end = self.log.written_end();
         if self.bugs().has(SeededBug::DuplicateNewOffset) {
             return (epoch, end, end.plus(-1));
         }
         let early = self.bugs().has(SeededBug::DuplicateAckedEarly);
-        // What is below every end is held already.
+        // Offset -1 is below every end offset, so it counts as held immediately.
         let last = if early { Offset(-1) } else { first.last_offset };
         (epoch, first.base_offset, last)
     }
@@ -402,10 +403,10 @@ impl Actor {
         self.shared.settings.bugs
     }
 
-    /// Does to the log what a leader's answer asks for. Returns whether it could.
+    /// Applies a leader's fetch response to the log. Returns whether that succeeded.
     fn follow(&mut self, answer: &FetchAnswer, records: &Bytes) -> bool {
         let step = self.core.follow(answer, &self.log);
-        // What is fetched again says nothing of the records after it.
+        // A response to a repair fetch implies nothing about the records after the damage.
         let again = self.log.is_damaged();
         let done = match step {
             FollowStep::Ignore => return true,
@@ -455,7 +456,7 @@ impl Actor {
         true
     }
 
-    /// Says what began to go wrong, or ended.
+    /// Logs and counts the alarms that fire or clear.
     fn look_for_alarms(&mut self, now: Duration) {
         let Some(facts) = facts_of(&self.core, &self.log) else {
             return;
@@ -516,7 +517,7 @@ impl Actor {
                     info!(partition = %self.tp, %epoch, ?leader, "a leader epoch began");
                     self.restore();
                     self.remember_producers();
-                    // A fetch of the epoch before is of no use any more.
+                    // A fetch from the previous epoch is obsolete.
                     self.has_position = false;
                     self.settling.clear();
                     self.starts.clear();
@@ -536,7 +537,7 @@ impl Actor {
         }
     }
 
-    /// Asks the controller, without waiting here; the answer comes as a message.
+    /// Sends AlterPartition to the controller asynchronously. The response arrives as a message.
     fn propose(&self, proposal: Proposal) {
         let Some(mailbox) = self.own_mailbox.upgrade() else {
             return;
@@ -561,7 +562,7 @@ impl Actor {
         }
         broker_runtime::exec::spawn("alter-partition", async move {
             let reply = alter_reply(meta.propose(command).await);
-            // A partition that has ended needs no answer.
+            // The actor may have exited.
             let _ = mailbox.send(Message::Altered(proposal, reply));
         });
     }
@@ -572,7 +573,7 @@ impl Actor {
         }
         let (mut held, mut committed) = (self.log.held_end(), self.core.hw());
         if !self.bugs().is_empty() {
-            // A seeded bug may acknowledge more than is held or committed: ask for all.
+            // A seeded bug may acknowledge more than is held or committed, so check all waiters.
             (held, committed) = (self.log.written_end(), self.log.written_end());
         }
         for (acks, end) in [(Acks::One, held), (Acks::All, committed)] {
@@ -647,7 +648,7 @@ impl Actor {
 
     fn send_answers(&mut self) {
         for answer in self.answers.drain(..) {
-            // Who has stopped waiting needs no answer.
+            // The requester may have given up.
             match answer {
                 Answer::Produce(reply, outcome) => drop(reply.send(outcome)),
                 Answer::Fetch(reply, outcome) => drop(reply.send(outcome)),
@@ -661,7 +662,7 @@ impl Actor {
     }
 }
 
-/// R9: the outcome of a proposal, in the core's terms.
+/// R9: translates the outcome of a proposal for the core.
 fn alter_reply(outcome: Result<Applied, ProposeError>) -> AlterReply {
     match outcome {
         Ok(Applied::PartitionAltered {

@@ -1,5 +1,6 @@
-//! One partition's writer by itself: broker 1 leads, the test plays broker 2, the controller and
-//! the committer. Seeded bugs of what is decided here: what each one answers wrongly.
+//! Tests of one partition actor in isolation. Broker 1 leads, and the test plays broker 2, the
+//! controller and the committer. Also shows the wrong response that each of the actor's seeded bugs
+//! causes.
 
 use std::sync::atomic::AtomicBool;
 
@@ -31,10 +32,10 @@ struct Bench {
 
 type Answered = oneshot::Receiver<ProduceOutcome>;
 
-/// A bench's process has run for so long.
+/// The initial uptime of a bench's process.
 const A_MINUTE: Duration = Duration::from_secs(60);
 
-/// Broker 1 after a start, on what `store` holds.
+/// Starts broker 1 on the content of `store`.
 fn bench_on(store: LogStore, bugs: BugSet) -> Bench {
     let tp = TopicPartition {
         topic: TopicId(uuid::Uuid::from_u128(1)),
@@ -73,7 +74,7 @@ fn bench_on(store: LogStore, bugs: BugSet) -> Bench {
     Bench { actor, store }
 }
 
-/// What a disk holds; nothing of it is kept in memory.
+/// Opens a store on `disk` without a cache.
 fn store_on(disk: &MemoryStorage, bugs: BugSet) -> LogStore {
     let config = LogConfig {
         bugs,
@@ -86,7 +87,7 @@ fn store_on(disk: &MemoryStorage, bugs: BugSet) -> LogStore {
     store.expect("a log")
 }
 
-/// Broker 1 after a start, on what a disk holds.
+/// Starts broker 1 on the content of `disk`.
 fn started(disk: &MemoryStorage, bugs: BugSet) -> Bench {
     bench_on(store_on(disk, bugs), bugs)
 }
@@ -98,8 +99,8 @@ fn leading(bugs: BugSet) -> Bench {
     bench
 }
 
-/// Broker 1 has led epoch 1 and has three batches, none known to be committed, when it is killed
-/// and one bit of the first one's header is flipped.
+/// Broker 1 led epoch 1 and has three batches, none known to be committed. It is then killed, and
+/// one bit of the first batch's header is flipped.
 fn damaged() -> Bench {
     let disk = MemoryStorage::new();
     let mut bench = started(&disk, BugSet::NONE);
@@ -111,8 +112,8 @@ fn damaged() -> Bench {
     let mut wal = file.filter(|path| path.extension().is_some_and(|ext| ext == "wal"));
     disk.tamper(&wal.next().expect("one file"), |bytes| {
         let value = bytes.windows(10).position(|ten| ten == [b'x'; 10]);
-        // Before the first value stand six bytes of its record and 61 of the batch's header, of
-        // which the 17th is the format's version.
+        // The first value follows 6 bytes of its record and 61 of the batch header, whose 17th byte
+        // is the magic.
         bytes[value.expect("it is there") - 67 + 16] ^= 1;
     });
     let bench = started(&disk, BugSet::NONE);
@@ -147,7 +148,7 @@ fn batch(sequence: i32) -> ProducedBatch {
 }
 
 impl Bench {
-    /// All of this is done in one turn.
+    /// Handles all `messages` in one turn.
     fn turn(&mut self, messages: Vec<Message>) {
         for message in messages {
             self.actor.take(message);
@@ -179,13 +180,13 @@ impl Bench {
         answers
     }
 
-    /// What was appended becomes durable.
+    /// Makes all appends durable.
     fn commit(&mut self) {
         while self.store.commit_pending() {}
         self.turn(vec![Message::Held]);
     }
 
-    /// Broker 2 says that it holds everything below `offset`.
+    /// Broker 2 fetches at `offset`, reporting that it holds everything below.
     fn fetched(&mut self, epoch: i32, offset: i64) {
         let fetch: FollowerFetch = fetch(2, epoch, offset, None);
         let (reply, _) = oneshot::channel();
@@ -196,7 +197,7 @@ impl Bench {
         }]);
     }
 
-    /// Broker 2, which leads, answers the fetch that is due.
+    /// Broker 2, as leader, responds to the pending fetch.
     fn answered(&mut self, said: LeaderSaid, records: Bytes, log_start: i64) {
         let asked = self.actor.core.position(&self.actor.log);
         let (taken, _) = oneshot::channel();
@@ -217,7 +218,7 @@ impl Bench {
     }
 }
 
-/// The base offset of an acknowledgement, the code of an error, or none yet.
+/// The acknowledged base offset or the error code, or `None` without a response yet.
 fn told(answer: &mut Answered) -> Option<Result<i64, ResponseError>> {
     let outcome = answer.try_recv().ok()?;
     Some(match outcome {
@@ -243,8 +244,8 @@ fn acks_all_is_answered_with_the_first_offset_when_everybody_has_the_last() {
     assert_eq!(told(&mut answers[1]), Some(Ok(2)));
 }
 
-/// A batch is appended, fetched and cut as a whole, so no watermark lies within one: to wait for
-/// its first record or for its last is the same. That is why M06 is not built.
+/// A batch is appended, fetched and truncated as a whole, so the high watermark never lies within
+/// one. Waiting for its first or its last record is equivalent, which is why M06 is not built.
 #[test]
 fn m06_is_no_bug_here_because_a_watermark_never_lies_within_a_batch() {
     let mut bench = leading(BugSet::NONE);
@@ -274,7 +275,7 @@ fn m26_a_new_leader_appends_what_it_has_already() {
         let mut bench = leading(bugs);
         bench.produce(Acks::All, &[0]);
         bench.commit();
-        // Broker 2 leads for a while; the producer heard no answer and asks again.
+        // Broker 2 leads for a while. The producer got no response and retries.
         bench.image(meta(2, 2, 2, &[1, 2]));
         bench.image(meta(1, 3, 3, &[1, 2]));
         bench.produce(Acks::All, &[0]);
@@ -314,7 +315,7 @@ fn m53_completes_a_request_of_a_leadership_that_has_ended() {
         let mut answers = bench.produce(Acks::All, &[0]);
         bench.commit();
         bench.image(meta(2, 2, 2, &[1, 2]));
-        // Broker 1 leads again, and what it commits may be anything.
+        // Broker 1 leads again, and may commit different records.
         bench.image(meta(1, 3, 3, &[1, 2]));
         bench.fetched(3, 2);
         told(&mut answers[0])
@@ -333,12 +334,12 @@ fn m54_acknowledges_a_duplicate_of_what_is_not_committed() {
     assert_eq!(told, [None, Some(Ok(0))]);
 }
 
-/// A batch of a producer that is alone as a leader of `epoch` stores it: at its first sequence
+/// A sole producer's batch as a leader of `epoch` stores it, at the offset of its first sequence
 /// number.
 fn stored(sequence: i32, epoch: i32) -> Bytes {
     let mut bytes = BytesMut::from(&batch(sequence).bytes()[..]);
     bytes[..8].copy_from_slice(&i64::from(sequence).to_be_bytes());
-    // After the length.
+    // The leader epoch follows the length.
     bytes[12..16].copy_from_slice(&epoch.to_be_bytes());
     bytes.freeze()
 }
@@ -358,14 +359,14 @@ fn what_is_fetched_again_says_nothing_of_the_records_after_it() {
     bench.answered(said, first_batch(1), 0);
     assert!(!bench.actor.log.is_damaged());
     assert_eq!((bench.actor.core.hw(), bench.end()), (Offset(0), 6));
-    // Broker 2 never had the other two, so they can go.
+    // Broker 2 never had the other two batches, so they can be truncated.
     let end = broker_base::types::EpochEnd {
         epoch: LeaderEpoch(1),
         end: Offset(2),
     };
     bench.answered(LeaderSaid::Diverging(end), Bytes::new(), 0);
     assert_eq!(bench.end(), 2);
-    // Its producer is known again, though it could not be read at first.
+    // The batch's producer is known again, although it was unreadable at first.
     bench.image(meta(1, 3, 3, &[1, 2]));
     bench.produce(Acks::All, &[0]);
     assert_eq!(bench.end(), 2);
@@ -431,8 +432,8 @@ async fn while_the_log_cannot_be_read_an_idempotent_producer_is_told_to_try_agai
     assert!(!bench.actor.log.is_damaged(), "it can be read again");
 }
 
-/// Five batches that are not committed fill what is remembered of a producer. They are cut, and
-/// those before them were deleted.
+/// Five uncommitted batches fill a producer's state. They are then truncated, after the earlier
+/// batches were deleted.
 #[test]
 fn who_wrote_what_is_deleted_is_known_after_a_truncation_without_reading_the_log() {
     let disk = MemoryStorage::new();
@@ -463,7 +464,7 @@ fn who_wrote_what_is_deleted_is_known_after_a_truncation_without_reading_the_log
     assert_eq!(bench.end(), 4, "its first is a repetition");
 }
 
-/// One answer tells a follower that batches are committed, and that they were deleted.
+/// One fetch response shows both that batches are committed and that they were deleted.
 #[test]
 fn who_wrote_what_is_committed_and_deleted_at_once_is_known() {
     let disk = MemoryStorage::new();
@@ -494,15 +495,15 @@ fn what_is_known_of_a_damaged_log_is_not_written_down() {
     assert!(!known.is_worth_writing(Offset(6), true));
 }
 
-/// What a leader says to a fetch of broker 2.
+/// The leader's outcome for a fetch from broker 2.
 fn judged(bench: &mut Bench, epoch: i32, offset: i64, last: Option<i32>) -> FetchOutcome {
     let fetch = fetch(2, epoch, offset, last);
     let Actor { core, log, .. } = &mut bench.actor;
     core.fetch(&fetch, log, Duration::ZERO).0
 }
 
-/// Broker 2 has records of epoch 1 where others were committed in epoch 2, and deleted since. It
-/// would remember their producer, and acknowledge what is nowhere.
+/// Broker 2 has records of epoch 1 at offsets where others were committed in epoch 2 and since
+/// deleted. It would keep their producer state, and acknowledge a retry that is stored nowhere.
 #[test]
 fn a_log_that_parted_among_deleted_records_is_told_where() {
     let mut bench = started(&MemoryStorage::new(), BugSet::NONE);
@@ -562,7 +563,7 @@ fn what_a_follower_has_deleted_is_not_read_from_a_new_leader() {
     assert_eq!(bench.actor.log.log_start(), log_start);
 }
 
-/// A start reads the log from the newest note on.
+/// A start reads the log only from the newest producer snapshot on.
 #[test]
 fn a_log_without_idempotent_producers_is_not_read_from_its_beginning() {
     let mut bench = leading(BugSet::NONE);
@@ -609,7 +610,7 @@ fn what_a_disk_refuses_to_read_for_long_counts_as_lost() {
     assert!(matches!(deleted, Ok(Ok(Offset(2)))), "{deleted:?}");
 }
 
-/// The disk works again after it was given up: what it has counts again.
+/// The disk recovers after its data was counted as lost, and that data counts again.
 #[test]
 fn what_can_be_read_again_is_remembered_again() {
     let disk = MemoryStorage::new();

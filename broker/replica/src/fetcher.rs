@@ -1,11 +1,12 @@
-//! Fetches from one leader broker for all partitions that follow it: one connection to its
-//! replication listener, one long poll at a time, by topic id and with this broker's epoch.
+//! The replica fetcher for one leader broker. It serves all partitions that follow that broker,
+//! with one connection to its replication listener and one long poll at a time. Requests use topic
+//! ids and carry this broker's epoch.
 //!
-//! A round takes the position of every partition from its published view, sends them in one
-//! request, hands each answer to the partition's writer, and waits until what came is held:
-//! then the next positions promise it. When a partition begins to follow this leader while a
-//! long poll is under way, the poll is dropped and a new round begins, so that nobody waits for
-//! its end. An answer that arrives for an older epoch or another position is ignored by the core.
+//! Each round reads the fetch positions from the published views, sends one request, passes each
+//! partition's response to its actor, and waits until the records are held, since the next fetch
+//! offsets acknowledge them. When a partition starts following this leader during a long poll, the
+//! poll is cancelled and a new round starts immediately. The core ignores a response for an older
+//! epoch or another position.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,40 +33,40 @@ use tracing::{debug, info, warn};
 use crate::manager::ReplicaManager;
 use crate::partition::{Message, Partition, Taken};
 
-/// KIP-1166: with this version a follower tells the watermark that it knows.
+/// From this version on, a follower reports its high watermark (KIP-1166).
 pub const FETCH_VERSION: i16 = 18;
-/// Bytes asked for at once, of all partitions and of each.
+/// Maximum bytes per fetch, in total and per partition.
 const MAX_BYTES: i32 = 10 << 20;
 const PARTITION_MAX_BYTES: i32 = 2 << 20;
-/// A response may be larger than asked for by one batch a partition.
+/// A response may exceed the requested size by one batch per partition.
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
-/// How long a connection, and an answer beyond the long poll, may take: at first, and after many
-/// timeouts. A slow link is not a cut one: it is waited for longer each time.
+/// Initial and maximum timeout for connecting, and for a response beyond the long poll. It grows
+/// with each failure, so that a slow link is not mistaken for a broken one.
 const PATIENCE: (Duration, Duration) = (Duration::from_millis(2500), Duration::from_secs(8));
-/// Pauses after failures: of the connection, and of one partition.
+/// Backoff after a failure of the connection (initial and maximum), and of one partition.
 const RECONNECT_PAUSE: (Duration, Duration) =
     (Duration::from_millis(20), Duration::from_millis(500));
 const PARTITION_PAUSE: Duration = Duration::from_millis(50);
-/// Changes of who follows whom come in bursts: this is how long one is waited for.
+/// Leader changes come in bursts. The fetcher waits this long for the rest of one.
 const BURST: Duration = Duration::from_millis(2);
 
-/// What a fetcher is made of.
+/// The dependencies of a fetcher.
 pub(super) struct FetcherParts {
-    /// From whom.
+    /// The broker to fetch from.
     pub leader: BrokerId,
-    /// Where the partitions are found.
+    /// Provides the partitions.
     pub manager: Arc<ReplicaManager>,
-    /// This broker.
+    /// This broker's replication settings.
     pub settings: Settings,
-    /// Waiting times.
+    /// Provides the maximum fetch wait.
     pub config: Arc<BrokerConfig>,
-    /// Where the leader's address is found.
+    /// Provides the leader's address.
     pub meta: MetadataHandle,
-    /// Its queue bounds what is taken in.
+    /// Its queue provides backpressure.
     pub store: LogStore,
-    /// Changes when a partition begins to follow somebody.
+    /// Changes when a partition starts following a leader.
     pub following: watch::Receiver<u64>,
-    /// Set when this broker stops or is registered anew.
+    /// Set when this broker stops or registers again.
     pub ended: watch::Receiver<bool>,
 }
 
@@ -92,13 +93,13 @@ struct Fetcher {
     connection: Option<Connection>,
     reconnect_pause: Duration,
     patience: Duration,
-    /// Partitions whose last answer was an error, and until when they are left out.
+    /// Partitions whose last response was an error, and the end of their backoff.
     paused: BTreeMap<TopicPartition, Instant>,
-    /// Rotates who comes first, so that a full response starves nobody.
+    /// Rotates the partition order, so that full responses starve no partition.
     turn: usize,
 }
 
-/// A partition in a round.
+/// One partition's part of a fetch request.
 struct Asked {
     partition: Arc<Partition>,
     position: FetchPosition,
@@ -123,7 +124,7 @@ impl Fetcher {
                     self.take(asked, response).await;
                 }
                 Ok(None) => {
-                    // Somebody else wants to follow: start over with all of them.
+                    // Another partition started following, so restart with all of them.
                     self.connection = None;
                     tokio::time::sleep(BURST).await;
                 }
@@ -139,7 +140,7 @@ impl Fetcher {
         }
     }
 
-    /// Every partition that follows this leader, holds all that it has, and is not paused.
+    /// The partitions that follow this leader, hold their whole log, and are not backing off.
     fn asked(&mut self) -> Vec<Asked> {
         let now = Instant::now();
         self.paused.retain(|_, until| *until > now);
@@ -166,7 +167,7 @@ impl Fetcher {
         asked
     }
 
-    /// Until somebody may follow this leader.
+    /// Waits until a partition may be ready to fetch from this leader.
     async fn wait_for_work(&mut self) {
         let next = self.paused.values().min().copied();
         let pause = next.map_or(self.parts.config.replica_fetch_wait_max, |until| {
@@ -176,7 +177,7 @@ impl Fetcher {
             biased;
             changed = self.parts.following.changed() => {
                 if changed.is_err() {
-                    // The incarnation is ending; `ended` is about to say so.
+                    // The incarnation is ending, and `ended` is about to be set.
                     tokio::time::sleep(pause).await;
                 }
             }
@@ -184,7 +185,7 @@ impl Fetcher {
         }
     }
 
-    /// One request and its answer; `None` when it was dropped for the sake of a newcomer.
+    /// Sends one fetch and returns its response; `None` if it was cancelled for a new partition.
     async fn round(&mut self, asked: &[Asked]) -> Result<Option<FetchResponse>, CallError> {
         let wait = self.poll_wait();
         let request = self.request(asked, wait);
@@ -200,7 +201,7 @@ impl Fetcher {
         }
     }
 
-    /// A long poll ends when a paused partition wants to be asked for again.
+    /// The long poll's wait, capped at the earliest end of a partition's backoff.
     fn poll_wait(&self) -> Duration {
         let longest = self.parts.config.replica_fetch_wait_max;
         let next = self.paused.values().min();
@@ -259,7 +260,7 @@ impl Fetcher {
             .with_topics(topics)
     }
 
-    /// Hands the answers over and waits until what came is held.
+    /// Passes each partition's response to its actor, and waits until the records are held.
     async fn take(&mut self, asked: Vec<Asked>, response: FetchResponse) {
         if response.error_code != 0 {
             let error = response.error_code;
@@ -286,14 +287,14 @@ impl Fetcher {
             }
         }
         for (tp, taken) in settling {
-            // An error says that nothing more will come of it: the other end was dropped.
+            // An error means that the sender was dropped, so there is nothing to wait for.
             if let Ok(Taken::Refused) = taken.await {
                 self.pause(tp);
             }
         }
     }
 
-    /// Gives one partition's answer to its writer, unless it is an error or says nothing new.
+    /// Passes one partition's response to its actor, unless it is an error or has nothing new.
     fn hand_over(
         &mut self,
         asked: &Asked,
@@ -338,7 +339,8 @@ impl Fetcher {
     }
 }
 
-/// One partition's answer in the core's terms and its bytes, or the error code.
+/// Translates one partition's response for the core. Returns it with its records, or the error
+/// code.
 fn leader_said(data: PartitionData) -> Result<(LeaderSaid, Bytes), i16> {
     if data.error_code == ResponseError::OffsetOutOfRange.code() {
         let log_start = Offset(data.log_start_offset);

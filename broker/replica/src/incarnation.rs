@@ -1,4 +1,4 @@
-//! One registration of this broker: metadata images become actors, fetchers and routing.
+//! One registration of this broker: turns metadata images into actors, fetchers and routing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,15 +24,15 @@ use crate::routing::{Routing, TopicRoute};
 use crate::shared::Shared;
 use crate::{fetcher, scrub};
 
-/// How often leaders look for laggards and send proposals again.
+/// How often leaders check for lagging followers and retry proposals.
 const TICK: Duration = Duration::from_millis(200);
 
 /// How often high watermarks are checkpointed.
 const CHECKPOINT: Duration = Duration::from_secs(5);
 
 impl ReplicaManager {
-    /// Applies images until [`ReplicaManager::stop`] is called; then every partition's log has
-    /// been given back.
+    /// Applies images until [`ReplicaManager::stop`] is called. On return, every partition's log is
+    /// back in the store.
     pub async fn run(self: Arc<Self>) {
         let mut stopping = self.stopping.subscribe();
         let mut epochs = self.meta.watch_broker_epoch();
@@ -63,9 +63,9 @@ struct Incarnation {
     held: BTreeMap<TopicPartition, Held>,
     fetchers: BTreeMap<BrokerId, tokio::task::JoinHandle<()>>,
     ended: watch::Sender<bool>,
-    /// How many deleted topics the store has been cleared of.
+    /// Number of deleted topics already removed from the store.
     deletions: usize,
-    /// When there last was nothing to erase.
+    /// When an erasure was last not pending.
     erased: Instant,
 }
 
@@ -101,7 +101,7 @@ impl Incarnation {
         }
     }
 
-    /// Until the broker stops (`None`) or is registered anew.
+    /// Runs until the broker stops (`None`) or registers again.
     async fn run(
         mut self,
         stopping: &mut watch::Receiver<bool>,
@@ -147,7 +147,7 @@ impl Incarnation {
             }
         };
         self.end().await;
-        // It ended, or it panicked and has said so.
+        // The task finished, or its panic was already reported.
         let _ = scrub.await;
         again
     }
@@ -158,8 +158,8 @@ impl Incarnation {
         }
     }
 
-    /// Time matters to who leads others. A leader without followers has nobody to watch and
-    /// nothing to propose: of those there may be thousands.
+    /// Ticks only leaders with followers. The others have no lag to check and nothing to propose,
+    /// and there may be thousands of them.
     fn tick(&self) {
         for held in self.held.values() {
             let has_followers = held
@@ -172,7 +172,7 @@ impl Incarnation {
         }
     }
 
-    /// Has leaders delete what is old, or too much. Followers follow their leader's log start.
+    /// Makes leaders apply retention. Followers adopt their leader's log start offset.
     fn retain(&self) {
         let now = clock::unix_millis();
         let routing = self.manager.routing();
@@ -239,7 +239,7 @@ impl Incarnation {
             })
     }
 
-    /// Opens the log of a partition that this broker is to hold, and starts its writer.
+    /// Opens the log of a partition assigned to this broker, and starts its actor.
     fn open(&mut self, tp: TopicPartition, topic: &str) -> bool {
         let (mailbox, receiver) = mpsc::unbounded_channel();
         let held_pending = Arc::new(AtomicBool::new(false));
@@ -250,7 +250,7 @@ impl Incarnation {
                 if !pending.swap(true, Ordering::AcqRel)
                     && let Some(mailbox) = mailbox.upgrade()
                 {
-                    // A partition that has ended wants to know no more.
+                    // The actor may have exited.
                     let _ = mailbox.send(Message::Held);
                 }
             })
@@ -282,7 +282,7 @@ impl Incarnation {
         true
     }
 
-    /// Tells a partition what the image says of it, if that is news.
+    /// Sends a partition its metadata from `image`, if that has changed.
     fn tell(&mut self, tp: TopicPartition, image: &MetadataImage) {
         let (Some(held), Some(meta)) = (self.held.get_mut(&tp), PartitionMeta::of(image, tp))
         else {
@@ -312,7 +312,7 @@ impl Incarnation {
         if std::mem::replace(&mut self.deletions, deleted.len()) == deleted.len() {
             return;
         }
-        // The store is asked: it also has what was deleted while this broker was away.
+        // Query the store, which also has topics that were deleted while this broker was down.
         let stored = self
             .manager
             .store
@@ -360,11 +360,11 @@ impl Incarnation {
             routing.by_name.insert(topic.name.clone(), route);
         }
         self.manager.routing.store(Arc::new(routing));
-        // Fetchers find their partitions by the routing.
+        // Fetchers find their partitions through the routing table.
         self.shared.following.send_modify(|version| *version += 1);
     }
 
-    /// One fetcher for each other broker; it sleeps while it has nothing to follow there.
+    /// Starts one fetcher for each other broker. It is idle while no partition follows that broker.
     fn start_fetchers(&mut self, image: &MetadataImage) {
         for id in image
             .brokers
@@ -393,7 +393,7 @@ impl Incarnation {
     async fn end(self) {
         self.ended.send_replace(true);
         for fetcher in self.fetchers.into_values() {
-            // It ended, or it panicked and has said so.
+            // The task finished, or its panic was already reported.
             let _ = fetcher.await;
         }
         self.manager.routing.store(Arc::default());
@@ -406,7 +406,7 @@ impl Incarnation {
     }
 }
 
-/// What an incarnation reacts to.
+/// The events that an incarnation handles.
 enum Event {
     Stop,
     Registered,
@@ -416,9 +416,9 @@ enum Event {
     Retain,
 }
 
-/// Until the flag is set, or nobody can set it any more.
+/// Waits until the flag is set or its sender is dropped.
 async fn turned_true(flag: &mut watch::Receiver<bool>) {
-    // An error says that nobody can.
+    // An error means that the sender was dropped.
     let _ = flag.wait_for(|set| *set).await;
 }
 
@@ -434,6 +434,6 @@ fn configs_index(image: &MetadataImage, topic: &TopicImage) -> u64 {
 async fn stop(partition: &Partition) {
     let (done, ended) = oneshot::channel();
     partition.send(Message::Stop { done });
-    // An error means that it has ended already.
+    // An error means that the actor has already exited.
     let _ = ended.await;
 }

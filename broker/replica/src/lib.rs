@@ -1,8 +1,8 @@
-//! Runs the rules of `broker-replication` over logs and the network.
+//! Runs the rules of `broker-replication` against real logs and the network.
 //!
-//! Each [`partition`] is a handle on one task, its actor, which is the only writer of its log and
-//! publishes an immutable [`view`] for readers. The [`manager`] starts actors and fetchers as the
-//! metadata says.
+//! Each [`partition`] is a handle to an actor task, which is the only writer of its log and
+//! publishes an immutable [`view`] for readers. The [`manager`] starts actors and fetchers
+//! according to the metadata.
 
 mod actor;
 mod fetcher;

@@ -1,9 +1,9 @@
-//! The partitions that this broker holds: made, changed and removed by metadata images, found by
-//! handlers without locks.
+//! The replica manager: creates, updates and removes this broker's partitions from metadata images.
+//! Request handlers look them up without locks.
 //!
-//! Images are applied in order by one task, and only those that know this broker's registration:
-//! before that, what they say is of an earlier life. An intermediate image may be skipped; each
-//! is complete in itself.
+//! One task applies images in order. It ignores those that lack this broker's current registration,
+//! since they describe an earlier incarnation. Each image is complete, so intermediate ones may be
+//! skipped.
 
 use std::sync::Arc;
 
@@ -18,10 +18,10 @@ use tokio::time::Instant;
 use crate::partition::Inbox;
 pub use crate::routing::{Found, Routing, TopicRoute};
 
-/// Bytes of produced batches that may wait in mailboxes.
+/// Maximum bytes of produced batches queued in mailboxes.
 const INBOX_BYTES: usize = 64 << 20;
 
-/// Every partition of this broker.
+/// Manages all partitions of this broker.
 pub struct ReplicaManager {
     pub(crate) config: Arc<BrokerConfig>,
     pub(crate) meta: MetadataHandle,
@@ -31,12 +31,12 @@ pub struct ReplicaManager {
     pub(crate) alarms: Arc<AlarmCounts>,
     pub(crate) started: Instant,
     pub(crate) stopping: watch::Sender<bool>,
-    /// Index of the last image that the routing shows.
+    /// Index of the last image reflected in the routing table.
     pub(crate) applied: watch::Sender<u64>,
 }
 
 impl ReplicaManager {
-    /// Holds nothing until [`ReplicaManager::run`] has seen an image.
+    /// Creates a manager, which has no partitions until [`ReplicaManager::run`] applies an image.
     #[must_use]
     pub fn new(config: Arc<BrokerConfig>, meta: MetadataHandle, store: LogStore) -> Arc<Self> {
         Arc::new(Self {
@@ -52,15 +52,15 @@ impl ReplicaManager {
         })
     }
 
-    /// All topics now: no lock.
+    /// The current routing table. Lock-free.
     #[must_use]
     pub fn routing(&self) -> Arc<Routing> {
         self.routing.load_full()
     }
 
-    /// Waits until the routing shows the image of that index, or a later one.
+    /// Waits until the routing table reflects the image at `index`, or a later one.
     pub async fn has_applied(&self, index: u64) {
-        // The sender is a part of `self`.
+        // This cannot fail, because `self` owns the sender.
         let _ = self
             .applied
             .subscribe()
@@ -74,19 +74,19 @@ impl ReplicaManager {
         &self.store
     }
 
-    /// Whether this broker's disk has too little room for anything new.
+    /// Whether this broker's disk has too little free space for new data.
     #[must_use]
     pub fn disk_is_full(&self) -> bool {
         self.store.disk_is_full()
     }
 
-    /// Alarms that were raised, over all partitions.
+    /// Counts of fired alarms, over all partitions.
     #[must_use]
     pub fn alarms(&self) -> &AlarmCounts {
         &self.alarms
     }
 
-    /// Waits until produced bytes may be taken in: called before a client's request is read.
+    /// Waits for capacity to accept produced bytes. Call it before reading a client's request.
     pub async fn wait_for_room(&self) {
         self.inbox.wait_for_room().await;
         self.store.wait_for_room().await;

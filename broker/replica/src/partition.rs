@@ -1,8 +1,7 @@
-//! A partition's handle: what the rest of the broker holds of it.
+//! The handle through which the rest of the broker uses a partition.
 //!
-//! Whatever changes a partition is a message to its one writer (`actor`); messages of one sender
-//! are worked on in the order in which they were sent. Whatever only reads loads the published
-//! view.
+//! Every change is a message to the partition's single writer (`actor`), which handles each
+//! sender's messages in order. Reads only load the published view.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -19,14 +18,14 @@ use tokio::sync::{Notify, mpsc, oneshot};
 
 use crate::view::{PartitionView, Published, Seen};
 
-/// Where a produced batch is.
+/// The result of a successful produce.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Produced {
-    /// Offset of its first record.
+    /// Offset of the batch's first record.
     pub base_offset: Offset,
-    /// First offset that the partition keeps.
+    /// The partition's log start offset.
     pub log_start: Offset,
-    /// The largest timestamp that it is stored with.
+    /// The largest timestamp of the stored batch.
     pub max_timestamp: i64,
 }
 
@@ -34,113 +33,115 @@ pub struct Produced {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct ProduceFailure {
-    /// What the client is told.
+    /// The error code for the client.
     pub error: ResponseError,
-    /// Which partition, and what can be done.
+    /// The error message, with the partition and a remedy.
     pub message: String,
 }
 
-/// How a produced batch ended.
+/// The outcome of producing a batch.
 pub type ProduceOutcome = Result<Produced, ProduceFailure>;
 
-/// What became of a leader's answer.
+/// The outcome of applying a leader's fetch response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Taken {
-    /// All of it is held.
+    /// All fetched records are held.
     Held,
-    /// It was not taken over (a full disk, a flipped bit): asking again at once will not help.
+    /// The response was not applied (a full disk, a flipped bit), and an immediate retry will not
+    /// help.
     Refused,
 }
 
-/// What happens to a partition.
+/// A message to a partition's actor.
 pub enum Message {
-    /// A producer's batch.
+    /// Appends a producer's batch.
     Append {
-        /// Checked.
+        /// The validated batch.
         batch: ProducedBatch,
-        /// When to answer.
+        /// The required acknowledgements.
         acks: Acks,
-        /// Where the answer goes.
+        /// Receives the response.
         reply: oneshot::Sender<ProduceOutcome>,
-        /// Its share of the [`Inbox`].
+        /// The batch's share of the [`Inbox`].
         share: Share,
     },
-    /// A batch that was decided on from the log's contents, and is good only at its very end.
+    /// A conditional append, for a batch that was derived from the log's content and is valid only
+    /// at that log end offset.
     AppendAt {
-        /// Where the log has to end.
+        /// The expected log end offset.
         at: Offset,
-        /// Checked.
+        /// The validated batch.
         batch: ProducedBatch,
-        /// When to answer.
+        /// The required acknowledgements.
         acks: Acks,
-        /// Where the answer goes.
+        /// Receives the response.
         reply: oneshot::Sender<ProduceOutcome>,
     },
-    /// A producer's batch that may not be appended, but may be in the log already.
+    /// A producer's batch that failed validation, but may duplicate one already in the log.
     Inadmissible {
-        /// Of the batch.
+        /// The batch's header.
         header: Box<BatchHeader>,
-        /// The answer if it is not.
+        /// The response if it is not a duplicate.
         failure: ProduceFailure,
-        /// When to answer if it is.
+        /// The required acknowledgements if it is a duplicate.
         acks: Acks,
-        /// Where the answer goes.
+        /// Receives the response.
         reply: oneshot::Sender<ProduceOutcome>,
     },
     /// A follower's fetch.
     Fetch {
-        /// What it asks.
+        /// The request.
         fetch: FollowerFetch,
-        /// Where the follower's log starts.
+        /// The follower's log start offset.
         log_start: Offset,
-        /// The answer, once it is in the published view.
+        /// Receives the outcome once the published view reflects it.
         reply: oneshot::Sender<FetchOutcome>,
     },
-    /// The leader's answer to this replica's fetch.
+    /// The leader's response to this replica's fetch.
     Fetched {
-        /// Without the bytes.
+        /// The response, without its records.
         answer: FetchAnswer,
-        /// The bytes.
+        /// The fetched records.
         records: Bytes,
-        /// Where the leader's log starts.
+        /// The leader's log start offset.
         log_start: Offset,
-        /// Told when the next position is published; dropped when this leader is no longer
+        /// Notified when the next fetch position is published; dropped if this leader is no longer
         /// followed.
         taken: oneshot::Sender<Taken>,
     },
-    /// A newer metadata image.
+    /// The partition's metadata from a newer image.
     Image(Arc<PartitionMeta>),
     /// More of the log is held.
     Held,
-    /// The controller's answer.
+    /// The controller's response to AlterPartition.
     Altered(Proposal, AlterReply),
-    /// Time passed.
+    /// A periodic timer tick.
     Tick,
-    /// Old records are to go.
+    /// Applies retention.
     Retain {
-        /// Which are old, or too many.
+        /// The topic's retention settings.
         retention: Retention,
-        /// Time of day, in milliseconds since 1970.
+        /// Wall-clock time, in milliseconds since 1970.
         now: i64,
     },
-    /// Around this offset the log on disk is not what was written.
+    /// The log on disk is corrupt around this offset.
     Damaged(Offset),
-    /// A client wants records deleted (DeleteRecords).
+    /// A client's DeleteRecords request.
     Delete {
-        /// The log is to begin here; `None`: at the high watermark.
+        /// The new log start offset; `None` means the high watermark.
         before: Option<Offset>,
-        /// Where it is to begin, once that is in the published view.
+        /// Receives that offset once the published view reflects it.
         reply: oneshot::Sender<Result<Offset, ResponseError>>,
     },
-    /// The end: the log is given back before `done` is told.
+    /// Stops the actor. The log is returned to the store before `done` is notified.
     Stop {
-        /// Told when it has ended.
+        /// Notified when the actor has stopped.
         done: oneshot::Sender<()>,
     },
 }
 
-/// Bytes of produced batches that wait in mailboxes, over all partitions: bounds the memory of
-/// a broker whose clients are faster than it is.
+/// Counts the bytes of produced batches queued in all mailboxes. It bounds the broker's memory when
+/// clients produce faster than it can append.
 pub struct Inbox {
     waiting: AtomicUsize,
     limit: usize,
@@ -148,7 +149,7 @@ pub struct Inbox {
 }
 
 impl Inbox {
-    /// At most about `limit` bytes.
+    /// Creates an inbox with a soft limit of `limit` bytes.
     #[must_use]
     pub fn new(limit: usize) -> Self {
         Self {
@@ -158,7 +159,7 @@ impl Inbox {
         }
     }
 
-    /// Waits until there is room: called before a request is read from a socket.
+    /// Waits until the inbox is below its limit. Call it before reading a request from a socket.
     pub async fn wait_for_room(&self) {
         loop {
             let room = self.room.notified();
@@ -171,14 +172,14 @@ impl Inbox {
         }
     }
 
-    /// Bytes that wait now.
+    /// Bytes currently queued.
     #[must_use]
     pub fn waiting(&self) -> usize {
         self.waiting.load(Ordering::Acquire)
     }
 
-    /// Counts `bytes` until the share is dropped: when a batch has left its mailbox, or the
-    /// mailbox ended with the batch in it.
+    /// Counts `bytes` until the share is dropped, which happens when the batch leaves its mailbox
+    /// or the mailbox is dropped.
     #[must_use]
     pub fn share(self: &Arc<Self>, bytes: usize) -> Share {
         self.waiting.fetch_add(bytes, Ordering::AcqRel);
@@ -196,7 +197,7 @@ impl Inbox {
     }
 }
 
-/// Bytes that are counted in an [`Inbox`] as long as this lives.
+/// A guard for bytes counted in an [`Inbox`], released on drop.
 pub struct Share {
     inbox: Arc<Inbox>,
     bytes: usize,
@@ -208,7 +209,7 @@ impl Drop for Share {
     }
 }
 
-/// One partition of this broker.
+/// A handle to one partition of this broker.
 pub struct Partition {
     tp: TopicPartition,
     topic: Arc<str>,
@@ -234,7 +235,7 @@ impl Partition {
         }
     }
 
-    /// Which partition.
+    /// The topic id and partition number.
     #[must_use]
     pub fn tp(&self) -> TopicPartition {
         self.tp
@@ -246,26 +247,26 @@ impl Partition {
         &self.topic
     }
 
-    /// The newest view: no lock.
+    /// The latest view. Lock-free.
     #[must_use]
     pub fn view(&self) -> Arc<PartitionView> {
         self.view.load()
     }
 
-    /// Has `wake` woken by the next view that shows something else than `seen`; returns the
-    /// newest view, which may show it already. No lock.
+    /// Registers `wake` to be notified by the next view that differs from `seen`. Returns the
+    /// latest view, which may already differ. Lock-free.
     #[must_use]
     pub fn park(&self, seen: Seen, wake: &Arc<Notify>) -> Arc<PartitionView> {
         self.view.park(seen, wake)
     }
 
-    /// How many fetches wait for this partition (some may be gone already).
+    /// Number of fetches parked on this partition, including abandoned ones.
     #[must_use]
     pub fn parked(&self) -> usize {
         self.view.parked()
     }
 
-    /// Hands over a producer's batch. Does not wait; batches of one caller keep their order.
+    /// Enqueues a producer's batch without waiting. One caller's batches keep their order.
     #[must_use]
     pub fn append(&self, batch: ProducedBatch, acks: Acks) -> oneshot::Receiver<ProduceOutcome> {
         let (reply, answer) = oneshot::channel();
@@ -279,7 +280,7 @@ impl Partition {
         answer
     }
 
-    /// As [`Partition::append`], but refused unless the batch gets the offset `at`.
+    /// Like [`Partition::append`], but fails unless the batch gets the offset `at`.
     #[must_use]
     pub fn append_at(
         &self,
@@ -297,8 +298,8 @@ impl Partition {
         answer
     }
 
-    /// Refuses a batch, unless it repeats one that is in the log. Clocks and settings change
-    /// between a batch and its repetition, and a refusal says that nothing was written.
+    /// Rejects a batch, unless it duplicates one in the log. Clocks and settings can change between
+    /// a batch and its retry, and a rejection tells the client that nothing was written.
     #[must_use]
     pub fn refuse(
         &self,
@@ -316,7 +317,7 @@ impl Partition {
         answer
     }
 
-    /// Hands over a follower's fetch. Does not wait.
+    /// Enqueues a follower's fetch without waiting.
     #[must_use]
     pub fn fetch(
         &self,
@@ -332,7 +333,8 @@ impl Partition {
         answer
     }
 
-    /// Has the records before an offset deleted (`None`: all that are committed). Does not wait.
+    /// Enqueues the deletion of records below `before` (`None`: all committed ones) without
+    /// waiting.
     #[must_use]
     pub fn delete_records(
         &self,
@@ -343,12 +345,12 @@ impl Partition {
         answer
     }
 
-    /// Somebody could not read the records around `offset`: they are not what was written.
+    /// Reports that the records around `offset` are corrupt.
     pub fn damaged_at(&self, offset: Offset) {
         self.send(Message::Damaged(offset));
     }
 
-    /// Sends a message. A partition that has ended drops it, and with it any reply in it.
+    /// Sends a message. If the actor has exited, the message and its response channel are dropped.
     pub(super) fn send(&self, message: Message) {
         let _ = self.mailbox.send(message);
     }

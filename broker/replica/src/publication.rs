@@ -1,51 +1,51 @@
-//! One writer publishes, many read, and who waits for news is woken; nobody takes a lock.
+//! A lock-free published value with one writer, many readers, and wakeups for waiting readers.
 //!
-//! Waiters stand on a stack without locks. Who wants to wait registers first and looks then, and
-//! [`Publication::park`] is both in that order, so that it cannot be done the other way round;
-//! the writer publishes first and takes the stack then. Registering and taking are both
-//! read-modify-writes of one pointer: either the writer takes the waiter, or the waiter comes
-//! after the taking, and sees what was published before it. No wake-up is lost.
+//! Waiters are kept on a lock-free stack. A waiter registers and then loads the value;
+//! [`Publication::park`] does both, so the order cannot be reversed. The writer stores the value
+//! and then takes the stack. Registering and taking are both read-modify-writes of one pointer, so
+//! either the writer takes the waiter, or the waiter registers later and sees the new value. No
+//! wakeup is lost.
 //!
-//! `tests/loom` compiles this very file a second time, with loom's primitives in place of
-//! `super::sync`, and tries every interleaving of it. One writer at a time: a second one could
-//! take a waiter of the first while that is being put back.
+//! `tests/loom` compiles this file again with loom's primitives in place of `super::sync`, and
+//! explores every interleaving. Only one writer may publish at a time: a second could miss a waiter
+//! that the first is pushing back.
 
 use super::sync::{Arc, ArcSwap, ArcSwapOption, Weak};
 
-/// What is published.
+/// A published value whose changes readers can wait for.
 pub trait Shows {
-    /// What a reader has seen of it: it waits for anything else.
+    /// The state that a reader has seen, and waits to change.
     type Seen: Copy;
 
-    /// Whether this shows something else.
+    /// Whether this value differs from `seen`.
     fn shows_else(&self, seen: &Self::Seen) -> bool;
 }
 
-/// Who is woken.
+/// A waiter's wakeup handle.
 pub trait Wake {
-    /// At most once for each registration, and maybe without need.
+    /// Called at most once per registration, possibly spuriously.
     fn wake(&self);
 }
 
-/// The newest value, and who waits for another.
+/// The latest value, and the waiters for a change.
 pub struct Publication<V: Shows, W> {
     current: ArcSwap<V>,
     parked: ArcSwapOption<Parked<V::Seen, W>>,
-    /// The stack is cleaned of the dead when it has grown to this height, and to its doubles.
+    /// Dead waiters are swept when the stack's height reaches a multiple of this.
     sweep_from: usize,
 }
 
-/// A waiter, and those who came before it.
+/// A node of the waiter stack.
 struct Parked<S, W> {
     seen: S,
-    /// Dead when it waits no more.
+    /// Dangling once the waiter has given up.
     wake: Weak<W>,
     height: usize,
     below: Option<Arc<Parked<S, W>>>,
 }
 
 impl<S, W> Drop for Parked<S, W> {
-    /// One after the other: a high stack of nested drops would end the thread's.
+    /// Drops iteratively, since recursive drops could overflow the thread's stack.
     fn drop(&mut self) {
         let mut next = self.below.take();
         while let Some(mut parked) = next.and_then(Arc::into_inner) {
@@ -55,7 +55,7 @@ impl<S, W> Drop for Parked<S, W> {
 }
 
 impl<V: Shows, W: Wake> Publication<V, W> {
-    /// Nobody waits yet.
+    /// Creates a publication without waiters.
     pub fn new(first: Arc<V>, sweep_from: usize) -> Self {
         Self {
             current: ArcSwap::new(first),
@@ -64,20 +64,20 @@ impl<V: Shows, W: Wake> Publication<V, W> {
         }
     }
 
-    /// The newest value.
+    /// The latest value.
     pub fn load(&self) -> Arc<V> {
         self.current.load_full()
     }
 
-    /// Publishes `value`, then wakes everybody for whom it shows something else.
+    /// Publishes `value`, then wakes every waiter for which it differs.
     pub fn publish(&self, value: Arc<V>) {
         self.current.store(value.clone());
         self.sort_out(&value);
     }
 
-    /// Has `wake` woken once, after something else than `seen` is published. Returns what is
-    /// published now: the caller looks whether that is something else already. It drops `wake`
-    /// when it waits no more.
+    /// Registers `wake` to be woken once, after a value that differs from `seen` is published.
+    /// Returns the current value, which the caller must check for a difference. The caller drops
+    /// `wake` to stop waiting.
     pub fn park(&self, seen: V::Seen, wake: &Arc<W>) -> Arc<V> {
         let height = self.push(seen, &Arc::downgrade(wake));
         let now = self.load();
@@ -87,8 +87,8 @@ impl<V: Shows, W: Wake> Publication<V, W> {
         now
     }
 
-    /// Whoever was put back may have missed what was published in the meantime, so this looks
-    /// again afterwards, as one who registers does.
+    /// Removes dead waiters. A waiter that was pushed back may have missed a publication meanwhile,
+    /// so this reloads the value afterwards, as `park` does.
     fn sweep(&self, mut value: Arc<V>) {
         loop {
             self.sort_out(&value);
@@ -100,14 +100,14 @@ impl<V: Shows, W: Wake> Publication<V, W> {
         }
     }
 
-    /// How many stand on the stack; some may wait no more.
+    /// The height of the stack, including dead waiters.
     pub fn parked(&self) -> usize {
         let top = self.parked.load_full();
         top.map_or(0, |top| top.height)
     }
 
-    /// Takes everybody off the stack, wakes those for whom `value` shows something else, forgets
-    /// the dead, and puts the others back.
+    /// Takes the whole stack, wakes the waiters for which `value` differs, drops dead ones, and
+    /// pushes the rest back.
     fn sort_out(&self, value: &V) {
         let mut next = self.parked.swap(None);
         while let Some(parked) = next {

@@ -1,4 +1,4 @@
-//! From what a partition's writer owns to what readers see.
+//! Builds the readers' view from the partition actor's state.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use broker_replication::progress::Progress;
 use crate::shared::Shared;
 use crate::view::{FollowerView, LeadershipView, PartitionView, ViewParts, VisibleHw};
 
-/// The view of this moment.
+/// Builds the current view.
 pub(super) fn view_of(
     shared: &Shared,
     core: &ReplicaCore,
@@ -57,7 +57,7 @@ pub(super) fn view_of(
     PartitionView::new(parts, bugs)
 }
 
-/// What alarms are about, when this replica leads.
+/// The inputs to the alarms, if this replica leads.
 pub(super) fn facts_of(core: &ReplicaCore, log: &PartitionLog) -> Option<Facts> {
     let leader = core.as_leader()?;
     let (end, log_start) = (log.written_end(), PartitionLog::log_start(log));

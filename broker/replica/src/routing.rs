@@ -1,4 +1,4 @@
-//! How handlers find a topic's partitions.
+//! The routing table, in which request handlers look up partitions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,33 +8,33 @@ use broker_records::admission::Admission;
 
 use crate::partition::Partition;
 
-/// One topic as handlers find it.
+/// One topic's entry in the routing table.
 pub struct TopicRoute {
-    /// Identity.
+    /// The topic id.
     pub id: TopicId,
-    /// Name.
+    /// The topic name.
     pub name: Arc<str>,
-    /// By partition number; `None` where this broker holds no replica.
+    /// Indexed by partition number; `None` where this broker has no replica.
     pub partitions: Vec<Option<Arc<Partition>>>,
-    /// What it asks of records.
+    /// The topic's rules for validating records.
     pub admission: Admission,
-    /// What it deletes, and when.
+    /// The topic's retention settings.
     pub retention: Retention,
-    /// The entry of the metadata log that last altered a setting that these two rest on.
+    /// Index of the metadata entry that last changed a setting behind `admission` or `retention`.
     pub(crate) configs_index: u64,
 }
 
-/// What a look-up finds.
+/// The result of a partition lookup.
 pub enum Found<'a> {
-    /// A partition of this broker.
+    /// This broker has a replica.
     Here(&'a Arc<Partition>),
-    /// It exists, elsewhere.
+    /// The partition exists, but this broker has no replica.
     Elsewhere,
     /// There is no such topic or partition.
     Unknown,
 }
 
-/// All topics, at one moment.
+/// An immutable routing table of all topics.
 #[derive(Default)]
 pub struct Routing {
     pub(crate) by_name: BTreeMap<String, Arc<TopicRoute>>,
@@ -54,7 +54,7 @@ impl Routing {
         find(self.by_name.get(topic), partition)
     }
 
-    /// A partition by its topic's identity.
+    /// A partition by its topic's id.
     #[must_use]
     pub fn by_id(&self, topic: TopicId, partition: i32) -> Found<'_> {
         find(self.by_id.get(&topic), partition)

@@ -1,6 +1,5 @@
-//! Looks through what is on disk, a little at a time, round and round: damage is to be found while
-//! other replicas still have what was written. What is in memory is looked at when it is not any
-//! more.
+//! The scrubber: continuously verifies the log on disk at a limited rate, to find corruption while
+//! other replicas still have intact copies. Cached batches are verified after their eviction.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,12 +9,12 @@ use tokio::sync::watch;
 
 use crate::manager::ReplicaManager;
 
-/// Between two looks.
+/// Delay between two steps.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Between two rounds through everything.
+/// Delay between two full scans.
 const REST: Duration = Duration::from_secs(5);
 
-/// Runs until `ended`, reading `per_second` bytes at most; 0: not at all.
+/// Runs until `ended`, reading at most `per_second` bytes a second; 0 disables scrubbing.
 pub(super) async fn run(
     manager: Arc<ReplicaManager>,
     per_second: usize,

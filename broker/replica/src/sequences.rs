@@ -1,5 +1,5 @@
-//! Producer state as the partition's writer uses it: folded from batch headers, answered to
-//! clients in error codes.
+//! The partition actor's producer state: built from batch headers, with sequence errors mapped to
+//! Kafka error codes.
 
 use std::collections::VecDeque;
 
@@ -13,7 +13,7 @@ use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use tracing::warn;
 
-/// What the producer state wants to know of a batch; `None` if no idempotent producer sent it.
+/// Extracts a batch's sequence information; `None` unless an idempotent producer sent it.
 pub(super) fn sequenced(header: &BatchHeader) -> Option<SequencedBatch> {
     header.is_idempotent().then(|| SequencedBatch {
         producer_id: header.producer_id,
@@ -24,32 +24,32 @@ pub(super) fn sequenced(header: &BatchHeader) -> Option<SequencedBatch> {
     })
 }
 
-/// Batches after which it is written down what is known of producers; more where there are many, so
-/// that it stays a small part of what is written.
+/// Minimum batches between producer snapshots. The interval grows with the number of producers, so
+/// that snapshots stay a small part of the log.
 const NOTED_AFTER: usize = 1024;
 
-/// What the writer of a partition remembers of its producers (invariant I19: a fold over the log).
+/// A partition's producer state (invariant I19: a fold over the log).
 ///
-/// There are two folds: one as of the log's end, by which batches are judged, and one as of the
-/// high watermark. From that one a truncation goes on, and it is what is written down from time to
-/// time, so that neither a truncation nor a start reads all of the log.
+/// There are two folds. The one as of the log end offset validates batches. The one as of the high
+/// watermark is the basis after a truncation and is snapshotted periodically, so that neither a
+/// truncation nor a start reads the whole log.
 pub(super) struct Producers {
     newest: ProducerStates,
     committed: ProducerStates,
-    /// Batches that only `newest` has, in the order of the log.
+    /// Batches that are in `newest` but not in `committed`, in log order.
     uncommitted: VecDeque<(SequencedBatch, Offset)>,
-    /// Batches since it was written down: those of producers once they are in `committed`, others
-    /// at once. Who reads the log reads them all.
+    /// Batches since the last snapshot, all of which a rebuild must read. Idempotent ones count
+    /// once they are in `committed`, others immediately.
     unwritten: usize,
-    /// As of which offset it was written down last.
+    /// Offset of the last snapshot.
     written_at: Offset,
-    /// Some of the log is not what was written. This is not written down: what is mended will be
-    /// read.
+    /// Part of the log is corrupt. Such a state is never snapshotted; it is rebuilt after the
+    /// repair.
     partial: bool,
 }
 
 impl Producers {
-    /// Of a log without batches.
+    /// Wraps the state of a log without batches.
     pub fn of(known: ProducerStates) -> Self {
         Self {
             newest: known.clone(),
@@ -61,13 +61,15 @@ impl Producers {
         }
     }
 
-    /// Folds what was written down with the log after it, of which all below `hw` is committed.
+    /// Rebuilds the state from the last snapshot and the log after it. Offsets below `hw` are
+    /// committed.
     ///
-    /// A batch that is not what was written is passed over, and so is what the disk refuses to read
-    /// where that is `lost`: its producer may be forgotten then. Gives the offsets of those, too.
+    /// Corrupt batches are skipped, as are those with IO errors if `lost` is set. Their producers
+    /// may then be forgotten. Also returns the skipped offsets.
     ///
-    /// # Errors The log cannot be read for now, at this offset. To go on without what it says would
-    /// be to take batches twice, or to refuse the next one of a producer that did nothing wrong.
+    /// # Errors
+    /// The log is temporarily unreadable at the returned offset. Continuing could accept
+    /// duplicates, or reject a correct producer's next batch.
     pub fn read(
         log: &LogSnapshot,
         hw: Offset,
@@ -116,23 +118,23 @@ impl Producers {
         Ok((producers, damaged))
     }
 
-    /// What to do with a batch that a leader is asked to append.
+    /// Validates a batch that the leader is about to append.
     pub fn validate(&self, batch: &SequencedBatch) -> Verdict {
         self.newest.validate(batch)
     }
 
-    /// A leader has just appended `batch`.
+    /// Records a batch that the leader has appended.
     pub fn appended(&mut self, batch: &SequencedBatch, base_offset: Offset) {
         self.newest.appended(batch, base_offset);
         self.uncommitted.push_back((*batch, base_offset));
     }
 
-    /// A leader has just appended a batch that no idempotent producer sent.
+    /// Records the append of a non-idempotent batch.
     pub fn passed_one(&mut self) {
         self.unwritten += 1;
     }
 
-    /// A follower has just appended `records`.
+    /// Records the batches that a follower has appended.
     pub fn fetched(&mut self, records: &Bytes) {
         for header in batch::headers(records).map_while(Result::ok) {
             self.fold(&header);
@@ -149,7 +151,7 @@ impl Producers {
         }
     }
 
-    /// All below `hw` is committed.
+    /// Advances the committed state to `hw`.
     pub fn commit(&mut self, hw: Offset) {
         while let Some((batch, base_offset)) = self.uncommitted.front()
             && end_of(batch, *base_offset) <= hw
@@ -160,8 +162,8 @@ impl Producers {
         }
     }
 
-    /// The log ends at `to` now. Whether that was above everything committed: if not, the log has
-    /// to be read.
+    /// Truncates the state to `to`. Returns false if that cuts into the committed state, which must
+    /// then be rebuilt from the log.
     pub fn truncate(&mut self, to: Offset) -> bool {
         if self.committed.end() > to {
             return false;
@@ -175,35 +177,36 @@ impl Producers {
         true
     }
 
-    /// What is to be remembered of batches below `at`, which is not above the high watermark `hw`.
+    /// Encodes the state of the batches below `at`, which must not exceed the high watermark `hw`.
     pub fn store(&mut self, at: Offset, hw: Offset) -> Bytes {
         self.commit(hw);
         self.committed.store(at)
     }
 
-    /// Whether enough has been committed, up to `hw`, to write it down again; `at_last`: anything.
+    /// Whether enough has been committed up to `hw` for a new snapshot. With `force`, one batch is
+    /// enough.
     pub fn is_worth_writing(&self, hw: Offset, at_last: bool) -> bool {
         let enough = NOTED_AFTER.max(8 * self.committed.len());
         let many = self.unwritten >= if at_last { 1 } else { enough };
         many && !self.partial && hw > self.written_at
     }
 
-    /// Whether some of the log could not be read, so that somebody may be forgotten.
+    /// Whether part of the log was unreadable, so that producers may be missing.
     pub fn is_partial(&self) -> bool {
         self.partial
     }
 
-    /// It was written down, as of `hw`.
+    /// Records that a snapshot was written as of `hw`.
     pub fn written(&mut self, hw: Offset) {
         (self.unwritten, self.written_at) = (0, hw);
     }
 
-    /// The offset after the last record that is remembered.
+    /// The offset after the last tracked record.
     pub fn end(&self) -> Offset {
         self.newest.end()
     }
 
-    /// Whether `fold`, made from the log, knows the newest part of what is remembered here.
+    /// Whether `fold`, rebuilt from the log, matches the most recent part of this state.
     pub fn agrees_with(&self, fold: &Self) -> bool {
         self.newest.agrees_with(&fold.newest)
     }

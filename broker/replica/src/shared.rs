@@ -1,4 +1,4 @@
-//! What the actors of all partitions of one broker share.
+//! State shared by all partition actors of a broker.
 
 use std::sync::Arc;
 
@@ -10,20 +10,20 @@ use tokio::time::Instant;
 
 use crate::partition::Inbox;
 
-/// What all partitions of a broker share.
+/// State shared by all partition actors of a broker.
 pub struct Shared {
-    /// The unchanging part of every core.
+    /// The settings of every replication core.
     pub settings: Settings,
-    /// Where proposals go.
+    /// For proposals to the controller.
     pub meta: MetadataHandle,
-    /// When the process began: the zero of every core's clock.
+    /// The process's start time, and the origin of every core's clock.
     pub started: Instant,
-    /// Bumped when a partition begins to follow somebody: fetchers look for work.
+    /// Incremented when a partition starts following a leader, to wake the fetchers.
     pub following: watch::Sender<u64>,
     /// Bytes in mailboxes.
     pub inbox: Arc<Inbox>,
-    /// When to raise an alarm.
+    /// The alarm thresholds.
     pub alarm_limits: Limits,
-    /// Alarms that were raised.
+    /// Counts of fired alarms.
     pub alarms: Arc<AlarmCounts>,
 }

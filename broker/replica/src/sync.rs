@@ -1,5 +1,5 @@
-//! What [`super::publication`] is built of. `tests/loom` has another one of these, in which every
-//! operation is a point where loom may let another thread go on.
+//! The synchronization primitives of [`super::publication`]. `tests/loom` substitutes a version in
+//! which every operation is a scheduling point.
 
 pub use std::sync::{Arc, Weak};
 

@@ -1,8 +1,8 @@
-//! What readers see of a partition: an immutable view, published by the partition's one writer.
+//! The readers' view of a partition: immutable, and published by the partition's single writer.
 //!
-//! A reader loads the view once and takes everything from it, so that it never pairs a new
-//! watermark with an old log. The bytes of records are behind a [`ReadBound`], which only
-//! [`PartitionView::bound`] makes: there is no reading without saying who reads (invariant I5).
+//! A reader loads the view once and takes everything from it, so it never pairs a new high
+//! watermark with an old log. Records can be read only through a [`ReadBound`], which only
+//! [`PartitionView::bound`] creates, so every read has an isolation level (invariant I5).
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -19,98 +19,98 @@ use tokio::sync::Notify;
 
 use crate::publication::{Publication, Shows};
 
-/// Who reads, and how far it may see.
+/// The kind of reader, which determines how far it may read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Isolation {
-    /// A consumer: below the high watermark.
+    /// A consumer, which reads below the high watermark.
     ReadUncommitted,
-    /// A consumer: below the last stable offset.
+    /// A consumer, which reads below the last stable offset.
     ReadCommitted,
-    /// A follower: everything.
+    /// A follower, which reads up to the log end offset.
     Replica,
 }
 
-/// One follower as the leader knows it.
+/// The leader's view of one follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerView {
-    /// Who.
+    /// The follower's broker id.
     pub id: BrokerId,
-    /// Where it last fetched in this epoch: what it holds.
+    /// Its last fetch offset in this epoch, below which it holds all records.
     pub offset: Option<Offset>,
-    /// Where its log starts, as it said in this epoch.
+    /// Its log start offset, as reported in this epoch.
     pub log_start: Option<Offset>,
 }
 
-/// What a view says of the leadership, when this replica leads.
+/// The leader-only part of a view.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeadershipView {
-    /// LESO: below it the watermark may be stale.
+    /// The leader epoch start offset (LESO). A high watermark below it may be stale.
     pub epoch_start: Offset,
     /// The committed in-sync replicas.
     pub isr: Vec<BrokerId>,
-    /// The size of the ISR that committing needs.
+    /// The minimum ISR size for committing records.
     pub min_isr: usize,
-    /// Where this replica's log starts, as far as that is held.
+    /// This replica's held log start offset.
     pub log_start: Offset,
     /// The other replicas.
     pub followers: Vec<FollowerView>,
-    /// The watermark stands still for longer than is normal.
+    /// The high watermark has stalled for longer than the alarm threshold.
     pub is_stalled: bool,
-    /// How many followers are further behind than is normal.
+    /// Number of followers whose lag exceeds the alarm threshold.
     pub behind: usize,
 }
 
-/// A partition at one moment.
+/// An immutable snapshot of a partition.
 pub struct PartitionView {
-    /// Which partition.
+    /// The partition.
     pub tp: TopicPartition,
-    /// Who leads, if anybody does.
+    /// The leader, if there is one.
     pub leader: Option<BrokerId>,
-    /// Number of the current leadership.
+    /// The current leader epoch.
     pub epoch: LeaderEpoch,
-    /// Number of the committed state.
+    /// The partition epoch of the committed metadata.
     pub partition_epoch: PartitionEpoch,
     /// Set when this replica leads.
     pub leadership: Option<LeadershipView>,
-    /// Where this replica fetches next, when it follows and all of its log is held.
+    /// The next fetch position, if this replica is a follower and its whole log is held.
     pub position: Option<FetchPosition>,
     /// The high watermark.
     pub hw: Offset,
-    /// End of what this replica holds by its durability mode.
+    /// The end offset of what this replica holds under its durability mode.
     pub held_end: Offset,
-    /// The high watermark that consumers see: the same, but for a seeded bug.
+    /// The high watermark that consumers see. It equals `hw`, except with a seeded bug.
     visible_hw: Offset,
     log: LogSnapshot,
     bugs: BugSet,
 }
 
-/// What the actor publishes; see the fields of [`PartitionView`].
+/// The arguments of [`PartitionView::new`]; see the fields of [`PartitionView`].
 pub struct ViewParts {
-    /// Who leads.
+    /// The leader.
     pub leader: Option<BrokerId>,
-    /// Number of the leadership.
+    /// The leader epoch.
     pub epoch: LeaderEpoch,
-    /// Number of the committed state.
+    /// The partition epoch.
     pub partition_epoch: PartitionEpoch,
     /// Set when this replica leads.
     pub leadership: Option<LeadershipView>,
-    /// Where to fetch next.
+    /// The next fetch position.
     pub position: Option<FetchPosition>,
     /// The high watermark.
     pub hw: Offset,
-    /// What consumers see of it.
+    /// The high watermark that consumers see.
     pub visible_hw: Offset,
-    /// What is held.
+    /// The held end offset.
     pub held_end: Offset,
     /// The log.
     pub log: LogSnapshot,
 }
 
 impl PartitionView {
-    /// A view of one moment.
+    /// Creates a view.
     ///
     /// # Panics
-    /// When it is inconsistent (invariant I4).
+    /// If its offsets are inconsistent (invariant I4).
     #[must_use]
     pub fn new(parts: ViewParts, bugs: BugSet) -> Self {
         let view = Self {
@@ -140,32 +140,32 @@ impl PartitionView {
         self.leadership.is_some()
     }
 
-    /// First offset that is kept.
+    /// The log start offset.
     #[must_use]
     pub fn log_start(&self) -> Offset {
         self.log.log_start()
     }
 
-    /// Bytes of the batches that this replica holds.
+    /// Total size of this replica's batches.
     #[must_use]
     pub fn size(&self) -> u64 {
         self.log.size()
     }
 
-    /// LEO.
+    /// The log end offset (LEO).
     #[must_use]
     pub fn end(&self) -> Offset {
         self.log.end()
     }
 
-    /// The last stable offset: the high watermark, until there are transactions.
+    /// The last stable offset, which equals the high watermark since there are no transactions.
     #[must_use]
     pub fn lso(&self) -> Offset {
         self.hw
     }
 
-    /// The leader's watermark may still be below what an earlier leader acknowledged: its value
-    /// must not be told as the partition's end.
+    /// Whether the high watermark may still be below what an earlier leader acknowledged. It must
+    /// not be reported as the latest offset then.
     #[must_use]
     pub fn is_hw_stale(&self) -> bool {
         let leadership = self.leadership.as_ref();
@@ -173,7 +173,8 @@ impl PartitionView {
         leadership.is_some_and(|leadership| self.hw < leadership.epoch_start && !tells)
     }
 
-    /// Whether a client that knows the leadership `epoch` (-1: none, KIP-320) may be served.
+    /// Checks that a client whose current leader epoch is `epoch` (-1: none, KIP-320) may be
+    /// served.
     ///
     /// # Errors
     /// FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH or NOT_LEADER_OR_FOLLOWER, in this order.
@@ -186,8 +187,8 @@ impl PartitionView {
         }
     }
 
-    /// Whether a fetch at `offset` is out of range. Between the watermark and the log's end there
-    /// is nothing yet, which is no error.
+    /// Whether a fetch at `offset` is out of range. A fetch between the high watermark and the log
+    /// end offset is empty, not an error.
     #[must_use]
     pub fn is_out_of_range(&self, offset: Offset) -> bool {
         let end = match self.bugs.has(SeededBug::RangeErrorAboveHw) {
@@ -197,32 +198,33 @@ impl PartitionView {
         offset < self.log_start() || offset > end
     }
 
-    /// Whether `seen` is old news. Asked after a reader has registered for what is published.
+    /// Whether this view differs from `seen`. A reader checks this after registering for wakeups.
     #[must_use]
     pub fn is_news_to(&self, seen: Seen) -> bool {
         self.shows_else(&seen) && !self.bugs.has(SeededBug::LostWakeup)
     }
 
-    /// R3, for whoever has the record before `offset` with `last_epoch`: where the logs part.
+    /// R3: the diverging epoch, if any, for a fetcher whose record before `offset` has
+    /// `last_epoch`.
     #[must_use]
     pub fn diverged(&self, last_epoch: LeaderEpoch, offset: Offset) -> Option<EpochEnd> {
         let own = self.log.end_offset_for(last_epoch);
         leader::diverged(self.bugs, last_epoch, offset, own)
     }
 
-    /// Looks through batches on disk; no byte of them is handed out.
+    /// Verifies on-disk batches without exposing their bytes; see [`LogSnapshot::scrub`].
     #[must_use]
     pub fn look_through(&self, from: Offset, bytes: usize) -> (Offset, Option<Offset>) {
         self.log.look_through(from, bytes)
     }
 
-    /// Where `epoch` ends.
+    /// The end offset of `epoch`.
     #[must_use]
     pub fn end_offset_for(&self, epoch: LeaderEpoch) -> EpochEnd {
         self.log.end_offset_for(epoch)
     }
 
-    /// How far `isolation` may read: the only way to record bytes.
+    /// The read bound for `isolation`, which is the only access to records.
     #[must_use]
     pub fn bound(&self, isolation: Isolation) -> ReadBound<'_> {
         let up_to = match isolation {
@@ -248,14 +250,14 @@ pub struct ReadBound<'a> {
 }
 
 impl ReadBound<'_> {
-    /// The offset below which may be read.
+    /// The exclusive upper bound of readable offsets.
     #[must_use]
     pub fn up_to(&self) -> Offset {
         self.up_to
     }
 
-    /// Reads whole batches from the one that holds `from`; see [`LogSnapshot::read`]. Between
-    /// the bound and the log's end there is nothing to read yet, which is no error.
+    /// Reads whole batches, starting with the one that contains `from`; see [`LogSnapshot::read`].
+    /// A read between the bound and the log end offset is empty, not an error.
     ///
     /// # Errors
     /// `from` is outside the log, or the disk fails.
@@ -269,7 +271,7 @@ impl ReadBound<'_> {
             .view
             .log
             .read(from, self.up_to, max_bytes, at_least_one)?;
-        // What a consumer may see is judged by what is committed, whatever the bound says.
+        // Check a consumer's read against the high watermark, independently of the bound.
         let most = match self.isolation {
             Isolation::Replica => self.up_to,
             Isolation::ReadUncommitted | Isolation::ReadCommitted => self.up_to.min(self.view.hw),
@@ -279,7 +281,7 @@ impl ReadBound<'_> {
         Ok(records)
     }
 
-    /// How many bytes a read would find, at most `enough`: no IO.
+    /// Estimates the readable bytes without IO, capped at `enough`.
     #[must_use]
     pub fn available(&self, from: Offset, enough: usize) -> usize {
         if from >= self.up_to || from < self.view.log_start() {
@@ -288,7 +290,7 @@ impl ReadBound<'_> {
         self.view.log.available(from, self.up_to, enough)
     }
 
-    /// The first record below the bound of `timestamp` (ms since 1970) or later.
+    /// The first record below the bound at or after `timestamp` (ms since 1970).
     ///
     /// # Errors
     /// The disk fails.
@@ -305,27 +307,26 @@ impl ReadBound<'_> {
     }
 }
 
-/// Where views are published: readers load, and wait for news, without locks.
+/// The publication of a partition's views. Readers load them and wait for changes without locks.
 pub type Published = Arc<Publication<PartitionView, Notify>>;
 
-/// Fetches that were given up are swept away at this many.
+/// Abandoned fetches are swept at multiples of this many waiters.
 pub const SWEEP_FROM: usize = 32;
 
-/// What consumers see of the high watermark: the newest, always. With the seeded bug
-/// hw-sync-5s, the one of the last synchronisation.
-/// And what they see beside it of the log: the newest, too.
+/// The high watermark and log that consumers see: normally the latest of both. With the seeded bug
+/// hw-sync-5s, the high watermark is that of the last periodic sync.
 pub struct VisibleHw {
     synced: Offset,
     synced_at: Duration,
-    /// The log of the publication before: only with the seeded bug torn-view.
+    /// The log of the previous view; only with the seeded bug torn-view.
     published: Option<LogSnapshot>,
 }
 
-/// The period of the background synchronisation that M02 puts back.
+/// The period of the background sync that M02 introduces.
 const SYNC_PERIOD: Duration = Duration::from_secs(5);
 
 impl VisibleHw {
-    /// At a start.
+    /// The initial state at a start.
     #[must_use]
     pub fn new(hw: Offset, now: Duration) -> Self {
         Self {
@@ -335,16 +336,16 @@ impl VisibleHw {
         }
     }
 
-    /// The log that is published with the high watermark of the same moment.
+    /// Returns the log to publish together with the current high watermark.
     pub fn beside(&mut self, log: LogSnapshot, bugs: BugSet) -> LogSnapshot {
         if bugs.has(SeededBug::TornView) {
-            // As if both were published apart, and a reader came between.
+            // Act as if both were published separately, and a reader came in between.
             return self.published.replace(log.clone()).unwrap_or(log);
         }
         log
     }
 
-    /// What consumers see at `now`, when the high watermark is `hw` and the log is `log`.
+    /// Returns the high watermark that consumers see at `now`, given the true `hw` and `log`.
     pub fn see(&mut self, hw: Offset, log: &LogSnapshot, now: Duration, bugs: BugSet) -> Offset {
         let due = now.saturating_sub(self.synced_at) >= SYNC_PERIOD;
         if due || !bugs.has(SeededBug::HwSync5s) {
@@ -355,21 +356,21 @@ impl VisibleHw {
     }
 }
 
-/// What a parked fetch has seen of a partition: it waits for anything else.
+/// The partition state that a parked fetch has seen, and waits to change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Seen {
     isolation: Isolation,
     epoch: LeaderEpoch,
     is_leader: bool,
     up_to: Offset,
-    /// Followers also wait for the watermark, so that theirs is not late by a poll interval.
+    /// Followers also wait for the high watermark, so that theirs does not lag by a poll interval.
     hw: Option<Offset>,
-    /// Followers also hear soon that records were deleted.
+    /// Followers also learn promptly of deleted records.
     log_start: Option<Offset>,
 }
 
 impl Seen {
-    /// What `view` shows to `isolation`.
+    /// The state of `view` that is visible at `isolation`.
     #[must_use]
     pub fn of(view: &PartitionView, isolation: Isolation) -> Self {
         Self {

@@ -66,7 +66,7 @@ impl Fixture {
         while self.store.commit_pending() {}
     }
 
-    /// The view of a leader with this watermark.
+    /// A leader's view with this high watermark.
     fn view(&self, hw: i64, epoch_start: i64, visible: i64, bugs: BugSet) -> PartitionView {
         let parts = ViewParts {
             leader: Some(BrokerId(1)),
@@ -167,7 +167,7 @@ fn m43_refuses_a_position_that_is_not_wrong() {
     assert_eq!(refused[1], [false, false, true, true, true]);
 }
 
-/// A view is published between a reader's look and its registration.
+/// A view is published between a reader's check and its registration.
 #[test]
 fn m45_sleeps_through_what_was_published_before_it_registered() {
     let fixture = Fixture::new(5);
@@ -198,8 +198,8 @@ fn a_view_whose_watermark_is_beyond_what_is_held_is_never_published() {
     let _ = Fixture::new(2).view(3, 0, 3, BugSet::NONE);
 }
 
-/// A parked fetch looks at the view after it registered, a publisher wakes after it stored: with
-/// both in a tight race nobody sleeps through a change.
+/// A fetch loads the view after registering, and a publisher wakes after storing, so no wakeup is
+/// lost even in a tight race.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_wake_up_is_lost_between_registering_and_publishing() {
     const ROUNDS: i64 = 2_000;
@@ -258,11 +258,11 @@ fn m44_shows_a_watermark_beyond_the_log_that_is_beside_it() {
         };
         let promised = view.bound(Isolation::ReadUncommitted);
         assert_eq!(promised.up_to(), Offset(3));
-        // What the watermark promises is not there to be read.
+        // Records below the high watermark are missing from the log.
         let missing = view.end() < promised.up_to();
         assert_eq!(missing, bugs == torn);
     }
-    // Published as one, such a view is noticed.
+    // The invariant check catches such a view when it is published as one.
     let _ = Fixture::new(2).view(3, 0, 3, torn);
     assert!(tripped().contains(&Invariant::ViewOrdered));
 }

@@ -1,13 +1,12 @@
-//! Requests that wait for a partition: produces for their records to be held, fetches for more
-//! to read.
+//! Delayed requests (Kafka's purgatory): produces that wait for their records to be held or
+//! committed, and fetches that wait for more data.
 //!
-//! A parked produce belongs to a leadership: when that ends it fails, and never completes later,
-//! because another leader's log may hold other records at the same offsets. It is owned by the
-//! partition's actor, which alone completes it.
+//! A parked produce belongs to one leader epoch. It fails when that leadership ends and never
+//! completes later, because another leader's log may have different records at the same offsets.
+//! The partition's actor owns it and alone completes it.
 //!
-//! A parked fetch is woken after a view was published that differs in what it waits for
-//! ([`Seen`]); how, without a lock and without losing a wake-up, is told in
-//! [`crate::publication`].
+//! A parked fetch is woken when a published view differs from what it has [`Seen`].
+//! [`crate::publication`] explains how this works without locks or lost wakeups.
 
 use std::collections::BTreeMap;
 
@@ -17,13 +16,13 @@ use tokio::sync::Notify;
 use crate::publication::Wake;
 pub use crate::view::Seen;
 
-/// Produces that wait, by the offset of their last record.
+/// Parked produce requests, ordered by the offset of their last record.
 pub struct ProduceWaiters<T> {
-    /// acks=1: for the leader to hold it.
+    /// acks=1: waiting for the leader to hold the batch.
     held: BTreeMap<(Offset, u64), T>,
-    /// acks=all: for the high watermark.
+    /// acks=all: waiting for the high watermark.
     committed: BTreeMap<(Offset, u64), T>,
-    /// Tells apart those that wait for the same offset (a batch and its repetition).
+    /// Distinguishes requests that wait for the same offset (a batch and its retry).
     next: u64,
 }
 
@@ -48,7 +47,8 @@ impl<T> ProduceWaiters<T> {
         };
     }
 
-    /// Takes out those of `acks` whose last record is below `end`, in the order of offsets.
+    /// Removes and returns the requests with `acks` whose last record is below `end`, in offset
+    /// order.
     pub fn take_below(&mut self, acks: Acks, end: Offset) -> Vec<(Offset, T)> {
         let parked = match acks {
             Acks::All => &mut self.committed,
@@ -65,26 +65,26 @@ impl<T> ProduceWaiters<T> {
             .collect()
     }
 
-    /// Takes out all: the leadership has ended.
+    /// Removes and returns all requests, for when the leadership ends.
     pub fn take_all(&mut self) -> Vec<T> {
         let held = std::mem::take(&mut self.held);
         let committed = std::mem::take(&mut self.committed);
         held.into_values().chain(committed.into_values()).collect()
     }
 
-    /// Forgets those that nobody waits for any more.
+    /// Keeps only the requests for which `waits` returns true.
     pub fn retain(&mut self, mut waits: impl FnMut(&T) -> bool) {
         self.held.retain(|_, waiter| waits(waiter));
         self.committed.retain(|_, waiter| waits(waiter));
     }
 
-    /// How many wait.
+    /// Number of parked requests.
     #[must_use]
     pub fn len(&self) -> usize {
         self.held.len() + self.committed.len()
     }
 
-    /// Whether none waits.
+    /// Whether no request is parked.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0

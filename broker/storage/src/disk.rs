@@ -1,7 +1,6 @@
-//! The real file system.
+//! [`Storage`] on the real file system.
 //!
-//! What is promised to survive power loss here is synced here: the file's name needs its
-//! directory synced, not only the file.
+//! Making a file's name durable requires syncing its directory, not only the file.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, IoSlice, Seek, SeekFrom, Write};
@@ -12,16 +11,16 @@ use std::time::Duration;
 
 use crate::{File, Storage, is_no_handle};
 
-/// Buffers handed to one `writev` (Linux takes 1024).
+/// Maximum buffers per `writev` (Linux's limit is 1024).
 const BUFFERS_MAX: usize = 1024;
 
-/// Name of the file whose lock means that a directory is in use.
+/// Name of the lock file that marks a directory as in use.
 const LOCK_FILE: &str = "LOCK";
 
-/// Between two tries to open a directory while too many files are open.
+/// Backoff between attempts to open a directory while out of file descriptors.
 const HANDLE_PAUSE: Duration = Duration::from_millis(20);
 
-/// The operating system's files.
+/// The real file system.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Disk;
 
@@ -30,7 +29,7 @@ struct DiskFile(fs::File);
 impl File for DiskFile {
     fn write_at(&self, position: u64, buffers: &[IoSlice<'_>]) -> io::Result<()> {
         let mut file = &self.0;
-        // Readers use pread, so the cursor is the writer's own.
+        // Readers use pread, so only the writer uses the cursor.
         file.seek(SeekFrom::Start(position))?;
         for some in buffers.chunks(BUFFERS_MAX) {
             write_all_vectored(file, some)?;
@@ -62,8 +61,9 @@ impl File for DiskFile {
             return;
         };
         let file = self.0.as_raw_fd();
-        // SAFETY: plain numbers, and the file is open as long as `self` is. Without the two flags
-        // that wait it takes no error away that a later fdatasync is to report.
+        // SAFETY: the arguments are plain integers, and the file is open as long as `self` lives.
+        // Without the two wait flags, the call consumes no error that a later fdatasync must
+        // report.
         unsafe { libc::sync_file_range(file, from, len, libc::SYNC_FILE_RANGE_WRITE) };
     }
 
@@ -95,9 +95,9 @@ fn sync_dir(dir: &Path) -> io::Result<()> {
     fs::File::open(dir)?.sync_all()
 }
 
-/// As [`sync_dir`], for names of files that are there already: where no further file can be opened
-/// it says so and waits until one can, of which nobody tells. Nothing was synced then, so this is
-/// no second try of a failed sync.
+/// Like [`sync_dir`], for files that already exist. While out of file descriptors, it logs a
+/// warning and polls, since there is no notification. No sync was attempted then, so this does not
+/// retry a failed sync.
 fn sync_dir_in_the_end(dir: &Path) -> io::Result<()> {
     let mut told = false;
     loop {
@@ -187,7 +187,7 @@ impl Storage for Disk {
 
     fn remove(&self, path: &Path) -> io::Result<()> {
         let missing = |error: &io::Error| error.kind() == io::ErrorKind::NotFound;
-        // Opened first: with too many open files nothing is done, rather than one half of it.
+        // Open the directory first, so that a lack of file descriptors fails before the removal.
         let dir = match fs::File::open(parent(path)) {
             Err(error) if missing(&error) => return Ok(()),
             opened => opened?,

@@ -1,7 +1,7 @@
-//! The one place where files are touched (the seam that simulation replaces).
+//! The broker's only access to files, and the seam that simulation replaces.
 //!
-//! Small on purpose: what a write-ahead log needs and nothing more. `disk` is the real thing;
-//! `memory` keeps files in memory and can lose what was not synced, tear writes, and fail.
+//! The interface is limited to what a write-ahead log needs. `disk` is the real file system.
+//! `memory` keeps files in memory, and can lose unsynced data, tear writes, and fail.
 
 pub mod disk;
 pub mod memory;
@@ -12,114 +12,114 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-/// One open file. Positions are in bytes from its beginning, so that readers share it without
-/// locks; at most one writer uses it at a time.
+/// An open file. All IO is positional, so readers share it without locks. It has at most one writer
+/// at a time.
 pub trait File: Send + Sync {
-    /// Writes all of `buffers`, one after another, at `position`.
+    /// Writes all of `buffers` consecutively at `position`.
     ///
     /// # Errors
-    /// The operating system's. Part of it may have been written.
+    /// Any IO error. The write may be partial.
     fn write_at(&self, position: u64, buffers: &[io::IoSlice<'_>]) -> io::Result<()>;
 
     /// Reads up to `buffer.len()` bytes at `position`; fewer only at the end of the file.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any IO error.
     fn read_at(&self, position: u64, buffer: &mut [u8]) -> io::Result<usize>;
 
-    /// Makes what was written survive power loss (fdatasync).
+    /// Makes all writes durable (fdatasync).
     ///
     /// # Errors
-    /// The operating system's: what was written since the last sync may be lost, for good.
+    /// Any IO error. Writes since the last sync may then be lost permanently.
     fn datasync(&self) -> io::Result<()>;
 
-    /// Asks that what was written to these bytes be on its way to the disk, and does not wait. It
-    /// promises nothing: a later [`Self::datasync`] has less to wait for, that is all.
+    /// Starts writeback of a byte range without waiting. It guarantees nothing, and only shortens a
+    /// later [`Self::datasync`].
     fn start_writeback(&self, _from: u64, _len: u64) {}
 
-    /// Cuts the file, or extends it with zeros.
+    /// Truncates the file, or extends it with zeros.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any IO error.
     fn set_len(&self, len: u64) -> io::Result<()>;
 
-    /// Bytes in the file.
+    /// The file's size in bytes.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any IO error.
     fn size(&self) -> io::Result<u64>;
 }
 
 /// A file system.
 pub trait Storage: Send + Sync {
-    /// Makes a directory and those above it, durably.
+    /// Durably creates a directory and its parents.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any IO error.
     fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
 
     /// Names of the files in `dir`, sorted.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any IO error.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
 
-    /// Makes a new, empty file; its name survives power loss when this returns.
+    /// Creates an empty file whose directory entry is durable on return.
     ///
     /// # Errors
-    /// It exists, or the operating system's.
+    /// The file exists, or any other IO error.
     fn create(&self, path: &Path) -> io::Result<Arc<dyn File>>;
 
-    /// Makes a new, empty file whose name survives power loss only after [`Self::sync_names`].
+    /// Creates an empty file whose directory entry is durable only after [`Self::sync_names`].
     ///
     /// # Errors
-    /// It exists, or the operating system's.
+    /// The file exists, or any other IO error.
     fn create_soon(&self, path: &Path) -> io::Result<Arc<dyn File>>;
 
-    /// Makes the names of all files in `dir` survive power loss.
+    /// Makes all directory entries of `dir` durable.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any IO error.
     fn sync_names(&self, dir: &Path) -> io::Result<()>;
 
     /// Opens a file for reading, and for writing if `write`.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any IO error.
     fn open(&self, path: &Path, write: bool) -> io::Result<Arc<dyn File>>;
 
-    /// Writes a whole small file so that after power loss it is there in full or not at all.
+    /// Atomically and durably replaces the content of a small file.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any IO error.
     fn replace(&self, path: &Path, contents: &[u8]) -> io::Result<()>;
 
-    /// Removes a file; that survives power loss when this returns. A missing file is no error.
+    /// Durably removes a file. A missing file is not an error.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any IO error.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
     /// Bytes that can still be written under `dir`.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any IO error.
     fn free_space(&self, dir: &Path) -> io::Result<u64>;
 
-    /// Bytes of the file system of `dir`, where that is known.
+    /// Capacity in bytes of the file system that contains `dir`, if known.
     fn total_space(&self, _dir: &Path) -> Option<u64> {
         None
     }
 
-    /// Takes `dir` for this process until the guard is dropped.
+    /// Locks `dir` for this process until the guard is dropped.
     ///
     /// # Errors
-    /// `WouldBlock` when another has it, or the operating system's.
+    /// `WouldBlock` if it is already locked, or any other IO error.
     fn lock(&self, dir: &Path) -> io::Result<Box<dyn Send + Sync>>;
 }
 
-/// Whether `error` means that the disk is full: nothing is wrong with what was written before,
-/// and it may be tried again.
+/// Whether `error` means that the disk is full. Earlier writes are intact, and the operation can be
+/// retried.
 #[must_use]
 pub fn is_no_space(error: &io::Error) -> bool {
     matches!(
@@ -128,17 +128,17 @@ pub fn is_no_space(error: &io::Error) -> bool {
     )
 }
 
-/// Whether `error` means that this process, or the machine, has as many files open as it may: it
-/// may be tried again when some were closed.
+/// Whether `error` means that the process or the machine is out of file descriptors. The operation
+/// can be retried once some are closed.
 #[must_use]
 pub fn is_no_handle(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE))
 }
 
-/// Reads a whole small file; `None` when there is none.
+/// Reads a whole small file; `None` if it does not exist.
 ///
 /// # Errors
-/// The operating system's.
+/// Any IO error.
 pub fn read_small(storage: &dyn Storage, path: &Path) -> io::Result<Option<Vec<u8>>> {
     let file = match storage.open(path, false) {
         Ok(file) => file,
@@ -152,16 +152,15 @@ pub fn read_small(storage: &dyn Storage, path: &Path) -> io::Result<Option<Vec<u
     Ok(Some(bytes))
 }
 
-/// Bytes that [`rewrite`] moves at once.
+/// Buffer size of [`rewrite`].
 const REWRITE_BYTES: usize = 1 << 20;
 
-/// Makes what `file` shows from `from` on survive power loss, whatever happened before. After a
-/// sync that failed, a kernel may show bytes that its disk does not have, and a further sync
-/// writes nothing, because it takes them for written: so they are written again. A crash in the
-/// middle changes nothing, because the bytes are the same.
+/// Makes the content of `file` from `from` on durable, by rewriting and syncing it. After a failed
+/// sync, the page cache may have bytes that the disk lacks but that are marked clean, so another
+/// sync alone would write nothing. A crash midway is harmless, because the bytes are unchanged.
 ///
 /// # Errors
-/// The operating system's.
+/// Any IO error.
 pub fn rewrite(file: &dyn File, from: u64) -> io::Result<()> {
     let size = file.size()?;
     let mut buffer = vec![0; REWRITE_BYTES];

@@ -1,14 +1,14 @@
-//! Files in memory, on a disk that can fail in every way that matters to a log.
+//! An in-memory file system with injection of the faults that matter to a log.
 //!
-//! * [`MemoryStorage::crash`] is a power loss: what was not synced is lost or torn, block by block
-//!   and in any order, as the generator decides. Or the process dies alone: everything is still
-//!   there to be read, and no more durable than before.
-//! * [`MemoryStorage::blow_fuse_after`]: the disk dies in the middle of the n-th change from now;
-//!   so a crash can land inside any operation.
-//! * A capacity (disk full), and errors of the next datasync or read.
+//! * [`MemoryStorage::crash`] simulates a power loss, in which unsynced writes are lost or torn
+//!   randomly, block by block and in any order. It can also simulate a process crash, after which
+//!   all writes are readable but no more durable than before.
+//! * [`MemoryStorage::blow_fuse_after`] kills the disk in the middle of the n-th next change, so a
+//!   crash can occur inside any operation.
+//! * The disk can have a capacity limit, and can fail reads or the next datasync.
 //!
-//! A name made by `create`, or changed by `replace` or `remove`, is durable when the call
-//! returns, as [`Storage`] promises; one made by `create_soon` can be lost with its file.
+//! As [`Storage`] promises, directory changes by `create`, `replace` and `remove` are durable on
+//! return. A file from `create_soon` can be lost entirely.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IoSlice};
@@ -20,18 +20,17 @@ use rand::Rng;
 
 use crate::{File, Storage};
 
-/// A write reaches the disk in blocks of this many bytes, each or not.
+/// Each block of this many bytes reaches the disk atomically or not at all.
 const BLOCK: usize = 512;
 
-/// What a power loss does to writes that were not synced.
+/// The effect of a crash on unsynced writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Crash {
-    /// None of them reached the disk.
+    /// A power loss in which none reached the disk.
     LoseUnsynced,
-    /// The process died, the machine did not: all of them are there to be read, and a later power
-    /// loss can still take them.
+    /// A process crash: all stay readable, and a later power loss can still lose them.
     KeepUnsynced,
-    /// Each block of each of them did or did not.
+    /// A power loss in which a random subset of their blocks reached the disk.
     TearUnsynced,
 }
 
@@ -51,19 +50,19 @@ struct Inode {
 #[derive(Debug, Default)]
 struct World {
     files: BTreeMap<PathBuf, Arc<Mutex<Inode>>>,
-    /// Files whose names a power loss can take.
+    /// Files whose directory entries are not yet durable.
     unnamed: BTreeSet<PathBuf>,
     locks: BTreeMap<PathBuf, Arc<()>>,
-    /// Changes until the disk dies; `None`: never.
+    /// Changes left until the disk dies; `None` means never.
     fuse: Option<u64>,
     capacity: Option<usize>,
     fail_datasync: bool,
     fail_reads: bool,
-    /// Reads that failed by order, since the last order.
+    /// Injected read failures since `fail_reads` was last called.
     failed_reads: u64,
-    /// A place that cannot be read any more.
+    /// An unreadable position in a file.
     bad_sector: Option<(Arc<Mutex<Inode>>, u64)>,
-    /// Errors of the operating system with which writes, and new or removed names, are refused.
+    /// The errno with which writes, and file creations or removals, fail.
     refuse_writes: Option<i32>,
     refuse_names: Option<i32>,
 }
@@ -72,7 +71,7 @@ struct World {
 #[derive(Clone, Debug, Default)]
 pub struct MemoryStorage {
     world: Arc<Mutex<World>>,
-    /// Set when the process that has this mount is dead: what its destructors write is refused.
+    /// Set when this mount's process is dead, so that writes from its destructors fail.
     unmounted: Arc<AtomicBool>,
 }
 
@@ -97,7 +96,7 @@ fn apply(content: &mut Vec<u8>, at: usize, bytes: &[u8]) {
 }
 
 impl Inode {
-    /// The file as whoever comes after the crash finds it.
+    /// The file's state after the crash.
     fn after(&mut self, crash: Crash, rng: &mut impl Rng) -> Self {
         let durable = std::mem::take(&mut self.durable);
         let unsynced = std::mem::take(&mut self.unsynced);
@@ -120,7 +119,7 @@ impl Inode {
     }
 }
 
-/// What the disk holds of `unsynced` changes, on top of `content`.
+/// Applies a random subset of the `unsynced` changes to `content`.
 fn torn(mut content: Vec<u8>, unsynced: &[Change], rng: &mut impl Rng) -> Vec<u8> {
     for change in unsynced {
         match change {
@@ -130,7 +129,7 @@ fn torn(mut content: Vec<u8>, unsynced: &[Change], rng: &mut impl Rng) -> Vec<u8
                 }
             }
             Change::Write { at, bytes } => {
-                // Biased per write, so that whole writes survive and vanish often enough.
+                // Choose the odds per write, so that whole writes often survive or vanish.
                 let odds = [0.0, 0.5, 0.9, 1.0][rng.random_range(0..4)];
                 for (block, part) in bytes.chunks(BLOCK).enumerate() {
                     if rng.random_bool(odds) {
@@ -154,8 +153,8 @@ impl MemoryStorage {
         locked(&self.world)
     }
 
-    /// The process that used the disk died, its kernel lives: a blown fuse and other faults are
-    /// gone, and what was written is there, synced or not.
+    /// Clears the fuse and the injected datasync and read failures, as when a process dies but its
+    /// kernel survives. All writes stay readable, synced or not.
     pub fn mend(&self) {
         let mut world = self.world();
         world.fuse = None;
@@ -163,7 +162,7 @@ impl MemoryStorage {
         world.fail_reads = false;
     }
 
-    /// The same disk for the next process.
+    /// Mounts the same disk for the next process.
     #[must_use]
     pub fn remount(&self) -> Self {
         Self {
@@ -172,7 +171,7 @@ impl MemoryStorage {
         }
     }
 
-    /// Another disk with the same durable contents.
+    /// Returns a separate disk with the same durable content.
     #[must_use]
     pub fn copy(&self) -> Self {
         let other = Self::new();
@@ -191,14 +190,14 @@ impl MemoryStorage {
         other
     }
 
-    /// From now on nothing is changed any more through this mount and the files opened by it.
-    /// What was written stays, as in the page cache of a kernel whose process was killed.
+    /// Rejects all further changes through this mount and its open files. Earlier writes stay, as
+    /// in the page cache after a process is killed.
     pub fn unmount(&self) {
         self.unmounted.store(true, Ordering::Release);
         self.world().locks.clear();
     }
 
-    /// The world, to be changed.
+    /// Locks the state for a change. Fails after an unmount.
     fn changing(&self) -> io::Result<MutexGuard<'_, World>> {
         match self.unmounted.load(Ordering::Acquire) {
             true => Err(dead()),
@@ -206,8 +205,8 @@ impl MemoryStorage {
         }
     }
 
-    /// The disk dies within the change after the next `changes`: it fails, done in part, and so
-    /// does everything after it until [`Self::crash`].
+    /// Kills the disk midway through the last of the next `changes` changes. That change is partial
+    /// and fails, as does every later one until [`Self::crash`].
     pub fn blow_fuse_after(&self, changes: u64) {
         self.world().fuse = Some(changes);
     }
@@ -218,35 +217,36 @@ impl MemoryStorage {
         self.world().fuse == Some(0)
     }
 
-    /// Bytes that all files together may have; `None`: no limit.
+    /// Limits the total size of all files; `None` means no limit.
     pub fn set_capacity(&self, capacity: Option<usize>) {
         self.world().capacity = capacity;
     }
 
-    /// The next datasync fails, and what it should have synced will be lost in a crash.
+    /// Makes the next datasync fail. Its unsynced data will be lost in a crash.
     pub fn fail_next_datasync(&self) {
         self.world().fail_datasync = true;
     }
 
-    /// Takes [`MemoryStorage::fail_next_datasync`] back: whether it was still to come.
+    /// Cancels [`MemoryStorage::fail_next_datasync`]. Returns whether the failure was still
+    /// pending.
     pub fn spare_next_datasync(&self) -> bool {
         std::mem::take(&mut self.world().fail_datasync)
     }
 
-    /// Whether a datasync that is to fail has not come yet.
+    /// Whether an injected datasync failure is still pending.
     #[must_use]
     pub fn will_fail_datasync(&self) -> bool {
         self.world().fail_datasync
     }
 
-    /// Reads fail from now on, or work again.
+    /// Makes all reads fail, or work again.
     pub fn fail_reads(&self, fail: bool) {
         let mut world = self.world();
         world.fail_reads = fail;
         world.failed_reads = 0;
     }
 
-    /// What holds this byte of a file cannot be read any more.
+    /// Makes every read that includes byte `at` of a file fail.
     ///
     /// # Panics
     /// If there is no such file.
@@ -261,18 +261,18 @@ impl MemoryStorage {
         self.world().failed_reads
     }
 
-    /// Writes are refused with this error (`errno`) and change nothing, or work again.
+    /// Makes writes fail with `errno` and change nothing; `None` restores them.
     pub fn refuse_writes(&self, errno: Option<i32>) {
         self.world().refuse_writes = errno;
     }
 
-    /// Making and removing files is refused with this error (`errno`), or works again.
+    /// Makes file creation and removal fail with `errno`; `None` restores them.
     pub fn refuse_names(&self, errno: Option<i32>) {
         self.world().refuse_names = errno;
     }
 
-    /// Power loss or death of the process: what is left is what a later `open` sees. Files opened
-    /// before must not be used any more. Faults are cleared; the capacity stays.
+    /// Simulates a power loss or process crash. A later `open` sees what survived, and files opened
+    /// earlier must not be used again. Faults are cleared, but the capacity limit stays.
     pub fn crash(&self, crash: Crash, rng: &mut impl Rng) {
         let mut world = self.world();
         if crash != Crash::KeepUnsynced {
@@ -292,7 +292,7 @@ impl MemoryStorage {
         world.locks.clear();
     }
 
-    /// Changes the bytes of a file behind everybody's back.
+    /// Modifies a file's bytes directly, to simulate corruption.
     ///
     /// # Panics
     /// If there is no such file.
@@ -323,7 +323,7 @@ fn refused(errno: Option<i32>) -> io::Result<()> {
 }
 
 impl World {
-    /// Counts one change; says whether it is the one in which the disk dies.
+    /// Counts one change, and returns whether the disk dies during it.
     fn burn(&mut self) -> io::Result<bool> {
         match &mut self.fuse {
             Some(0) => Err(dead()),

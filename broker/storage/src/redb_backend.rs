@@ -1,7 +1,7 @@
-//! A redb database on a [`Storage`] file: the metadata store goes through the same seam as the
-//! WAL, so a simulated disk can lose, tear and refuse its writes too.
+//! A redb backend on a [`Storage`] file. The metadata store thus uses the same seam as the WAL, and
+//! a simulated disk can lose, tear and reject its writes too.
 //!
-//! Exclusive use is kept by the directory's lock, which lives as long as the database.
+//! The directory lock, held for the database's lifetime, ensures exclusive access.
 
 use std::ops::Bound;
 use std::path::Path;
@@ -13,24 +13,24 @@ use redb::{BackendError, StorageBackend};
 use crate::room::Room;
 use crate::{File, Storage, rewrite};
 
-/// One open file, and the lock of the directory that it is in.
+/// An open database file and the lock on its directory.
 pub struct RedbFile {
     file: Arc<dyn File>,
-    /// Its name, for the log.
+    /// The file's path, for log messages.
     name: String,
     room: Arc<Room>,
     _lock: Box<dyn Send + Sync>,
 }
 
 impl RedbFile {
-    /// Opens `name` in `dir`, or makes it, and takes `dir` for this process.
+    /// Locks `dir`, and opens or creates the file `name` in it.
     ///
-    /// A database is usable once a file `<name>.ready` stands beside it. A file without it is
-    /// what a crash left of the first start: nothing was ever promised in it, and it is begun anew.
-    /// `ready` writes that file.
+    /// A database is usable once `ready` has written the marker `<name>.ready` beside it. A file
+    /// without the marker is left over from a crash during the first start. It has no acknowledged
+    /// data and is recreated.
     ///
     /// # Errors
-    /// `WouldBlock` when another process has the directory, or the operating system's.
+    /// `WouldBlock` if another process has locked the directory, or any other IO error.
     pub fn open(storage: &dyn Storage, dir: &Path, name: &str) -> io::Result<Self> {
         storage.create_dir_all(dir)?;
         let lock = storage.lock(dir)?;
@@ -38,7 +38,7 @@ impl RedbFile {
         let ready = storage.list(dir)?.contains(&ready_name(name));
         let file = if ready {
             let file = storage.open(&path, true)?;
-            // The last process may have died of a sync that failed.
+            // The previous process may have died from a failed sync.
             rewrite(&*file, 0)?;
             file
         } else {
@@ -53,16 +53,16 @@ impl RedbFile {
         })
     }
 
-    /// What it does on a full disk.
+    /// The policy for a full disk.
     #[must_use]
     pub fn room(&self) -> Arc<Room> {
         self.room.clone()
     }
 
-    /// Says that the database `name` in `dir` was set up, durably.
+    /// Durably marks the database `name` in `dir` as initialized.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any IO error.
     pub fn ready(storage: &dyn Storage, dir: &Path, name: &str) -> io::Result<()> {
         storage.replace(&dir.join(ready_name(name)), b"set up\n")
     }
@@ -104,7 +104,7 @@ impl StorageBackend for RedbFile {
         self.room.find(&self.name, write)
     }
 
-    // The directory's lock already keeps every other process out.
+    // The directory lock already excludes other processes.
     fn try_lock_range(&self, _: Bound<u64>, _: Bound<u64>) -> Result<bool, BackendError> {
         Ok(true)
     }

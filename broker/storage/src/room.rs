@@ -1,8 +1,8 @@
-//! Waiting for room on a full disk, in place of failing.
+//! Waiting for free space on a full disk instead of failing.
 //!
-//! For writers that cannot take a failed write back (redb takes no more writes after the first
-//! error) and that have a thread of their own to wait in. A write that found no room has promised
-//! nothing yet, so that it can be tried again; a sync that fails cannot, and is not.
+//! This is for writers that have a dedicated thread and cannot recover from a failed write (redb
+//! rejects all writes after the first error). A write that failed for lack of space has promised
+//! nothing, so it can be retried. A failed sync is never retried.
 
 use std::io;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use broker_runtime::locks::{Condvar, Lock, Mutex, MutexGuard};
 
 use crate::is_no_space;
 
-/// How often a full disk is looked at again.
+/// The polling interval while the disk is full.
 pub const FULL_POLL: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Default)]
@@ -20,7 +20,8 @@ struct State {
     full: bool,
 }
 
-/// One writer's patience with its disk. Without [`Room::wait_when_full`] it has none.
+/// One writer's policy for a full disk. It fails immediately unless [`Room::wait_when_full`] is
+/// enabled.
 #[derive(Debug)]
 pub struct Room {
     state: Mutex<State>,
@@ -41,21 +42,22 @@ impl Room {
         self.state.lock()
     }
 
-    /// From now on a full disk is waited for, or (`false`) no more: who waits gets the error.
+    /// Enables or disables waiting on a full disk. Disabling it fails a current wait with its
+    /// error.
     pub fn wait_when_full(&self, waits: bool) {
         self.state().waits = waits;
         self.changed.notify_all();
     }
 
-    /// Whether the last try found the disk full.
+    /// Whether the last attempt found the disk full.
     pub fn is_full(&self) -> bool {
         self.state().full
     }
 
-    /// Tries until there is room.
+    /// Retries `attempt` while the disk is full.
     ///
     /// # Errors
-    /// Everything but a full disk; that too once nobody may wait any more.
+    /// Any other error of `attempt`; also a full disk if waiting is disabled.
     pub fn find(&self, what: &str, mut attempt: impl FnMut() -> io::Result<()>) -> io::Result<()> {
         loop {
             let outcome = attempt();
@@ -70,7 +72,7 @@ impl Room {
             if !full || !state.waits {
                 return outcome;
             }
-            // Told of the end or not: the next round tries again either way.
+            // Retry whether this was notified or timed out.
             drop(self.changed.wait_timeout(state, FULL_POLL));
         }
     }

@@ -1,4 +1,4 @@
-//! One thing at a time.
+//! Tests of individual log operations.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Barrier};
@@ -487,8 +487,8 @@ async fn those_who_take_in_data_wait_while_the_queue_is_full() {
     waits.await.unwrap();
 }
 
-/// More frames than are counted one by one are held, and none of them synced, as small batches of
-/// one partition are between two files.
+/// Small batches of one partition can leave more held but unsynced frames between two rolls than
+/// are tracked individually.
 #[test]
 fn what_was_held_once_is_held_whatever_comes_after_it() {
     let settings = LogConfig {

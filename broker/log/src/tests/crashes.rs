@@ -1,5 +1,5 @@
-//! Crashes at every point: what recovery finds is what the log was after some operation, and not
-//! before the last one that was reported as held.
+//! Crashes at every point. Recovery must find the state after some operation, no earlier than the
+//! last one reported as held.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -19,7 +19,7 @@ use super::support::{
 };
 use crate::{AppendError, LogConfig, LogStore, OpenError, PartitionLog};
 
-/// Everything that a broker's disk must hold.
+/// The expected content of a broker's disk.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct World {
     logs: Model,
@@ -31,7 +31,7 @@ fn partitions() -> impl Iterator<Item = TopicPartition> {
     (1..=3).flat_map(|topic| (0..2).map(move |partition| tp(topic, partition)))
 }
 
-/// What is done to one partition.
+/// An operation on one partition.
 #[derive(Clone, Debug)]
 enum Change {
     /// One batch of `count` records, as a leader.
@@ -78,13 +78,13 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A store under test, and what it must hold.
+/// A store under test, and its expected content.
 struct Run {
     disk: MemoryStorage,
     store: LogStore,
     fatal: Fatal,
     logs: BTreeMap<TopicPartition, PartitionLog>,
-    /// What the log was after each operation; the last is now.
+    /// The state after each operation, ending with the current one.
     history: Vec<World>,
     /// The last operation that is held, as an index into `history`.
     held: usize,
@@ -113,7 +113,7 @@ impl Run {
         !self.fatal.lock().unwrap().is_empty()
     }
 
-    /// Notes that an operation was taken and what the world is from now on.
+    /// Records the state after an accepted operation.
     fn did(&mut self, tp: TopicPartition, change: impl FnOnce(&mut ModelLog)) {
         let mut world = self.now().clone();
         change(world.logs.entry(tp).or_default());
@@ -214,7 +214,7 @@ fn fetched(count: usize, first: i32, serial: u64, (size, next): Shape) -> Vec<(i
         .collect()
 }
 
-/// What one partition holds: start, end, bytes.
+/// One partition's log start offset, log end offset and bytes.
 type Held = (i64, i64, Vec<u8>);
 
 fn held_by(store: &LogStore, page: usize) -> BTreeMap<TopicPartition, Option<Held>> {
@@ -238,12 +238,12 @@ fn expected(world: &World) -> BTreeMap<TopicPartition, Option<Held>> {
     partitions().map(|tp| (tp, look(tp))).collect()
 }
 
-/// How a store's life ends.
+/// How a store stops.
 #[derive(Clone, Debug)]
 struct End {
     fuse: Option<u64>,
     crash: Crash,
-    /// The disk also dies in the middle of the recovery that follows.
+    /// The disk also fails during the following recovery.
     fuse_at_open: Option<u64>,
     clean: bool,
 }
@@ -266,8 +266,8 @@ fn end() -> impl Strategy<Value = End> {
     )
 }
 
-/// One life of a store; what it was after each operation, the last one that is held, and whether
-/// it ended cleanly.
+/// Runs a store until it stops. Returns the state after each operation, the index of the last held
+/// one, and whether the shutdown was clean.
 fn live(mut run: Run, steps: &[Step], end: &End) -> (Vec<World>, usize, bool) {
     if let Some(fuse) = end.fuse {
         run.disk.blow_fuse_after(fuse);
@@ -313,7 +313,7 @@ fn reopen(disk: &MemoryStorage, settings: &LogConfig, end: &End, rng: &mut ChaCh
     if end.crash != Crash::KeepUnsynced {
         return store;
     }
-    // What recovery found counts as held, in both modes: the power may go right after it.
+    // Recovered data counts as held in both modes, so it must survive an immediate power loss.
     let found = held_by(&store, 1000);
     drop(store);
     disk.crash(Crash::LoseUnsynced, rng);
@@ -322,7 +322,7 @@ fn reopen(disk: &MemoryStorage, settings: &LogConfig, end: &End, rng: &mut ChaCh
     store
 }
 
-/// Without the files that only repeat what the WAL says, the same log is found.
+/// Recovery finds the same log without the derived files.
 fn derived_files_are_derived(disk: &MemoryStorage, settings: &LogConfig) {
     let sound = || match open(disk, settings.clone()) {
         Ok((store, _)) => store,
@@ -403,7 +403,7 @@ proptest! {
 fn what_a_dead_process_left_unsynced_is_durable_once_it_counts_as_held() {
     let rng = &mut ChaCha8Rng::seed_from_u64(1);
     for durability in [Durability::Fsync, Durability::Replicated] {
-        // The second time an fsync fails first: the page cache then holds what the disk lacks.
+        // In the second round an fsync fails first, so the page cache has data that the disk lacks.
         for failing in [false, true] {
             let (disk, settings) = (MemoryStorage::new(), config(4096));
             let settings = LogConfig {
@@ -419,7 +419,7 @@ fn what_a_dead_process_left_unsynced_is_durable_once_it_counts_as_held() {
                     while store.commit_pending() {}
                     match failing {
                         true => disk.fail_next_datasync(),
-                        // The write goes through, its sync does not.
+                        // The write succeeds, and its sync fails.
                         false => disk.blow_fuse_after(2),
                     }
                 }
@@ -478,7 +478,7 @@ fn a_failed_fsync_ends_the_log_and_acknowledges_nothing() {
     assert_eq!(take(&store, tp(1, 0)).written_end(), Offset(1));
 }
 
-/// A process dies in `trouble`, its machine does not; the next process loses the machine's power.
+/// A process dies in `trouble` while its machine stays up. The next process suffers a power loss.
 fn survives_a_restart_and_a_power_loss(trouble: impl FnOnce(&MemoryStorage)) {
     let rng = &mut ChaCha8Rng::seed_from_u64(1);
     let disk = MemoryStorage::new();
@@ -514,6 +514,6 @@ fn what_a_failed_fsync_left_in_the_page_cache_is_written_again() {
 
 #[test]
 fn what_was_written_before_a_kill_and_not_synced_is_synced_by_the_next_process() {
-    // The write goes through, and its sync does not.
+    // The write succeeds, and its sync fails.
     survives_a_restart_and_a_power_loss(|disk| disk.blow_fuse_after(2));
 }

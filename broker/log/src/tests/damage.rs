@@ -1,6 +1,6 @@
-//! Damage that is no crash: flipped bits and missing files. A torn tail is cut, a batch of which
-//! one bit was flipped is fetched again, anything else is refused with file and position, and
-//! nothing is changed then.
+//! Corruption other than crashes: flipped bits and missing files. A torn tail is truncated, and a
+//! batch with one flipped bit is refetched. Anything else fails recovery with a file and position,
+//! and changes nothing.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -58,8 +58,8 @@ fn contents(disk: &MemoryStorage) -> Vec<(PathBuf, Vec<u8>)> {
         .collect()
 }
 
-/// A follower's part: it says that it holds only what is below, serves nothing of what is damaged,
-/// and puts the leader's batch in its place.
+/// Acts as a follower: it fetches from the start of the damage, serves no corrupt data, and
+/// installs the leader's batch.
 fn mend_like(log: &mut PartitionLog, store: &LogStore, models: &[ModelLog]) {
     let (from, _) = log.fetch_position();
     assert!(from < log.written_end());
@@ -69,14 +69,14 @@ fn mend_like(log: &mut PartitionLog, store: &LogStore, models: &[ModelLog]) {
     let serial = models.iter().position(|model| model.end > from.get());
     let serial = serial.unwrap() as u64 - 1;
     let right = stored(&batch(serial, 2, 300), from.get(), EPOCH.get());
-    // Half a batch mends nothing.
+    // Half a batch repairs nothing.
     assert!(log.mend(&right.slice(..right.len() / 2)).is_err());
     log.mend(&right).unwrap();
     while store.commit_pending() {}
     assert!(!log.is_damaged());
 }
 
-/// A log of batches of two records, one byte of the first of which is not what was written.
+/// A log of two-record batches, the first of which has a corrupt byte.
 struct Damaged {
     disk: MemoryStorage,
     store: LogStore,
@@ -84,7 +84,7 @@ struct Damaged {
     batches: Vec<Bytes>,
 }
 
-/// Nothing of it is kept in memory.
+/// Settings without a cache.
 fn uncached() -> LogConfig {
     LogConfig {
         cache_bytes: 0,
@@ -93,8 +93,8 @@ fn uncached() -> LogConfig {
 }
 
 impl Damaged {
-    /// Four batches that lie together and one by itself; the log begins at `start`, and somebody
-    /// noticed the damage who read there.
+    /// Four batches in one extent and a fifth in another. The log starts at `start`, and a read
+    /// there has detected the damage.
     fn from(start: i64) -> Self {
         let disk = MemoryStorage::new();
         let (store, _) = open(&disk, uncached()).unwrap();
@@ -121,7 +121,7 @@ impl Damaged {
         }
     }
 
-    /// The log is sound and holds `right`, now and after another start.
+    /// Asserts that the log is intact and contains `right`, now and after a restart.
     fn expect_mended_to(self, right: &[u8]) {
         let read = |log: &PartitionLog| {
             let snapshot = log.snapshot();
@@ -144,7 +144,7 @@ impl Damaged {
     }
 }
 
-/// Where the log's start has passed a part of what lies together, the leader sends the rest.
+/// If the log start offset lies within the extent, the leader sends only the rest of it.
 #[test]
 fn damage_around_the_logs_start_is_mended_with_what_is_left() {
     let mut damaged = Damaged::from(5);
@@ -155,8 +155,8 @@ fn damage_around_the_logs_start_is_mended_with_what_is_left() {
     damaged.expect_mended_to(&right);
 }
 
-/// What this log and the leader's have in common may be committed. It takes the damage's place in
-/// one step: a disk that is full, or a crash, leaves all or nothing of it.
+/// The prefix shared with the leader may be committed, so it replaces the damage atomically, even
+/// on a full disk or across a crash.
 #[test]
 fn where_the_leaders_log_parts_the_common_part_is_at_no_time_missing() {
     let mut damaged = Damaged::from(5);
@@ -170,7 +170,7 @@ fn where_the_leaders_log_parts_the_common_part_is_at_no_time_missing() {
     };
     assert_eq!(found.unwrap(), parted);
     damaged.disk.set_capacity(Some(0));
-    // The committer finds out with the first frame.
+    // The committer detects this with the first frame.
     damaged.log.note_producers(Offset(6), Bytes::new()).unwrap();
     while damaged.store.commit_pending() {}
     let full = damaged.log.end_with(&common);
@@ -189,8 +189,8 @@ fn where_the_leaders_log_parts_the_common_part_is_at_no_time_missing() {
     damaged.expect_mended_to(&[common, theirs].concat());
 }
 
-/// The leader's log ends within what is damaged here: what both have stays, since it may be
-/// committed, and the rest is cut where the leader goes on with another epoch.
+/// The leader's log ends within the damage. The shared prefix stays, since it may be committed, and
+/// the rest is truncated where the leader's next epoch starts.
 #[test]
 fn damage_that_is_longer_than_the_leaders_log_is_mended_as_far_as_that_goes() {
     let mut damaged = Damaged::from(0);
@@ -212,7 +212,7 @@ fn damage_that_is_longer_than_the_leaders_log_is_mended_as_far_as_that_goes() {
     damaged.expect_mended_to(&[shared, theirs].concat());
 }
 
-/// Nothing later says that the last records were durable, and yet they may have been acknowledged.
+/// Nothing proves that the last records were durable, yet they may have been acknowledged.
 #[test]
 fn a_flipped_bit_in_the_last_records_loses_nothing() {
     let disk = MemoryStorage::new();
@@ -245,9 +245,9 @@ fn two_flipped_bits_in_the_middle_are_refused() {
 proptest! {
     #![proptest_config(cases(256))]
 
-    /// A flipped bit never changes what is read. In a batch that is known to have been durable it
-    /// is damage that the leader's copy mends. Elsewhere it is refused, unless it may be a torn
-    /// tail: it lies in the last group of the last file and no clean stop vouches for it.
+    /// A flipped bit never changes what is read. In a batch known to be durable, the leader's copy
+    /// repairs it. Elsewhere recovery fails, unless it may be a torn tail: in the last group of the
+    /// last file, without a clean shutdown.
     #[test]
     fn a_flipped_bit_is_mended_refused_or_cut_off(seed in any::<u64>(), clean in any::<bool>()) {
         let rng = &mut ChaCha8Rng::seed_from_u64(seed);
@@ -268,7 +268,7 @@ proptest! {
                     mend_like(&mut log, &store, &models);
                     assert_like(&log, whole, 1000);
                     drop((log, store));
-                    // What is wrong on disk is still there, and nobody reads it any more.
+                    // The corrupt bytes are still on disk, but are no longer read.
                     let store = healthy(&disk);
                     let log = take(&store, tp(1, 0));
                     prop_assert!(!log.is_damaged());
@@ -296,7 +296,7 @@ proptest! {
         }
     }
 
-    /// Files may be cut short only where nothing says that more was durable.
+    /// A shortened file is accepted only if nothing proves that more was durable.
     #[test]
     fn a_file_cut_short_is_refused_or_cut_off(seed in any::<u64>(), clean in any::<bool>()) {
         let rng = &mut ChaCha8Rng::seed_from_u64(seed);
@@ -396,7 +396,7 @@ fn a_log_of_which_only_the_identity_is_left_is_refused() {
             store.close(BrokerEpoch(1)).unwrap();
         }
     }
-    // It has not one record of a partition, and yet it is known that it had files.
+    // The log has no partition records, yet it is known to have had files.
     for (path, _) in disk.files() {
         if !path.ends_with("identity") {
             disk.remove(&path).unwrap();
@@ -511,7 +511,7 @@ fn what_is_sound_before_a_bad_sector_is_served() {
     let disk = MemoryStorage::new();
     let store = healthy(&disk);
     let mut log = take(&store, tp(1, 0));
-    // Of two epochs, they are two extents side by side, which are read at once.
+    // Two epochs make two adjacent extents, which are read together.
     let [first, second] = [(0, 1), (2, 2)].map(|(at, epoch)| stored(&batch(1, 2, 300), at, epoch));
     let both = [&first[..], &second[..]].concat().into();
     log.append_as_follower(&both).unwrap();

@@ -1,4 +1,4 @@
-//! A full disk: appends are refused, reads go on, and everything goes on when there is room.
+//! A full disk: appends are rejected, reads continue, and everything resumes once there is space.
 
 use broker_base::types::{BrokerEpoch, LeaderEpoch, Offset};
 use broker_storage::memory::{Crash, MemoryStorage};

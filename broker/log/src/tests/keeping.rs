@@ -1,5 +1,5 @@
-//! What is kept of the WAL: files go when nothing in them lives, and only then; what lives on is
-//! found where it was copied to, also by readers that know the old place.
+//! WAL cleaning: files are removed exactly when they have no live data, and copied batches stay
+//! readable, also through older snapshots.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -135,7 +135,8 @@ fn what_lives_among_what_does_not_is_copied_and_found_by_older_snapshots() {
     }
 }
 
-/// The process ends after each number of commits of the erasure, and the next one completes it.
+/// The process dies after every possible number of the erasure's commits, and the next process
+/// completes it.
 #[test]
 fn a_small_deleted_topic_is_erased_from_among_records_that_stay() {
     const SECRET: &[u8] = b"to be forgotten";
@@ -185,7 +186,7 @@ fn a_file_that_cannot_be_removed_is_removed_first_when_it_can() {
     let mut log = Kept::new(&store, 1);
     (0..60).for_each(|serial| log.append(&store, serial));
     let before = wal_files(&disk).len();
-    // An error that no new file of the log dies of.
+    // An error that is not fatal when the log creates a file.
     disk.refuse_names(Some(libc::EMFILE));
     log.retain(&store, 4, b"");
     assert_eq!(wal_files(&disk).len(), before, "nothing can be removed");
@@ -248,8 +249,8 @@ fn what_a_checkpoint_holds_is_not_replayed() {
     assert!(store.metrics().checkpoints.get() > 5);
     let model = log.model.clone();
     drop((log, store));
-    // What is not replayed is not looked at: it is checked when it is read. Of a single flipped bit
-    // it is known what it was, so there are two.
+    // Data that is not replayed is verified only on read. Flip two bits, since a single one would
+    // be corrected.
     let first = &wal_files(&disk)[0];
     disk.tamper(first, |bytes| bytes[200] ^= 3);
     let (store, _) = open(&disk, small).expect("the first file is not read");
@@ -271,7 +272,7 @@ fn what_a_checkpoint_holds_is_not_replayed() {
     );
 }
 
-/// A crash before that is written brings back what was deleted.
+/// A crash before the new log start offset is written restores the deleted records.
 #[test]
 fn a_log_start_is_held_when_it_is_written() {
     let store = start(&MemoryStorage::new());
@@ -288,7 +289,7 @@ fn a_log_start_is_held_when_it_is_written() {
     assert_eq!(log.log.held_log_start(), Offset(4));
 }
 
-/// What a log's last owner wrote is held under the next one, who has to hear of it.
+/// The previous owner's writes become held under the next owner, which must be notified.
 #[test]
 fn a_new_owner_is_told_when_what_it_found_is_held() {
     let store = start(&MemoryStorage::new());

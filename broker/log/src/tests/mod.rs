@@ -1,4 +1,4 @@
-//! Tests of the log as a whole: against a model, on a disk that fails in every way.
+//! Tests of the whole log against a model, on a disk with injected faults.
 
 mod basics;
 mod crashes;

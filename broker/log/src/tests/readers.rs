@@ -1,5 +1,5 @@
-//! Reads against the model: any page size, any bound, from memory and from files; and readers
-//! beside a writer.
+//! Reads checked against the model, for any page size and bound, from the cache and from files; and
+//! readers concurrent with a writer.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, mpsc};
@@ -91,10 +91,9 @@ proptest! {
     }
 }
 
-/// Readers check each snapshot in full, several times, while the writer goes on appending,
-/// truncating and rolling files, and the cache evicts: what a snapshot shows never changes.
-/// Reads each snapshot twice; returns how often it was whole, and how often the log's start, which
-/// is noted in `start` before it moves, had passed it.
+/// Reads each snapshot twice in full while the writer appends, truncates, rolls files and evicts: a
+/// snapshot must never change. Returns how many reads were complete, and how many were overtaken by
+/// the log start offset, which is stored in `start` before it advances.
 fn read_each(
     published: mpsc::Receiver<(LogSnapshot, Arc<Vec<u8>>)>,
     start: &AtomicI64,
@@ -107,7 +106,7 @@ fn read_each(
                     assert_eq!(bytes, *expected, "{snapshot:?}");
                     whole += 1;
                 }
-                // A reader that is late finds what was deleted since gone, and only that.
+                // A slow reader may miss only records that were deleted since.
                 Err(ReadError::Gone { .. }) => {
                     let start = start.load(Ordering::SeqCst);
                     assert!(start > snapshot.log_start().get(), "{snapshot:?}");
@@ -134,7 +133,7 @@ fn snapshots_never_change_under_a_writer() {
     let mut log = store.partition(tp(1, 0), Arc::new(on_held)).unwrap();
     let mut model = ModelLog::default();
     let (done, finished) = mpsc::channel();
-    // The log's start, noted before it moves.
+    // The log start offset, stored before it advances.
     let start = Arc::new(AtomicI64::new(0));
     let mut readers = Vec::new();
     for _ in 0..2 {
@@ -177,7 +176,7 @@ fn snapshots_never_change_under_a_writer() {
         held.recv_timeout(Duration::from_secs(30))
             .expect("the committer goes on");
     }
-    // Not the files that there are: those in front of the log's start go as soon as they can.
+    // Count bytes, not files: files below the log start offset are removed promptly.
     let written = store.metrics().bytes.get();
     assert!(written > 4 * 60_000, "files were rolled: {written} bytes");
 }

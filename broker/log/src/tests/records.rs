@@ -1,4 +1,5 @@
-//! What is done with the records inside batches: admission, search by time, age without a time.
+//! Tests of the records inside batches: validation, lookup by timestamp, and retention without
+//! timestamps.
 
 use std::time::Duration;
 
@@ -22,12 +23,12 @@ const ANY: Admission = Admission {
     after_max_ms: i64::MAX,
 };
 
-/// Records of the times 1 to 20.
+/// Records with timestamps 1 to 20.
 fn twenty() -> ProducedBatch {
     produced(&batch_of(&[&b"value"[..]; 20], 1))
 }
 
-/// At the time 10.
+/// Validates a batch at time 10.
 fn admit(
     rules: Admission,
     batch: &ProducedBatch,
@@ -65,10 +66,10 @@ fn the_largest_time_is_at_the_first_record_that_has_it_and_is_not_deleted() {
     let mut records = twenty().bytes()[HEADER_LEN..].to_vec();
     let each = records.len() / 20;
     for place in [3, 7] {
-        // Its timestamp's delta, zigzagged.
+        // The record's zigzag-encoded timestamp delta.
         records[place * each + 2] = 2 * 49;
     }
-    // The header still says 20.
+    // The header's maximum is still 20.
     let batch = admit(ANY, &twenty().with_codec(Codec::None, &records)).unwrap();
     let store = healthy(&MemoryStorage::new());
     let mut log = take(&store, tp(1, 0));

@@ -1,4 +1,4 @@
-//! Seeded bugs of the log: what each one loses or invents, and what the rule does.
+//! The log's seeded bugs: the data that each loses or invents, compared with the correct behaviour.
 
 use broker_base::invariants::{Invariant, tripped};
 use broker_base::seeded_bug::{BugSet, SeededBug};
@@ -28,7 +28,7 @@ fn both(bug: SeededBug) -> [BugSet; 2] {
     [BugSet::NONE, BugSet::NONE.with(bug)]
 }
 
-/// What was held when the power went, and what is there afterwards.
+/// The held end offset at the power loss, and the log end offset after recovery.
 fn held_and_recovered(bugs: BugSet, commit: impl Fn(&MemoryStorage, &LogStore)) -> (i64, i64) {
     let disk = MemoryStorage::new();
     let store = store(&disk, bugs);

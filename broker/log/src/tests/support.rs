@@ -1,4 +1,4 @@
-//! Batches to append, and a model of what a log must then hold.
+//! Test batches, and a model of a log's expected content.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -28,19 +28,19 @@ pub fn produced(bytes: &Bytes) -> ProducedBatch {
     ProducedBatch::validate(bytes.clone(), MAX_MESSAGE).unwrap()
 }
 
-/// The batch as it must lie in the log.
+/// The batch as the log must store it.
 pub fn stored(bytes: &Bytes, base: i64, epoch: i32) -> Bytes {
     let mut bytes = BytesMut::from(&bytes[..]);
     patch(&mut bytes, Offset(base), LeaderEpoch(epoch));
     bytes.freeze()
 }
 
-/// What one partition must hold.
+/// The expected content of one partition.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ModelLog {
     pub log_start: i64,
     pub end: i64,
-    /// (base, next, epoch, bytes), in order; the first may begin below the log's start.
+    /// (base, next, epoch, bytes), in order. The first may start below the log start offset.
     pub batches: Vec<(i64, i64, i32, Bytes)>,
 }
 
@@ -77,7 +77,7 @@ impl ModelLog {
         };
     }
 
-    /// What a read must give: bytes, and where the next one goes on.
+    /// The expected result of a read: its bytes and the next offset.
     pub fn read(&self, from: i64, up_to: i64, max_bytes: usize, one: bool) -> (Vec<u8>, i64) {
         let (mut bytes, mut next_offset) = (Vec::new(), from);
         for (_, next, _, batch) in &self.batches {
@@ -104,7 +104,7 @@ impl ModelLog {
 
 pub type Model = BTreeMap<TopicPartition, ModelLog>;
 
-/// A store on a disk in memory, committed by hand.
+/// Settings for a manually committed store on an in-memory disk.
 pub fn config(roll_bytes: u64) -> LogConfig {
     LogConfig {
         wal_roll_bytes: roll_bytes,
@@ -113,7 +113,7 @@ pub fn config(roll_bytes: u64) -> LogConfig {
     }
 }
 
-/// Why a store failed for good, if it did.
+/// The reasons for a store's permanent failure, if any.
 pub type Fatal = Arc<Mutex<Vec<String>>>;
 
 pub fn open(disk: &MemoryStorage, config: LogConfig) -> Result<(LogStore, Fatal), OpenError> {
@@ -137,7 +137,7 @@ pub fn read_all(snapshot: &LogSnapshot, page: usize) -> Vec<u8> {
     try_read_all(snapshot, page).unwrap()
 }
 
-/// The same where the log's start may pass the snapshot's meanwhile.
+/// Like `read_all`, but tolerates concurrent deletion.
 pub fn try_read_all(snapshot: &LogSnapshot, page: usize) -> Result<Vec<u8>, ReadError> {
     let (mut from, mut bytes) = (snapshot.log_start(), Vec::new());
     while from < snapshot.end() {
@@ -156,7 +156,7 @@ pub fn try_read_all(snapshot: &LogSnapshot, page: usize) -> Result<Vec<u8>, Read
     Ok(bytes)
 }
 
-/// The log agrees with the model.
+/// Asserts that the log matches the model.
 pub fn assert_like(log: &PartitionLog, model: &ModelLog, page: usize) {
     let snapshot = log.snapshot();
     let ends = (snapshot.log_start().get(), snapshot.end().get());

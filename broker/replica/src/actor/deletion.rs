@@ -1,4 +1,5 @@
-//! What a partition's writer does about records that are to go: its log begins later.
+//! Record deletion in the partition actor: retention and DeleteRecords advance the log start
+//! offset.
 
 use broker_base::types::{Offset, Retention};
 use kafka_protocol::ResponseError;
@@ -7,7 +8,7 @@ use tracing::{debug, warn};
 use super::Actor;
 
 impl Actor {
-    /// A leader deletes what is old at the time of day `now`, or too much.
+    /// Applies `retention` at wall-clock time `now`, if this replica leads.
     pub(super) fn retain(&mut self, retention: &Retention, now: i64) {
         if self.core.as_leader().is_none() {
             return;
@@ -18,8 +19,8 @@ impl Actor {
         self.begin_at(start.max(log.start_after_timeless(old)));
     }
 
-    /// Moves the log's start up to `at`, at most to the high watermark: what was deleted, here or
-    /// at the leader, is not to be read again. Of its producers it is remembered what they wrote.
+    /// Advances the log start offset to `at`, capped at the high watermark, so that records deleted
+    /// here or on the leader are not served again. Keeps their producer state.
     pub(super) fn begin_at(&mut self, at: Offset) {
         let at = at.min(self.core.hw());
         if at <= self.log.log_start() {
@@ -39,15 +40,15 @@ impl Actor {
         }
     }
 
-    /// What is damaged here is no more in the leader's log, which begins at `at`, within this one.
-    /// Whether this one does now, too.
+    /// Skips damage that the leader has deleted: its log starts at `at`, within this log. Returns
+    /// whether this log now starts there too.
     pub(super) fn begin_after_damage(&mut self, at: Offset) -> bool {
-        // Not known to be committed here, the records up to `at` may be others than the leader had:
-        // then they say nothing of producers.
+        // Records up to `at` that are not known to be committed may differ from the leader's, so
+        // their producer state cannot be trusted.
         if at > self.core.hw() || self.producers().is_none() {
             self.forget_producers(at);
         }
-        // A log's start is committed.
+        // A log start offset is always committed.
         let effects = self.core.followed(Some(at.max(self.core.hw())), &self.log);
         self.carry_out(effects);
         self.begin_at(at);
@@ -55,7 +56,8 @@ impl Actor {
         self.log.log_start() >= at
     }
 
-    /// DeleteRecords: the log is to begin at `before`; `None`: at the high watermark.
+    /// Handles DeleteRecords: advances the log start offset to `before`, or to the high watermark
+    /// if `None`.
     pub(super) fn delete_records(
         &mut self,
         before: Option<Offset>,

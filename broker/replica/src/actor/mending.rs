@@ -1,5 +1,5 @@
-//! What a partition's writer does about records on disk that are not what was written: a follower
-//! fetches them again, a leader writes again what one flipped bit changed.
+//! Repair of corrupt records in the partition actor. A follower refetches them, and a leader
+//! rewrites those with a single flipped bit.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,7 +13,7 @@ use tracing::{error, info, warn};
 use super::Actor;
 
 impl Actor {
-    /// Somebody could not read the batches around `offset`.
+    /// Handles a report that the batches around `offset` are unreadable.
     pub(super) fn note_damage(&mut self, offset: Offset) {
         if !self.log.note_damage(offset) {
             return;
@@ -28,7 +28,7 @@ impl Actor {
         error!(partition = %self.tp, %offset, mend, "records on disk are not what was written");
     }
 
-    /// Puts the leader's records in the place of damaged ones. Whether it could.
+    /// Replaces corrupt records with the leader's. Returns whether that succeeded.
     pub(super) fn mend(&mut self, records: &Bytes) -> Result<bool, AppendError> {
         match self.log.mend(records)? {
             Mended::Replaced => {
@@ -47,7 +47,7 @@ impl Actor {
             Mended::Parted {
                 from, shared: 0, ..
             } => self.truncate(from)?,
-            // What both have may be committed: the log is at no time without it.
+            // The shared prefix may be committed, so the log must never be without it.
             Mended::Parted { shared, .. } => {
                 self.log.end_with(&records.slice(..shared))?;
                 self.grew = true;
@@ -57,20 +57,21 @@ impl Actor {
         Ok(true)
     }
 
-    /// Producers were known only as far as the log could be read.
+    /// Rebuilds the producer state after a repair, since it covered only the readable part of the
+    /// log.
     pub(super) fn refold(&mut self) {
         if !self.log.is_damaged() {
             self.read_producers();
         }
     }
 
-    /// A leader has nobody to fetch damaged records from: it writes again what one flipped bit
-    /// changed, and gives its leadership up for the rest.
+    /// Handles damage on a leader, which cannot refetch: it rewrites batches with a single flipped
+    /// bit, and resigns for any other damage.
     pub(super) fn restore(&mut self) {
         if self.core.as_leader().is_none() || !self.log.is_damaged() {
             return;
         }
-        // A disk that failed for a moment is no reason to go.
+        // A transient disk error is no reason to resign.
         self.log.look_again();
         if !self.log.is_damaged() {
             self.read_what_is_whole_again();
@@ -87,8 +88,8 @@ impl Actor {
         }
     }
 
-    /// Has another replica lead, if one is in sync. An image tells when it does; until then this is
-    /// asked again from time to time.
+    /// Requests that another in-sync replica take over, if there is one. The request is repeated
+    /// periodically until an image shows the new leader.
     fn resign(&self) {
         let Some(leader) = self.core.as_leader() else {
             return;

@@ -1,5 +1,5 @@
-//! What a partition's writer does with its memory of producers: reads it from the log, holds a
-//! leadership to it, and writes it down.
+//! Producer state in the partition actor: rebuilding it from the log, verifying it on becoming
+//! leader, and snapshotting it.
 
 use std::time::Duration;
 
@@ -13,14 +13,14 @@ use tracing::{debug, warn};
 use super::Actor;
 use crate::sequences::Producers;
 
-/// How long a log that could not be read is left alone.
+/// Backoff before rereading a log that could not be read.
 const AGAIN_AFTER: Duration = Duration::from_millis(200);
-/// How long a disk may refuse to read a place before what is there counts as lost: no longer, for
-/// until then nothing is deleted either, and idempotent producers wait.
+/// How long reads of an offset may fail before its data counts as lost. Until then, deletion and
+/// idempotent producers are blocked.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 impl Actor {
-    /// What is known of producers, read from the log if it could not be until now.
+    /// The producer state. Retries rebuilding it from the log if that failed earlier.
     pub(super) fn producers(&mut self) -> Option<&mut Producers> {
         if self.producers.is_none() && self.now() >= self.read_again_at {
             self.read_producers();
@@ -28,7 +28,7 @@ impl Actor {
         self.producers.as_mut()
     }
 
-    /// Forgets what is known, and reads it from the log.
+    /// Discards the producer state and rebuilds it from the log.
     pub(super) fn read_producers(&mut self) {
         let now = self.now();
         let refused = self.unreadable;
@@ -37,7 +37,7 @@ impl Actor {
         self.producers = match Producers::read(&snapshot, self.core.hw(), self.bugs(), lost) {
             Ok((producers, damaged)) => {
                 self.unreadable = refused.filter(|(at, _)| damaged.contains(at));
-                // What is damaged is fetched from another replica, or another one leads.
+                // Damage triggers a refetch from another replica, or a change of leader.
                 damaged.into_iter().for_each(|at| self.note_damage(at));
                 Some(producers)
             }
@@ -57,13 +57,13 @@ impl Actor {
         };
     }
 
-    /// From `at` on, where the log is to begin, nothing is known of anybody.
+    /// Resets the producer state for a log that will start at `at`.
     pub(super) fn forget_producers(&mut self, at: Offset) {
         let nobody = ProducerStates::for_log_starting_at(at).with_bugs(self.bugs());
         self.producers = Some(Producers::of(nobody));
     }
 
-    /// Damage that hid who has written what may have been cut off, or deleted.
+    /// Rebuilds partial producer state once the damage behind it is truncated or deleted.
     pub(super) fn read_what_is_whole_again(&mut self) {
         let partial = self.producers.as_ref().is_some_and(Producers::is_partial);
         if partial && !self.log.is_damaged() {
@@ -71,7 +71,7 @@ impl Actor {
         }
     }
 
-    /// A leadership judges sequence numbers by what the log says (invariant I19).
+    /// On becoming leader, checks that the producer state matches the log (invariant I19).
     pub(super) fn remember_producers(&mut self) {
         if self.core.as_leader().is_none() {
             return;
@@ -94,15 +94,15 @@ impl Actor {
         uphold(Invariant::ProducersAreFolded, bugs, folded);
     }
 
-    /// Takes note of what is committed, and writes it down when there is enough; `at_last`:
-    /// whatever there is.
+    /// Advances the committed producer state, and snapshots it after enough batches, or after any
+    /// if `force`.
     pub(super) fn note_producers(&mut self, at_last: bool) {
         let hw = self.core.hw();
         let Some(producers) = &mut self.producers else {
             return;
         };
         producers.commit(hw);
-        // Of damaged batches even the headers may be wrong.
+        // Even the headers of corrupt batches may be wrong.
         if !self.log.is_damaged() && producers.is_worth_writing(hw, at_last) {
             match self.log.note_producers(hw, producers.store(hw, hw)) {
                 Ok(()) => producers.written(hw),
