@@ -28,8 +28,8 @@ use uuid::Uuid;
 
 use crate::epoch_cache::EpochCache;
 use crate::extent::{Extent, Index};
-use crate::ledger::Ledger;
 use crate::partition_state::PartitionState;
+use crate::wal_state::WalState;
 
 const VERSION: u32 = 2;
 /// Encoded size of an extent.
@@ -39,7 +39,7 @@ const FILE: &str = "checkpoint";
 
 /// Location of the newest checkpoint; the content of the pointer file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Pointer {
+pub(super) struct CheckpointPointer {
     /// Start of the checkpoint's frame.
     pub lsn: Lsn,
     /// End of the frame. The WAL was durable up to here.
@@ -48,7 +48,7 @@ pub(super) struct Pointer {
     pub as_of: Lsn,
 }
 
-impl Pointer {
+impl CheckpointPointer {
     /// Reads the pointer file in `dir`. An unparsable file counts as missing.
     pub fn read(storage: &dyn Storage, dir: &Path) -> io::Result<Option<Self>> {
         let text = read_small(storage, &dir.join(FILE))?;
@@ -62,18 +62,18 @@ impl Pointer {
     }
 }
 
-/// Encodes a checkpoint of `state`, which covers the frames below `as_of`.
-pub(super) fn encode(ledger: &Ledger, as_of: Lsn) -> BytesMut {
-    let extents: usize = ledger.partitions.values().map(|s| s.index.len()).sum();
+/// Encodes a checkpoint of `wal_state`, which covers the frames below `as_of`.
+pub(super) fn encode(wal_state: &WalState, as_of: Lsn) -> BytesMut {
+    let extents: usize = wal_state.partitions.values().map(|s| s.index.len()).sum();
     let mut out = BytesMut::with_capacity(64 + extents * EXTENT_BYTES);
     out.put_u32_le(VERSION);
     out.put_u64_le(as_of.get());
-    out.put_u32_le(count(ledger.deleted.len()));
-    for topic in &ledger.deleted {
+    out.put_u32_le(count(wal_state.deleted.len()));
+    for topic in &wal_state.deleted {
         out.put_slice(topic.0.as_bytes());
     }
-    out.put_u32_le(count(ledger.partitions.len()));
-    for (tp, state) in &ledger.partitions {
+    out.put_u32_le(count(wal_state.partitions.len()));
+    for (tp, state) in &wal_state.partitions {
         put_partition(&mut out, *tp, state);
     }
     out
@@ -119,13 +119,13 @@ fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
 }
 
 /// The reason why a checkpoint is invalid.
-type Wrong = String;
+type DecodeError = String;
 
 /// Decodes the output of [`encode`] into the state and its as-of LSN.
 ///
 /// # Errors
 /// The checkpoint is malformed. Lengths are checked before anything is allocated.
-pub(super) fn decode(mut bytes: &[u8]) -> Result<(Ledger, Lsn), Wrong> {
+pub(super) fn decode(mut bytes: &[u8]) -> Result<(WalState, Lsn), DecodeError> {
     let from = &mut bytes;
     let version = u32_of(from)?;
     if !(1..=VERSION).contains(&version) {
@@ -139,38 +139,38 @@ pub(super) fn decode(mut bytes: &[u8]) -> Result<(Ledger, Lsn), Wrong> {
         .map(|_| partition(from, version))
         .collect::<Result<_, _>>()?;
     match from.is_empty() {
-        true => Ok((Ledger::of(partitions, deleted), as_of)),
+        true => Ok((WalState::of(partitions, deleted), as_of)),
         false => Err(format!("{} bytes too many in a checkpoint", from.len())),
     }
 }
 
-fn has(from: &[u8], bytes: usize) -> Result<(), Wrong> {
+fn has(from: &[u8], bytes: usize) -> Result<(), DecodeError> {
     match from.len() >= bytes {
         true => Ok(()),
         false => Err("a checkpoint ends too early".to_owned()),
     }
 }
 
-fn u32_of(from: &mut &[u8]) -> Result<u32, Wrong> {
+fn u32_of(from: &mut &[u8]) -> Result<u32, DecodeError> {
     has(from, 4).map(|()| from.get_u32_le())
 }
 
-fn u64_of(from: &mut &[u8]) -> Result<u64, Wrong> {
+fn u64_of(from: &mut &[u8]) -> Result<u64, DecodeError> {
     has(from, 8).map(|()| from.get_u64_le())
 }
 
-fn offset(from: &mut &[u8]) -> Result<Offset, Wrong> {
+fn offset(from: &mut &[u8]) -> Result<Offset, DecodeError> {
     u64_of(from).map(|value| Offset(value.cast_signed()))
 }
 
-fn topic(from: &mut &[u8]) -> Result<TopicId, Wrong> {
+fn topic(from: &mut &[u8]) -> Result<TopicId, DecodeError> {
     has(from, 16)?;
     let mut id = [0; 16];
     from.copy_to_slice(&mut id);
     Ok(TopicId(Uuid::from_bytes(id)))
 }
 
-fn bytes_of(from: &mut &[u8]) -> Result<Bytes, Wrong> {
+fn bytes_of(from: &mut &[u8]) -> Result<Bytes, DecodeError> {
     let len = u32_of(from)? as usize;
     has(from, len)?;
     let bytes = Bytes::copy_from_slice(&from[..len]);
@@ -178,7 +178,10 @@ fn bytes_of(from: &mut &[u8]) -> Result<Bytes, Wrong> {
     Ok(bytes)
 }
 
-fn partition(from: &mut &[u8], version: u32) -> Result<(TopicPartition, PartitionState), Wrong> {
+fn partition(
+    from: &mut &[u8],
+    version: u32,
+) -> Result<(TopicPartition, PartitionState), DecodeError> {
     let tp = TopicPartition {
         topic: topic(from)?,
         partition: u32_of(from)?.cast_signed(),
@@ -192,7 +195,7 @@ fn partition(from: &mut &[u8], version: u32) -> Result<(TopicPartition, Partitio
     let producers_later = later.filter(|(as_of, _)| log_start <= *as_of && *as_of <= end);
     let epochs: Vec<_> = (0..u32_of(from)?)
         .map(|_| Ok((LeaderEpoch(u32_of(from)?.cast_signed()), offset(from)?)))
-        .collect::<Result<_, Wrong>>()?;
+        .collect::<Result<_, DecodeError>>()?;
     let epochs = EpochCache::from_list(epochs).ok_or_else(|| format!("{tp}: epochs go back"))?;
     let mut index = Index::default();
     let mut next: Option<Offset> = None;
@@ -226,7 +229,7 @@ fn partition(from: &mut &[u8], version: u32) -> Result<(TopicPartition, Partitio
     Ok((tp, state))
 }
 
-fn extent(from: &mut &[u8]) -> Result<Extent, Wrong> {
+fn extent(from: &mut &[u8]) -> Result<Extent, DecodeError> {
     has(from, EXTENT_BYTES)?;
     Ok(Extent {
         base: offset(from)?,

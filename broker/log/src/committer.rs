@@ -19,20 +19,20 @@ use broker_runtime::locks::{Condvar, Lock, Mutex, MutexGuard};
 use broker_storage::room::FULL_POLL;
 use tokio::sync::Notify;
 
+use crate::cleaner::Cleaner;
 use crate::extent::Cached;
 use crate::frame::Payload;
-use crate::keeper::Keeper;
 use crate::metrics::LogMetrics;
 use crate::receipt::Receipt;
-use crate::wal::{Frame, Lack, Wal, WalError};
+use crate::wal::{Frame, Resource, Wal, WalError};
 
 /// Maximum size of a group. A larger frame forms its own group.
 const GROUP_BYTES_MAX: usize = 16 << 20;
 
 /// Why a frame was not enqueued.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Refusal {
-    Lacks(Lack),
+pub(super) enum EnqueueError {
+    Exhausted(Resource),
     Deleted,
     Closed(String),
 }
@@ -43,10 +43,10 @@ pub(super) type OnFatal = Box<dyn Fn(&str) + Send + Sync>;
 struct Queue {
     frames: Vec<Frame>,
     /// A background job has finished and its outcome has not been collected.
-    news: bool,
+    job_finished: bool,
     next: Lsn,
     /// The resource whose shortage currently blocks writes.
-    lack: Option<Lack>,
+    exhausted: Option<Resource>,
     /// Why the queue was closed.
     closed: Option<String>,
     /// Set when the driver has exited; `Err` if it could not write everything.
@@ -55,7 +55,7 @@ struct Queue {
 
 struct Writer {
     wal: Wal,
-    keeper: Keeper,
+    cleaner: Cleaner,
     /// Dequeued but unwritten frames: the excess over one group, or those left by a full disk.
     pending: VecDeque<Frame>,
     /// Written batches still in memory, oldest first.
@@ -93,7 +93,7 @@ pub(super) struct Committer {
 }
 
 impl Committer {
-    pub fn new(config: CommitterConfig, wal: Wal, keeper: Keeper) -> Arc<Self> {
+    pub fn new(config: CommitterConfig, wal: Wal, cleaner: Cleaner) -> Arc<Self> {
         let end = wal.written();
         Arc::new(Self {
             config,
@@ -101,9 +101,9 @@ impl Committer {
                 Lock::WalQueue,
                 Queue {
                     frames: Vec::new(),
-                    news: false,
+                    job_finished: false,
                     next: end,
-                    lack: None,
+                    exhausted: None,
                     closed: None,
                     finished: None,
                 },
@@ -114,7 +114,7 @@ impl Committer {
                 Lock::WalWriter,
                 Writer {
                     wal,
-                    keeper,
+                    cleaner,
                     pending: VecDeque::new(),
                     cached: VecDeque::new(),
                     cached_bytes: 0,
@@ -148,19 +148,19 @@ impl Committer {
 
     /// Enqueues a record and returns the LSN of its frame. On a full disk, appends are rejected;
     /// other records are small and wait for space.
-    pub fn enqueue(&self, payload: Payload, receipt: Receipt) -> Result<Lsn, Refusal> {
+    pub fn enqueue(&self, payload: Payload, receipt: Receipt) -> Result<Lsn, EnqueueError> {
         let bytes = payload.frame_len();
         let mut queue = self.queue();
         if let Some(reason) = &queue.closed {
-            return Err(Refusal::Closed(reason.clone()));
+            return Err(EnqueueError::Closed(reason.clone()));
         }
-        if let Some(lack) = queue.lack.filter(|_| receipt.cached.is_some()) {
-            return Err(Refusal::Lacks(lack));
+        if let Some(exhausted) = queue.exhausted.filter(|_| receipt.cached.is_some()) {
+            return Err(EnqueueError::Exhausted(exhausted));
         }
         if let Some(owner) = &receipt.owner
             && owner.deleted.load(Ordering::Acquire)
         {
-            return Err(Refusal::Deleted);
+            return Err(EnqueueError::Deleted);
         }
         let frame = Frame {
             lsn: queue.next,
@@ -185,7 +185,7 @@ impl Committer {
             tokio::pin!(freed);
             freed.as_mut().enable();
             let queued = self.config.metrics.queued_bytes.get();
-            if queued < limit || self.queue().lack.is_some() || self.queue().closed.is_some() {
+            if queued < limit || self.queue().exhausted.is_some() || self.queue().closed.is_some() {
                 return;
             }
             freed.await;
@@ -216,7 +216,7 @@ impl Committer {
         let committer = Arc::downgrade(self);
         self.writer.lock().wal.jobs.start_thread(move || {
             if let Some(committer) = committer.upgrade() {
-                committer.queue().news = true;
+                committer.queue().job_finished = true;
                 committer.wake.notify_one();
             }
         })
@@ -227,9 +227,9 @@ impl Committer {
         let mut more = false;
         loop {
             let mut queue = self.queue();
-            let idle = |queue: &Queue| queue.frames.is_empty() && !queue.news;
+            let idle = |queue: &Queue| queue.frames.is_empty() && !queue.job_finished;
             while !more && idle(&queue) && queue.closed.is_none() {
-                if queue.lack.is_none() {
+                if queue.exhausted.is_none() {
                     queue = self.wake.wait(queue);
                     continue;
                 }
@@ -252,7 +252,7 @@ impl Committer {
         loop {
             let (empty, full, closed) = {
                 let queue = self.queue();
-                let full = queue.lack.is_some();
+                let full = queue.exhausted.is_some();
                 (queue.frames.is_empty(), full, queue.closed.is_some())
             };
             if closed && empty && !more {
@@ -278,7 +278,7 @@ impl Committer {
             left => Err(format!("{left} records could not be written")),
         };
         writer.failed |= result.is_err();
-        writer.wal.rest();
+        writer.wal.wait_for_jobs();
         self.publish(&writer.wal);
         drop(writer);
         self.queue().finished = Some(result);
@@ -293,14 +293,14 @@ impl Committer {
         }
         let frames = {
             let mut queue = self.queue();
-            queue.news = false;
+            queue.job_finished = false;
             std::mem::take(&mut queue.frames)
         };
         writer.pending.extend(frames);
-        if let Err(error) = writer.note_done() {
+        if let Err(error) = writer.collect_outcomes() {
             writer.failed = true;
             drop(writer);
-            return self.settle(Err(error));
+            return self.handle_outcome(Err(error));
         }
         let count = writer.next_group();
         let began = tokio::time::Instant::now();
@@ -316,24 +316,24 @@ impl Committer {
             self.config.metrics.commit_micros.record(micros);
         }
         self.complete(&mut writer, done);
-        let kept = outcome.is_ok() && self.keep(&mut writer);
+        let cleaned = outcome.is_ok() && self.run_cleaner(&mut writer);
         self.publish(&writer.wal);
         let jobs = writer.wal.jobs.any_inline();
-        let more = !writer.pending.is_empty() || kept || jobs;
+        let more = !writer.pending.is_empty() || cleaned || jobs;
         drop(writer);
-        self.settle(outcome) && more
+        self.handle_outcome(outcome) && more
     }
 
     /// Runs one step of the cleaner. Returns whether it enqueued anything.
-    fn keep(&self, writer: &mut Writer) -> bool {
-        let full = self.queue().lack.is_some();
+    fn run_cleaner(&self, writer: &mut Writer) -> bool {
+        let full = self.queue().exhausted.is_some();
         let mut enqueue = |payload: Payload| {
             let len = payload.frame_len();
             let lsn = self.enqueue(payload, Receipt::default()).ok()?;
             Some((lsn, Lsn(lsn.get() + len)))
         };
-        let Writer { wal, keeper, .. } = writer;
-        keeper.work(wal, &mut enqueue, full)
+        let Writer { wal, cleaner, .. } = writer;
+        cleaner.work(wal, &mut enqueue, full)
     }
 
     /// Durably writes the log's `first` record, so that a log without records is known to be
@@ -364,25 +364,25 @@ impl Committer {
         let mut bytes = 0;
         let Writer {
             pending,
-            keeper,
+            cleaner,
             cached: in_memory,
             cached_bytes,
             ..
         } = writer;
         for frame in pending.drain(..done) {
             bytes += frame.payload.frame_len();
-            keeper.fold(&frame);
+            cleaner.fold(&frame);
             if let Some(cached) = frame.receipt.cached {
                 *cached_bytes += frame.payload.bytes.len();
                 in_memory.push_back((cached, frame.payload.bytes.len()));
             }
             if let Some(owner) = frame.receipt.owner
-                && owner.told_in.swap(group, Ordering::Relaxed) != group
+                && owner.notified_in.swap(group, Ordering::Relaxed) != group
             {
                 (owner.on_held)();
             }
         }
-        keeper.forward();
+        cleaner.forward();
         while writer.cached_bytes > self.config.cache_bytes
             && let Some((oldest, len)) = writer.cached.pop_front()
         {
@@ -398,48 +398,51 @@ impl Committer {
     }
 
     /// Handles the outcome of a commit. Returns whether to continue immediately.
-    fn settle(&self, outcome: Result<(), WalError>) -> bool {
-        let (lack, failed) = match &outcome {
-            Ok(()) => ((self.config.disk_is_full)().then_some(Lack::Space), None),
-            Err(WalError::Lacks { what, .. }) => (Some(*what), None),
+    fn handle_outcome(&self, outcome: Result<(), WalError>) -> bool {
+        let (exhausted, failed) = match &outcome {
+            Ok(()) => (
+                (self.config.disk_is_full)().then_some(Resource::Space),
+                None,
+            ),
+            Err(WalError::Exhausted { what, .. }) => (Some(*what), None),
             Err(error @ WalError::Failed { .. }) => (None, Some(error.to_string())),
         };
         let mut queue = self.queue();
-        let had = std::mem::replace(&mut queue.lack, lack);
+        let had = std::mem::replace(&mut queue.exhausted, exhausted);
         if let Some(reason) = &failed {
             queue.closed = Some(reason.clone());
             queue.frames.clear();
         }
         drop(queue);
-        let disk_full = lack == Some(Lack::Space);
+        let disk_full = exhausted == Some(Resource::Space);
         self.config.metrics.disk_full.set(disk_full.into());
-        if lack.is_some() && had.is_none() {
+        if exhausted.is_some() && had.is_none() {
             let why = outcome
                 .err()
                 .map_or("little room is left".to_owned(), |e| e.to_string());
             tracing::error!("the log cannot grow ({why}): appends are refused until it can");
             self.room.notify_waiters();
-        } else if had.is_some() && lack.is_none() {
+        } else if had.is_some() && exhausted.is_none() {
             tracing::info!("the log can grow again: appends are taken");
         }
         if let Some(reason) = &failed {
             (self.config.on_fatal)(reason);
             self.room.notify_waiters();
         }
-        failed.is_none() && lack.is_none()
+        failed.is_none() && exhausted.is_none()
     }
 
     /// Checks now whether the disk has too little free space for appends.
     pub fn disk_is_full(&self) -> bool {
-        self.queue().lack == Some(Lack::Space) || (self.config.disk_is_full)()
+        self.queue().exhausted == Some(Resource::Space) || (self.config.disk_is_full)()
     }
 }
 
 impl Writer {
     /// Collects finished background jobs and submits their follow-ups.
-    fn note_done(&mut self) -> Result<(), WalError> {
+    fn collect_outcomes(&mut self) -> Result<(), WalError> {
         for done in self.wal.done()? {
-            if let Some(next) = self.keeper.note_done(done) {
+            if let Some(next) = self.cleaner.collect_outcomes(done) {
                 self.wal.jobs.submit(next);
             }
         }

@@ -18,12 +18,12 @@ use crate::error::AppendError;
 use crate::extent::Extent;
 use crate::frame::Payload;
 use crate::partition_log::PartitionLog;
-use crate::recovery::Flipped;
+use crate::recovery::CorrectedFrame;
 use crate::snapshot::LogSnapshot;
 
 /// The outcome of repairing corrupt batches with the leader's records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mended {
+pub enum RepairOutcome {
     /// The batches were restored, as far as the leader's records reached.
     Replaced,
     /// The leader's log diverges from this one within the damage.
@@ -54,7 +54,7 @@ impl PartitionLog {
 
     /// Marks as damaged the batches that are still read from frames in which recovery found a
     /// flipped bit.
-    pub(super) fn note_flipped(&mut self) {
+    pub(super) fn mark_flipped_as_damaged(&mut self) {
         let store = self.store.clone();
         if store.flipped.is_empty() {
             return;
@@ -97,13 +97,13 @@ impl PartitionLog {
     ///
     /// # Errors
     /// The batches do not match, or the WAL is closed.
-    pub fn mend(&mut self, records: &Bytes) -> Result<Mended, AppendError> {
+    pub fn repair(&mut self, records: &Bytes) -> Result<RepairOutcome, AppendError> {
         let Some(damaged) = self.damaged.first().copied() else {
-            return Ok(Mended::Replaced);
+            return Ok(RepairOutcome::Replaced);
         };
         let index = &self.state.index;
         let Some(extent) = index.get(index.position(damaged)) else {
-            return Ok(Mended::Replaced);
+            return Ok(RepairOutcome::Replaced);
         };
         let (begins, next) = (extent.base.max(self.log_start()), extent.next);
         let (mut at, mut from, mut parted) = (0, None, None);
@@ -129,9 +129,9 @@ impl PartitionLog {
                 if copy.next < next {
                     self.damaged.insert(copy.next);
                 }
-                Ok(Mended::Replaced)
+                Ok(RepairOutcome::Replaced)
             }
-            (None, Some(parted)) => Ok(Mended::Parted {
+            (None, Some(parted)) => Ok(RepairOutcome::Parted {
                 from: begins,
                 at: parted,
                 shared: at,
@@ -156,7 +156,8 @@ impl PartitionLog {
             let Some(extent) = index.get(index.position(damaged)) else {
                 continue;
             };
-            let bytes = |frame: &Flipped| frame.bytes(extent.lsn, extent.len).map(<[u8]>::to_vec);
+            let bytes =
+                |frame: &CorrectedFrame| frame.bytes(extent.lsn, extent.len).map(<[u8]>::to_vec);
             if let Some(bytes) = store.flipped.iter().find_map(bytes) {
                 self.replace(damaged, &bytes)?;
                 restored = true;
@@ -176,7 +177,7 @@ impl PartitionLog {
 
     /// Verifies damaged extents again and unmarks intact ones: a read error may have been
     /// transient.
-    pub fn look_again(&mut self) {
+    pub fn recheck_damage(&mut self) {
         let snapshot = self.snapshot();
         let index = &snapshot.state.index;
         self.damaged.retain(|base| {
@@ -186,7 +187,7 @@ impl PartitionLog {
     }
 
     /// Unmarks damaged extents that are no longer in the log.
-    pub(super) fn forget_damage(&mut self) {
+    pub(super) fn prune_damage(&mut self) {
         let index = &self.state.index;
         self.damaged.retain(|base| {
             let extent = index.get(index.position(*base));
@@ -199,7 +200,7 @@ impl LogSnapshot {
     /// Verifies about `bytes` of on-disk batches, starting at `from`. Returns the offset to resume
     /// at (the log end offset when finished), and an offset in the first corrupt extent, if any.
     #[must_use]
-    pub fn look_through(&self, from: Offset, bytes: usize) -> (Offset, Option<Offset>) {
+    pub fn scrub(&self, from: Offset, bytes: usize) -> (Offset, Option<Offset>) {
         let index = &self.state.index;
         let mut left = bytes;
         for extent in index.iter_from(index.position(from)) {
@@ -213,5 +214,26 @@ impl LogSnapshot {
             }
         }
         (self.end(), None)
+    }
+}
+
+#[doc(hidden)]
+impl PartitionLog {
+    #[deprecated = "renamed to `repair`"]
+    pub fn mend(&mut self, records: &Bytes) -> Result<RepairOutcome, AppendError> {
+        self.repair(records)
+    }
+
+    #[deprecated = "renamed to `recheck_damage`"]
+    pub fn look_again(&mut self) {
+        self.recheck_damage();
+    }
+}
+
+#[doc(hidden)]
+impl LogSnapshot {
+    #[deprecated = "renamed to `scrub`"]
+    pub fn look_through(&self, from: Offset, bytes: usize) -> (Offset, Option<Offset>) {
+        self.scrub(from, bytes)
     }
 }

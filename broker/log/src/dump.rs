@@ -36,7 +36,7 @@ use thiserror::Error;
 
 use crate::config::LOG_DIR;
 use crate::error::OpenError;
-use crate::replayed::Replica;
+use crate::recovered::RecoveredLog;
 use crate::snapshot::LogSnapshot;
 use crate::store::read_marker;
 use crate::wal_files::WalFiles;
@@ -82,8 +82,8 @@ pub(super) fn dump(
     options: DumpOptions,
     out: &mut dyn Write,
 ) -> Result<(), DumpError> {
-    let (replica, snapshots) = recover(storage, dir)?;
-    line(out, &describe(&replica))?;
+    let (recovered, snapshots) = recover(storage, dir)?;
+    line(out, &describe(&recovered))?;
     for (snapshot, high_watermark) in snapshots {
         let tp = snapshot.topic_partition();
         let mut fields = of(tp, "partition");
@@ -105,12 +105,12 @@ pub(super) fn dump(
 fn recover(
     storage: &Arc<dyn Storage>,
     dir: &Path,
-) -> Result<(Replica, Vec<(LogSnapshot, Offset)>), OpenError> {
+) -> Result<(RecoveredLog, Vec<(LogSnapshot, Offset)>), OpenError> {
     let marker = read_marker(&**storage, dir)?;
     // Verify the whole WAL.
-    let mut replica = Replica::recover(&**storage, dir, marker, (u64::MAX, BugSet::NONE))?;
-    let files = Arc::new(WalFiles::new(storage.clone(), dir, &replica.wal.bases));
-    let states = std::mem::take(&mut replica.ledger.partitions).into_iter();
+    let mut recovered = RecoveredLog::recover(&**storage, dir, marker, (u64::MAX, BugSet::NONE))?;
+    let files = Arc::new(WalFiles::new(storage.clone(), dir, &recovered.wal.bases));
+    let states = std::mem::take(&mut recovered.wal_state.partitions).into_iter();
     let snapshots = states.map(|(tp, state)| {
         let high_watermark = state.high_watermark;
         let files = files.clone();
@@ -124,7 +124,7 @@ fn recover(
         (snapshot, high_watermark)
     });
     let snapshots = snapshots.collect();
-    Ok((replica, snapshots))
+    Ok((recovered, snapshots))
 }
 
 /// An item that [`scan_log`] found in a stopped broker's log, for programs that compare replicas.
@@ -182,14 +182,14 @@ pub fn scan_log_on(
             high_watermark,
         });
         walk(&snapshot, &mut |item| {
-            tell(item, found);
+            report(item, found);
             Ok(())
         })?;
     }
     Ok(())
 }
 
-fn tell(item: Item<'_>, found: &mut dyn FnMut(Found<'_>)) {
+fn report(item: Item<'_>, found: &mut dyn FnMut(Found<'_>)) {
     match item {
         Item::Damage { offset, .. } => found(Found::Damage { offset }),
         Item::Batch(header, Err(_)) => found(Found::Damage {
@@ -268,8 +268,8 @@ fn fields(value: Value) -> Fields {
     }
 }
 
-fn describe(replica: &Replica) -> Fields {
-    let torn = replica.wal.torn.as_ref().map(|torn| {
+fn describe(recovered: &RecoveredLog) -> Fields {
+    let torn = recovered.wal.torn.as_ref().map(|torn| {
         json!({
             "file": torn.file.display().to_string(),
             "position": torn.position,
@@ -279,11 +279,11 @@ fn describe(replica: &Replica) -> Fields {
     });
     fields(json!({
         "kind": "wal",
-        "dir": replica.dir.display().to_string(),
-        "files": replica.wal.bases.len(),
-        "end": replica.wal.end,
+        "dir": recovered.dir.display().to_string(),
+        "files": recovered.wal.bases.len(),
+        "end": recovered.wal.end,
         "torn": torn,
-        "clean_shutdown": replica.clean_shutdown,
+        "clean_shutdown": recovered.clean_shutdown,
     }))
 }
 

@@ -33,7 +33,7 @@ fn kinds(lines: &[Value]) -> Vec<&str> {
 }
 
 #[test]
-fn records_partitions_and_the_wal_are_told_as_recovered() {
+fn the_dump_shows_the_recovered_wal_partitions_and_records() {
     let disk = MemoryStorage::new();
     let store = healthy(&disk);
     let mut log = take(&store, tp(1, 2));
@@ -88,7 +88,7 @@ fn records_partitions_and_the_wal_are_told_as_recovered() {
 }
 
 #[test]
-fn a_torn_tail_is_told_and_left_as_it_is() {
+fn a_torn_tail_is_reported_but_not_truncated() {
     let disk = MemoryStorage::new();
     let store = healthy(&disk);
     let mut log = take(&store, tp(1, 0));

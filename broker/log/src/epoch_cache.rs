@@ -61,12 +61,14 @@ impl EpochCache {
     }
 
     /// See [`EpochEnd`]; `log_end` is where the last epoch ends.
-    pub fn end_offset_for(&self, asked: LeaderEpoch, log_end: Offset) -> EpochEnd {
-        let above = self.starts.partition_point(|(epoch, _)| *epoch <= asked);
+    pub fn end_offset_for(&self, requested: LeaderEpoch, log_end: Offset) -> EpochEnd {
+        let above = self
+            .starts
+            .partition_point(|(epoch, _)| *epoch <= requested);
         EpochEnd {
             epoch: match above.checked_sub(1) {
                 Some(floor) => self.starts[floor].0,
-                None => asked,
+                None => requested,
             },
             end: self.starts.get(above).map_or(log_end, |(_, start)| *start),
         }
@@ -112,8 +114,8 @@ mod tests {
         cache
     }
 
-    fn end(cache: &EpochCache, asked: i32, log_end: i64) -> (i32, i64) {
-        let found = cache.end_offset_for(LeaderEpoch(asked), Offset(log_end));
+    fn end(cache: &EpochCache, requested: i32, log_end: i64) -> (i32, i64) {
+        let found = cache.end_offset_for(LeaderEpoch(requested), Offset(log_end));
         (found.epoch.get(), found.end.get())
     }
 

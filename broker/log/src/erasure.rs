@@ -16,7 +16,7 @@ const BYTES_PER_SECOND: u64 = 8 << 20;
 pub(super) struct Erasure {
     /// Bytes that the next erasure would write, plus one; 0 if none is needed or one is running.
     cost: AtomicU64,
-    ordered: AtomicBool,
+    requested: AtomicBool,
 }
 
 impl Erasure {
@@ -36,11 +36,11 @@ impl Erasure {
         Some((bytes, Duration::from_secs(1 + bytes / BYTES_PER_SECOND)))
     }
 
-    pub fn order(&self) {
-        self.ordered.store(true, Ordering::Release);
+    pub fn request(&self) {
+        self.requested.store(true, Ordering::Release);
     }
 
-    pub fn take_order(&self) -> bool {
-        self.ordered.swap(false, Ordering::AcqRel)
+    pub fn take_request(&self) -> bool {
+        self.requested.swap(false, Ordering::AcqRel)
     }
 }

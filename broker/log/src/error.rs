@@ -185,7 +185,7 @@ pub enum AppendError {
 }
 
 impl AppendError {
-    /// The Kafka error code that says this to a client.
+    /// The corresponding Kafka error code.
     #[must_use]
     pub const fn code(&self) -> i16 {
         match self {

@@ -31,16 +31,19 @@ const TABLE: [u32; 256] = {
 /// Flips the one bit that makes the CRC-32C of `bytes` equal `crc`, and returns its byte index.
 /// Returns `None` and leaves `bytes` unchanged if there is no such bit.
 pub(super) fn undo(bytes: &mut [u8], crc: u32) -> Option<usize> {
-    let surplus = crc32c::crc32c(bytes) ^ crc;
+    let syndrome = crc32c::crc32c(bytes) ^ crc;
     // The syndrome of each bit of the current byte, from the last byte backwards.
-    let mut adds: [u32; 8] = std::array::from_fn(|bit| TABLE[1 << bit]);
+    let mut bit_syndromes: [u32; 8] = std::array::from_fn(|bit| TABLE[1 << bit]);
     for at in (0..bytes.len()).rev() {
-        if let Some(bit) = adds.iter().position(|adds| *adds == surplus) {
+        if let Some(bit) = bit_syndromes
+            .iter()
+            .position(|bit_syndromes| *bit_syndromes == syndrome)
+        {
             bytes[at] ^= 1 << bit;
             return Some(at);
         }
-        for adds in &mut adds {
-            *adds = (*adds >> 8) ^ TABLE[(*adds & 0xff) as usize];
+        for bit_syndromes in &mut bit_syndromes {
+            *bit_syndromes = (*bit_syndromes >> 8) ^ TABLE[(*bit_syndromes & 0xff) as usize];
         }
     }
     None

@@ -107,7 +107,7 @@ const PRODUCERS: u8 = 9;
 const REPLACED: u8 = 10;
 
 /// Bytes of a payload before its producer state: the partition and an offset.
-const ABOUT_PRODUCERS: usize = 28;
+const PRODUCERS_PREFIX: usize = 28;
 
 fn put_tp(out: &mut impl BufMut, tp: TopicPartition) {
     out.put_slice(tp.topic.0.as_bytes());
@@ -181,15 +181,15 @@ impl Payload {
     }
 
     pub fn log_start(tp: TopicPartition, to: Offset, producers: &[u8]) -> Self {
-        Self::about_producers(LOG_START, tp, to, producers)
+        Self::producer_state(LOG_START, tp, to, producers)
     }
 
     pub fn producers(tp: TopicPartition, as_of: Offset, known: &[u8]) -> Self {
-        Self::about_producers(PRODUCERS, tp, as_of, known)
+        Self::producer_state(PRODUCERS, tp, as_of, known)
     }
 
-    fn about_producers(kind: u8, tp: TopicPartition, at: Offset, known: &[u8]) -> Self {
-        let mut bytes = BytesMut::with_capacity(ABOUT_PRODUCERS + known.len());
+    fn producer_state(kind: u8, tp: TopicPartition, at: Offset, known: &[u8]) -> Self {
+        let mut bytes = BytesMut::with_capacity(PRODUCERS_PREFIX + known.len());
         put_tp(&mut bytes, tp);
         bytes.put_i64_le(at.get());
         bytes.put_slice(known);
@@ -220,7 +220,7 @@ impl Payload {
     }
 
     /// Whether this record can make batches, or a copy of them, dead.
-    pub const fn ends_something(&self) -> bool {
+    pub const fn may_free_space(&self) -> bool {
         !matches!(self.kind, APPEND | HIGH_WATERMARKS | CHECKPOINT | PRODUCERS)
     }
 
@@ -240,13 +240,13 @@ const fn has_batches(kind: u8) -> bool {
 }
 
 /// The partition named in the payload, if this kind of frame carries batches.
-pub(super) fn whose(kind: u8, payload: &[u8]) -> Option<TopicPartition> {
+pub(super) fn partition_of(kind: u8, payload: &[u8]) -> Option<TopicPartition> {
     let records = has_batches(kind) && payload.len() > APPEND_PREFIX;
     records.then(|| tp_at(payload, 0))
 }
 
 /// Whether frames of this kind can be rebuilt from other frames.
-pub(super) const fn is_note(kind: u8) -> bool {
+pub(super) const fn is_redundant(kind: u8) -> bool {
     kind == PRODUCERS
 }
 
@@ -348,15 +348,15 @@ pub(super) fn decode_record(kind: u8, payload: &[u8]) -> Result<Record<'_>, Stri
             let (tp, at) = (tp_at(payload, 0), Offset(i64_at(payload, 20)));
             Record::Restart { tp, at }
         }
-        LOG_START if len >= ABOUT_PRODUCERS => Record::LogStart {
+        LOG_START if len >= PRODUCERS_PREFIX => Record::LogStart {
             tp: tp_at(payload, 0),
             to: Offset(i64_at(payload, 20)),
-            producers: &payload[ABOUT_PRODUCERS..],
+            producers: &payload[PRODUCERS_PREFIX..],
         },
-        PRODUCERS if len >= ABOUT_PRODUCERS => Record::Producers {
+        PRODUCERS if len >= PRODUCERS_PREFIX => Record::Producers {
             tp: tp_at(payload, 0),
             as_of: Offset(i64_at(payload, 20)),
-            known: &payload[ABOUT_PRODUCERS..],
+            known: &payload[PRODUCERS_PREFIX..],
         },
         REPLACED if len > APPEND_PREFIX => Record::Replaced {
             tp: tp_at(payload, 0),
@@ -403,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn every_record_comes_back_as_it_went_in() {
+    fn every_record_round_trips() {
         let kept = Kept {
             len: 7,
             batches: 2,
@@ -456,26 +456,26 @@ mod tests {
             ),
             (Payload::high_watermarks(&hws), Record::HighWatermarks(hws)),
         ];
-        cases.into_iter().for_each(comes_back);
+        cases.into_iter().for_each(assert_round_trips);
         assert!(decode_record(99, b"").is_err());
     }
 
     #[test]
-    fn so_do_those_of_producers_and_of_batches_in_the_place_of_others() {
+    fn producer_and_replacement_records_round_trip() {
         let about = Record::Producers {
             tp: tp(),
             as_of: Offset(2),
             known: b"who",
         };
-        comes_back((Payload::producers(tp(), Offset(2), b"who"), about));
+        assert_round_trips((Payload::producers(tp(), Offset(2), b"who"), about));
         let batches = Record::Replaced {
             tp: tp(),
             batches: b"anew",
         };
-        comes_back((Payload::replaced(tp(), b"anew"), batches));
+        assert_round_trips((Payload::replaced(tp(), b"anew"), batches));
     }
 
-    fn comes_back((payload, record): (Payload, Record<'_>)) {
+    fn assert_round_trips((payload, record): (Payload, Record<'_>)) {
         assert_eq!(decode_record(payload.kind, &payload.bytes), Ok(record));
         let cut = decode_record(payload.kind, &payload.bytes[..3]);
         assert!(cut.is_err(), "{payload:?}");

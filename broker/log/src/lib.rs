@@ -25,6 +25,7 @@ mod shared;
 
 mod by_time;
 mod checkpoint;
+mod cleaner;
 mod committer;
 mod damage;
 mod epoch_cache;
@@ -33,24 +34,23 @@ mod extent;
 mod flipped_bit;
 mod frame;
 mod identity;
-mod keeper;
-mod ledger;
 mod partition_log;
 mod partition_state;
+mod recovered;
 mod recovery;
-mod replayed;
 mod retention;
 mod snapshot;
 mod store;
 mod wal;
 mod wal_files;
 mod wal_jobs;
+mod wal_state;
 
 pub use broker_base::types::{EpochEnd, Retention};
 pub use broker_records::batch::{BatchError, BatchHeader, ProducedBatch};
 
 pub use crate::config::{LOG_DIR, LogConfig};
-pub use crate::damage::Mended;
+pub use crate::damage::RepairOutcome;
 pub use crate::error::{AppendError, OpenError, PartitionError, ReadError};
 pub use crate::identity::{LogFound, LogIdentity};
 pub use crate::metrics::LogMetrics;
@@ -60,6 +60,10 @@ pub use crate::recovery::TornTail;
 pub use crate::retention::Arrivals;
 pub use crate::snapshot::{LogSnapshot, Records, TimestampOffset};
 pub use crate::store::LogStore;
+
+#[doc(hidden)]
+#[deprecated = "renamed to `RepairOutcome`"]
+pub use crate::damage::RepairOutcome as Mended;
 
 #[cfg(test)]
 mod tests;

@@ -22,7 +22,7 @@ use crate::error::AppendError;
 use crate::extent::Cached;
 use crate::frame::{BATCHES_MAX, Kept, Payload, batches_at};
 use crate::parked::{Parked, Pending};
-use crate::partition_state::{Break, PartitionState};
+use crate::partition_state::{Discontinuity, PartitionState};
 use crate::receipt::{Owner, Receipt};
 use crate::shared::StoreInner;
 use crate::snapshot::LogSnapshot;
@@ -187,9 +187,9 @@ impl PartitionLog {
         }
         let end = self.state.end;
         self.state.check(records).map_err(|broken| match broken {
-            Break::Batch(error) => AppendError::Batch(error),
-            Break::Gap(found) => AppendError::NotContiguous { end, found },
-            Break::EpochGoesBack(found) => AppendError::EpochGoesBack {
+            Discontinuity::Batch(error) => AppendError::Batch(error),
+            Discontinuity::Gap(found) => AppendError::NotContiguous { end, found },
+            Discontinuity::EpochGoesBack(found) => AppendError::EpochGoesBack {
                 last: self.last_epoch().unwrap_or_default(),
                 found,
             },
@@ -202,7 +202,7 @@ impl PartitionLog {
     ///
     /// # Errors
     /// See [`AppendError`].
-    pub fn end_with(&mut self, records: &Bytes) -> Result<(), AppendError> {
+    pub fn replace_suffix(&mut self, records: &Bytes) -> Result<(), AppendError> {
         let end = self.state.end;
         let found = batch::check(records)?.base_offset;
         let tried = self.state.fork().replace_from(Lsn(0), records, None);
@@ -212,7 +212,7 @@ impl PartitionLog {
         let replaced = self.state.replace_from(*at, batches, Some(&queued.cached));
         replaced.expect("it was tried before");
         self.pending.truncate(from);
-        self.forget_damage();
+        self.prune_damage();
         let noted = &self.owner.high_watermark;
         noted.fetch_min(self.state.end.get(), Ordering::Relaxed);
         self.wait_for(queued.end);
@@ -280,7 +280,7 @@ impl PartitionLog {
         let end = self.enqueue(payload)?;
         let truncated = self.state.truncate(to, kept);
         truncated.expect("the cut was computed from this very log");
-        self.forget_damage();
+        self.prune_damage();
         self.pending.truncate(to);
         let noted = &self.owner.high_watermark;
         noted.fetch_min(to.get(), Ordering::Relaxed);
@@ -349,7 +349,7 @@ impl PartitionLog {
         let end = self.enqueue(Payload::log_start(self.tp, to, &producers))?;
         self.moved_start = Some((end, before));
         self.state.advance_log_start(to, producers);
-        self.forget_damage();
+        self.prune_damage();
         self.wait_for(end);
         Ok(())
     }
@@ -367,7 +367,7 @@ impl PartitionLog {
     }
 
     /// Ensures that the owner is notified when a previous owner's pending writes are held.
-    pub(super) fn ask_for_news(&mut self) {
+    pub(super) fn ensure_notification(&mut self) {
         if !self.is_settled() {
             let as_it_is = [(self.tp, self.checkpointed_high_watermark())];
             // A closed WAL sends no notifications anyway.
@@ -458,5 +458,13 @@ impl LogFacts for PartitionLog {
 
     fn end_offset_for(&self, epoch: LeaderEpoch) -> EpochEnd {
         PartitionLog::end_offset_for(self, epoch)
+    }
+}
+
+#[doc(hidden)]
+impl PartitionLog {
+    #[deprecated = "renamed to `replace_suffix`"]
+    pub fn end_with(&mut self, records: &Bytes) -> Result<(), AppendError> {
+        self.replace_suffix(records)
     }
 }

@@ -32,7 +32,7 @@ pub(super) struct PartitionState {
 
 /// Why batches cannot be appended to a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Break {
+pub(super) enum Discontinuity {
     Batch(batch::BatchError),
     Gap(Offset),
     EpochGoesBack(LeaderEpoch),
@@ -44,22 +44,22 @@ impl PartitionState {
     ///
     /// The log start offset may lie inside a batch, so the first batch of an empty log may start
     /// below the log end offset if it extends above it.
-    pub fn check(&self, batches: &[u8]) -> Result<Offset, Break> {
+    pub fn check(&self, batches: &[u8]) -> Result<Offset, Discontinuity> {
         let mut empty = self.index.is_empty();
         // An empty log's epoch is that of a deleted record, which other replicas may not have had.
         let mut epoch = self.epochs.last().filter(|_| !empty);
         let mut end = self.end;
         for header in batch::headers(batches) {
-            let header = header.map_err(Break::Batch)?;
+            let header = header.map_err(Discontinuity::Batch)?;
             let spans = header.base_offset < end && end < header.next_offset();
             let begins = empty && spans && header.base_offset >= Offset::ZERO;
             if header.last_offset_delta < 0 || (header.base_offset != end && !begins) {
-                return Err(Break::Gap(header.base_offset));
+                return Err(Discontinuity::Gap(header.base_offset));
             }
             empty = false;
             let known = header.leader_epoch.get() >= 0;
             if !known || epoch.is_some_and(|last| header.leader_epoch < last) {
-                return Err(Break::EpochGoesBack(header.leader_epoch));
+                return Err(Discontinuity::EpochGoesBack(header.leader_epoch));
             }
             (end, epoch) = (header.next_offset(), Some(header.leader_epoch));
         }
@@ -67,14 +67,16 @@ impl PartitionState {
     }
 
     /// Describes an error from [`Self::check`].
-    pub fn explain(&self, broken: &Break) -> String {
+    pub fn explain(&self, broken: &Discontinuity) -> String {
         match broken {
-            Break::Batch(error) => error.to_string(),
-            Break::Gap(found) => {
+            Discontinuity::Batch(error) => error.to_string(),
+            Discontinuity::Gap(found) => {
                 let end = self.end;
                 format!("records at offset {found} after a log that ends at {end}")
             }
-            Break::EpochGoesBack(found) => format!("a batch of epoch {found} after a later one"),
+            Discontinuity::EpochGoesBack(found) => {
+                format!("a batch of epoch {found} after a later one")
+            }
         }
     }
 

@@ -16,7 +16,7 @@ pub(super) struct Owner {
     /// The high watermark for the next checkpoint.
     pub high_watermark: AtomicI64,
     /// The last group for which the owner was notified, to notify it once per group.
-    pub(crate) told_in: AtomicU64,
+    pub(crate) notified_in: AtomicU64,
 }
 
 impl Owner {
@@ -25,7 +25,7 @@ impl Owner {
             on_held,
             high_watermark: AtomicI64::new(high_watermark.get()),
             deleted: AtomicBool::new(false),
-            told_in: AtomicU64::new(0),
+            notified_in: AtomicU64::new(0),
         })
     }
 }

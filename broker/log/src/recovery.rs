@@ -74,7 +74,7 @@ impl fmt::Display for TornTail {
 
 /// The result of replay.
 #[derive(Clone, Debug)]
-pub(super) struct Replayed {
+pub(super) struct ReplayResult {
     /// Base LSN of each retained file, in order.
     pub bases: Vec<Lsn>,
     /// End LSN of the WAL.
@@ -86,19 +86,19 @@ pub(super) struct Replayed {
     /// Bytes read.
     pub bytes: u64,
     /// Frames with a single flipped bit in their batches.
-    pub flipped: Vec<Flipped>,
+    pub flipped: Vec<CorrectedFrame>,
 }
 
 /// A frame with a single flipped bit in its batches.
 #[derive(Clone, Debug)]
-pub(super) struct Flipped {
+pub(super) struct CorrectedFrame {
     /// The frame's LSN.
     pub at: Lsn,
     /// The corrected payload.
     pub payload: Arc<[u8]>,
 }
 
-impl Flipped {
+impl CorrectedFrame {
     /// The `len` corrected bytes at `lsn`, if they lie within this frame's batches.
     pub fn bytes(&self, lsn: Lsn, len: u32) -> Option<&[u8]> {
         let from = lsn.get().checked_sub(batches_at(self.at).get())?;
@@ -126,7 +126,7 @@ impl OpenError {
 
 /// Where replay starts, and the evidence of where it should end.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Origin {
+pub(super) struct ReplayRange {
     /// Records from this LSN on are applied.
     pub from: Lsn,
     /// This many bytes before `from` are also verified, rounded up to whole files.
@@ -178,13 +178,13 @@ pub(super) fn read_checkpoint(
 pub(super) fn replay(
     storage: &dyn Storage,
     files: &[(Lsn, PathBuf)],
-    (origin, bugs): (Origin, BugSet),
+    (origin, bugs): (ReplayRange, BugSet),
     mut fold: impl FnMut(Lsn, Record<'_>) -> Result<(), String>,
-) -> Result<Replayed, OpenError> {
+) -> Result<ReplayResult, OpenError> {
     let (closed_at, durable_to) = origin.claims;
     let least = Lsn(origin.from.get().saturating_sub(origin.verify));
     let begins = files.partition_point(|(base, _)| *base <= least);
-    let mut found = Replayed {
+    let mut found = ReplayResult {
         bases: files.iter().map(|(base, _)| *base).collect(),
         end: Lsn(0),
         proven: durable_to.unwrap_or_default(),
@@ -217,7 +217,7 @@ pub(super) fn replay(
             None => claimed.is_none_or(|lsn| lsn <= found.end),
         };
         if bad.is_some() || !complete {
-            found.torn = Some(scan.judge(bad)?);
+            found.torn = Some(scan.classify(bad)?);
             found.bases.truncate(at + 1);
             break;
         }
@@ -253,7 +253,7 @@ struct Scan<'a> {
     base: Lsn,
     /// Size of the file.
     len: u64,
-    header_is_right: bool,
+    header_is_valid: bool,
     /// LSN of the next frame.
     lsn: Lsn,
     /// The highest durable LSN in any frame header so far.
@@ -265,8 +265,8 @@ struct Scan<'a> {
     later: &'a [(Lsn, PathBuf)],
     /// An LSN proven durable by evidence other than frames.
     claimed: Option<Lsn>,
-    /// See [`Replayed::flipped`].
-    flipped: Vec<Flipped>,
+    /// See [`ReplayResult::flipped`].
+    flipped: Vec<CorrectedFrame>,
     bugs: BugSet,
 }
 
@@ -286,7 +286,7 @@ impl<'a> Scan<'a> {
             file,
             base,
             len,
-            header_is_right: false,
+            header_is_valid: false,
             lsn: base,
             proven: Lsn(0),
             buffer: Vec::new(),
@@ -300,7 +300,7 @@ impl<'a> Scan<'a> {
 
     /// Position of the next frame, or 0 until the file header is validated.
     fn position(&self) -> u64 {
-        match self.header_is_right {
+        match self.header_is_valid {
             true => position_in(self.base, self.lsn),
             false => 0,
         }
@@ -354,7 +354,7 @@ impl<'a> Scan<'a> {
             Some(false) => {}
             None => return Ok(Some("the file's header is not right".to_owned())),
         }
-        self.header_is_right = true;
+        self.header_is_valid = true;
         loop {
             let (lsn, position) = (self.lsn, self.position());
             if position >= self.len {
@@ -375,24 +375,25 @@ impl<'a> Scan<'a> {
             let payload = self.bytes(position + FRAME_HEADER as u64, size)?;
             let unchecked = bugs.has(SeededBug::TornTailAccepted);
             let undone: Vec<u8>;
-            let sound = crc32c::crc32c(payload) == head.payload_crc;
-            let payload = if sound || unchecked {
-                uphold(Invariant::BatchesUntouched, bugs, sound);
+            let intact = crc32c::crc32c(payload) == head.payload_crc;
+            let payload = if intact || unchecked {
+                uphold(Invariant::BatchesUntouched, bugs, intact);
                 payload
-            } else if frame::is_note(head.kind) {
+            } else if frame::is_redundant(head.kind) {
                 // Producer state can be rebuilt by reading the log from further back.
                 tracing::warn!(file = %self.path.display(), position, "a damaged note is passed over");
                 self.lsn = Lsn(lsn.get() + frame_len(size));
                 self.proven = self.proven.max(head.durable);
                 continue;
             } else {
-                let (damaged, whose) = (payload.to_vec(), frame::whose(head.kind, payload));
+                let (damaged, partition) =
+                    (payload.to_vec(), frame::partition_of(head.kind, payload));
                 match self.undo_flip(damaged, &head) {
                     Some(bytes) => {
                         undone = bytes;
                         &undone
                     }
-                    None => return Ok(Some(describe_bad_payload(whose))),
+                    None => return Ok(Some(describe_bad_payload(partition))),
                 }
             };
             // The CRC matches, so any error from here on is not a torn write.
@@ -410,7 +411,7 @@ impl<'a> Scan<'a> {
     /// Returns the corrected payload if its only defect is one flipped bit in a batch. Whether it
     /// was durable is irrelevant: keeping a complete frame is always safe.
     fn undo_flip(&mut self, mut payload: Vec<u8>, head: &FrameHeader) -> Option<Vec<u8>> {
-        frame::whose(head.kind, &payload)?;
+        frame::partition_of(head.kind, &payload)?;
         let flipped = flipped_bit::undo(&mut payload, head.payload_crc);
         let at = flipped.filter(|at| *at >= frame::APPEND_PREFIX)?;
         let mut batches = &payload[frame::APPEND_PREFIX..];
@@ -426,7 +427,7 @@ impl<'a> Scan<'a> {
             "one bit of a record batch on disk was flipped: suspect the disk, or the memory; the \
              batch is fetched again from the partition's leader, and until then it is not served"
         );
-        self.flipped.push(Flipped {
+        self.flipped.push(CorrectedFrame {
             at: self.lsn,
             payload: payload.as_slice().into(),
         });
@@ -443,7 +444,7 @@ impl<'a> Scan<'a> {
 
     /// Classifies the current position as a torn tail or corruption (see the module documentation).
     /// `bad` describes the invalid frame; `None` means that the file has the wrong length.
-    fn judge(&mut self, bad: Option<String>) -> Result<TornTail, OpenError> {
+    fn classify(&mut self, bad: Option<String>) -> Result<TornTail, OpenError> {
         let (position, lsn) = (self.position(), self.lsn);
         let reason = bad.unwrap_or_else(|| "the file ends".to_owned());
         let claim = match self.later.first() {
@@ -511,8 +512,8 @@ impl<'a> Scan<'a> {
     }
 }
 
-fn describe_bad_payload(whose: Option<TopicPartition>) -> String {
-    match whose {
+fn describe_bad_payload(partition: Option<TopicPartition>) -> String {
+    match partition {
         None => "the frame's payload fails its CRC".to_owned(),
         Some(tp) => format!(
             "the frame's payload fails its CRC; as far as it can be read, it holds records of \

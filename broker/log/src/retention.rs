@@ -55,7 +55,7 @@ impl Arrivals {
 /// A run of records that is deleted as a whole.
 struct Segment {
     bytes: i64,
-    youngest: i64,
+    max_timestamp: i64,
     next: Offset,
     extents: usize,
 }
@@ -73,8 +73,8 @@ impl LogSnapshot {
                 retention.retention_bytes >= 0 && size - segment.bytes >= retention.retention_bytes;
             // `start_after_untimestamped` handles records without a timestamp.
             let by_age = retention.retention_ms >= 0
-                && segment.youngest >= 0
-                && now.saturating_sub(segment.youngest) > retention.retention_ms;
+                && segment.max_timestamp >= 0
+                && now.saturating_sub(segment.max_timestamp) > retention.retention_ms;
             if !(by_size || by_age) || segment.next > committed {
                 break;
             }
@@ -88,7 +88,7 @@ impl LogSnapshot {
     /// The log start offset after deleting the leading records without a timestamp that are below
     /// `old`.
     #[must_use]
-    pub fn start_after_timeless(&self, old: Offset) -> Offset {
+    pub fn start_after_untimestamped(&self, old: Offset) -> Offset {
         let extents = self.state.index.iter_from(0);
         let gone = extents.take_while(|extent| extent.max_timestamp < 0 && extent.next <= old);
         gone.last().map_or(self.log_start(), |extent| extent.next)
@@ -99,7 +99,7 @@ impl LogSnapshot {
         let first = self.state.index.get(at)?;
         let mut segment = Segment {
             bytes: 0,
-            youngest: i64::MIN,
+            max_timestamp: i64::MIN,
             next: first.next,
             extents: 0,
         };
@@ -113,10 +113,18 @@ impl LogSnapshot {
                 break;
             }
             segment.bytes += i64::from(extent.len);
-            segment.youngest = segment.youngest.max(extent.max_timestamp);
+            segment.max_timestamp = segment.max_timestamp.max(extent.max_timestamp);
             segment.next = extent.next;
             segment.extents += 1;
         }
         Some(segment)
+    }
+}
+
+#[doc(hidden)]
+impl LogSnapshot {
+    #[deprecated = "renamed to `start_after_untimestamped`"]
+    pub fn start_after_timeless(&self, old: Offset) -> Offset {
+        self.start_after_untimestamped(old)
     }
 }

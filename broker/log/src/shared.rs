@@ -9,7 +9,7 @@ use broker_base::types::{BrokerEpoch, Lsn, Offset, TopicId, TopicPartition};
 use broker_runtime::locks::{Mutex, MutexGuard};
 use broker_storage::Storage;
 
-use crate::committer::{Committer, Refusal};
+use crate::committer::{Committer, EnqueueError};
 use crate::erasure::Erasure;
 use crate::error::AppendError;
 use crate::frame::Payload;
@@ -17,9 +17,9 @@ use crate::identity::LogFound;
 use crate::metrics::LogMetrics;
 use crate::parked::Parked;
 use crate::receipt::{Owner, Receipt};
-use crate::recovery::{Flipped, TornTail};
-use crate::replayed::Replica;
-use crate::wal::Lack;
+use crate::recovered::RecoveredLog;
+use crate::recovery::{CorrectedFrame, TornTail};
+use crate::wal::Resource;
 use crate::wal_files::WalFiles;
 
 /// The current owner of a partition's log.
@@ -46,13 +46,13 @@ impl Partitions {
     }
 }
 
-impl From<Replica> for Partitions {
-    fn from(replica: Replica) -> Self {
+impl From<RecoveredLog> for Partitions {
+    fn from(recovered: RecoveredLog) -> Self {
         let mut partitions = Self {
-            deleted: replica.ledger.deleted,
+            deleted: recovered.wal_state.deleted,
             ..Self::default()
         };
-        for (tp, state) in replica.ledger.partitions {
+        for (tp, state) in recovered.wal_state.partitions {
             partitions.high_watermarks.insert(tp, state.high_watermark);
             partitions
                 .slots
@@ -77,7 +77,7 @@ pub(super) struct StoreInner {
     pub(crate) clean_shutdown: Option<BrokerEpoch>,
     pub(crate) torn_tail: Option<TornTail>,
     /// Frames in which recovery found a single flipped bit.
-    pub flipped: Vec<Flipped>,
+    pub flipped: Vec<CorrectedFrame>,
     pub bugs: BugSet,
     /// Whether the committer has its own thread.
     pub(crate) threaded: bool,
@@ -97,13 +97,13 @@ impl StoreInner {
     /// Enqueues a record, and maps a rejection to an [`AppendError`].
     pub fn enqueue(&self, payload: Payload, receipt: Receipt) -> Result<Lsn, AppendError> {
         let enqueued = self.committer.enqueue(payload, receipt);
-        enqueued.map_err(|refusal| match refusal {
-            Refusal::Lacks(Lack::Space) => AppendError::DiskFull {
+        enqueued.map_err(|error| match error {
+            EnqueueError::Exhausted(Resource::Space) => AppendError::DiskFull {
                 dir: self.dir.display().to_string(),
             },
-            Refusal::Lacks(Lack::Handles) => AppendError::TooManyOpenFiles,
-            Refusal::Closed(reason) => AppendError::Closed { reason },
-            Refusal::Deleted => AppendError::Deleted,
+            EnqueueError::Exhausted(Resource::FileDescriptors) => AppendError::TooManyOpenFiles,
+            EnqueueError::Closed(reason) => AppendError::Closed { reason },
+            EnqueueError::Deleted => AppendError::Deleted,
         })
     }
 

@@ -77,7 +77,7 @@ struct Budget {
     limit: Offset,
     bytes: usize,
     /// The next batch is included regardless of its size.
-    free: bool,
+    at_least_one: bool,
 }
 
 impl LogSnapshot {
@@ -145,7 +145,7 @@ impl LogSnapshot {
             from,
             limit: up_to.min(end),
             bytes: max_bytes,
-            free: at_least_one,
+            at_least_one,
         };
         let mut at = self.reading_from(self.state.index.position(from));
         while let Some(mut run) = self.run_at(at, &budget) {
@@ -178,7 +178,7 @@ impl LogSnapshot {
     fn reading_from(&self, at: usize) -> usize {
         let skips = self.bugs.has(SeededBug::SegmentBoundary)
             && self.state.index.get(at).is_some_and(|extent| {
-                let rolled = self.files.is_begun_by_a_roll(extent.lsn);
+                let rolled = self.files.is_first_after_roll(extent.lsn);
                 rolled && self.state.index.get(at + 1).is_some()
             });
         at + usize::from(skips)
@@ -187,17 +187,17 @@ impl LogSnapshot {
     /// The extents from `at` on that are adjacent in one frame and within the budget.
     fn run_at(&self, at: usize, budget: &Budget) -> Option<Run<'_>> {
         let first = self.state.index.get(at)?;
-        if first.base >= budget.limit || (budget.bytes == 0 && !budget.free) {
+        if first.base >= budget.limit || (budget.bytes == 0 && !budget.at_least_one) {
             return None;
         }
         let wont_fit = first.batches == 1 && first.len as usize > budget.bytes;
-        if wont_fit && !budget.free {
+        if wont_fit && !budget.at_least_one {
             return None;
         }
         let mut run = Run::of(first);
         for extent in self.state.index.iter_from(at + 1) {
-            let beside = extent.lsn.get() == first.lsn.get() + run.len as u64;
-            if !beside || extent.base >= budget.limit || run.len >= budget.bytes {
+            let adjacent = extent.lsn.get() == first.lsn.get() + run.len as u64;
+            if !adjacent || extent.base >= budget.limit || run.len >= budget.bytes {
                 break;
             }
             run.len += extent.len as usize;
@@ -236,11 +236,11 @@ impl LogSnapshot {
                 begin = at;
                 continue;
             }
-            let fits = header.size <= budget.bytes || budget.free;
+            let fits = header.size <= budget.bytes || budget.at_least_one;
             if expected > budget.limit || !fits {
                 break;
             }
-            budget.free = false;
+            budget.at_least_one = false;
             budget.bytes = budget.bytes.saturating_sub(header.size);
             at += header.size;
             next_offset = Some(expected);

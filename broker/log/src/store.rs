@@ -18,22 +18,22 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::checkpoint;
+use crate::cleaner::{Cleaner, CleanerConfig};
 use crate::committer::{Committer, CommitterConfig, OnFatal};
 use crate::config::LogConfig;
 use crate::erasure::Erasure;
 use crate::error::{AppendError, OpenError, PartitionError};
 use crate::frame::Payload;
 use crate::identity::LogFound;
-use crate::keeper::{Keeper, KeeperConfig};
-use crate::ledger::Ledger;
 use crate::metrics::LogMetrics;
 use crate::partition_log::PartitionLog;
 use crate::receipt::{OnHeld, Owner, Receipt};
+use crate::recovered::RecoveredLog;
 use crate::recovery::TornTail;
-use crate::replayed::Replica;
 use crate::shared::{Partitions, Slot, StoreInner};
 use crate::wal::{Wal, cut_tail};
 use crate::wal_files::WalFiles;
+use crate::wal_state::WalState;
 
 /// Name of the marker file that a clean shutdown leaves.
 const CLEAN_SHUTDOWN: &str = "clean-shutdown";
@@ -93,13 +93,13 @@ impl LogStore {
         threaded: bool,
     ) -> Result<Self, OpenError> {
         let dir = config.dir.clone();
-        let lock = take_dir(&*storage, &dir)?;
+        let lock = lock_dir(&*storage, &dir)?;
         let identity = config.identity.map(|mine| mine.read(&*storage, &dir));
-        let begun = identity.transpose()?.flatten();
+        let existing = identity.transpose()?.flatten();
         let marker = read_marker(&*storage, &dir)?;
         let rules = (config.verify_bytes, config.bugs);
-        let replica = Replica::recover(&*storage, &dir, marker, rules)?;
-        if begun.is_some() && replica.wal.bases.is_empty() {
+        let recovered = RecoveredLog::recover(&*storage, &dir, marker, rules)?;
+        if existing.is_some() && recovered.wal.bases.is_empty() {
             return Err(OpenError::Gone {
                 dir: dir.display().to_string(),
             });
@@ -109,25 +109,25 @@ impl LogStore {
             source,
         };
         // The directory has passed validation, and may be modified from here on.
-        let bases = make_appendable(&*storage, &replica).map_err(fail)?;
+        let bases = make_appendable(&*storage, &recovered).map_err(fail)?;
         storage.remove(&dir.join(CLEAN_SHUTDOWN)).map_err(fail)?;
         let found = LogFound {
-            id: begun
+            id: existing
                 .or(config.identity)
                 .map_or(Uuid::nil(), |known| known.log),
-            empty: replica.ledger.partitions.is_empty(),
+            empty: recovered.wal_state.partitions.is_empty(),
         };
         let metrics = Arc::new(LogMetrics::default());
         let files = Arc::new(WalFiles::new(storage.clone(), &dir, &bases));
         let parts = (storage.clone(), files.clone(), metrics.clone());
         let erasure = Arc::new(Erasure::default());
-        let committer = committer(&config, parts, erasure.clone(), &replica, on_fatal);
-        if let (None, Some(identity)) = (begun, config.identity) {
+        let committer = committer(&config, parts, erasure.clone(), &recovered, on_fatal);
+        if let (None, Some(identity)) = (existing, config.identity) {
             // Write a record first: an identity without any record means that the WAL files were
             // lost.
-            let nothing = checkpoint::encode(&Ledger::default(), Lsn(0));
-            let is_begun = !bases.is_empty() || committer.begin(Payload::checkpoint(nothing));
-            if !is_begun {
+            let nothing = checkpoint::encode(&WalState::default(), Lsn(0));
+            let is_initialized = !bases.is_empty() || committer.begin(Payload::checkpoint(nothing));
+            if !is_initialized {
                 return Err(fail(io::ErrorKind::StorageFull.into()));
             }
             identity.write(&*storage, &dir).map_err(fail)?;
@@ -142,11 +142,11 @@ impl LogStore {
             erasure,
             roll_bytes: config.wal_roll_bytes,
             min_free_bytes: config.min_free_bytes,
-            clean_shutdown: replica.clean_shutdown,
-            torn_tail: replica.wal.torn.clone(),
-            flipped: replica.wal.flipped.clone(),
+            clean_shutdown: recovered.clean_shutdown,
+            torn_tail: recovered.wal.torn.clone(),
+            flipped: recovered.wal.flipped.clone(),
             bugs: config.bugs,
-            partitions: Mutex::new(Lock::LogPartitions, Partitions::from(replica)),
+            partitions: Mutex::new(Lock::LogPartitions, Partitions::from(recovered)),
             threaded,
             _lock: lock,
         };
@@ -201,8 +201,8 @@ impl LogStore {
         *slot = Slot::Open(owner.clone());
         drop(partitions);
         let mut log = PartitionLog::new(self.inner.clone(), tp, owner, parked);
-        log.note_flipped();
-        log.ask_for_news();
+        log.mark_flipped_as_damaged();
+        log.ensure_notification();
         Ok(log)
     }
 
@@ -244,7 +244,7 @@ impl LogStore {
         if waited < wait || bytes > 0 && self.free_space().is_some_and(|free| free < needed) {
             return true;
         }
-        inner.erasure.order();
+        inner.erasure.request();
         // Trigger a group, since the cleaner runs after each. A closed WAL is erased after a
         // restart.
         let _ = inner.enqueue(Payload::high_watermarks(&[]), Receipt::default());
@@ -360,11 +360,11 @@ fn committer(
     config: &LogConfig,
     (storage, files, metrics): (Arc<dyn Storage>, Arc<WalFiles>, Arc<LogMetrics>),
     erasure: Arc<Erasure>,
-    replica: &Replica,
+    recovered: &RecoveredLog,
     on_fatal: OnFatal,
 ) -> Arc<Committer> {
     let rules = (config.durability, config.wal_roll_bytes, config.bugs);
-    let end = replica.wal.end;
+    let end = recovered.wal.end;
     let wal = Wal::new(
         storage.clone(),
         &config.dir,
@@ -373,17 +373,17 @@ fn committer(
         metrics.clone(),
         end,
     );
-    let keeper = Keeper::new(
-        KeeperConfig {
+    let cleaner = Cleaner::new(
+        CleanerConfig {
             erasure,
             files: files.clone(),
             metrics: metrics.clone(),
             roll_bytes: config.wal_roll_bytes,
             checkpoint_bytes: config.checkpoint_bytes,
         },
-        replica.ledger.fork(),
+        recovered.wal_state.fork(),
         end,
-        replica.checkpoint,
+        recovered.checkpoint,
     );
     Committer::new(
         CommitterConfig {
@@ -395,11 +395,11 @@ fn committer(
             metrics: metrics.clone(),
         },
         wal,
-        keeper,
+        cleaner,
     )
 }
 
-fn take_dir(storage: &dyn Storage, dir: &Path) -> Result<Box<dyn Send + Sync>, OpenError> {
+fn lock_dir(storage: &dyn Storage, dir: &Path) -> Result<Box<dyn Send + Sync>, OpenError> {
     let name = dir.display().to_string();
     let locked = storage.create_dir_all(dir).and_then(|()| storage.lock(dir));
     locked.map_err(|source| match source.kind() {
@@ -426,9 +426,9 @@ pub(super) fn read_marker(
 /// Truncates a torn tail, removes files without valid frames, and makes the rest durable. A process
 /// that died before or during a sync may have left bytes and directory entries only in the page
 /// cache. Returns the base LSNs of the remaining files.
-fn make_appendable(storage: &dyn Storage, replica: &Replica) -> io::Result<Vec<Lsn>> {
-    let mut bases = replica.wal.bases.clone();
-    if let Some(torn) = &replica.wal.torn {
+fn make_appendable(storage: &dyn Storage, recovered: &RecoveredLog) -> io::Result<Vec<Lsn>> {
+    let mut bases = recovered.wal.bases.clone();
+    if let Some(torn) = &recovered.wal.torn {
         tracing::warn!("{torn}");
         // Remove the newest first, so that recovery reaches the same result after a crash here.
         torn.later
@@ -436,18 +436,18 @@ fn make_appendable(storage: &dyn Storage, replica: &Replica) -> io::Result<Vec<L
             .try_for_each(|path| storage.remove(path))?;
         cut_tail(storage, &torn.file, torn.position)?;
     }
-    if bases.last() == Some(&replica.wal.end) {
+    if bases.last() == Some(&recovered.wal.end) {
         let last = bases.pop().map(super::wal_files::file_name);
-        storage.remove(&replica.dir.join(last.unwrap_or_default()))?;
+        storage.remove(&recovered.dir.join(last.unwrap_or_default()))?;
     }
-    let (proven, end) = (replica.wal.proven, replica.wal.end);
+    let (proven, end) = (recovered.wal.proven, recovered.wal.end);
     if proven >= end {
         return Ok(bases);
     }
-    storage.sync_names(&replica.dir)?;
+    storage.sync_names(&recovered.dir)?;
     let ends = bases.iter().skip(1).chain([&end]);
     for (base, _) in bases.iter().zip(ends).filter(|(_, end)| **end > proven) {
-        let path = replica.dir.join(super::wal_files::file_name(*base));
+        let path = recovered.dir.join(super::wal_files::file_name(*base));
         let from = match proven > *base {
             true => super::wal_files::position_in(*base, proven),
             false => 0,

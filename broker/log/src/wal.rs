@@ -31,7 +31,7 @@ use crate::frame::{FRAME_ALIGN, FRAME_HEADER, FrameHeader, Payload};
 use crate::metrics::LogMetrics;
 use crate::receipt::Receipt;
 use crate::wal_files::{FILE_HEADER, WalFiles, encode_header, file_name, position_in};
-use crate::wal_jobs::{Done, Job, Jobs};
+use crate::wal_jobs::{Job, JobOutcome, Jobs};
 
 /// In replicated mode: writeback starts after this many bytes, long before they are synced.
 const WRITEBACK_BYTES: u64 = 1 << 20;
@@ -67,8 +67,8 @@ impl Frame {
 pub(super) enum WalError {
     /// A resource is exhausted. Frames above `written` can be retried later.
     #[error("{file}: {source}")]
-    Lacks {
-        what: Lack,
+    Exhausted {
+        what: Resource,
         file: String,
         source: io::Error,
     },
@@ -83,14 +83,14 @@ pub(super) enum WalError {
 
 /// A resource that can be temporarily exhausted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Lack {
+pub(super) enum Resource {
     /// Disk space.
     Space,
     /// File descriptors.
-    Handles,
+    FileDescriptors,
 }
 
-struct Current {
+struct ActiveFile {
     file: Arc<dyn File>,
     path: PathBuf,
     base: Lsn,
@@ -99,7 +99,7 @@ struct Current {
     /// The file's directory entry is not yet synced.
     new: bool,
     /// File position up to which writeback has been started.
-    asked: u64,
+    writeback_to: u64,
 }
 
 /// The writer. One per log directory.
@@ -111,16 +111,16 @@ pub(super) struct Wal {
     roll_bytes: u64,
     bugs: BugSet,
     metrics: Arc<LogMetrics>,
-    current: Option<Current>,
+    current: Option<ActiveFile>,
     written: Lsn,
     durable: Lsn,
     pub jobs: Jobs,
     /// Number of background syncs whose outcome is outstanding.
     syncing: usize,
     /// The LSN that the last of those syncs will make durable.
-    asked: Lsn,
+    syncing_to: Lsn,
     /// Outcomes of the cleaner's jobs, not yet collected.
-    heard: Vec<Done>,
+    uncollected: Vec<JobOutcome>,
     /// A file that starts below this LSN accepts no more frames.
     sealed: Lsn,
 }
@@ -139,8 +139,8 @@ impl Wal {
         Self {
             jobs: Jobs::inline(storage.clone(), dir),
             syncing: 0,
-            asked: end,
-            heard: Vec::new(),
+            syncing_to: end,
+            uncollected: Vec::new(),
             sealed: Lsn(0),
             storage,
             dir: dir.to_owned(),
@@ -198,7 +198,7 @@ impl Wal {
     /// Syncs everything written so far, and blocks until it is durable.
     pub fn sync(&mut self) -> Result<(), WalError> {
         while self.syncing > 0 {
-            self.note_done(true)?;
+            self.collect_outcomes(true)?;
         }
         let Some(current) = self.current.as_mut().filter(|current| current.dirty) else {
             return Ok(());
@@ -216,12 +216,12 @@ impl Wal {
 
     /// Starts a background sync of everything written so far. `durable` advances when it completes.
     pub fn sync_soon(&mut self) {
-        let lacks = self.durable.max(self.asked) < self.written;
-        let Some(current) = self.current.as_mut().filter(|_| lacks) else {
+        let needs_sync = self.durable.max(self.syncing_to) < self.written;
+        let Some(current) = self.current.as_mut().filter(|_| needs_sync) else {
             return;
         };
         self.syncing += 1;
-        self.asked = self.written;
+        self.syncing_to = self.written;
         self.jobs.submit(Job::Sync {
             file: current.file.clone(),
             path: current.path.clone(),
@@ -231,10 +231,10 @@ impl Wal {
     }
 
     /// Collects finished jobs. With `wait`, blocks for at least one if any is outstanding.
-    fn note_done(&mut self, mut wait: bool) -> Result<(), WalError> {
+    fn collect_outcomes(&mut self, mut wait: bool) -> Result<(), WalError> {
         while let Some(done) = self.jobs.next(std::mem::take(&mut wait)) {
             match done {
-                Done::Synced {
+                JobOutcome::Synced {
                     path,
                     end,
                     micros,
@@ -243,20 +243,20 @@ impl Wal {
                     self.syncing -= 1;
                     self.synced(&path, end, micros, result)?;
                 }
-                other => self.heard.push(other),
+                other => self.uncollected.push(other),
             }
         }
         Ok(())
     }
 
     /// Collects all finished jobs, and returns those that are not the writer's own syncs.
-    pub fn done(&mut self) -> Result<Vec<Done>, WalError> {
-        self.note_done(false)?;
-        Ok(std::mem::take(&mut self.heard))
+    pub fn done(&mut self) -> Result<Vec<JobOutcome>, WalError> {
+        self.collect_outcomes(false)?;
+        Ok(std::mem::take(&mut self.uncollected))
     }
 
     /// Waits for all background jobs to finish.
-    pub fn rest(&mut self) {
+    pub fn wait_for_jobs(&mut self) {
         while self.jobs.next(true).is_some() {}
     }
 
@@ -283,8 +283,8 @@ impl Wal {
     }
 
     /// Returns the file for `frame`, rolling to a new one if the current one is full.
-    fn file_for(&mut self, frame: &Frame) -> Result<&Current, WalError> {
-        let full = |current: &Current| {
+    fn file_for(&mut self, frame: &Frame) -> Result<&ActiveFile, WalError> {
+        let full = |current: &ActiveFile| {
             current.base < self.sealed
                 || frame.lsn > current.base
                     && position_in(current.base, frame.end()) > self.roll_bytes
@@ -295,7 +295,7 @@ impl Wal {
                 Durability::Replicated => self.sync_soon(),
             }
             while self.syncing > UNSYNCED_MAX {
-                self.note_done(true)?;
+                self.collect_outcomes(true)?;
             }
             self.current = None;
             self.current = Some(self.new_file()?);
@@ -304,7 +304,7 @@ impl Wal {
         Ok(self.current.as_ref().expect("made just now"))
     }
 
-    fn new_file(&self) -> Result<Current, WalError> {
+    fn new_file(&self) -> Result<ActiveFile, WalError> {
         let base = self.written;
         let path = self.dir.join(file_name(base));
         let fail = |source| failure("create", &path, source);
@@ -321,13 +321,13 @@ impl Wal {
         file.write_at(0, &[IoSlice::new(&header)])
             .map_err(|source| failure("write", &path, source))?;
         self.files.add(base);
-        Ok(Current {
+        Ok(ActiveFile {
             file,
             path,
             base,
             dirty: true,
             new,
-            asked: 0,
+            writeback_to: 0,
         })
     }
 
@@ -357,13 +357,15 @@ impl Wal {
         // Without early writeback, the whole file stays dirty until its final sync, which then
         // stalls all appends while it is flushed.
         let end = position_in(current.base, self.written);
-        if self.durability == Durability::Replicated && end - current.asked >= WRITEBACK_BYTES {
+        if self.durability == Durability::Replicated
+            && end - current.writeback_to >= WRITEBACK_BYTES
+        {
             current
                 .file
-                .start_writeback(current.asked, end - current.asked);
-            current.asked = end;
+                .start_writeback(current.writeback_to, end - current.writeback_to);
+            current.writeback_to = end;
         }
-        let unsynced = self.written.get() - self.durable.max(self.asked).get();
+        let unsynced = self.written.get() - self.durable.max(self.syncing_to).get();
         if self.durability == Durability::Replicated && self.syncing == 0 && unsynced >= SYNC_BYTES
         {
             self.sync_soon();
@@ -387,13 +389,13 @@ fn header_of(frame: &Frame, durable: Lsn) -> FrameHeader {
 
 fn failure(what: &'static str, path: &Path, source: io::Error) -> WalError {
     let file = path.display().to_string();
-    let lack = match () {
-        () if is_no_space(&source) => Some(Lack::Space),
-        () if is_no_handle(&source) => Some(Lack::Handles),
+    let exhausted = match () {
+        () if is_no_space(&source) => Some(Resource::Space),
+        () if is_no_handle(&source) => Some(Resource::FileDescriptors),
         () => None,
     };
-    match lack {
-        Some(what) => WalError::Lacks { what, file, source },
+    match exhausted {
+        Some(what) => WalError::Exhausted { what, file, source },
         None => WalError::Failed { what, file, source },
     }
 }

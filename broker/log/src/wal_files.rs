@@ -293,7 +293,7 @@ impl WalFiles {
     }
 
     /// Whether the batches at `lsn` are the first in a file other than the oldest.
-    pub fn is_begun_by_a_roll(&self, lsn: Lsn) -> bool {
+    pub fn is_first_after_roll(&self, lsn: Lsn) -> bool {
         let files = self.files.load();
         files
             .iter()

@@ -19,7 +19,7 @@ use broker_runtime::exec;
 use broker_storage::{File, Storage};
 use tokio::time::Instant;
 
-use crate::checkpoint::Pointer;
+use crate::checkpoint::CheckpointPointer;
 use crate::wal_files::file_name;
 
 /// A background job.
@@ -33,20 +33,20 @@ pub(super) enum Job {
         end: Lsn,
     },
     /// Writes the checkpoint pointer file.
-    Name(Pointer),
+    WritePointer(CheckpointPointer),
     /// Removes these oldest WAL files, in order.
     Remove(Vec<Lsn>),
 }
 
 /// The outcome of a job.
-pub(super) enum Done {
+pub(super) enum JobOutcome {
     Synced {
         path: PathBuf,
         end: Lsn,
         micros: u64,
         result: io::Result<()>,
     },
-    Named(io::Result<()>),
+    PointerWritten(io::Result<()>),
     Removed {
         /// Number of files removed.
         gone: u64,
@@ -58,7 +58,7 @@ pub(super) enum Done {
 enum Executor {
     /// Jobs are queued here until their outcome is polled.
     Inline(VecDeque<Job>),
-    Thread(Sender<Job>, Receiver<Done>),
+    Thread(Sender<Job>, Receiver<JobOutcome>),
 }
 
 /// Background jobs of one log directory.
@@ -123,7 +123,7 @@ impl Jobs {
     }
 
     /// Returns the next outcome, if any. With `wait`, blocks for it if a job is outstanding.
-    pub fn next(&mut self, wait: bool) -> Option<Done> {
+    pub fn next(&mut self, wait: bool) -> Option<JobOutcome> {
         if self.open == 0 {
             return None;
         }
@@ -143,7 +143,7 @@ impl Jobs {
 }
 
 impl Directory {
-    fn run(&self, job: Job) -> Done {
+    fn run(&self, job: Job) -> JobOutcome {
         match job {
             Job::Sync {
                 file,
@@ -157,20 +157,22 @@ impl Directory {
                     false => Ok(()),
                 };
                 let result = named.and_then(|()| file.datasync());
-                Done::Synced {
+                JobOutcome::Synced {
                     path,
                     end,
                     micros: u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX),
                     result,
                 }
             }
-            Job::Name(pointer) => Done::Named(pointer.write(&*self.storage, &self.dir)),
+            Job::WritePointer(pointer) => {
+                JobOutcome::PointerWritten(pointer.write(&*self.storage, &self.dir))
+            }
             Job::Remove(files) => self.remove(&files),
         }
     }
 
     /// Stops at the first file that cannot be removed, because the WAL must have no gaps.
-    fn remove(&self, files: &[Lsn]) -> Done {
+    fn remove(&self, files: &[Lsn]) -> JobOutcome {
         let mut gone = 0;
         let remove = |base: &Lsn| self.storage.remove(&self.dir.join(file_name(*base)));
         let left = files.iter().find_map(|base| match remove(base) {
@@ -180,7 +182,7 @@ impl Directory {
             }
             Err(error) => Some((files[gone..].to_vec(), error)),
         });
-        Done::Removed {
+        JobOutcome::Removed {
             gone: gone as u64,
             left,
         }

@@ -27,8 +27,8 @@ use crate::raft_machine::Machine;
 use crate::raft_net::{OwnedTask, Peer, Peers};
 use crate::raft_store::MetaStore;
 use crate::raft_types::{Raft, broker_id, node_id, seed_thread};
-use crate::rpc::{Answer, Request};
-use crate::store_writer::{Drive, WriterThread};
+use crate::rpc::{Request, Response};
+use crate::store_writer::{WriterMode, WriterThread};
 use crate::voter_recovery::{RecoveryState, Standing, Verdict};
 use crate::{balance, election, fencing, latest, lifecycle, proposals, raft, rpc_server};
 
@@ -37,11 +37,11 @@ const DIR: &str = "meta";
 /// Capacity of the proposal queue.
 const INBOX: usize = 1024;
 /// Capacity of the queue of quorum status requests.
-const QUORUM_ASKS: usize = 32;
+const QUORUM_REQUESTS: usize = 32;
 /// Timeout for writing the clean-shutdown marker, which never completes on a full disk.
-const MARKER: Duration = Duration::from_secs(10);
+const MARKER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for Raft's graceful shutdown. The store is safe without one.
-const FAREWELL: Duration = Duration::from_secs(1);
+const RAFT_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A request to stop.
 pub struct Stop {
@@ -50,7 +50,7 @@ pub struct Stop {
 }
 
 /// The actor's handles, held by the rest of the broker.
-pub struct Ends {
+pub struct ActorHandles {
     /// For proposals and images.
     pub handle: MetadataHandle,
     /// The actor's metrics.
@@ -63,14 +63,14 @@ pub struct Ends {
 /// thread, to be joined after the rest of the actor is dropped.
 pub async fn run(
     options: MetaOptions,
-    drive: Drive,
-    mut ready: oneshot::Sender<Result<Ends, MetaError>>,
+    mode: WriterMode,
+    mut ready: oneshot::Sender<Result<ActorHandles, MetaError>>,
     stop: oneshot::Receiver<Stop>,
 ) -> Option<WriterThread> {
     let opened = tokio::select! {
         biased;
         () = ready.closed() => return None,
-        opened = open(&options, drive) => opened,
+        opened = open(&options, mode) => opened,
     };
     let (store, writer) = match opened {
         Ok(opened) => opened,
@@ -83,9 +83,9 @@ pub async fn run(
         Err(error) => {
             let _ = ready.send(Err(error));
         }
-        Ok((actor, ends)) => {
+        Ok((actor, handles)) => {
             // If the caller has stopped waiting, `stop` has been dropped too.
-            let _ = ready.send(Ok(ends));
+            let _ = ready.send(Ok(handles));
             actor.run(stop).await;
         }
     }
@@ -94,14 +94,17 @@ pub async fn run(
 
 /// Opens the store. After an unclean shutdown this requires writes, so it waits while the disk is
 /// full. A broker that died on a full disk thus recovers once there is space.
-async fn open(options: &MetaOptions, drive: Drive) -> Result<(MetaStore, WriterThread), MetaError> {
+async fn open(
+    options: &MetaOptions,
+    mode: WriterMode,
+) -> Result<(MetaStore, WriterThread), MetaError> {
     check(&options.config)?;
     let dir = options.config.data_dir.join(DIR);
-    let mut told = false;
+    let mut logged = false;
     loop {
-        match MetaStore::open(&*options.storage, &dir, drive) {
+        match MetaStore::open(&*options.storage, &dir, mode) {
             Err(error) if error.full => {
-                if !std::mem::replace(&mut told, true) {
+                if !std::mem::replace(&mut logged, true) {
                     tracing::error!(%error, "the broker starts when there is room on its disk");
                 }
                 tokio::time::sleep(FULL_POLL).await;
@@ -154,7 +157,10 @@ struct Actor {
 }
 
 impl Actor {
-    async fn start(options: MetaOptions, store: MetaStore) -> Result<(Self, Ends), MetaError> {
+    async fn start(
+        options: MetaOptions,
+        store: MetaStore,
+    ) -> Result<(Self, ActorHandles), MetaError> {
         let config = options.config.clone();
         let address = config.controller_listen;
         let listener = broker_net::bind(address)
@@ -163,7 +169,7 @@ impl Actor {
                 address: address.to_string(),
                 reason: error.to_string(),
             })?;
-        if store.past().is_new {
+        if store.startup_state().is_new {
             store
                 .set_recovery_state(RecoveryState::recovering(options.incarnation))
                 .await?;
@@ -183,7 +189,7 @@ impl Actor {
         let elections = Arc::new(AtomicU64::new(0));
         let rng = ChaCha8Rng::seed_from_u64(seed);
         let stopping = Arc::new(AtomicBool::new(false));
-        let teller = Publisher {
+        let publisher = StatusPublisher {
             core: core.clone(),
             stopping: stopping.clone(),
             elections: elections.clone(),
@@ -197,21 +203,24 @@ impl Actor {
             log: (log, options.log.id),
             epoch: set_epoch,
         };
-        let (ask_quorum, quorum_asks) = mpsc::channel(QUORUM_ASKS);
+        let (quorum_sender, quorum_requests) = mpsc::channel(QUORUM_REQUESTS);
         let tasks = vec![
             OwnedTask::spawn("controller", rpc_server::serve(core.clone(), listener)),
             OwnedTask::spawn("election", election::run(core.clone(), rng, elections)),
             OwnedTask::spawn("fencing", fencing::run(core.clone(), unfenced)),
             OwnedTask::spawn("proposals", proposals::serve(core.clone(), inbox)),
             OwnedTask::spawn("balance", balance::run(core.clone())),
-            OwnedTask::spawn("quorum", core.clone().tell_quorum(quorum_asks)),
+            OwnedTask::spawn(
+                "quorum",
+                core.clone().serve_quorum_requests(quorum_requests),
+            ),
             OwnedTask::spawn("bootstrap", bootstrap(core.clone())),
-            OwnedTask::spawn("member", teller.run(member)),
+            OwnedTask::spawn("member", publisher.run(member)),
         ];
         let image = core.images.clone();
         let handle = MetadataHandle::new(proposals, image, epoch.clone(), controller)
-            .with_quorum(ask_quorum);
-        let ends = Ends {
+            .with_quorum(quorum_sender);
+        let handles = ActorHandles {
             handle,
             metrics,
             ended,
@@ -222,7 +231,7 @@ impl Actor {
             epoch,
             _tasks: tasks,
         };
-        Ok((actor, ends))
+        Ok((actor, handles))
     }
 
     async fn run(self, stop: oneshot::Receiver<Stop>) {
@@ -232,14 +241,14 @@ impl Actor {
         let epoch = self.epoch.get();
         if let (true, Some(epoch)) = (stop.logs_closed, epoch) {
             let marker = self.core.store.set_clean_epoch(Some(epoch));
-            match tokio::time::timeout(MARKER, marker).await {
+            match tokio::time::timeout(MARKER_TIMEOUT, marker).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => tracing::warn!(%error, "no clean-shutdown marker was left"),
                 Err(_) => tracing::warn!("no clean-shutdown marker was left in time"),
             }
         }
         self.stopping.store(true, Ordering::Release);
-        if tokio::time::timeout(FAREWELL, self.core.raft.shutdown())
+        if tokio::time::timeout(RAFT_SHUTDOWN_TIMEOUT, self.core.raft.shutdown())
             .await
             .is_err()
         {
@@ -307,8 +316,8 @@ async fn bootstrap(core: Arc<Core>) {
     if lowest != Some(core.config.id) {
         let mut metrics = core.metrics.clone();
         let formed = metrics.wait_for(|now| now.membership_config.log_id().is_some());
-        let patience = core.config.raft_election_timeout.1;
-        if tokio::time::timeout(patience, formed).await.is_ok() {
+        let timeout = core.config.raft_election_timeout.1;
+        if tokio::time::timeout(timeout, formed).await.is_ok() {
             return;
         }
     }
@@ -322,37 +331,37 @@ async fn recover(core: &Core) -> Result<(), MetaError> {
     let store = core.recovery_state().store;
     let period = core.config.raft_heartbeat_interval;
     for round in 0_u32.. {
-        let ask = |peer: &Arc<Peer>| {
-            let (peer, said) = (peer.clone(), core.standing(peer.id, store));
-            let patience = core.lease() / 2;
-            async move { peer.call(Request::Standing(said), patience).await }
+        let query = |peer: &Arc<Peer>| {
+            let (peer, reported) = (peer.clone(), core.standing(peer.id, store));
+            let timeout = core.lease() / 2;
+            async move { peer.call(Request::Standing(reported), timeout).await }
         };
-        let answers = futures_util::future::join_all(core.peers.iter().map(ask)).await;
+        let responses = futures_util::future::join_all(core.peers.iter().map(query)).await;
         let verdict = {
             let mut recovery = core.recovery.lock();
-            let said = |answer: &Standing| recovery.hear(answer);
-            let standing = |answer| match answer {
-                Ok(Answer::Standing(standing)) => Some(standing),
+            let reported = |response: &Standing| recovery.observe(response);
+            let standing = |response| match response {
+                Ok(Response::Standing(standing)) => Some(standing),
                 _ => None,
             };
-            let standings: Vec<Standing> = answers.into_iter().filter_map(standing).collect();
-            standings.iter().for_each(said);
-            recovery.judge(store)
+            let standings: Vec<Standing> = responses.into_iter().filter_map(standing).collect();
+            standings.iter().for_each(reported);
+            recovery.evaluate(store)
         };
-        let loud = round % 50 == 10;
+        let should_log = round % 50 == 10;
         match verdict {
-            Verdict::Grown(age) => {
-                let (floor, founding) = (age.floor, age.founding.is_some());
+            Verdict::Grown(recovery_state) => {
+                let (floor, founding) = (recovery_state.floor, recovery_state.founding.is_some());
                 tracing::info!(?floor, founding, "this voter's store has recovered");
-                core.store.set_recovery_state(age).await?;
+                core.store.set_recovery_state(recovery_state).await?;
                 return Ok(());
             }
-            Verdict::Wait(missing) if loud => tracing::warn!(
+            Verdict::Wait(missing) if should_log => tracing::warn!(
                 ?missing,
                 "the metadata store of this voter is new: it does not vote until every other \
                  voter has said what it knows"
             ),
-            Verdict::TooManyNew(young) if loud => tracing::error!(
+            Verdict::TooManyNew(young) if should_log => tracing::error!(
                 ?young,
                 "the metadata store of this voter is new, and so are others', but not all: what \
                  they held is lost; bring back one of the old disks"
@@ -373,7 +382,7 @@ struct Member {
 }
 
 /// Publishes the actor's status to the rest of the broker.
-struct Publisher {
+struct StatusPublisher {
     core: Arc<Core>,
     /// A shutdown was requested.
     stopping: Arc<AtomicBool>,
@@ -383,7 +392,7 @@ struct Publisher {
     ended: watch::Sender<Option<MetaError>>,
 }
 
-impl Publisher {
+impl StatusPublisher {
     async fn run(self, member: Member) {
         let Member {
             core,
@@ -393,7 +402,7 @@ impl Publisher {
         } = member;
         let why = tokio::select! {
             biased;
-            why = self.tell() => why,
+            why = self.publish_status() => why,
             why = lifecycle::run(core, incarnation, log, epoch) => why,
         };
         if self.stopping.load(Ordering::Acquire) {
@@ -407,15 +416,15 @@ impl Publisher {
     }
 
     /// Publishes the metrics and the current controller until Raft stops.
-    async fn tell(&self) -> MetaError {
+    async fn publish_status(&self) -> MetaError {
         let mut raft = self.core.metrics.clone();
-        let mut told_leader = None;
+        let mut published_leader = None;
         loop {
-            let (figures, state) = {
+            let (status, state) = {
                 let now = raft.borrow_and_update();
                 let index = |id: Option<openraft::LogId<u64>>| id.map_or(0, |id| id.index);
                 let leader = now.current_leader.map(broker_id);
-                let figures = MetaMetrics {
+                let status = MetaMetrics {
                     term: now.current_term,
                     leader,
                     is_controller: leader == Some(self.core.config.id),
@@ -425,14 +434,14 @@ impl Publisher {
                     elections_started: self.elections.load(Ordering::Relaxed),
                     since_quorum: now.millis_since_quorum_ack.map(Duration::from_millis),
                 };
-                (figures, now.running_state.clone())
+                (status, now.running_state.clone())
             };
-            let leader = figures.leader;
-            if told_leader != Some(leader) {
-                told_leader = Some(leader);
+            let leader = status.leader;
+            if published_leader != Some(leader) {
+                published_leader = Some(leader);
                 self.controller.send_replace(leader);
             }
-            self.metrics.send_replace(figures);
+            self.metrics.send_replace(status);
             if let Err(fatal) = state {
                 return MetaError::Raft(fatal.to_string());
             }

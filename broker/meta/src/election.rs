@@ -15,7 +15,7 @@ use rand::Rng;
 use rand_chacha::ChaCha8Rng;
 
 use crate::raft::Core;
-use crate::rpc::{Answer, Request};
+use crate::rpc::{Request, Response};
 
 /// Returns a random duration in `from..to`.
 fn draw(rng: &mut ChaCha8Rng, (from, to): (Duration, Duration)) -> Duration {
@@ -30,23 +30,23 @@ pub async fn run(core: Arc<Core>, mut rng: ChaCha8Rng, started: Arc<AtomicU64>) 
     let heartbeat = core.config.raft_heartbeat_interval;
     let alone = core.peers.majority() == 1;
     // A restarted broker knows no leader yet, and a pre-vote is harmless, so start one early.
-    let mut patience = if alone {
+    let mut timeout = if alone {
         Duration::ZERO
     } else {
         draw(&mut rng, (heartbeat * 2, least.max(heartbeat * 3)))
     };
     let mut since = core.now();
     loop {
-        let deadline = since.max(core.last_contact().unwrap_or_default()) + patience;
+        let deadline = since.max(core.last_contact().unwrap_or_default()) + timeout;
         let now = core.now();
         if now < deadline {
             tokio::time::sleep(deadline - now).await;
             continue;
         }
         since = now;
-        let may_stand = core.recovery_state().may_elect(core.store.last_log_id());
-        if core.leads() || !is_voter(&core) || !may_stand {
-            patience = if alone {
+        let may_campaign = core.recovery_state().may_elect(core.store.last_log_id());
+        if core.leads() || !is_voter(&core) || !may_campaign {
+            timeout = if alone {
                 heartbeat
             } else {
                 draw(&mut rng, (least, most))
@@ -59,10 +59,10 @@ pub async fn run(core: Arc<Core>, mut rng: ChaCha8Rng, started: Arc<AtomicU64>) 
             }
             // Allow time to persist the votes. Retry a split vote after a randomized timeout.
             since = core.now();
-            patience = draw(&mut rng, (least / 2, least));
+            timeout = draw(&mut rng, (least / 2, least));
         } else {
             since = core.now();
-            patience = draw(&mut rng, (heartbeat, heartbeat * 2));
+            timeout = draw(&mut rng, (heartbeat, heartbeat * 2));
         }
     }
 }
@@ -78,19 +78,19 @@ fn is_voter(core: &Core) -> bool {
 /// Sends a pre-vote to all peers concurrently. Returns true as soon as a majority grants it.
 async fn would_win(core: &Core) -> bool {
     let last_log_id = core.store.last_log_id();
-    let patience = core.lease() / 2;
-    let ask = |peer: &Arc<crate::raft_net::Peer>| {
+    let timeout = core.lease() / 2;
+    let query = |peer: &Arc<crate::raft_net::Peer>| {
         let peer = peer.clone();
         async move {
             let request = Request::PreVote { last_log_id };
-            let answer = peer.call(request, patience).await;
-            matches!(answer, Ok(Answer::PreVote { granted: true }))
+            let response = peer.call(request, timeout).await;
+            matches!(response, Ok(Response::PreVote { granted: true }))
         }
     };
-    let mut answers: FuturesUnordered<_> = core.peers.iter().map(ask).collect();
+    let mut responses: FuturesUnordered<_> = core.peers.iter().map(query).collect();
     let mut granted = 1;
     while granted < core.peers.majority() {
-        match answers.next().await {
+        match responses.next().await {
             Some(true) => granted += 1,
             Some(false) => {}
             None => return false,

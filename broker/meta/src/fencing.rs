@@ -14,7 +14,7 @@ use futures_util::stream::FuturesUnordered;
 use tokio::sync::mpsc;
 
 use crate::raft::Core;
-use crate::rpc::ProposeAnswer;
+use crate::rpc::ProposeResponse;
 
 /// Checks the sessions periodically. Runs until it is dropped.
 pub async fn run(core: Arc<Core>, mut unfence: mpsc::Receiver<(BrokerId, BrokerEpoch)>) {
@@ -42,7 +42,7 @@ pub async fn run(core: Arc<Core>, mut unfence: mpsc::Receiver<(BrokerId, BrokerE
                 }
             }
             _ = tick.tick() => {
-                for (id, epoch) in review(&core) {
+                for (id, epoch) in check_expiry(&core) {
                     if pending.insert(id) {
                         tracing::warn!(broker = %id, %epoch, "session ended, fencing");
                         let command = Command::FenceBroker { id, epoch };
@@ -52,27 +52,27 @@ pub async fn run(core: Arc<Core>, mut unfence: mpsc::Receiver<(BrokerId, BrokerE
             }
         }
         let voters = core.config.voters.len();
-        let news = core.sessions().new_profiles(voters, &core.image());
-        if profiles.is_empty() && !news.is_empty() {
-            profiles.push(core.propose_here(Command::SetProfiles(news)));
+        let changed = core.sessions().new_profiles(voters, &core.image());
+        if profiles.is_empty() && !changed.is_empty() {
+            profiles.push(core.propose_here(Command::SetProfiles(changed)));
         }
     }
 }
 
-fn review(core: &Core) -> Vec<(BrokerId, BrokerEpoch)> {
+fn check_expiry(core: &Core) -> Vec<(BrokerId, BrokerEpoch)> {
     let mut sessions = core.sessions();
     let Some(term) = core.controller_term() else {
         sessions.resign();
         return Vec::new();
     };
-    sessions.review(core.now(), term, core.in_touch(), &core.image())
+    sessions.check_expiry(core.now(), term, core.in_touch(), &core.image())
 }
 
 /// Proposes once. After a failure, the next session check or heartbeat triggers a retry.
 async fn propose(core: Arc<Core>, id: BrokerId, command: Command) -> BrokerId {
-    let answer = core.propose_here(command).await;
-    if !matches!(answer, ProposeAnswer::Decided { .. }) {
-        tracing::debug!(broker = %id, ?answer, "fencing or unfencing was not decided");
+    let response = core.propose_here(command).await;
+    if !matches!(response, ProposeResponse::Decided { .. }) {
+        tracing::debug!(broker = %id, answer = ?response, "fencing or unfencing was not decided");
     }
     id
 }

@@ -79,16 +79,16 @@ impl MetadataHandle {
         }
     }
 
-    pub(super) fn with_quorum(self, asks: mpsc::Sender<oneshot::Sender<Quorum>>) -> Self {
-        let quorum = Some(asks);
+    pub(super) fn with_quorum(self, requests: mpsc::Sender<oneshot::Sender<Quorum>>) -> Self {
+        let quorum = Some(requests);
         Self { quorum, ..self }
     }
 
     /// Queries the active controller for each voter's progress. Returns `None` without a response.
     pub async fn quorum(&self) -> Option<Quorum> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         self.quorum.as_ref()?.try_send(reply).ok()?;
-        answer.await.ok()
+        response.await.ok()
     }
 
     /// The latest applied image. Lock-free.
@@ -128,11 +128,11 @@ impl MetadataHandle {
     /// [`ProposeError::Rejected`] is definite. [`ProposeError::Unknown`] is indeterminate: the
     /// command may still be committed.
     pub async fn propose(&self, command: Command) -> Result<Applied, ProposeError> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         self.proposals
             .send(Proposal { command, reply })
             .await
             .map_err(|_| ProposeError::Stopping)?;
-        answer.await.map_err(|_| ProposeError::Stopping)?
+        response.await.map_err(|_| ProposeError::Stopping)?
     }
 }

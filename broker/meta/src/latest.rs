@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn who_is_woken_reads_what_it_was_woken_for() {
+    async fn a_woken_reader_sees_the_new_value() {
         let (publisher, latest) = channel(0);
         let (publisher, latest) = (Arc::new(publisher), latest);
         let reader = tokio::spawn({

@@ -27,7 +27,7 @@ use crate::error::MetaError;
 use crate::latest::Publisher;
 use crate::raft::Core;
 use crate::raft_store::MetaStore;
-use crate::rpc::{Answer, Heartbeat, HeartbeatAnswer, Request};
+use crate::rpc::{Heartbeat, HeartbeatResponse, Request, Response};
 
 /// Determines what this broker can claim about its log when it registers. Removes the
 /// clean-shutdown marker first, so that the marker covers one shutdown only.
@@ -45,8 +45,8 @@ pub async fn claim(
     log: LogFound,
     store: &MetaStore,
 ) -> Result<LogClaim, MetaError> {
-    let past = store.past();
-    let same = past.log_id.is_none_or(|known| known == log.id);
+    let startup_state = store.startup_state();
+    let same = startup_state.log_id.is_none_or(|known| known == log.id);
     if !same && !log.empty {
         return Err(MetaError::Config(format!(
             "the log in {} is not the one with which broker {} registered: directories were \
@@ -56,12 +56,12 @@ pub async fn claim(
             config.id
         )));
     }
-    if past.clean_epoch.is_some() {
+    if startup_state.clean_epoch.is_some() {
         store.set_clean_epoch(None).await?;
     }
-    let kept = recovered && past.registered && same;
-    let was_synced = past.durability == Some(Durability::Fsync);
-    Ok(match (config.durability, past.clean_epoch) {
+    let kept = recovered && startup_state.registered && same;
+    let was_synced = startup_state.durability == Some(Durability::Fsync);
+    Ok(match (config.durability, startup_state.clean_epoch) {
         (Durability::Fsync, _) if kept && was_synced => LogClaim::Recovered,
         (Durability::Fsync, _) if !kept => LogClaim::Lost,
         (_, Some(epoch)) if kept => LogClaim::CleanShutdown(epoch),
@@ -85,7 +85,7 @@ pub async fn run(
             return MetaError::from(error);
         }
         if log == LogClaim::Lost {
-            tell_of_orphans(&core);
+            log_leaderless_partitions(&core);
         }
         epoch.send_replace(Some(granted));
         tokio::select! {
@@ -99,7 +99,7 @@ pub async fn run(
 }
 
 /// Logs the partitions that have no eligible leader because this broker's log is lost.
-fn tell_of_orphans(core: &Core) {
+fn log_leaderless_partitions(core: &Core) {
     let (id, image) = (core.config.id, core.image());
     for topic in image.topics.values() {
         for (number, partition) in topic.partitions.iter().enumerate() {
@@ -165,10 +165,10 @@ async fn send_heartbeats(core: &Core, epoch: BrokerEpoch) {
     let mut metrics = core.metrics.clone();
     loop {
         let leader = core.leader();
-        let answer = send_heartbeat(core, epoch).await;
+        let response = send_heartbeat(core, epoch).await;
         let image = core.image();
         let fenced = image.live_broker(core.config.id).is_none();
-        tracing::trace!(broker = %core.config.id, ?leader, ?answer, "heartbeat");
+        tracing::trace!(broker = %core.config.id, ?leader, answer = ?response, "heartbeat");
         // A fenced broker cannot serve, so it sends heartbeats more often.
         let pause = if fenced { interval / 5 } else { interval };
         let another_leader =
@@ -183,7 +183,7 @@ async fn send_heartbeats(core: &Core, epoch: BrokerEpoch) {
     }
 }
 
-async fn send_heartbeat(core: &Core, epoch: BrokerEpoch) -> Option<HeartbeatAnswer> {
+async fn send_heartbeat(core: &Core, epoch: BrokerEpoch) -> Option<HeartbeatResponse> {
     let heartbeat = Heartbeat {
         id: core.config.id,
         epoch,
@@ -198,11 +198,11 @@ async fn send_heartbeat(core: &Core, epoch: BrokerEpoch) -> Option<HeartbeatAnsw
     if leader == core.config.id {
         return Some(core.heartbeat(heartbeat));
     }
-    let patience = core.config.broker_heartbeat_interval * 2;
-    let patience = patience.max(Duration::from_millis(100));
+    let timeout = core.config.broker_heartbeat_interval * 2;
+    let timeout = timeout.max(Duration::from_millis(100));
     let peer = core.peers.get(leader)?;
-    match peer.call(Request::Heartbeat(heartbeat), patience).await {
-        Ok(Answer::Heartbeat(answer)) => Some(answer),
+    match peer.call(Request::Heartbeat(heartbeat), timeout).await {
+        Ok(Response::Heartbeat(response)) => Some(response),
         Ok(other) => {
             tracing::warn!(%leader, ?other, "a heartbeat was answered with something else");
             None
@@ -221,11 +221,11 @@ mod tests {
     use broker_storage::memory::MemoryStorage;
 
     use super::*;
-    use crate::store_writer::Drive;
+    use crate::store_writer::WriterMode;
 
     /// Runs one incarnation on a disk: returns its claim for this log, and writes what it leaves
     /// behind.
-    async fn life(
+    async fn incarnation(
         (disk, durability): (&MemoryStorage, Durability),
         recovered: bool,
         log: LogFound,
@@ -235,7 +235,7 @@ mod tests {
             durability,
             ..BrokerConfig::default()
         };
-        let opened = MetaStore::open(disk, Path::new("meta"), Drive::Inline);
+        let opened = MetaStore::open(disk, Path::new("meta"), WriterMode::Inline);
         let store = opened.expect("opened").0;
         let claimed = claim(&config, recovered, log, &store).await?;
         let registered = store.set_registered(log.id, durability);
@@ -258,57 +258,66 @@ mod tests {
     ];
 
     #[tokio::test]
-    async fn a_marker_speaks_for_one_stop_and_an_unknown_disk_for_nothing() {
+    async fn a_marker_covers_one_shutdown_and_a_new_disk_claims_nothing() {
         for (durability, nothing) in MODES {
             let disk = MemoryStorage::new();
-            let life = async |recovered: bool, stopped_at: Option<i64>| {
-                let claimed = life((&disk, durability), recovered, log(1, false), stopped_at);
+            let incarnation = async |recovered: bool, stopped_at: Option<i64>| {
+                let claimed =
+                    incarnation((&disk, durability), recovered, log(1, false), stopped_at);
                 claimed.await.expect("the same log")
             };
             let kept = |claim| match durability {
                 Durability::Fsync => LogClaim::Recovered,
                 Durability::Replicated => claim,
             };
-            assert_eq!(life(true, Some(7)).await, nothing, "a new disk");
+            assert_eq!(incarnation(true, Some(7)).await, nothing, "a new disk");
             let marker = LogClaim::CleanShutdown(BrokerEpoch(7));
-            assert_eq!(life(true, None).await, kept(marker));
+            assert_eq!(incarnation(true, None).await, kept(marker));
             let crashed = kept(LogClaim::Unclean);
-            assert_eq!(life(true, Some(9)).await, crashed, "crashed");
-            assert_eq!(life(false, None).await, nothing, "not recovered");
-            assert_eq!(life(true, None).await, crashed, "marker used up");
+            assert_eq!(incarnation(true, Some(9)).await, crashed, "crashed");
+            assert_eq!(incarnation(false, None).await, nothing, "not recovered");
+            assert_eq!(incarnation(true, None).await, crashed, "marker used up");
         }
     }
 
     /// After a power loss in `replicated` mode, the broker restarts in `fsync` mode. The recovered
     /// log may lack an acknowledged tail.
     #[tokio::test]
-    async fn a_log_that_was_not_synced_is_not_believed_in_another_mode() {
+    async fn an_unsynced_log_is_not_trusted_after_a_mode_change() {
         let disk = MemoryStorage::new();
-        let life = async |durability, stopped_at: Option<i64>| {
-            let claimed = life((&disk, durability), true, log(1, false), stopped_at);
+        let incarnation = async |durability, stopped_at: Option<i64>| {
+            let claimed = incarnation((&disk, durability), true, log(1, false), stopped_at);
             claimed.await.expect("the same log")
         };
-        life(Durability::Replicated, None).await;
-        assert_eq!(life(Durability::Fsync, None).await, LogClaim::Unclean);
-        assert_eq!(life(Durability::Fsync, None).await, LogClaim::Recovered);
-        life(Durability::Replicated, Some(7)).await;
+        incarnation(Durability::Replicated, None).await;
+        assert_eq!(
+            incarnation(Durability::Fsync, None).await,
+            LogClaim::Unclean
+        );
+        assert_eq!(
+            incarnation(Durability::Fsync, None).await,
+            LogClaim::Recovered
+        );
+        incarnation(Durability::Replicated, Some(7)).await;
         let marker = LogClaim::CleanShutdown(BrokerEpoch(7));
-        assert_eq!(life(Durability::Fsync, None).await, marker);
+        assert_eq!(incarnation(Durability::Fsync, None).await, marker);
     }
 
     #[tokio::test]
-    async fn another_log_is_worth_nothing_when_empty_and_refused_when_not() {
+    async fn a_different_log_claims_nothing_if_empty_and_is_refused_otherwise() {
         for (durability, nothing) in MODES {
             let disk = MemoryStorage::new();
             let on = (&disk, durability);
-            let first = life(on, true, log(1, true), None).await;
+            let first = incarnation(on, true, log(1, true), None).await;
             assert_eq!(first.expect("a new disk"), nothing);
-            let refused = life(on, true, log(2, false), None).await;
+            let refused = incarnation(on, true, log(2, false), None).await;
             let refused = refused.expect_err("exchanged").to_string();
             assert!(refused.contains("not the one with which"), "{refused}");
-            let gone = life(on, true, log(2, true), Some(7)).await;
+            let gone = incarnation(on, true, log(2, true), Some(7)).await;
             assert_eq!(gone.expect("begun anew"), nothing);
-            let marked = life(on, true, log(2, false), None).await.expect("its own");
+            let marked = incarnation(on, true, log(2, false), None)
+                .await
+                .expect("its own");
             assert_ne!(marked, nothing, "what it holds since counts");
         }
     }

@@ -10,12 +10,12 @@ use broker_runtime::exec;
 use tokio::sync::{oneshot, watch};
 
 use crate::actor;
-use crate::actor::{Ends, Stop};
+use crate::actor::{ActorHandles, Stop};
 pub use crate::error::MetaError;
 use crate::handle::MetadataHandle;
 pub use crate::metrics::MetaMetrics;
 pub use crate::options::MetaOptions;
-use crate::store_writer::{Drive, WriterThread};
+use crate::store_writer::{WriterMode, WriterThread};
 
 /// A running metadata actor. Dropping it without [`MetaNode::stop`] ends it immediately, like a
 /// crash.
@@ -52,16 +52,18 @@ impl MetaNode {
     /// Requests a controlled shutdown, which moves this broker's leaderships and keeps it out of
     /// ISRs (KIP-841). Returns once the local image reflects it, or after `timeout`, in which case
     /// the controller relies on session expiry.
-    pub async fn controlled_shutdown(&self, patience: Duration) {
+    pub async fn controlled_shutdown(&self, timeout: Duration) {
         let Some(epoch) = self.handle.broker_epoch() else {
             return;
         };
         let id = self.id;
         let command = Command::BeginControlledShutdown { id, epoch };
-        match tokio::time::timeout(patience, self.handle.propose(command)).await {
+        match tokio::time::timeout(timeout, self.handle.propose(command)).await {
             Ok(Ok(_)) => {}
             Ok(Err(error)) => tracing::warn!(broker = %id, %error, "no controlled shutdown"),
-            Err(_) => tracing::warn!(broker = %id, ?patience, "no controlled shutdown in time"),
+            Err(_) => {
+                tracing::warn!(broker = %id, patience = ?timeout, "no controlled shutdown in time")
+            }
         }
     }
 
@@ -103,7 +105,7 @@ pub async fn start_with(options: MetaOptions) -> Result<MetaNode, MetaError> {
     let (ready, started) = oneshot::channel();
     let (stop, stopped) = oneshot::channel();
     let (close, closed) = oneshot::channel();
-    let run = move || actor::run(options, Drive::Thread, ready, stopped);
+    let run = move || actor::run(options, WriterMode::Thread, ready, stopped);
     let thread = exec::spawn_runtime("meta", run, move |writer: Option<WriterThread>| {
         if let Some(writer) = writer {
             writer.join();
@@ -126,7 +128,7 @@ pub async fn start_here(options: MetaOptions) -> Result<MetaNode, MetaError> {
     let (stop, stopped) = oneshot::channel();
     let (close, closed) = oneshot::channel();
     exec::spawn("meta", async move {
-        actor::run(options, Drive::Inline, ready, stopped).await;
+        actor::run(options, WriterMode::Inline, ready, stopped).await;
         // The node may have been dropped.
         let _ = close.send(());
     });
@@ -135,16 +137,16 @@ pub async fn start_here(options: MetaOptions) -> Result<MetaNode, MetaError> {
 
 async fn node(
     id: BrokerId,
-    started: oneshot::Receiver<Result<Ends, MetaError>>,
+    started: oneshot::Receiver<Result<ActorHandles, MetaError>>,
     stop: oneshot::Sender<Stop>,
     closed: oneshot::Receiver<()>,
 ) -> Result<MetaNode, MetaError> {
     let died = |_| Err(MetaError::Raft("it panicked at the start".to_owned()));
-    let ends = started.await.unwrap_or_else(died)?;
+    let handles = started.await.unwrap_or_else(died)?;
     Ok(MetaNode {
-        handle: ends.handle,
-        metrics: ends.metrics,
-        ended: ends.ended,
+        handle: handles.handle,
+        metrics: handles.metrics,
+        ended: handles.ended,
         stop,
         closed,
         id,

@@ -17,12 +17,12 @@ use tokio::time::Instant;
 
 use crate::handle::{Proposal, ProposeError};
 use crate::raft::Core;
-use crate::rpc::{Answer, ProposeAnswer, Request};
+use crate::rpc::{ProposeResponse, Request, Response};
 
 /// Maximum number of this broker's proposals in flight. Others wait in the handle's queue.
 const MAX_IN_PROGRESS: usize = 1024;
 /// Backoff before a retry, when the leader is unknown or unreachable.
-const PAUSE: Duration = Duration::from_millis(25);
+const RETRY_BACKOFF: Duration = Duration::from_millis(25);
 
 /// Serves the handle's proposals. Runs until it is dropped, or every handle is gone.
 pub async fn serve(core: Arc<Core>, mut inbox: mpsc::Receiver<Proposal>) {
@@ -74,19 +74,19 @@ impl Core {
         let mut reason = "no leader is known".to_owned();
         loop {
             match self.attempt(&command, deadline).await {
-                ProposeAnswer::Decided { index, decision } => {
+                ProposeResponse::Decided { index, decision } => {
                     self.applied(index, deadline).await?;
                     return Ok(decision?);
                 }
-                ProposeAnswer::NotLeader(Some(id)) => reason = format!("broker {id} may lead"),
-                ProposeAnswer::NotLeader(None) => {}
-                ProposeAnswer::Busy => reason = "the leader is busy".to_owned(),
-                ProposeAnswer::Unknown(why) => reason = why,
+                ProposeResponse::NotLeader(Some(id)) => reason = format!("broker {id} may lead"),
+                ProposeResponse::NotLeader(None) => {}
+                ProposeResponse::Busy => reason = "the leader is busy".to_owned(),
+                ProposeResponse::Unknown(why) => reason = why,
             }
-            if tokio::time::Instant::now() + PAUSE >= deadline {
+            if tokio::time::Instant::now() + RETRY_BACKOFF >= deadline {
                 return Err(ProposeError::Unknown(reason));
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_BACKOFF).await;
         }
     }
 
@@ -114,7 +114,7 @@ impl Core {
             if Instant::now() >= deadline {
                 return Err(why_not);
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_BACKOFF).await;
         }
         Ok(())
     }
@@ -132,24 +132,24 @@ impl Core {
     }
 
     /// One attempt with the currently known leader.
-    async fn attempt(&self, command: &Command, deadline: Instant) -> ProposeAnswer {
+    async fn attempt(&self, command: &Command, deadline: Instant) -> ProposeResponse {
         let Some(leader) = self.leader() else {
-            return ProposeAnswer::NotLeader(None);
+            return ProposeResponse::NotLeader(None);
         };
         if leader == self.config.id {
             return self.propose_here(command.clone()).await;
         }
         let Some(peer) = self.peers.get(leader) else {
-            return ProposeAnswer::NotLeader(None);
+            return ProposeResponse::NotLeader(None);
         };
         // The leader times out slightly earlier and reports that.
-        let patience = self.config.raft_election_timeout.1 + Duration::from_millis(500);
+        let timeout = self.config.raft_election_timeout.1 + Duration::from_millis(500);
         let left = deadline.saturating_duration_since(tokio::time::Instant::now());
         let request = Request::Propose(command.clone());
-        match peer.call(request, patience.min(left)).await {
-            Ok(Answer::Propose(answer)) => answer,
-            Ok(other) => ProposeAnswer::Unknown(format!("broker {leader} answered {other:?}")),
-            Err(error) => ProposeAnswer::Unknown(error.to_string()),
+        match peer.call(request, timeout.min(left)).await {
+            Ok(Response::Propose(response)) => response,
+            Ok(other) => ProposeResponse::Unknown(format!("broker {leader} answered {other:?}")),
+            Err(error) => ProposeResponse::Unknown(error.to_string()),
         }
     }
 

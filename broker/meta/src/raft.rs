@@ -24,7 +24,7 @@ use crate::raft_net::Peers;
 use crate::raft_store::MetaStore;
 use crate::raft_types::{LogId, Raft, broker_id, node_id};
 use crate::rpc::{
-    Answer, Heartbeat, HeartbeatAnswer, MAX_APPEND_ENTRIES, ProposeAnswer, Request,
+    Heartbeat, HeartbeatResponse, MAX_APPEND_ENTRIES, ProposeResponse, Request, Response,
     SNAPSHOT_CHUNK_BYTES,
 };
 use crate::sessions::Sessions;
@@ -186,64 +186,67 @@ impl Core {
     }
 
     /// Handles a request from another voter.
-    pub async fn answer(&self, request: Request) -> Answer {
+    pub async fn handle_request(&self, request: Request) -> Response {
         match request {
             Request::Append(append)
                 if !self
                     .recovery_state()
                     .may_follow(append.vote.leader_id().term) =>
             {
-                Answer::Young
+                Response::Young
             }
             Request::Append(append) => {
                 let result = self.raft.append_entries(append).await;
-                if matches!(&result, Ok(answer) if !answer_denies(answer)) {
+                if matches!(&result, Ok(response) if !reports_higher_vote(response)) {
                     self.note_contact();
                 }
-                Answer::Append(result)
+                Response::Append(result)
             }
-            Request::Vote(vote) if !self.may_vote(&vote) => Answer::Vote(Ok(VoteResponse {
+            Request::Vote(vote) if !self.may_vote(&vote) => Response::Vote(Ok(VoteResponse {
                 vote: self.store.vote(),
                 vote_granted: false,
                 last_log_id: self.store.last_log_id(),
             })),
             Request::Vote(vote) => {
                 let result = self.raft.vote(vote).await;
-                if matches!(&result, Ok(answer) if answer.vote_granted) {
+                if matches!(&result, Ok(response) if response.vote_granted) {
                     self.note_contact();
                 }
-                Answer::Vote(result)
+                Response::Vote(result)
             }
             Request::Snapshot(chunk)
                 if !self
                     .recovery_state()
                     .may_follow(chunk.vote.leader_id().term) =>
             {
-                Answer::Young
+                Response::Young
             }
             Request::Snapshot(chunk) => {
                 let result = self.raft.install_snapshot(chunk).await;
                 if result.is_ok() {
                     self.note_contact();
                 }
-                Answer::Snapshot(result)
+                Response::Snapshot(result)
             }
-            Request::PreVote { last_log_id } => Answer::PreVote {
+            Request::PreVote { last_log_id } => Response::PreVote {
                 granted: self.would_vote_for(last_log_id),
             },
-            Request::Standing(asker) => {
-                self.recovery.lock().hear(&asker);
-                Answer::Standing(self.standing(asker.id, asker.store))
+            Request::Standing(requester) => {
+                self.recovery.lock().observe(&requester);
+                Response::Standing(self.standing(requester.id, requester.store))
             }
-            Request::Quorum => Answer::Quorum(self.quorum_here()),
-            Request::Propose(command) => Answer::Propose(self.propose_here(command).await),
-            Request::Heartbeat(heartbeat) => Answer::Heartbeat(self.heartbeat(heartbeat)),
+            Request::Quorum => Response::Quorum(self.quorum_here()),
+            Request::Propose(command) => Response::Propose(self.propose_here(command).await),
+            Request::Heartbeat(heartbeat) => Response::Heartbeat(self.heartbeat(heartbeat)),
         }
     }
 
     /// Serves the handle's quorum status requests. Runs until it is dropped.
-    pub async fn tell_quorum(self: Arc<Self>, mut asks: mpsc::Receiver<oneshot::Sender<Quorum>>) {
-        while let Some(reply) = asks.recv().await {
+    pub async fn serve_quorum_requests(
+        self: Arc<Self>,
+        mut requests: mpsc::Receiver<oneshot::Sender<Quorum>>,
+    ) {
+        while let Some(reply) = requests.recv().await {
             if let Some(quorum) = self.quorum().await {
                 // The requester may have given up.
                 let _ = reply.send(quorum);
@@ -257,7 +260,7 @@ impl Core {
         let Some(leader) = leader.filter(|_| self.image().all_upgraded()) else {
             return self.quorum_here();
         };
-        let Ok(Answer::Quorum(quorum)) = leader.call(Request::Quorum, self.lease()).await else {
+        let Ok(Response::Quorum(quorum)) = leader.call(Request::Quorum, self.lease()).await else {
             return None;
         };
         quorum
@@ -303,23 +306,23 @@ impl Core {
 
     /// This voter's status, as reported to `requester`.
     #[must_use]
-    pub fn standing(&self, asker: BrokerId, store: Uuid) -> Standing {
-        let age = self.recovery_state();
+    pub fn standing(&self, requester: BrokerId, store: Uuid) -> Standing {
+        let recovery_state = self.recovery_state();
         Standing {
             id: self.config.id,
-            store: age.store,
-            young: age.is_recovering(),
+            store: recovery_state.store,
+            young: recovery_state.is_recovering(),
             term: self.store.term(),
             last: self.store.last_log_id(),
-            knew_you: age.knew(asker, store),
+            knew_you: recovery_state.is_founder(requester, store),
         }
     }
 
     /// Appends `command` to the Raft log, if this broker is the leader.
-    pub async fn propose_here(&self, command: Command) -> ProposeAnswer {
-        let patience = self.config.raft_election_timeout.1;
-        match tokio::time::timeout(patience, self.raft.client_write(command)).await {
-            Ok(Ok(written)) => ProposeAnswer::Decided {
+    pub async fn propose_here(&self, command: Command) -> ProposeResponse {
+        let timeout = self.config.raft_election_timeout.1;
+        match tokio::time::timeout(timeout, self.raft.client_write(command)).await {
+            Ok(Ok(written)) => ProposeResponse::Decided {
                 index: written.log_id.index,
                 decision: written
                     .data
@@ -327,28 +330,28 @@ impl Core {
                     .expect("a command's entry is answered with a decision"),
             },
             Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))) => {
-                ProposeAnswer::NotLeader(forward.leader_id.map(broker_id))
+                ProposeResponse::NotLeader(forward.leader_id.map(broker_id))
             }
-            Ok(Err(other)) => ProposeAnswer::Unknown(other.to_string()),
-            Err(_) => ProposeAnswer::Unknown(format!(
-                "the leader, broker {}, has not committed it within {patience:?}",
+            Ok(Err(other)) => ProposeResponse::Unknown(other.to_string()),
+            Err(_) => ProposeResponse::Unknown(format!(
+                "the leader, broker {}, has not committed it within {timeout:?}",
                 self.config.id
             )),
         }
     }
 
     /// Handles a heartbeat from any broker, including this one.
-    pub fn heartbeat(&self, heartbeat: Heartbeat) -> HeartbeatAnswer {
+    pub fn heartbeat(&self, heartbeat: Heartbeat) -> HeartbeatResponse {
         if self.controller_term().is_none() {
-            return HeartbeatAnswer::NotController;
+            return HeartbeatResponse::NotController;
         }
         let image = self.image();
-        let reaction = self.sessions().heartbeat(self.now(), heartbeat, &image);
-        if let Some(registration) = reaction.unfence {
+        let result = self.sessions().heartbeat(self.now(), heartbeat, &image);
+        if let Some(registration) = result.unfence {
             // If the queue is full, the next heartbeat retries.
             let _ = self.unfence.try_send(registration);
         }
-        reaction.answer
+        result.response
     }
 
     /// Initializes the group with the configured voters, unless this broker already belongs to one.
@@ -367,6 +370,6 @@ impl Core {
 }
 
 /// Whether a follower's response shows that the sender is no longer the leader.
-fn answer_denies(answer: &AppendEntriesResponse<u64>) -> bool {
-    matches!(answer, AppendEntriesResponse::HigherVote(_))
+fn reports_higher_vote(response: &AppendEntriesResponse<u64>) -> bool {
+    matches!(response, AppendEntriesResponse::HigherVote(_))
 }

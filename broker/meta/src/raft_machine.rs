@@ -21,7 +21,7 @@ use openraft::{
 use crate::latest::Publisher;
 use crate::raft_store::{MetaStore, StoredSnapshot};
 use crate::raft_types::{
-    Entry, LogId, MetaRaft, Response, SnapshotMeta, StorageError, StoredMembership,
+    ApplyResult, Entry, LogId, MetaRaft, SnapshotMeta, StorageError, StoredMembership,
 };
 
 /// The metadata state, its last applied entry, and the publisher of its images.
@@ -68,22 +68,22 @@ impl Machine {
         self.images.send_replace(self.state.image());
     }
 
-    fn apply_one(&mut self, entry: Entry) -> Response {
+    fn apply_one(&mut self, entry: Entry) -> ApplyResult {
         let index = entry.log_id.index;
         self.applied = Some(entry.log_id);
         match entry.payload {
             EntryPayload::Normal(command) if self.applied <= self.found => {
-                Response(Some(self.state.replay(index, command)))
+                ApplyResult(Some(self.state.replay(index, command)))
             }
-            EntryPayload::Normal(command) => Response(Some(self.state.apply(index, command))),
+            EntryPayload::Normal(command) => ApplyResult(Some(self.state.apply(index, command))),
             EntryPayload::Blank => {
                 self.state.skip(index);
-                Response(None)
+                ApplyResult(None)
             }
             EntryPayload::Membership(membership) => {
                 self.state.skip(index);
                 self.membership = StoredMembership::new(Some(entry.log_id), membership);
-                Response(None)
+                ApplyResult(None)
             }
         }
     }
@@ -96,7 +96,7 @@ impl RaftStateMachine<MetaRaft> for Machine {
         Ok((self.applied, self.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Response>, StorageError>
+    async fn apply<I>(&mut self, entries: I) -> Result<Vec<ApplyResult>, StorageError>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,

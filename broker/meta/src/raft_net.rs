@@ -31,7 +31,7 @@ use tokio::time::Instant;
 
 use crate::raft_types::{MetaRaft, broker_id, node_id};
 use crate::rpc;
-use crate::rpc::{Answer, Hello, MAX_FRAME_BYTES, Request};
+use crate::rpc::{Hello, MAX_FRAME_BYTES, Request, Response};
 
 /// Capacity of the send queue for one peer, in frames.
 const QUEUE: usize = 256;
@@ -88,12 +88,12 @@ impl Drop for OwnedTask {
 }
 
 /// In-flight calls by call number; `None` once the connection has closed.
-type Waiting = Option<BTreeMap<u64, oneshot::Sender<Answer>>>;
+type Waiting = Option<BTreeMap<u64, oneshot::Sender<Response>>>;
 
 #[derive(Debug)]
 struct LinkState {
     waiting: Mutex<Waiting>,
-    last_heard: Mutex<Instant>,
+    last_response: Mutex<Instant>,
     next_call: AtomicU64,
 }
 
@@ -102,8 +102,8 @@ impl LinkState {
         self.waiting.lock()
     }
 
-    fn last_heard(&self) -> MutexGuard<'_, Instant> {
-        self.last_heard.lock()
+    fn last_response(&self) -> MutexGuard<'_, Instant> {
+        self.last_response.lock()
     }
 
     /// Fails all in-flight calls and marks the connection as closed.
@@ -126,10 +126,10 @@ impl Link {
         let (frames, queue) = mpsc::channel(QUEUE);
         let state = Arc::new(LinkState {
             waiting: Mutex::new(Lock::PeerCalls, Some(BTreeMap::new())),
-            last_heard: Mutex::new(Lock::PeerHeard, tokio::time::Instant::now()),
+            last_response: Mutex::new(Lock::PeerHeard, tokio::time::Instant::now()),
             next_call: AtomicU64::new(1),
         });
-        let reading = read_answers(peer, reader, state.clone());
+        let reading = read_responses(peer, reader, state.clone());
         let writing = write_frames(writer, queue, state.clone());
         Self {
             state,
@@ -146,25 +146,25 @@ impl Link {
     }
 }
 
-async fn read_answers(peer: BrokerId, reader: OwnedReadHalf, state: Arc<LinkState>) {
+async fn read_responses(peer: BrokerId, reader: OwnedReadHalf, state: Arc<LinkState>) {
     let mut reader = BufReader::with_capacity(16 << 10, reader);
     while let Ok(Some(frame)) = frame::read_frame(&mut reader, MAX_FRAME_BYTES).await {
-        let (call, answer) = match rpc::decode::<Answer>(frame) {
-            Ok((call, answer, _)) => (call, answer),
+        let (call, response) = match rpc::decode::<Response>(frame) {
+            Ok((call, response, _)) => (call, response),
             Err(error) => {
                 tracing::warn!(%peer, %error, "unreadable answer on the controller port");
                 break;
             }
         };
-        if let Answer::Refused(reason) = answer {
+        if let Response::Refused(reason) = response {
             tracing::error!(%peer, reason, "refused on the controller port");
             break;
         }
-        *state.last_heard() = tokio::time::Instant::now();
+        *state.last_response() = tokio::time::Instant::now();
         let waiting = state.waiting().as_mut().and_then(|w| w.remove(&call));
         if let Some(caller) = waiting {
             // The caller may have given up.
-            let _ = caller.send(answer);
+            let _ = caller.send(response);
         }
     }
     state.end();
@@ -192,12 +192,12 @@ struct Call<'a> {
 
 impl Drop for Call<'_> {
     fn drop(&mut self) {
-        let unanswered = match self.link.state.waiting().as_mut() {
+        let in_flight = match self.link.state.waiting().as_mut() {
             Some(waiting) => waiting.remove(&self.number).is_some(),
             None => false,
         };
-        let silent = self.link.state.last_heard().elapsed() >= self.silence;
-        if unanswered && silent {
+        let silent = self.link.state.last_response().elapsed() >= self.silence;
+        if in_flight && silent {
             self.link.state.end();
         }
     }
@@ -247,10 +247,10 @@ impl Peer {
     ///
     /// # Errors
     /// [`CallError`].
-    pub async fn call(&self, request: Request, timeout: Duration) -> Result<Answer, CallError> {
+    pub async fn call(&self, request: Request, timeout: Duration) -> Result<Response, CallError> {
         let exchange = self.exchange(request, timeout);
         match tokio::time::timeout(timeout, exchange).await {
-            Ok(answer) => answer,
+            Ok(response) => response,
             Err(_) => {
                 let peer = self.id;
                 Err(CallError::TimedOut { peer, timeout })
@@ -258,11 +258,11 @@ impl Peer {
         }
     }
 
-    async fn exchange(&self, request: Request, timeout: Duration) -> Result<Answer, CallError> {
+    async fn exchange(&self, request: Request, timeout: Duration) -> Result<Response, CallError> {
         let link = self.connected(timeout).await?;
         let closed = || CallError::Closed(self.id);
         let number = link.state.next_call.fetch_add(1, Ordering::Relaxed);
-        let (caller, answer) = oneshot::channel();
+        let (caller, response) = oneshot::channel();
         match link.state.waiting().as_mut() {
             Some(waiting) => waiting.insert(number, caller),
             None => return Err(closed()),
@@ -274,7 +274,7 @@ impl Peer {
         };
         let frame = rpc::encode_request(number, request);
         link.frames.send(frame).await.map_err(|_| closed())?;
-        answer.await.map_err(|_| closed())
+        response.await.map_err(|_| closed())
     }
 
     async fn connected(&self, timeout: Duration) -> Result<Arc<Link>, CallError> {
@@ -383,7 +383,7 @@ impl RaftClient {
         request: Request,
         action: RPCTypes,
         timeout: Duration,
-    ) -> Result<Answer, Failed<E>> {
+    ) -> Result<Response, Failed<E>> {
         let Some(peer) = &self.peer else {
             let error = CallError::Connect {
                 peer: broker_id(self.target),
@@ -410,10 +410,10 @@ impl RaftClient {
         RPCError::RemoteError(RemoteError::new(self.target, error))
     }
 
-    fn unexpected<E: std::error::Error>(&self, answer: &Answer) -> Failed<E> {
+    fn unexpected<E: std::error::Error>(&self, response: &Response) -> Failed<E> {
         let error = CallError::Unexpected {
             peer: broker_id(self.target),
-            what: format!("{answer:?}"),
+            what: format!("{response:?}"),
         };
         RPCError::Network(NetworkError::new(&error))
     }
@@ -428,9 +428,9 @@ impl RaftNetwork<MetaRaft> for RaftClient {
         let request = Request::Append(rpc);
         let action = RPCTypes::AppendEntries;
         match self.call(request, action, option.hard_ttl()).await? {
-            Answer::Append(result) => {
-                if let (Some(peer), Ok(answer)) = (&self.peer, &result)
-                    && !matches!(answer, AppendEntriesResponse::HigherVote(_))
+            Response::Append(result) => {
+                if let (Some(peer), Ok(response)) = (&self.peer, &result)
+                    && !matches!(response, AppendEntriesResponse::HigherVote(_))
                 {
                     peer.followed();
                 }
@@ -448,7 +448,7 @@ impl RaftNetwork<MetaRaft> for RaftClient {
         let request = Request::Snapshot(rpc);
         let action = RPCTypes::InstallSnapshot;
         match self.call(request, action, option.hard_ttl()).await? {
-            Answer::Snapshot(result) => result.map_err(|error| self.remote(error)),
+            Response::Snapshot(result) => result.map_err(|error| self.remote(error)),
             other => Err(self.unexpected(&other)),
         }
     }
@@ -463,7 +463,7 @@ impl RaftNetwork<MetaRaft> for RaftClient {
             .call(request, RPCTypes::Vote, option.hard_ttl())
             .await?
         {
-            Answer::Vote(result) => result.map_err(|error| self.remote(error)),
+            Response::Vote(result) => result.map_err(|error| self.remote(error)),
             other => Err(self.unexpected(&other)),
         }
     }

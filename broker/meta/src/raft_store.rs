@@ -24,8 +24,8 @@ use uuid::Uuid;
 use crate::raft_types::{Entry, LogId, MetaRaft, SnapshotMeta, StorageError, Vote};
 use crate::store_writer;
 use crate::store_writer::{
-    AGE, CLEAN_EPOCH, COMMITTED, Change, Contents, DURABILITY, Drive, PURGED, REGISTERED, SNAPSHOT,
-    SNAPSHOT_META, StoreError, StoreWriter, VOTE, WriterThread,
+    CLEAN_EPOCH, COMMITTED, Change, Contents, DURABILITY, PURGED, RECOVERY_STATE, REGISTERED,
+    SNAPSHOT, SNAPSHOT_META, StoreError, StoreWriter, VOTE, WriterMode, WriterThread,
 };
 use crate::voter_recovery::RecoveryState;
 
@@ -37,7 +37,7 @@ const ENTRY: Format = format("metadata log entry");
 const VOTE_FORMAT: Format = format("vote");
 const LOG_ID: Format = format("log id");
 const META: Format = format("snapshot description");
-const AGE_FORMAT: Format = format("age");
+const RECOVERY_FORMAT: Format = format("age");
 const EPOCH: Format = format("clean-shutdown marker");
 const MODE: Format = format("durability mode");
 
@@ -58,7 +58,7 @@ struct Memory {
     log: BTreeMap<u64, Entry>,
     snapshot: Option<StoredSnapshot>,
     /// `None` in a new store, and in a legacy store that predates recovery states.
-    age: Option<RecoveryState>,
+    recovery_state: Option<RecoveryState>,
 }
 
 impl Memory {
@@ -70,7 +70,7 @@ impl Memory {
 
 /// The state left by earlier incarnations of this broker, as of opening the store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Past {
+pub struct StartupState {
     /// The clean-shutdown marker, if the last shutdown wrote one.
     pub clean_epoch: Option<BrokerEpoch>,
     /// Whether the broker ever registered with this store. If not, the disk is new or was replaced,
@@ -89,7 +89,7 @@ pub struct Past {
 pub struct MetaStore {
     memory: Arc<Mutex<Memory>>,
     writer: StoreWriter,
-    past: Past,
+    startup_state: StartupState,
 }
 
 impl MetaStore {
@@ -100,10 +100,10 @@ impl MetaStore {
     pub fn open(
         storage: &dyn Storage,
         dir: &Path,
-        drive: Drive,
+        mode: WriterMode,
     ) -> Result<(Self, WriterThread), StoreError> {
-        let (writer, contents, thread) = store_writer::open(storage, dir, drive)?;
-        let (memory, past) = load(&contents).map_err(|error| StoreError {
+        let (writer, contents, thread) = store_writer::open(storage, dir, mode)?;
+        let (memory, startup_state) = load(&contents).map_err(|error| StoreError {
             path: dir.display().to_string(),
             reason: error.to_string(),
             full: false,
@@ -111,7 +111,7 @@ impl MetaStore {
         let store = Self {
             memory: Arc::new(Mutex::new(Lock::RaftMemory, memory)),
             writer,
-            past,
+            startup_state,
         };
         Ok((store, thread))
     }
@@ -171,26 +171,32 @@ impl MetaStore {
     #[must_use]
     pub fn recovery_state(&self) -> RecoveryState {
         self.memory()
-            .age
+            .recovery_state
             .clone()
-            .unwrap_or_else(RecoveryState::of_old)
+            .unwrap_or_else(RecoveryState::legacy)
     }
 
     /// Durably stores the recovery state.
     ///
     /// # Errors
     /// [`StoreError`].
-    pub async fn set_recovery_state(&self, age: RecoveryState) -> Result<(), StoreError> {
-        let changes = vec![Change::Set(AGE, Some(AGE_FORMAT.encode(&age)))];
+    pub async fn set_recovery_state(
+        &self,
+        recovery_state: RecoveryState,
+    ) -> Result<(), StoreError> {
+        let changes = vec![Change::Set(
+            RECOVERY_STATE,
+            Some(RECOVERY_FORMAT.encode(&recovery_state)),
+        )];
         self.writer.write_and_wait(changes).await?;
-        self.memory().age = Some(age);
+        self.memory().recovery_state = Some(recovery_state);
         Ok(())
     }
 
     /// The state left by earlier incarnations.
     #[must_use]
-    pub fn past(&self) -> Past {
-        self.past
+    pub fn startup_state(&self) -> StartupState {
+        self.startup_state
     }
 
     /// Durably records that the broker is registered with this log and durability mode.
@@ -216,7 +222,7 @@ impl MetaStore {
     }
 }
 
-fn load(contents: &Contents) -> Result<(Memory, Past), CodecError> {
+fn load(contents: &Contents) -> Result<(Memory, StartupState), CodecError> {
     let value = |name: &str| contents.values.get(name).map(Vec::as_slice);
     let mut memory = Memory {
         vote: value(VOTE).map(|v| VOTE_FORMAT.decode(v)).transpose()?,
@@ -224,7 +230,9 @@ fn load(contents: &Contents) -> Result<(Memory, Past), CodecError> {
         purged: value(PURGED).map(|v| LOG_ID.decode(v)).transpose()?,
         log: BTreeMap::new(),
         snapshot: None,
-        age: value(AGE).map(|v| AGE_FORMAT.decode(v)).transpose()?,
+        recovery_state: value(RECOVERY_STATE)
+            .map(|v| RECOVERY_FORMAT.decode(v))
+            .transpose()?,
     };
     for (index, entry) in &contents.log {
         memory.log.insert(*index, ENTRY.decode(entry)?);
@@ -235,18 +243,18 @@ fn load(contents: &Contents) -> Result<(Memory, Past), CodecError> {
             data: data.into(),
         });
     }
-    let is_new = memory.age.is_none()
+    let is_new = memory.recovery_state.is_none()
         && memory.vote.is_none()
         && memory.last_log_id().is_none()
         && memory.snapshot.is_none();
-    let past = Past {
+    let startup_state = StartupState {
         is_new,
         clean_epoch: value(CLEAN_EPOCH).map(|v| EPOCH.decode(v)).transpose()?,
         registered: value(REGISTERED).is_some(),
         log_id: value(REGISTERED).and_then(|id| Uuid::from_slice(id).ok()),
         durability: value(DURABILITY).map(|v| MODE.decode(v)).transpose()?,
     };
-    Ok((memory, past))
+    Ok((memory, startup_state))
 }
 
 impl RaftLogReader<MetaRaft> for MetaStore {
@@ -291,7 +299,8 @@ impl RaftLogStorage<MetaRaft> for MetaStore {
         self.memory().committed = committed;
         // This is only a hint for the next start and may lag, so it needs no fdatasync.
         let value = committed.map(|id| LOG_ID.encode(&id));
-        self.writer.ride_along(vec![Change::Set(COMMITTED, value)]);
+        self.writer
+            .write_deferred(vec![Change::Set(COMMITTED, value)]);
         Ok(())
     }
 

@@ -29,7 +29,7 @@ fn machine(store: &MetaStore) -> Machine {
 impl StoreBuilder<MetaRaft, MetaStore, Machine, tempfile::TempDir> for OnDisk {
     async fn build(&self) -> Result<(tempfile::TempDir, MetaStore, Machine), StorageError> {
         let dir = tempfile::tempdir().expect("temporary directory");
-        let (store, _) = MetaStore::open(&Disk, dir.path(), Drive::Thread).expect("opened");
+        let (store, _) = MetaStore::open(&Disk, dir.path(), WriterMode::Thread).expect("opened");
         let machine = machine(&store);
         Ok((dir, store, machine))
     }
@@ -46,7 +46,7 @@ impl StoreBuilder<MetaRaft, MetaStore, Machine, ()> for InMemory {
 const DIR: &str = "meta";
 
 fn open(storage: &MemoryStorage) -> MetaStore {
-    let opened = MetaStore::open(storage, Path::new(DIR), Drive::Inline);
+    let opened = MetaStore::open(storage, Path::new(DIR), WriterMode::Inline);
     opened.expect("opened").0
 }
 
@@ -153,19 +153,22 @@ async fn step(
 }
 
 #[tokio::test]
-async fn what_was_acknowledged_survives_every_kind_of_crash() {
+async fn acknowledged_writes_survive_every_kind_of_crash() {
     for seed in 0..60 {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let disk = MemoryStorage::new();
         let mut shadow = Shadow::default();
-        for life in 1..6 {
+        for incarnation in 1..6 {
             let mut store = open(&disk);
             let found = Shadow::of(&mut store).await;
-            assert_recovered(&found, &shadow, seed, life);
+            assert_recovered(&found, &shadow, seed, incarnation);
             shadow = found;
             disk.blow_fuse_after(rng.random_range(1..200));
             for _ in 0..40 {
-                if step(&mut store, &mut shadow, life, &mut rng).await.is_err() {
+                if step(&mut store, &mut shadow, incarnation, &mut rng)
+                    .await
+                    .is_err()
+                {
                     break;
                 }
             }
@@ -181,8 +184,8 @@ async fn what_was_acknowledged_survives_every_kind_of_crash() {
 }
 
 /// The last, unacknowledged step may or may not have taken effect; all earlier ones must have.
-fn assert_recovered(found: &Shadow, shadow: &Shadow, seed: u64, life: u64) {
-    let context = format!("seed {seed}, life {life}: {shadow:?} became {found:?}");
+fn assert_recovered(found: &Shadow, shadow: &Shadow, seed: u64, incarnation: u64) {
+    let context = format!("seed {seed}, life {incarnation}: {shadow:?} became {found:?}");
     let differences = usize::from(found.vote != shadow.vote)
         + usize::from(found.log != shadow.log || found.purged != shadow.purged);
     assert!(differences <= 1, "{context}");
@@ -191,7 +194,7 @@ fn assert_recovered(found: &Shadow, shadow: &Shadow, seed: u64, life: u64) {
     }
     // That step appended at most three entries, truncated the log's end or purged its start. The
     // rest is unchanged.
-    let grown = found.log.len() <= shadow.log.len() + 3;
+    let recovered = found.log.len() <= shadow.log.len() + 3;
     let kept = shadow
         .log
         .iter()
@@ -206,7 +209,7 @@ fn assert_recovered(found: &Shadow, shadow: &Shadow, seed: u64, life: u64) {
         || shadow.log.is_empty()
         || found.log.is_empty();
     assert!(
-        grown && kept && contiguous && (purged || cut_at_end),
+        recovered && kept && contiguous && (purged || cut_at_end),
         "{context}"
     );
 }
@@ -251,19 +254,19 @@ async fn snapshot_and_marker_survive_and_an_older_snapshot_does_not_replace_a_ne
         .set_registered(Uuid::from_u128(7), Durability::Replicated)
         .await
         .expect("saved");
-    let fresh = Past {
+    let fresh = StartupState {
         is_new: true,
-        ..Past::default()
+        ..StartupState::default()
     };
-    assert_eq!(store.past(), fresh, "it is about earlier lives");
+    assert_eq!(store.startup_state(), fresh, "it is about earlier lives");
     drop((first, store, slow));
 
     let store = open(&disk);
     let clean_epoch = Some(BrokerEpoch(3));
     let registered = true;
     assert_eq!(
-        store.past(),
-        Past {
+        store.startup_state(),
+        StartupState {
             is_new: false,
             clean_epoch,
             registered,
@@ -276,7 +279,7 @@ async fn snapshot_and_marker_survive_and_an_older_snapshot_does_not_replace_a_ne
     assert_eq!(applied, newer.meta.last_log_id);
     store.set_clean_epoch(None).await.expect("removed");
     drop((again, store));
-    assert_eq!(open(&disk).past().clean_epoch, None);
+    assert_eq!(open(&disk).startup_state().clean_epoch, None);
 }
 
 #[tokio::test]
@@ -295,10 +298,10 @@ async fn a_snapshot_that_cannot_be_read_is_refused() {
 }
 
 #[test]
-fn a_second_process_and_a_damaged_file_are_refused_with_the_place() {
+fn a_second_process_and_a_damaged_file_are_refused_with_the_path() {
     let disk = MemoryStorage::new();
     let store = open(&disk);
-    let second = MetaStore::open(&disk, Path::new(DIR), Drive::Inline);
+    let second = MetaStore::open(&disk, Path::new(DIR), WriterMode::Inline);
     let error = second.expect_err("in use").to_string();
     assert!(error.contains("meta"), "{error}");
     drop(store);
@@ -306,7 +309,7 @@ fn a_second_process_and_a_damaged_file_are_refused_with_the_place() {
         let middle = bytes.len().min(4096) / 2;
         bytes[..middle].fill(0xAA);
     });
-    let damaged = MetaStore::open(&disk, Path::new(DIR), Drive::Inline);
+    let damaged = MetaStore::open(&disk, Path::new(DIR), WriterMode::Inline);
     let error = damaged.expect_err("damaged").to_string();
     assert!(error.contains("raft.redb"), "{error}");
 }
@@ -314,18 +317,19 @@ fn a_second_process_and_a_damaged_file_are_refused_with_the_place() {
 #[test]
 fn a_full_disk_is_waited_for_and_ends_no_store() {
     let disk = MemoryStorage::new();
-    let open = || MetaStore::open(&disk, Path::new(DIR), Drive::Thread).expect("opened");
+    let open = || MetaStore::open(&disk, Path::new(DIR), WriterMode::Thread).expect("opened");
     let (store, thread) = open();
     let (done, outcome) = std::sync::mpsc::channel();
     let write = |index: u64| {
         let change = Change::Append(vec![(index, vec![0; 1000])]);
         let done = done.clone();
-        let tell = move |result: Result<(), StoreError>| done.send(result.is_ok()).unwrap();
-        store.writer.write(vec![change], Box::new(tell));
+        let publish_status =
+            move |result: Result<(), StoreError>| done.send(result.is_ok()).unwrap();
+        store.writer.write(vec![change], Box::new(publish_status));
     };
-    let patience = std::time::Duration::from_secs(30);
+    let timeout = std::time::Duration::from_secs(30);
     let until_full = || {
-        let deadline = std::time::Instant::now() + patience;
+        let deadline = std::time::Instant::now() + timeout;
         while !thread.is_full() {
             assert!(std::time::Instant::now() < deadline, "never full");
             std::thread::yield_now();
@@ -338,7 +342,7 @@ fn a_full_disk_is_waited_for_and_ends_no_store() {
     write(2);
     disk.refuse_writes(None);
     for _ in 0..2 {
-        assert_eq!(outcome.recv_timeout(patience), Ok(true), "there is room");
+        assert_eq!(outcome.recv_timeout(timeout), Ok(true), "there is room");
     }
 
     // A stop does not wait for disk space. Unwritten changes were never acknowledged.
@@ -347,10 +351,10 @@ fn a_full_disk_is_waited_for_and_ends_no_store() {
     until_full();
     drop(store);
     thread.join();
-    assert_eq!(outcome.recv_timeout(patience), Ok(false));
+    assert_eq!(outcome.recv_timeout(timeout), Ok(false));
     disk.refuse_writes(None);
     let (writer, contents, thread) =
-        store_writer::open(&disk, Path::new(DIR), Drive::Thread).expect("opened");
+        store_writer::open(&disk, Path::new(DIR), WriterMode::Thread).expect("opened");
     let found: Vec<u64> = contents.log.iter().map(|(index, _)| *index).collect();
     assert!(found.starts_with(&[1, 2]), "{found:?}");
     drop(writer);

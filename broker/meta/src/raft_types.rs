@@ -19,7 +19,7 @@ openraft::declare_raft_types!(
     /// a broker can move.
     pub MetaRaft:
         D = Command,
-        R = Response,
+        R = ApplyResult,
         NodeId = u64,
         Node = openraft::EmptyNode,
         Entry = openraft::Entry<MetaRaft>,
@@ -29,7 +29,7 @@ openraft::declare_raft_types!(
 
 /// The result of applying one log entry; `None` if the entry is not a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Response(pub Option<Result<Applied, Rejected>>);
+pub struct ApplyResult(pub Option<Result<Applied, Rejected>>);
 
 /// openraft's handle on the group.
 pub type Raft = openraft::Raft<MetaRaft>;

@@ -89,7 +89,7 @@ pub struct Heartbeat {
 
 /// The response to the request of the same name.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Answer {
+pub enum Response {
     /// Raft's response.
     Append(Result<AppendEntriesResponse<u64>, RaftError<u64>>),
     /// Raft's response.
@@ -106,9 +106,9 @@ pub enum Answer {
     /// The peer's store is new: it is still recovering, or the request's term is below its floor.
     Young,
     /// The outcome of a proposal.
-    Propose(ProposeAnswer),
+    Propose(ProposeResponse),
     /// The controller's response to a heartbeat.
-    Heartbeat(HeartbeatAnswer),
+    Heartbeat(HeartbeatResponse),
     /// The quorum status; `None` if the peer is not the leader.
     Quorum(Option<Quorum>),
     /// The handshake was rejected, and the connection closes.
@@ -117,7 +117,7 @@ pub enum Answer {
 
 /// The outcome of a proposal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ProposeAnswer {
+pub enum ProposeResponse {
     /// The command was committed and applied.
     Decided {
         /// Its log index. The proposer waits until it has applied that index itself.
@@ -135,7 +135,7 @@ pub enum ProposeAnswer {
 
 /// The controller's response to a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum HeartbeatAnswer {
+pub enum HeartbeatResponse {
     /// The receiver is not the active controller.
     NotController,
     /// The broker is not registered, or is registered with another epoch.
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_or_foreign_frame_is_refused() {
+    fn a_short_frame_or_unknown_version_is_refused() {
         let hello = Hello {
             from: BrokerId(1),
             to: BrokerId(2),

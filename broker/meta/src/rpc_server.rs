@@ -23,7 +23,7 @@ use tokio::sync::mpsc;
 use crate::raft::Core;
 use crate::raft_net::OwnedTask;
 use crate::rpc;
-use crate::rpc::{Answer, Hello, MAX_FRAME_BYTES, ProposeAnswer, Request};
+use crate::rpc::{Hello, MAX_FRAME_BYTES, ProposeResponse, Request, Response};
 
 /// Maximum concurrent connections. Each peer needs one; any others are stale or not from peers.
 const MAX_CONNECTIONS: usize = 64;
@@ -32,7 +32,7 @@ const MAX_PROPOSALS: usize = 512;
 /// Maximum calls in flight per connection. Beyond it, the connection is not read.
 const MAX_CALLS: usize = 1024;
 /// Timeout for the handshake, and for writing a response.
-const PATIENCE: Duration = Duration::from_secs(5);
+const IO_TIMEOUT: Duration = Duration::from_secs(5);
 
 type InProgress = FuturesUnordered<Pin<Box<dyn Future<Output = Bytes> + Send>>>;
 
@@ -106,7 +106,7 @@ impl Connection {
         }
         let (reader, mut writer) = stream.into_split();
         let mut reader = BufReader::with_capacity(16 << 10, reader);
-        let hello = tokio::time::timeout(PATIENCE, read_hello(&mut reader)).await;
+        let hello = tokio::time::timeout(IO_TIMEOUT, read_hello(&mut reader)).await;
         let peer = match hello.unwrap_or_else(|_| Err("it did not say who it is".to_owned())) {
             Ok(None) => return,
             Ok(Some(hello)) => self.admit(&hello).map(|()| hello.from),
@@ -116,8 +116,8 @@ impl Connection {
             Ok(peer) => self.serve(peer, reader, writer).await,
             Err(reason) => {
                 tracing::warn!(reason, "connection to the controller port refused");
-                let refusal = rpc::encode(0, &Answer::Refused(reason), b"");
-                let _ = tokio::time::timeout(PATIENCE, writer.write_all(&refusal)).await;
+                let refusal = rpc::encode(0, &Response::Refused(reason), b"");
+                let _ = tokio::time::timeout(IO_TIMEOUT, writer.write_all(&refusal)).await;
             }
         }
     }
@@ -157,9 +157,10 @@ impl Connection {
         if self.newest.is(peer, self.serial) {
             let core = &self.core;
             let grace = core.config.broker_heartbeat_interval * 2;
-            core.sessions().hung_up(core.now(), peer, grace);
+            core.sessions().disconnected(core.now(), peer, grace);
             if self.is_refused_by(peer).await && self.newest.is(peer, self.serial) {
-                core.sessions().hung_up(core.now(), peer, Duration::ZERO);
+                core.sessions()
+                    .disconnected(core.now(), peer, Duration::ZERO);
             }
         }
     }
@@ -171,7 +172,7 @@ impl Connection {
         let Some(voter) = voters.find(|voter| voter.id == peer) else {
             return false;
         };
-        let connected = broker_net::connect(&voter.controller, PATIENCE).await;
+        let connected = broker_net::connect(&voter.controller, IO_TIMEOUT).await;
         connected.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
     }
 
@@ -187,8 +188,9 @@ impl Connection {
         loop {
             tokio::select! {
                 biased;
-                Some(answer) = in_progress.next(), if !in_progress.is_empty() => {
-                    let written = tokio::time::timeout(PATIENCE, writer.write_all(&answer)).await;
+                Some(response) = in_progress.next(), if !in_progress.is_empty() => {
+                    let write = writer.write_all(&response);
+                    let written = tokio::time::timeout(IO_TIMEOUT, write).await;
                     if !matches!(written, Ok(Ok(()))) {
                         return;
                     }
@@ -215,14 +217,14 @@ impl Connection {
         let slot = proposals.clone();
         let crowded = Arc::strong_count(&slot) > MAX_PROPOSALS + 1;
         if crowded && matches!(request, Request::Propose(_)) {
-            let busy = rpc::encode(call, &Answer::Propose(ProposeAnswer::Busy), b"");
+            let busy = rpc::encode(call, &Response::Propose(ProposeResponse::Busy), b"");
             return Box::pin(std::future::ready(busy));
         }
         Box::pin(async move {
             let slot = matches!(request, Request::Propose(_)).then_some(slot);
-            let answer = core.answer(request).await;
+            let response = core.handle_request(request).await;
             drop(slot);
-            rpc::encode(call, &answer, b"")
+            rpc::encode(call, &response, b"")
         })
     }
 }

@@ -11,7 +11,7 @@ use broker_base::seeded_bug::{BugSet, SeededBug};
 use broker_base::types::{BrokerEpoch, BrokerId};
 use broker_controller::image::{MetadataImage, Profile};
 
-use crate::rpc::{Heartbeat, HeartbeatAnswer};
+use crate::rpc::{Heartbeat, HeartbeatResponse};
 
 /// One broker's session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub struct Sessions {
     timeout: Duration,
     /// The term in which this broker is the active controller.
     term: Option<u64>,
-    last_review: Duration,
+    last_check: Duration,
     brokers: BTreeMap<BrokerId, Session>,
     /// Each broker's reported profile, with the epoch in which it was reported.
     profiles: BTreeMap<BrokerId, (BrokerEpoch, Profile)>,
@@ -43,9 +43,9 @@ pub struct Sessions {
 
 /// The result of handling a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Reaction {
+pub struct HeartbeatResult {
     /// The response to the broker.
-    pub answer: HeartbeatAnswer,
+    pub response: HeartbeatResponse,
     /// The registration to propose for unfencing, if any.
     pub unfence: Option<(BrokerId, BrokerEpoch)>,
 }
@@ -57,7 +57,7 @@ impl Sessions {
         Self {
             timeout,
             term: None,
-            last_review: Duration::ZERO,
+            last_check: Duration::ZERO,
             brokers: BTreeMap::new(),
             profiles: BTreeMap::new(),
             read_users: BTreeMap::new(),
@@ -87,7 +87,7 @@ impl Sessions {
     /// Synchronizes the sessions with `image` and returns the registrations whose sessions have
     /// expired. The active controller of `term` must call it at least four times per session
     /// timeout. `in_touch` means that a majority responded recently.
-    pub fn review(
+    pub fn check_expiry(
         &mut self,
         now: Duration,
         term: u64,
@@ -99,12 +99,12 @@ impl Sessions {
             self.term = Some(term);
         }
         self.follow(now, image);
-        let stood_still = now.saturating_sub(self.last_review) > self.timeout / 2;
-        self.last_review = now;
+        let was_paused = now.saturating_sub(self.last_check) > self.timeout / 2;
+        self.last_check = now;
         let mut ended = Vec::new();
         for (id, session) in &mut self.brokers {
             if let Session::Open { epoch, deadline } = session {
-                if !in_touch || stood_still {
+                if !in_touch || was_paused {
                     *deadline = now + self.timeout;
                 } else if *deadline <= now {
                     ended.push((*id, *epoch));
@@ -118,7 +118,7 @@ impl Sessions {
     /// A live process reconnects for its next heartbeat, and a killed one's partitions need not
     /// wait for the full session. This is only a hint: fencing a live broker costs an election,
     /// never a record. A connection that is merely silent does not trigger it.
-    pub fn hung_up(&mut self, now: Duration, id: BrokerId, grace: Duration) {
+    pub fn disconnected(&mut self, now: Duration, id: BrokerId, grace: Duration) {
         if let Some(Session::Open { deadline, .. }) = self.brokers.get_mut(&id) {
             *deadline = (*deadline).min(now + grace);
         }
@@ -132,15 +132,15 @@ impl Sessions {
         voters: usize,
         image: &MetadataImage,
     ) -> Vec<(BrokerId, BrokerEpoch, Profile)> {
-        let news: Vec<_> = self
+        let changed: Vec<_> = self
             .profiles
             .iter()
             .filter(|(id, (epoch, _))| is_registered(image, **id, *epoch))
             .filter(|(id, (_, profile))| image.profiles.get(id) != Some(profile))
             .map(|(id, (epoch, profile))| (*id, *epoch, profile.clone()))
             .collect();
-        match self.term.is_some() && (image.all_upgraded() || news.len() == voters) {
-            true => news,
+        match self.term.is_some() && (image.all_upgraded() || changed.len() == voters) {
+            true => changed,
             false => Vec::new(),
         }
     }
@@ -148,8 +148,9 @@ impl Sessions {
     /// Whether the current registrations of all `voters` support metadata format 3.
     #[must_use]
     pub fn all_read_users(&self, voters: usize, image: &MetadataImage) -> bool {
-        let said = self.read_users.iter();
-        said.filter(|(id, epoch)| is_registered(image, **id, **epoch))
+        let reported = self.read_users.iter();
+        reported
+            .filter(|(id, epoch)| is_registered(image, **id, **epoch))
             .count()
             == voters
     }
@@ -184,13 +185,13 @@ impl Sessions {
         now: Duration,
         heartbeat: Heartbeat,
         image: &MetadataImage,
-    ) -> Reaction {
-        let answer = |answer| Reaction {
-            answer,
+    ) -> HeartbeatResult {
+        let response = |response| HeartbeatResult {
+            response,
             unfence: None,
         };
         if self.term.is_none() {
-            return answer(HeartbeatAnswer::NotController);
+            return response(HeartbeatResponse::NotController);
         }
         self.follow(now, image);
         let id = heartbeat.id;
@@ -205,17 +206,17 @@ impl Sessions {
         match self.brokers.get_mut(&id) {
             Some(Session::Open { epoch, deadline }) if *epoch == heartbeat.epoch => {
                 *deadline = now + self.timeout;
-                answer(HeartbeatAnswer::Alive { fenced: false })
+                response(HeartbeatResponse::Alive { fenced: false })
             }
             Some(Session::Fenced { epoch, caught_up }) if *epoch == heartbeat.epoch => {
                 let stopping = image.brokers[&id].in_controlled_shutdown;
                 let ready = heartbeat.applied >= *caught_up && !stopping;
-                Reaction {
-                    answer: HeartbeatAnswer::Alive { fenced: true },
+                HeartbeatResult {
+                    response: HeartbeatResponse::Alive { fenced: true },
                     unfence: ready.then_some((id, heartbeat.epoch)),
                 }
             }
-            _ => answer(HeartbeatAnswer::UnknownRegistration),
+            _ => response(HeartbeatResponse::UnknownRegistration),
         }
     }
 }
@@ -276,7 +277,7 @@ mod tests {
     }
 
     /// Checks for expiry every second over a range, and returns the last check's result.
-    fn review(
+    fn check_expiry(
         sessions: &mut Sessions,
         seconds: std::ops::RangeInclusive<u64>,
         term: u64,
@@ -285,7 +286,9 @@ mod tests {
     ) -> usize {
         let mut ended = 0;
         for second in seconds {
-            ended = sessions.review(at(second), term, in_touch, image).len();
+            ended = sessions
+                .check_expiry(at(second), term, in_touch, image)
+                .len();
         }
         ended
     }
@@ -294,7 +297,7 @@ mod tests {
     fn the_upgrade_waits_for_the_current_process_of_every_voter() {
         let mut sessions = Sessions::new(TIMEOUT);
         let (first, restarted) = (image(7, 7, false), image(9, 9, true));
-        sessions.review(at(0), 1, true, &first);
+        sessions.check_expiry(at(0), 1, true, &first);
         sessions.heartbeat(at(1), beat(7, 7), &first);
         assert_eq!(sessions.new_profiles(1, &first), [], "of format 1");
         let profile = Some(Profile {
@@ -328,62 +331,62 @@ mod tests {
     }
 
     #[test]
-    fn who_hung_up_is_fenced_after_the_grace_unless_it_is_heard_again() {
+    fn a_disconnected_broker_is_fenced_after_the_grace_unless_it_heartbeats() {
         let grace = Duration::from_secs(2);
-        for heard_again in [false, true] {
+        for heartbeat_again in [false, true] {
             let mut sessions = Sessions::new(TIMEOUT);
             let image = image(1, 7, false);
-            assert_eq!(review(&mut sessions, 0..=3, 1, true, &image), 0);
-            sessions.hung_up(at(3), ONE, grace);
+            assert_eq!(check_expiry(&mut sessions, 0..=3, 1, true, &image), 0);
+            sessions.disconnected(at(3), ONE, grace);
             assert_eq!(
-                review(&mut sessions, 4..=4, 1, true, &image),
+                check_expiry(&mut sessions, 4..=4, 1, true, &image),
                 0,
                 "within the grace"
             );
-            if heard_again {
+            if heartbeat_again {
                 sessions.heartbeat(at(4), beat(7, 1), &image);
-                assert_eq!(review(&mut sessions, 5..=13, 1, true, &image), 0);
-                assert_eq!(review(&mut sessions, 14..=14, 1, true, &image), 1);
+                assert_eq!(check_expiry(&mut sessions, 5..=13, 1, true, &image), 0);
+                assert_eq!(check_expiry(&mut sessions, 14..=14, 1, true, &image), 1);
             } else {
-                assert_eq!(review(&mut sessions, 5..=5, 1, true, &image), 1);
+                assert_eq!(check_expiry(&mut sessions, 5..=5, 1, true, &image), 1);
             }
         }
     }
 
     #[test]
-    fn hanging_up_never_prolongs_a_session() {
+    fn a_disconnect_never_extends_a_session() {
         let mut sessions = Sessions::new(TIMEOUT);
         let image = image(1, 7, false);
-        assert_eq!(review(&mut sessions, 0..=9, 1, true, &image), 0);
-        sessions.hung_up(at(9), ONE, TIMEOUT);
-        assert_eq!(review(&mut sessions, 10..=10, 1, true, &image), 1);
+        assert_eq!(check_expiry(&mut sessions, 0..=9, 1, true, &image), 0);
+        sessions.disconnected(at(9), ONE, TIMEOUT);
+        assert_eq!(check_expiry(&mut sessions, 10..=10, 1, true, &image), 1);
     }
 
     #[test]
     fn silence_ends_a_session_and_a_heartbeat_extends_it() {
         let mut sessions = Sessions::new(TIMEOUT);
         let image = image(5, 5, false);
-        assert_eq!(review(&mut sessions, 0..=6, 1, true, &image), 0);
+        assert_eq!(check_expiry(&mut sessions, 0..=6, 1, true, &image), 0);
         let alive = sessions.heartbeat(at(6), beat(5, 5), &image);
-        assert_eq!(alive.answer, HeartbeatAnswer::Alive { fenced: false });
-        assert_eq!(review(&mut sessions, 7..=15, 1, true, &image), 0);
-        let ended = sessions.review(at(16), 1, true, &image);
+        assert_eq!(alive.response, HeartbeatResponse::Alive { fenced: false });
+        assert_eq!(check_expiry(&mut sessions, 7..=15, 1, true, &image), 0);
+        let ended = sessions.check_expiry(at(16), 1, true, &image);
         assert_eq!(ended, [(ONE, BrokerEpoch(5))]);
     }
 
     #[test]
-    fn a_new_controller_gives_everybody_a_full_session() {
+    fn a_new_controller_gives_every_broker_a_full_session() {
         let mut sessions = Sessions::new(TIMEOUT);
         let image = image(5, 5, false);
-        sessions.review(at(0), 1, true, &image);
+        sessions.check_expiry(at(0), 1, true, &image);
         sessions.resign();
-        let answer = sessions.heartbeat(at(1), beat(5, 5), &image).answer;
-        assert_eq!(answer, HeartbeatAnswer::NotController);
-        assert_eq!(review(&mut sessions, 100..=109, 3, true, &image), 0);
-        assert_eq!(review(&mut sessions, 110..=110, 3, true, &image), 1);
+        let response = sessions.heartbeat(at(1), beat(5, 5), &image).response;
+        assert_eq!(response, HeartbeatResponse::NotController);
+        assert_eq!(check_expiry(&mut sessions, 100..=109, 3, true, &image), 0);
+        assert_eq!(check_expiry(&mut sessions, 110..=110, 3, true, &image), 1);
         // This also holds if it never resigned in between.
-        assert_eq!(review(&mut sessions, 111..=120, 5, true, &image), 0);
-        assert_eq!(review(&mut sessions, 121..=121, 5, true, &image), 1);
+        assert_eq!(check_expiry(&mut sessions, 111..=120, 5, true, &image), 0);
+        assert_eq!(check_expiry(&mut sessions, 121..=121, 5, true, &image), 1);
     }
 
     /// The absence is too short for the pause detection to notice.
@@ -393,10 +396,10 @@ mod tests {
         let fenced = [BugSet::NONE, sticky].map(|bugs| {
             let mut sessions = Sessions::new(TIMEOUT).with_bugs(bugs);
             let image = image(5, 5, false);
-            review(&mut sessions, 0..=7, 1, true, &image);
+            check_expiry(&mut sessions, 0..=7, 1, true, &image);
             sessions.resign();
             // Term 3 begins at second 9; its first session ends at 19.
-            review(&mut sessions, 9..=12, 3, true, &image)
+            check_expiry(&mut sessions, 9..=12, 3, true, &image)
         });
         assert_eq!(fenced, [0, 1]);
     }
@@ -405,45 +408,51 @@ mod tests {
     fn time_out_of_touch_with_a_majority_does_not_count() {
         let mut sessions = Sessions::new(TIMEOUT);
         let image = image(5, 5, false);
-        assert_eq!(review(&mut sessions, 0..=5, 1, true, &image), 0);
-        assert_eq!(review(&mut sessions, 6..=59, 1, false, &image), 0);
-        assert_eq!(review(&mut sessions, 60..=68, 1, true, &image), 0);
-        assert_eq!(review(&mut sessions, 69..=69, 1, true, &image), 1);
+        assert_eq!(check_expiry(&mut sessions, 0..=5, 1, true, &image), 0);
+        assert_eq!(check_expiry(&mut sessions, 6..=59, 1, false, &image), 0);
+        assert_eq!(check_expiry(&mut sessions, 60..=68, 1, true, &image), 0);
+        assert_eq!(check_expiry(&mut sessions, 69..=69, 1, true, &image), 1);
     }
 
     #[test]
-    fn a_controller_that_stood_still_blames_nobody() {
+    fn a_paused_controller_fences_no_broker() {
         let mut sessions = Sessions::new(TIMEOUT);
         let image = image(5, 5, false);
-        assert_eq!(review(&mut sessions, 0..=5, 1, true, &image), 0);
-        assert_eq!(review(&mut sessions, 30..=39, 1, true, &image), 0);
-        assert_eq!(review(&mut sessions, 40..=40, 1, true, &image), 1);
+        assert_eq!(check_expiry(&mut sessions, 0..=5, 1, true, &image), 0);
+        assert_eq!(check_expiry(&mut sessions, 30..=39, 1, true, &image), 0);
+        assert_eq!(check_expiry(&mut sessions, 40..=40, 1, true, &image), 1);
     }
 
     #[test]
     fn a_fenced_broker_is_unfenced_once_it_has_applied_what_fenced_it() {
         let mut sessions = Sessions::new(TIMEOUT);
-        sessions.review(at(0), 1, true, &image(9, 5, true));
+        sessions.check_expiry(at(0), 1, true, &image(9, 5, true));
         let behind = sessions.heartbeat(at(1), beat(5, 8), &image(9, 5, true));
-        assert_eq!(behind.answer, HeartbeatAnswer::Alive { fenced: true });
+        assert_eq!(behind.response, HeartbeatResponse::Alive { fenced: true });
         assert_eq!(behind.unfence, None);
         let caught_up = sessions.heartbeat(at(2), beat(5, 9), &image(20, 5, true));
         assert_eq!(caught_up.unfence, Some((ONE, BrokerEpoch(5))));
         let open = sessions.heartbeat(at(3), beat(5, 9), &image(21, 5, false));
-        assert_eq!(open.answer, HeartbeatAnswer::Alive { fenced: false });
+        assert_eq!(open.response, HeartbeatResponse::Alive { fenced: false });
     }
 
     #[test]
-    fn another_registration_is_not_this_one() {
+    fn a_heartbeat_of_another_registration_is_rejected() {
         let mut sessions = Sessions::new(TIMEOUT);
-        sessions.review(at(0), 1, true, &image(9, 5, false));
+        sessions.check_expiry(at(0), 1, true, &image(9, 5, false));
         for epoch in [4, 6] {
-            let answer = sessions.heartbeat(at(1), beat(epoch, 9), &image(9, 5, false));
-            assert_eq!(answer.answer, HeartbeatAnswer::UnknownRegistration);
+            let response = sessions.heartbeat(at(1), beat(epoch, 9), &image(9, 5, false));
+            assert_eq!(response.response, HeartbeatResponse::UnknownRegistration);
         }
         // A new registration starts its own session.
-        assert_eq!(sessions.review(at(9), 1, true, &image(12, 10, false)), []);
-        assert_eq!(sessions.review(at(18), 1, true, &image(12, 10, false)), []);
+        assert_eq!(
+            sessions.check_expiry(at(9), 1, true, &image(12, 10, false)),
+            []
+        );
+        assert_eq!(
+            sessions.check_expiry(at(18), 1, true, &image(12, 10, false)),
+            []
+        );
     }
 
     #[test]
@@ -452,7 +461,7 @@ mod tests {
         let mut image = image(9, 5, true);
         let broker = image.brokers.get_mut(&ONE).expect("there");
         Arc::make_mut(broker).in_controlled_shutdown = true;
-        sessions.review(at(0), 1, true, &image);
+        sessions.check_expiry(at(0), 1, true, &image);
         let beat = sessions.heartbeat(at(1), beat(5, 9), &image);
         assert_eq!(beat.unfence, None);
     }

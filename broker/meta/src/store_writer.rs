@@ -1,8 +1,8 @@
 //! The write side of the metadata store: one redb database with a single, ordered writer.
 //!
 //! Changes queued during a commit are grouped into the next, so a burst of entries costs one
-//! fdatasync. The writer has a dedicated thread ([`Drive::Thread`]), so a slow disk does not delay
-//! Raft's heartbeats. In simulation it runs on the caller's thread ([`Drive::Inline`]).
+//! fdatasync. The writer has a dedicated thread ([`WriterMode::Thread`]), so a slow disk does not
+//! delay Raft's heartbeats. In simulation it runs on the caller's thread ([`WriterMode::Inline`]).
 //!
 //! On a full disk the thread waits for space: metadata changes stall, and reads continue.
 //!
@@ -47,7 +47,7 @@ pub const REGISTERED: &str = "registered";
 pub const DURABILITY: &str = "durability";
 
 /// The voter's recovery state; see `voter_recovery`.
-pub const AGE: &str = "age";
+pub const RECOVERY_STATE: &str = "age";
 
 /// The store cannot be read or written.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -86,7 +86,7 @@ struct Job {
 
 /// Where the writer runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Drive {
+pub enum WriterMode {
     /// On a dedicated thread.
     Thread,
     /// On the caller's thread, which blocks on the disk.
@@ -107,10 +107,10 @@ struct Writer {
     path: String,
     failed: Option<StoreError>,
     /// Changes of jobs without `done`, deferred to the next commit.
-    riding: Vec<Change>,
+    deferred: Vec<Change>,
 }
 
-enum Door {
+enum WriterTarget {
     Thread(mpsc::Sender<Job>),
     Inline(Mutex<Writer>),
 }
@@ -119,7 +119,7 @@ enum Door {
 /// the writer has finished.
 #[derive(Clone)]
 pub struct StoreWriter {
-    door: Arc<Door>,
+    target: Arc<WriterTarget>,
     path: String,
 }
 
@@ -162,7 +162,7 @@ impl WriterThread {
 pub fn open(
     storage: &dyn Storage,
     dir: &Path,
-    drive: Drive,
+    mode: WriterMode,
 ) -> Result<(StoreWriter, Contents, WriterThread), StoreError> {
     let path = dir.join(FILE).display().to_string();
     let refuse = |error: &io::Error| StoreError {
@@ -188,21 +188,24 @@ pub fn open(
         database,
         path: path.clone(),
         failed: None,
-        riding: Vec::new(),
+        deferred: Vec::new(),
     };
-    let (door, thread) = match drive {
-        Drive::Inline => (Door::Inline(Mutex::new(Lock::MetaWriter, writer)), None),
-        Drive::Thread => {
+    let (target, thread) = match mode {
+        WriterMode::Inline => (
+            WriterTarget::Inline(Mutex::new(Lock::MetaWriter, writer)),
+            None,
+        ),
+        WriterMode::Thread => {
             let (jobs, queue) = mpsc::channel();
             let thread = exec::spawn_thread("meta-store", move || run(writer, &queue))
                 .map_err(|error| refuse(&error))?;
             room.wait_when_full(true);
-            (Door::Thread(jobs), Some(thread))
+            (WriterTarget::Thread(jobs), Some(thread))
         }
     };
-    let door = Arc::new(door);
+    let target = Arc::new(target);
     Ok((
-        StoreWriter { door, path },
+        StoreWriter { target, path },
         contents,
         WriterThread { thread, room },
     ))
@@ -242,13 +245,13 @@ impl Writer {
     fn work(&mut self, jobs: Vec<Job>) {
         let mut waiting = Vec::new();
         for job in jobs {
-            self.riding.extend(job.changes);
+            self.deferred.extend(job.changes);
             waiting.extend(job.done);
         }
         if waiting.is_empty() {
             return;
         }
-        let changes = std::mem::take(&mut self.riding);
+        let changes = std::mem::take(&mut self.deferred);
         let result = match &self.failed {
             Some(error) => Err(error.clone()),
             None => self.commit(changes).map_err(|error| StoreError {
@@ -307,7 +310,7 @@ impl StoreWriter {
     }
 
     /// Queues `changes` without a callback. They become durable with the next [`Self::write`].
-    pub fn ride_along(&self, changes: Vec<Change>) {
+    pub fn write_deferred(&self, changes: Vec<Change>) {
         self.queue(Job {
             changes,
             done: None,
@@ -343,15 +346,15 @@ impl StoreWriter {
     }
 
     fn queue(&self, job: Job) {
-        match &*self.door {
-            Door::Thread(jobs) => {
+        match &*self.target {
+            WriterTarget::Thread(jobs) => {
                 if let Err(mpsc::SendError(job)) = jobs.send(job)
                     && let Some(done) = job.done
                 {
                     done(Err(self.gone()));
                 }
             }
-            Door::Inline(writer) => {
+            WriterTarget::Inline(writer) => {
                 let mut writer = writer.lock();
                 writer.work(vec![job]);
             }

@@ -63,7 +63,7 @@ impl RecoveryState {
     /// The state of a legacy store, which has votes or entries but no recovery state. It has
     /// forgotten nothing.
     #[must_use]
-    pub fn of_old() -> Self {
+    pub fn legacy() -> Self {
         Self {
             floor: Some(Floor::default()),
             founding: Some(BTreeMap::new()),
@@ -97,7 +97,7 @@ impl RecoveryState {
 
     /// Whether `id` had this `store` when the cluster was bootstrapped.
     #[must_use]
-    pub fn knew(&self, id: BrokerId, store: Uuid) -> bool {
+    pub fn is_founder(&self, id: BrokerId, store: Uuid) -> bool {
         let founding = self.founding.as_ref();
         founding.is_some_and(|stores| stores.get(&id) == Some(&store))
     }
@@ -126,7 +126,7 @@ pub struct Recovery {
     others: BTreeSet<BrokerId>,
     /// Voters whose first status was "recovering". They may have recovered since.
     young: BTreeMap<BrokerId, Uuid>,
-    grown: BTreeMap<BrokerId, Floor>,
+    recovered: BTreeMap<BrokerId, Floor>,
     vouched: bool,
 }
 
@@ -148,38 +148,39 @@ impl Recovery {
         Self {
             others: others.into_iter().collect(),
             young: BTreeMap::new(),
-            grown: BTreeMap::new(),
+            recovered: BTreeMap::new(),
             vouched: false,
         }
     }
 
     /// Records another voter's status, from a response or a request.
-    pub fn hear(&mut self, said: &Standing) {
-        if !self.others.contains(&said.id) {
+    pub fn observe(&mut self, reported: &Standing) {
+        if !self.others.contains(&reported.id) {
             return;
         }
-        self.vouched |= said.knew_you;
-        let first = !self.young.contains_key(&said.id) && !self.grown.contains_key(&said.id);
+        self.vouched |= reported.knew_you;
+        let first =
+            !self.young.contains_key(&reported.id) && !self.recovered.contains_key(&reported.id);
         let replaced = self
             .young
-            .get(&said.id)
-            .is_some_and(|store| *store != said.store);
-        if said.young && (first || replaced) {
-            self.young.insert(said.id, said.store);
-        } else if !said.young && (first || replaced) {
-            self.young.remove(&said.id);
+            .get(&reported.id)
+            .is_some_and(|store| *store != reported.store);
+        if reported.young && (first || replaced) {
+            self.young.insert(reported.id, reported.store);
+        } else if !reported.young && (first || replaced) {
+            self.young.remove(&reported.id);
             let floor = Floor {
-                term: said.term,
-                last: said.last,
+                term: reported.term,
+                last: reported.last,
             };
-            self.grown.insert(said.id, floor);
+            self.recovered.insert(reported.id, floor);
         }
     }
 
     /// Decides whether `store` has recovered.
     #[must_use]
-    pub fn judge(&self, store: Uuid) -> Verdict {
-        let grown = |floor, founding| {
+    pub fn evaluate(&self, store: Uuid) -> Verdict {
+        let recovered = |floor, founding| {
             Verdict::Grown(RecoveryState {
                 store,
                 floor: Some(floor),
@@ -187,9 +188,9 @@ impl Recovery {
             })
         };
         if self.vouched || self.young.len() == self.others.len() {
-            return grown(Floor::default(), Some(self.young.clone()));
+            return recovered(Floor::default(), Some(self.young.clone()));
         }
-        let heard = |id: &&BrokerId| self.young.contains_key(id) || self.grown.contains_key(id);
+        let heard = |id: &&BrokerId| self.young.contains_key(id) || self.recovered.contains_key(id);
         let missing: Vec<_> = self
             .others
             .iter()
@@ -202,15 +203,15 @@ impl Recovery {
         // Every majority must have a member that has forgotten nothing.
         let voters = self.others.len() + 1;
         let majority = voters / 2 + 1;
-        if self.grown.len() + majority <= voters {
+        if self.recovered.len() + majority <= voters {
             return Verdict::TooManyNew(self.young.keys().copied().collect());
         }
-        let floors = self.grown.values();
+        let floors = self.recovered.values();
         let floor = Floor {
             term: floors.clone().map(|floor| floor.term).max().unwrap_or(0),
             last: floors.map(|floor| floor.last).max().flatten(),
         };
-        grown(floor, None)
+        recovered(floor, None)
     }
 }
 
@@ -226,6 +227,29 @@ impl RecoveryState {
     pub fn is_young(&self) -> bool {
         self.is_recovering()
     }
+
+    #[deprecated = "renamed to `legacy`"]
+    pub fn of_old() -> Self {
+        Self::legacy()
+    }
+
+    #[deprecated = "renamed to `is_founder`"]
+    pub fn knew(&self, id: BrokerId, store: Uuid) -> bool {
+        self.is_founder(id, store)
+    }
+}
+
+#[doc(hidden)]
+impl Recovery {
+    #[deprecated = "renamed to `observe`"]
+    pub fn hear(&mut self, status: &Standing) {
+        self.observe(status);
+    }
+
+    #[deprecated = "renamed to `evaluate`"]
+    pub fn judge(&self, store: Uuid) -> Verdict {
+        self.evaluate(store)
+    }
 }
 
 #[cfg(test)]
@@ -237,7 +261,7 @@ mod tests {
         Some(LogId::new(leader, index))
     }
 
-    fn said(id: i32, term: Option<u64>, last: Option<LogId>) -> Standing {
+    fn reported(id: i32, term: Option<u64>, last: Option<LogId>) -> Standing {
         Standing {
             id: BrokerId(id),
             store: Uuid::from_u128(u128::from(id.unsigned_abs())),
@@ -255,88 +279,97 @@ mod tests {
     }
 
     #[test]
-    fn a_lone_voter_has_nobody_to_ask() {
-        let Verdict::Grown(age) = Recovery::new([]).judge(MINE) else {
+    fn a_single_voter_recovers_immediately() {
+        let Verdict::Grown(state) = Recovery::new([]).evaluate(MINE) else {
             panic!("it is the cluster");
         };
-        assert!(age.may_vote(1, None) && age.founding.is_some());
+        assert!(state.may_vote(1, None) && state.founding.is_some());
     }
 
     #[test]
-    fn a_new_cluster_is_founded_when_all_have_come() {
+    fn a_new_cluster_bootstraps_once_all_voters_respond() {
         let mut recovery = recovery();
         assert_eq!(
-            recovery.judge(MINE),
+            recovery.evaluate(MINE),
             Verdict::Wait(vec![BrokerId(2), BrokerId(3)])
         );
-        recovery.hear(&said(2, None, None));
-        assert_eq!(recovery.judge(MINE), Verdict::Wait(vec![BrokerId(3)]));
-        recovery.hear(&said(3, None, None));
+        recovery.observe(&reported(2, None, None));
+        assert_eq!(recovery.evaluate(MINE), Verdict::Wait(vec![BrokerId(3)]));
+        recovery.observe(&reported(3, None, None));
         // The first response counts: a voter that has recovered since did so in the same bootstrap.
-        recovery.hear(&said(3, Some(1), log_id(1, 1)));
-        let Verdict::Grown(age) = recovery.judge(MINE) else {
+        recovery.observe(&reported(3, Some(1), log_id(1, 1)));
+        let Verdict::Grown(state) = recovery.evaluate(MINE) else {
             panic!("all are young");
         };
-        assert_eq!(age.floor, Some(Floor::default()));
-        assert!(age.knew(BrokerId(2), Uuid::from_u128(2)));
-        assert!(!age.knew(BrokerId(2), Uuid::from_u128(7)), "another disk");
+        assert_eq!(state.floor, Some(Floor::default()));
+        assert!(state.is_founder(BrokerId(2), Uuid::from_u128(2)));
+        assert!(
+            !state.is_founder(BrokerId(2), Uuid::from_u128(7)),
+            "another disk"
+        );
     }
 
     #[test]
     fn a_replaced_disk_respects_what_it_may_have_promised() {
         let mut recovery = recovery();
-        recovery.hear(&said(2, Some(4), log_id(3, 20)));
-        assert_eq!(recovery.judge(MINE), Verdict::Wait(vec![BrokerId(3)]));
-        recovery.hear(&said(3, Some(5), log_id(4, 10)));
-        let Verdict::Grown(age) = recovery.judge(MINE) else {
+        recovery.observe(&reported(2, Some(4), log_id(3, 20)));
+        assert_eq!(recovery.evaluate(MINE), Verdict::Wait(vec![BrokerId(3)]));
+        recovery.observe(&reported(3, Some(5), log_id(4, 10)));
+        let Verdict::Grown(state) = recovery.evaluate(MINE) else {
             panic!("both others have answered");
         };
-        assert_eq!(age.founding, None, "it may not form a group");
+        assert_eq!(state.founding, None, "it may not form a group");
         assert!(
-            !age.may_vote(5, log_id(4, 10)),
+            !state.may_vote(5, log_id(4, 10)),
             "it may have voted in term 5"
         );
-        assert!(age.may_vote(6, log_id(4, 10)));
+        assert!(state.may_vote(6, log_id(4, 10)));
         assert!(
-            !age.may_vote(6, log_id(3, 20)),
+            !state.may_vote(6, log_id(3, 20)),
             "an older log may lack what it held"
         );
-        assert!(!age.may_follow(4) && age.may_follow(5));
-        assert!(!age.may_elect(None), "its own log, as long as it is empty");
+        assert!(!state.may_follow(4) && state.may_follow(5));
+        assert!(
+            !state.may_elect(None),
+            "its own log, as long as it is empty"
+        );
     }
 
     #[test]
     fn two_replaced_disks_of_three_are_too_many() {
         let mut recovery = recovery();
-        recovery.hear(&said(2, None, None));
-        recovery.hear(&said(3, Some(5), log_id(4, 10)));
-        assert_eq!(recovery.judge(MINE), Verdict::TooManyNew(vec![BrokerId(2)]));
-        let age = RecoveryState::recovering(MINE);
-        assert!(!age.may_vote(9, log_id(9, 99)) && !age.may_follow(9));
+        recovery.observe(&reported(2, None, None));
+        recovery.observe(&reported(3, Some(5), log_id(4, 10)));
+        assert_eq!(
+            recovery.evaluate(MINE),
+            Verdict::TooManyNew(vec![BrokerId(2)])
+        );
+        let state = RecoveryState::recovering(MINE);
+        assert!(!state.may_vote(9, log_id(9, 99)) && !state.may_follow(9));
     }
 
     #[test]
-    fn whoever_was_known_at_the_founding_needs_no_other_answer() {
+    fn a_founding_voter_needs_no_other_response() {
         let mut recovery = recovery();
-        recovery.hear(&Standing {
+        recovery.observe(&Standing {
             knew_you: true,
-            ..said(3, Some(5), log_id(4, 10))
+            ..reported(3, Some(5), log_id(4, 10))
         });
-        let Verdict::Grown(age) = recovery.judge(MINE) else {
+        let Verdict::Grown(state) = recovery.evaluate(MINE) else {
             panic!("it is vouched for");
         };
-        assert_eq!(age.floor, Some(Floor::default()));
+        assert_eq!(state.floor, Some(Floor::default()));
     }
 
     #[test]
     fn one_replaced_disk_of_five_asks_all_and_two_are_not_too_many() {
         let mut recovery = Recovery::new((2..=5).map(BrokerId));
-        recovery.hear(&said(2, None, None));
+        recovery.observe(&reported(2, None, None));
         for id in 3..=4 {
-            recovery.hear(&said(id, Some(2), log_id(2, 2)));
+            recovery.observe(&reported(id, Some(2), log_id(2, 2)));
         }
-        assert_eq!(recovery.judge(MINE), Verdict::Wait(vec![BrokerId(5)]));
-        recovery.hear(&said(5, Some(2), log_id(2, 2)));
-        assert!(matches!(recovery.judge(MINE), Verdict::Grown(_)));
+        assert_eq!(recovery.evaluate(MINE), Verdict::Wait(vec![BrokerId(5)]));
+        recovery.observe(&reported(5, Some(2), log_id(2, 2)));
+        assert!(matches!(recovery.evaluate(MINE), Verdict::Grown(_)));
     }
 }

@@ -1,5 +1,4 @@
-//! The partition actor: the single writer that owns a partition's log, replication core and
-//! producer state.
+//! The partition actor: the single writer of a partition's log, core and producer state.
 //!
 //! In each turn it drains its mailbox, handles the messages, publishes one view, and only then
 //! sends responses. A response is thus never ahead of the published view. The pure core makes the
@@ -30,7 +29,7 @@ use kafka_protocol::ResponseError;
 use tokio::sync::{mpsc, oneshot};
 use tracing::{error, info, warn};
 
-use crate::partition::{Message, ProduceFailure, ProduceOutcome, Produced, Taken};
+use crate::partition::{FollowOutcome, Message, ProduceFailure, ProduceOutcome, Produced};
 use crate::publication::Publication;
 use crate::publish::{facts_of, view_of};
 use crate::sequences::{Producers, sequence_error, sequenced};
@@ -39,14 +38,14 @@ use crate::view::{Published, SWEEP_FROM, VisibleHw};
 use crate::waiters::ProduceWaiters;
 
 mod deletion;
-mod mending;
 mod remembering;
+mod repair;
 
 /// Maximum messages handled between two views.
 const MESSAGES_PER_TURN: usize = 256;
 
 /// The epoch in which a batch may be acknowledged, and its first and last offset.
-type Place = (LeaderEpoch, Offset, Offset);
+type AckRange = (LeaderEpoch, Offset, Offset);
 
 /// A produce request that waits for its records to be held.
 struct Waiting {
@@ -65,7 +64,7 @@ pub(super) struct Actor {
     /// `None` if the log could not be read.
     producers: Option<Producers>,
     /// When to retry reading the producer state, on the core's clock.
-    read_again_at: Duration,
+    retry_rebuild_at: Duration,
     /// The first offset whose read fails with an IO error, and since when.
     unreadable: Option<(Offset, Duration)>,
     /// A request to resign the leadership is in flight.
@@ -80,20 +79,20 @@ pub(super) struct Actor {
     visible_hw: VisibleHw,
     produces: ProduceWaiters<Waiting>,
     /// Fetchers that wait for the next fetch position.
-    settling: Vec<oneshot::Sender<Taken>>,
+    settling: Vec<oneshot::Sender<FollowOutcome>>,
     /// The view has a fetch position.
     has_position: bool,
     /// Each follower's log start offset, as last reported in this epoch.
     starts: BTreeMap<BrokerId, Offset>,
     /// This turn's responses, sent after the view is published.
-    answers: Vec<Answer>,
+    responses: Vec<Response>,
     /// The log or its held end changed in this turn.
     grew: bool,
     alarms: AlarmWatch,
     arrivals: Arrivals,
 }
 
-enum Answer {
+enum Response {
     Produce(oneshot::Sender<ProduceOutcome>, ProduceOutcome),
     Fetch(oneshot::Sender<FetchOutcome>, FetchOutcome),
     Delete(
@@ -130,7 +129,7 @@ impl Actor {
         let mut actor = Self {
             tp: log.topic_partition(),
             producers: None,
-            read_again_at: Duration::ZERO,
+            retry_rebuild_at: Duration::ZERO,
             unreadable: None,
             resigning: Arc::default(),
             unfolded: Vec::new(),
@@ -146,12 +145,12 @@ impl Actor {
             settling: Vec::new(),
             has_position: false,
             starts,
-            answers: Vec::new(),
+            responses: Vec::new(),
             grew: false,
             arrivals: Arrivals::default(),
             alarms,
         };
-        actor.read_producers();
+        actor.rebuild_producers();
         actor
     }
 
@@ -171,14 +170,14 @@ impl Actor {
             for message in turn.drain(..) {
                 match message {
                     Message::Stop { done } => stop = Some(done),
-                    message => self.take(message),
+                    message => self.handle(message),
                 }
             }
             self.end_turn();
             if let Some(done) = stop {
-                self.note_producers(true);
+                self.snapshot_producers(true);
                 self.fail_waiting("this broker is stopping");
-                self.send_answers();
+                self.send_responses();
                 drop(self);
                 let _ = done.send(());
                 return;
@@ -186,7 +185,7 @@ impl Actor {
         }
     }
 
-    fn take(&mut self, message: Message) {
+    fn handle(&mut self, message: Message) {
         let now = self.now();
         match message {
             Message::Append {
@@ -218,7 +217,7 @@ impl Actor {
                 reply,
             } => {
                 let outcome = self.serve(&fetch, log_start);
-                self.answers.push(Answer::Fetch(reply, outcome));
+                self.responses.push(Response::Fetch(reply, outcome));
             }
             Message::Fetched {
                 answer,
@@ -227,15 +226,15 @@ impl Actor {
                 taken,
             } => {
                 if self.follow(&answer, &records) {
-                    self.begin_at(log_start);
+                    self.advance_log_start(log_start);
                     self.settling.push(taken);
                 } else {
-                    let _ = taken.send(Taken::Refused);
+                    let _ = taken.send(FollowOutcome::Refused);
                 }
             }
             Message::Image(meta) => {
                 let effects = self.core.adopt(&meta, &self.log, now);
-                self.carry_out(effects);
+                self.apply_effects(effects);
             }
             Message::Held => {
                 self.held_pending.store(false, Ordering::Release);
@@ -243,34 +242,33 @@ impl Actor {
             }
             Message::Altered(proposal, reply) => {
                 let effects = self.core.alter_reply(&proposal, &reply, &self.log, now);
-                self.carry_out(effects);
+                self.apply_effects(effects);
             }
             Message::Tick => {
-                self.restore();
+                self.repair_as_leader();
                 let effects = self.core.tick(&self.log, now);
-                self.carry_out(effects);
+                self.apply_effects(effects);
                 self.produces.retain(|waiting| !waiting.reply.is_closed());
-                self.look_for_alarms(now);
+                self.check_alarms(now);
             }
             Message::Retain { retention, now } => self.retain(&retention, now),
             Message::Damaged(offset) => self.note_damage(offset),
             Message::Delete { before, reply } => {
                 let deleted = self.delete_records(before);
-                self.answers.push(Answer::Delete(reply, deleted));
+                self.responses.push(Response::Delete(reply, deleted));
             }
             Message::Stop { .. } => {}
         }
     }
 
     /// Handles a fetch from a follower whose log starts at `follower_start`.
-    fn serve(&mut self, fetch: &FollowerFetch, its_start: Offset) -> FetchOutcome {
-        self.starts.insert(fetch.replica, its_start);
+    fn serve(&mut self, fetch: &FollowerFetch, follower_start: Offset) -> FetchOutcome {
+        self.starts.insert(fetch.replica, follower_start);
         let (outcome, effects) = self.core.fetch(fetch, &self.log, self.now());
-        self.carry_out(effects);
+        self.apply_effects(effects);
         if outcome == FetchOutcome::Recorded {
-            // An earlier leader deleted what the follower has deleted, so it must not be served
-            // again.
-            self.begin_at(its_start);
+            // An earlier leader deleted those records, so they must not be served again.
+            self.advance_log_start(follower_start);
         }
         outcome
     }
@@ -279,17 +277,17 @@ impl Actor {
     fn end_turn(&mut self) {
         if std::mem::take(&mut self.grew) {
             let effects = self.core.log_grew(&self.log, self.now());
-            self.carry_out(effects);
+            self.apply_effects(effects);
         }
         for (batch, base_offset) in std::mem::take(&mut self.unfolded) {
             if let Some(producers) = &mut self.producers {
                 producers.appended(&batch, base_offset);
             }
         }
-        self.note_producers(false);
+        self.snapshot_producers(false);
         self.complete_produces();
         self.publish();
-        self.send_answers();
+        self.send_responses();
         self.settle();
     }
 
@@ -305,7 +303,7 @@ impl Actor {
         if has_position || !follows {
             for taken in self.settling.drain(..) {
                 // The fetcher may have exited.
-                let _ = taken.send(Taken::Held);
+                let _ = taken.send(FollowOutcome::Held);
             }
         }
     }
@@ -331,7 +329,7 @@ impl Actor {
             // The message already names the partition, as the client does.
             Err((error, message)) if inadmissible == Some(error) => {
                 let failure = ProduceFailure { error, message };
-                self.answers.push(Answer::Produce(reply, Err(failure)));
+                self.responses.push(Response::Produce(reply, Err(failure)));
             }
             Err((error, message)) => self.refuse(reply, error, &message),
         }
@@ -343,7 +341,7 @@ impl Actor {
         header: &BatchHeader,
         batch: Result<&ProducedBatch, ProduceFailure>,
         acks: Acks,
-    ) -> Result<(Place, i64), (ResponseError, String)> {
+    ) -> Result<(AckRange, i64), (ResponseError, String)> {
         let epoch = self.core.admit(acks).map_err(|refusal| match refusal {
             AppendRefusal::NotLeader => (
                 ResponseError::NotLeaderOrFollower,
@@ -363,7 +361,7 @@ impl Actor {
             match producers.validate(sequenced) {
                 Verdict::Accept => {}
                 Verdict::Duplicate(first) => {
-                    return Ok((self.repeated(epoch, &first), first.max_timestamp_ms));
+                    return Ok((self.duplicate_range(epoch, &first), first.max_timestamp_ms));
                 }
                 _ if batch.is_err() => {}
                 verdict => return Err(sequence_error(&verdict)),
@@ -379,16 +377,16 @@ impl Actor {
         match (sequenced, &mut self.producers) {
             (Some(batch), Some(_)) if late => self.unfolded.push((batch, appended.base_offset)),
             (Some(batch), Some(producers)) => producers.appended(&batch, appended.base_offset),
-            (None, Some(producers)) => producers.passed_one(),
+            (None, Some(producers)) => producers.count_non_idempotent(),
             (_, None) => {}
         }
         self.grew = true;
-        let place = (epoch, appended.base_offset, appended.end.plus(-1));
-        Ok((place, header.max_timestamp))
+        let range = (epoch, appended.base_offset, appended.end.plus(-1));
+        Ok((range, header.max_timestamp))
     }
 
     /// A duplicate of `first` is acknowledged with the original's offsets, once those are held.
-    fn repeated(&self, epoch: LeaderEpoch, first: &AppendedBatch) -> Place {
+    fn duplicate_range(&self, epoch: LeaderEpoch, first: &AppendedBatch) -> AckRange {
         let end = self.log.written_end();
         if self.bugs().has(SeededBug::DuplicateNewOffset) {
             return (epoch, end, end.plus(-1));
@@ -423,13 +421,13 @@ impl Actor {
                 return false;
             }
             FollowStep::Keep => Ok(()),
-            FollowStep::Append if again => match self.mend(records) {
+            FollowStep::Append if again => match self.repair(records) {
                 Ok(true) => Ok(()),
                 Ok(false) => return false,
                 Err(error) => Err(error),
             },
             FollowStep::RestartAt(at) if again && at <= self.log.written_end() => {
-                if !self.begin_after_damage(at) {
+                if !self.skip_deleted_damage(at) {
                     return false;
                 }
                 Ok(())
@@ -452,12 +450,12 @@ impl Actor {
             _ => None,
         };
         let effects = self.core.followed(leader_hw, &self.log);
-        self.carry_out(effects);
+        self.apply_effects(effects);
         true
     }
 
     /// Logs and counts the alarms that fire or clear.
-    fn look_for_alarms(&mut self, now: Duration) {
+    fn check_alarms(&mut self, now: Duration) {
         let Some(facts) = facts_of(&self.core, &self.log) else {
             return;
         };
@@ -484,7 +482,7 @@ impl Actor {
     fn restart_at(&mut self, at: Offset) -> Result<(), AppendError> {
         info!(partition = %self.tp, %at, "below the leader's log: starting anew");
         self.log.restart_at(at)?;
-        self.forget_producers(at);
+        self.reset_producers(at);
         self.grew = true;
         Ok(())
     }
@@ -495,14 +493,14 @@ impl Actor {
         let to = self.log.truncate(to)?;
         let known = self.producers.as_mut();
         if !known.is_some_and(|known| known.truncate(to)) {
-            self.read_producers();
+            self.rebuild_producers();
         }
-        self.read_what_is_whole_again();
+        self.rebuild_partial_producers();
         self.grew = true;
         Ok(())
     }
 
-    fn carry_out(&mut self, effects: Vec<Effect>) {
+    fn apply_effects(&mut self, effects: Vec<Effect>) {
         for effect in effects {
             match effect {
                 Effect::HighWatermark(hw) => self.log.note_high_watermark(hw),
@@ -515,8 +513,8 @@ impl Actor {
                 Effect::EpochBegan(epoch) => {
                     let leader = self.core.leader_id();
                     info!(partition = %self.tp, %epoch, ?leader, "a leader epoch began");
-                    self.restore();
-                    self.remember_producers();
+                    self.repair_as_leader();
+                    self.verify_producers();
                     // A fetch from the previous epoch is obsolete.
                     self.has_position = false;
                     self.settling.clear();
@@ -531,7 +529,7 @@ impl Actor {
                         warn!(partition = %self.tp, %error, "cannot truncate");
                     }
                     let effects = self.core.followed(None, &self.log);
-                    self.carry_out(effects);
+                    self.apply_effects(effects);
                 }
             }
         }
@@ -603,7 +601,8 @@ impl Actor {
                 "leadership ended before the records were committed",
             )),
         };
-        self.answers.push(Answer::Produce(waiting.reply, outcome));
+        self.responses
+            .push(Response::Produce(waiting.reply, outcome));
     }
 
     fn failure(&self, error: ResponseError, message: &str) -> ProduceFailure {
@@ -618,7 +617,7 @@ impl Actor {
         message: &str,
     ) {
         let failure = self.failure(error, message);
-        self.answers.push(Answer::Produce(reply, Err(failure)));
+        self.responses.push(Response::Produce(reply, Err(failure)));
     }
 
     fn fail_waiting(&mut self, why: &str) {
@@ -646,13 +645,13 @@ impl Actor {
         self.published.publish(Arc::new(view));
     }
 
-    fn send_answers(&mut self) {
-        for answer in self.answers.drain(..) {
+    fn send_responses(&mut self) {
+        for response in self.responses.drain(..) {
             // The requester may have given up.
-            match answer {
-                Answer::Produce(reply, outcome) => drop(reply.send(outcome)),
-                Answer::Fetch(reply, outcome) => drop(reply.send(outcome)),
-                Answer::Delete(reply, outcome) => drop(reply.send(outcome)),
+            match response {
+                Response::Produce(reply, outcome) => drop(reply.send(outcome)),
+                Response::Fetch(reply, outcome) => drop(reply.send(outcome)),
+                Response::Delete(reply, outcome) => drop(reply.send(outcome)),
             }
         }
     }

@@ -30,7 +30,7 @@ struct Bench {
     store: LogStore,
 }
 
-type Answered = oneshot::Receiver<ProduceOutcome>;
+type PendingResponse = oneshot::Receiver<ProduceOutcome>;
 
 /// The initial uptime of a bench's process.
 const A_MINUTE: Duration = Duration::from_secs(60);
@@ -151,7 +151,7 @@ impl Bench {
     /// Handles all `messages` in one turn.
     fn turn(&mut self, messages: Vec<Message>) {
         for message in messages {
-            self.actor.take(message);
+            self.actor.handle(message);
         }
         self.actor.end_turn();
     }
@@ -160,11 +160,11 @@ impl Bench {
         self.turn(vec![Message::Image(Arc::new(meta))]);
     }
 
-    fn produce(&mut self, acks: Acks, sequences: &[i32]) -> Vec<Answered> {
-        let (messages, answers) = sequences
+    fn produce(&mut self, acks: Acks, sequences: &[i32]) -> Vec<PendingResponse> {
+        let (messages, responses) = sequences
             .iter()
             .map(|sequence| {
-                let (reply, answer) = oneshot::channel();
+                let (reply, response) = oneshot::channel();
                 let batch = batch(*sequence);
                 let share = self.actor.shared.inbox.share(batch.size());
                 let message = Message::Append {
@@ -173,11 +173,11 @@ impl Bench {
                     reply,
                     share,
                 };
-                (message, answer)
+                (message, response)
             })
             .unzip();
         self.turn(messages);
-        answers
+        responses
     }
 
     /// Makes all appends durable.
@@ -198,7 +198,7 @@ impl Bench {
     }
 
     /// Broker 2, as leader, responds to the pending fetch.
-    fn answered(&mut self, said: LeaderSaid, records: Bytes, log_start: i64) {
+    fn respond(&mut self, said: LeaderSaid, records: Bytes, log_start: i64) {
         let asked = self.actor.core.position(&self.actor.log);
         let (taken, _) = oneshot::channel();
         self.turn(vec![Message::Fetched {
@@ -219,8 +219,8 @@ impl Bench {
 }
 
 /// The acknowledged base offset or the error code, or `None` without a response yet.
-fn told(answer: &mut Answered) -> Option<Result<i64, ResponseError>> {
-    let outcome = answer.try_recv().ok()?;
+fn outcome_of(response: &mut PendingResponse) -> Option<Result<i64, ResponseError>> {
+    let outcome = response.try_recv().ok()?;
     Some(match outcome {
         Ok(produced) => Ok(produced.base_offset.get()),
         Err(failure) => Err(failure.error),
@@ -233,15 +233,15 @@ fn both(bug: SeededBug) -> [BugSet; 2] {
 }
 
 #[test]
-fn acks_all_is_answered_with_the_first_offset_when_everybody_has_the_last() {
+fn acks_all_returns_the_base_offset_once_the_isr_has_the_last_record() {
     let mut bench = leading(BugSet::NONE);
-    let mut answers = bench.produce(Acks::All, &[0, 2]);
+    let mut responses = bench.produce(Acks::All, &[0, 2]);
     bench.commit();
     bench.fetched(1, 2);
-    assert_eq!(told(&mut answers[0]), Some(Ok(0)));
-    assert_eq!(told(&mut answers[1]), None);
+    assert_eq!(outcome_of(&mut responses[0]), Some(Ok(0)));
+    assert_eq!(outcome_of(&mut responses[1]), None);
     bench.fetched(1, 4);
-    assert_eq!(told(&mut answers[1]), Some(Ok(2)));
+    assert_eq!(outcome_of(&mut responses[1]), Some(Ok(2)));
 }
 
 /// A batch is appended, fetched and truncated as a whole, so the high watermark never lies within
@@ -249,24 +249,24 @@ fn acks_all_is_answered_with_the_first_offset_when_everybody_has_the_last() {
 #[test]
 fn m06_is_no_bug_here_because_a_watermark_never_lies_within_a_batch() {
     let mut bench = leading(BugSet::NONE);
-    let mut answers = bench.produce(Acks::All, &[0]);
+    let mut responses = bench.produce(Acks::All, &[0]);
     bench.commit();
-    assert_eq!(told(&mut answers[0]), None);
+    assert_eq!(outcome_of(&mut responses[0]), None);
     assert_eq!(bench.actor.published.load().hw, Offset(0));
     bench.fetched(1, 2);
     assert_eq!(bench.actor.published.load().hw, Offset(2));
-    assert_eq!(told(&mut answers[0]), Some(Ok(0)));
+    assert_eq!(outcome_of(&mut responses[0]), Some(Ok(0)));
     let cut = bench.actor.log.truncate(Offset(1)).expect("open");
     assert_eq!(cut, Offset(0), "the whole batch goes");
 }
 
 #[test]
 fn m21_answers_acks_1_before_the_wal_is_written() {
-    let answered = both(SeededBug::AckBeforeAppend).map(|bugs| {
+    let outcomes = both(SeededBug::AckBeforeAppend).map(|bugs| {
         let mut bench = leading(bugs);
-        told(&mut bench.produce(Acks::One, &[0])[0])
+        outcome_of(&mut bench.produce(Acks::One, &[0])[0])
     });
-    assert_eq!(answered, [None, Some(Ok(0))]);
+    assert_eq!(outcomes, [None, Some(Ok(0))]);
 }
 
 #[test]
@@ -298,40 +298,40 @@ fn m27_appends_two_copies_that_come_together() {
 
 #[test]
 fn m29_answers_a_duplicate_with_an_offset_where_it_is_not() {
-    let told = both(SeededBug::DuplicateNewOffset).map(|bugs| {
+    let outcomes = both(SeededBug::DuplicateNewOffset).map(|bugs| {
         let mut bench = leading(bugs);
         bench.produce(Acks::All, &[0, 2]);
         bench.commit();
         bench.fetched(1, 4);
-        told(&mut bench.produce(Acks::All, &[0])[0])
+        outcome_of(&mut bench.produce(Acks::All, &[0])[0])
     });
-    assert_eq!(told, [Some(Ok(0)), Some(Ok(4))]);
+    assert_eq!(outcomes, [Some(Ok(0)), Some(Ok(4))]);
 }
 
 #[test]
 fn m53_completes_a_request_of_a_leadership_that_has_ended() {
-    let told = both(SeededBug::WaitersOutliveEpoch).map(|bugs| {
+    let outcomes = both(SeededBug::WaitersOutliveEpoch).map(|bugs| {
         let mut bench = leading(bugs);
-        let mut answers = bench.produce(Acks::All, &[0]);
+        let mut responses = bench.produce(Acks::All, &[0]);
         bench.commit();
         bench.image(meta(2, 2, 2, &[1, 2]));
         // Broker 1 leads again, and may commit different records.
         bench.image(meta(1, 3, 3, &[1, 2]));
         bench.fetched(3, 2);
-        told(&mut answers[0])
+        outcome_of(&mut responses[0])
     });
     let failed = Err(ResponseError::NotLeaderOrFollower);
-    assert_eq!(told, [Some(failed), Some(Ok(0))]);
+    assert_eq!(outcomes, [Some(failed), Some(Ok(0))]);
 }
 
 #[test]
 fn m54_acknowledges_a_duplicate_of_what_is_not_committed() {
-    let told = both(SeededBug::DuplicateAckedEarly).map(|bugs| {
+    let outcomes = both(SeededBug::DuplicateAckedEarly).map(|bugs| {
         let mut bench = leading(bugs);
         bench.produce(Acks::All, &[0]);
-        told(&mut bench.produce(Acks::All, &[0])[0])
+        outcome_of(&mut bench.produce(Acks::All, &[0])[0])
     });
-    assert_eq!(told, [None, Some(Ok(0))]);
+    assert_eq!(outcomes, [None, Some(Ok(0))]);
 }
 
 /// A sole producer's batch as a leader of `epoch` stores it, at the offset of its first sequence
@@ -349,14 +349,14 @@ fn first_batch(epoch: i32) -> Bytes {
 }
 
 #[test]
-fn what_is_fetched_again_says_nothing_of_the_records_after_it() {
+fn a_repair_fetch_implies_nothing_about_later_records() {
     let mut bench = damaged();
     bench.image(meta(2, 2, 2, &[1, 2]));
     let said = LeaderSaid::Records {
         first: Some((Offset(0), LeaderEpoch(1))),
         leader_hw: Offset(300),
     };
-    bench.answered(said, first_batch(1), 0);
+    bench.respond(said, first_batch(1), 0);
     assert!(!bench.actor.log.is_damaged());
     assert_eq!((bench.actor.core.hw(), bench.end()), (Offset(0), 6));
     // Broker 2 never had the other two batches, so they can be truncated.
@@ -364,7 +364,7 @@ fn what_is_fetched_again_says_nothing_of_the_records_after_it() {
         epoch: LeaderEpoch(1),
         end: Offset(2),
     };
-    bench.answered(LeaderSaid::Diverging(end), Bytes::new(), 0);
+    bench.respond(LeaderSaid::Diverging(end), Bytes::new(), 0);
     assert_eq!(bench.end(), 2);
     // The batch's producer is known again, although it was unreadable at first.
     bench.image(meta(1, 3, 3, &[1, 2]));
@@ -373,14 +373,14 @@ fn what_is_fetched_again_says_nothing_of_the_records_after_it() {
 }
 
 #[test]
-fn the_leaders_log_parts_where_the_damage_is() {
+fn the_leaders_log_diverges_at_the_damage() {
     let mut bench = damaged();
     bench.image(meta(2, 2, 2, &[1, 2]));
     let said = LeaderSaid::Records {
         first: Some((Offset(0), LeaderEpoch(2))),
         leader_hw: Offset(0),
     };
-    bench.answered(said, first_batch(2), 0);
+    bench.respond(said, first_batch(2), 0);
     assert_eq!(bench.end(), 0);
     assert!(!bench.actor.log.is_damaged());
 }
@@ -390,13 +390,13 @@ fn damage_that_the_leader_has_deleted_is_deleted_here() {
     let mut bench = damaged();
     bench.image(meta(2, 2, 2, &[1, 2]));
     let log_start = Offset(4);
-    bench.answered(LeaderSaid::OutOfRange { log_start }, Bytes::new(), 4);
+    bench.respond(LeaderSaid::OutOfRange { log_start }, Bytes::new(), 4);
     assert!(!bench.actor.log.is_damaged());
     assert_eq!((bench.actor.log.log_start(), bench.end()), (log_start, 6));
 }
 
 #[test]
-fn a_leader_writes_what_was_flipped_again_as_it_was() {
+fn a_leader_rewrites_a_batch_with_a_flipped_bit() {
     let mut bench = damaged();
     bench.image(meta(1, 2, 2, &[1, 2]));
     bench.commit();
@@ -409,7 +409,7 @@ fn a_leader_writes_what_was_flipped_again_as_it_was() {
 }
 
 #[tokio::test]
-async fn while_the_log_cannot_be_read_an_idempotent_producer_is_told_to_try_again() {
+async fn an_idempotent_producer_must_retry_while_the_log_is_unreadable() {
     let disk = MemoryStorage::new();
     let mut bench = started(&disk, BugSet::NONE);
     bench.image(meta(1, 1, 1, &[1, 2]));
@@ -422,9 +422,9 @@ async fn while_the_log_cannot_be_read_an_idempotent_producer_is_told_to_try_agai
     bench.image(meta(1, 2, 2, &[1, 2]));
     let mut refused = bench.produce(Acks::All, &[0]);
     let again = Err(ResponseError::KafkaStorageError);
-    assert_eq!(told(&mut refused[0]), Some(again));
+    assert_eq!(outcome_of(&mut refused[0]), Some(again));
     disk.fail_reads(false);
-    bench.actor.read_again_at = Duration::ZERO;
+    bench.actor.retry_rebuild_at = Duration::ZERO;
     bench.produce(Acks::All, &[0]);
     assert_eq!(bench.end(), 2, "the batch is known to be there");
     assert!(bench.actor.log.is_damaged(), "as far as is known");
@@ -435,7 +435,7 @@ async fn while_the_log_cannot_be_read_an_idempotent_producer_is_told_to_try_agai
 /// Five uncommitted batches fill a producer's state. They are then truncated, after the earlier
 /// batches were deleted.
 #[test]
-fn who_wrote_what_is_deleted_is_known_after_a_truncation_without_reading_the_log() {
+fn producer_state_of_deleted_batches_survives_truncation_without_a_log_read() {
     let disk = MemoryStorage::new();
     let mut bench = started(&disk, BugSet::NONE);
     bench.image(meta(1, 1, 1, &[1, 2]));
@@ -455,7 +455,7 @@ fn who_wrote_what_is_deleted_is_known_after_a_truncation_without_reading_the_log
         epoch: LeaderEpoch(1),
         end: Offset(2),
     };
-    bench.answered(LeaderSaid::Diverging(end), Bytes::new(), 2);
+    bench.respond(LeaderSaid::Diverging(end), Bytes::new(), 2);
     assert_eq!(bench.end(), 2);
     bench.image(meta(1, 3, 3, &[1, 2]));
     bench.produce(Acks::All, &[2]);
@@ -466,7 +466,7 @@ fn who_wrote_what_is_deleted_is_known_after_a_truncation_without_reading_the_log
 
 /// One fetch response shows both that batches are committed and that they were deleted.
 #[test]
-fn who_wrote_what_is_committed_and_deleted_at_once_is_known() {
+fn producer_state_survives_a_commit_and_deletion_in_one_response() {
     let disk = MemoryStorage::new();
     let mut bench = started(&disk, BugSet::NONE);
     bench.image(meta(2, 1, 1, &[1, 2]));
@@ -475,8 +475,8 @@ fn who_wrote_what_is_committed_and_deleted_at_once_is_known() {
         leader_hw: Offset(leader_hw),
     };
     let both = [stored(0, 1), stored(2, 1)].concat();
-    bench.answered(said(Some((Offset(0), LeaderEpoch(1))), 2), both.into(), 0);
-    bench.answered(said(None, 4), Bytes::new(), 4);
+    bench.respond(said(Some((Offset(0), LeaderEpoch(1))), 2), both.into(), 0);
+    bench.respond(said(None, 4), Bytes::new(), 4);
     assert_eq!(bench.actor.log.log_start(), Offset(4));
     drop(bench);
     let mut bench = started(&disk, BugSet::NONE);
@@ -488,15 +488,15 @@ fn who_wrote_what_is_committed_and_deleted_at_once_is_known() {
 }
 
 #[test]
-fn what_is_known_of_a_damaged_log_is_not_written_down() {
+fn producer_state_of_a_damaged_log_is_not_snapshotted() {
     let mut bench = damaged();
     let known = bench.actor.producers.as_mut().expect("the rest was read");
     known.commit(Offset(6));
-    assert!(!known.is_worth_writing(Offset(6), true));
+    assert!(!known.is_snapshot_due(Offset(6), true));
 }
 
 /// The leader's outcome for a fetch from broker 2.
-fn judged(bench: &mut Bench, epoch: i32, offset: i64, last: Option<i32>) -> FetchOutcome {
+fn fetch_outcome(bench: &mut Bench, epoch: i32, offset: i64, last: Option<i32>) -> FetchOutcome {
     let fetch = fetch(2, epoch, offset, last);
     let Actor { core, log, .. } = &mut bench.actor;
     core.fetch(&fetch, log, Duration::ZERO).0
@@ -505,7 +505,7 @@ fn judged(bench: &mut Bench, epoch: i32, offset: i64, last: Option<i32>) -> Fetc
 /// Broker 2 has records of epoch 1 at offsets where others were committed in epoch 2 and since
 /// deleted. It would keep their producer state, and acknowledge a retry that is stored nowhere.
 #[test]
-fn a_log_that_parted_among_deleted_records_is_told_where() {
+fn divergence_among_deleted_records_is_reported() {
     let mut bench = started(&MemoryStorage::new(), BugSet::NONE);
     bench.image(meta(1, 2, 2, &[1, 2]));
     bench.produce(Acks::All, &[0]);
@@ -517,20 +517,26 @@ fn a_log_that_parted_among_deleted_records_is_told_where() {
     assert_eq!(bench.actor.log.log_start(), Offset(2));
     let (epoch, end) = (LeaderEpoch(1), Offset(0));
     let parted = FetchOutcome::Diverging(broker_base::types::EpochEnd { epoch, end });
-    assert_eq!(judged(&mut bench, 2, 2, Some(1)), parted);
-    assert_eq!(judged(&mut bench, 2, 2, Some(2)), FetchOutcome::Recorded);
+    assert_eq!(fetch_outcome(&mut bench, 2, 2, Some(1)), parted);
+    assert_eq!(
+        fetch_outcome(&mut bench, 2, 2, Some(2)),
+        FetchOutcome::Recorded
+    );
 }
 
 #[test]
-fn a_log_that_began_anew_takes_nobodys_word_for_what_was_before() {
+fn a_fully_truncated_log_does_not_trust_earlier_epochs() {
     let mut bench = started(&MemoryStorage::new(), BugSet::NONE);
     bench.image(meta(2, 1, 1, &[1, 2]));
     let log_start = Offset(1);
-    bench.answered(LeaderSaid::OutOfRange { log_start }, Bytes::new(), 1);
+    bench.respond(LeaderSaid::OutOfRange { log_start }, Bytes::new(), 1);
     bench.image(meta(1, 2, 2, &[1, 2]));
     let anew = FetchOutcome::OutOfRange { log_start };
-    assert_eq!(judged(&mut bench, 2, 1, Some(1)), anew);
-    assert_eq!(judged(&mut bench, 2, 1, None), FetchOutcome::Recorded);
+    assert_eq!(fetch_outcome(&mut bench, 2, 1, Some(1)), anew);
+    assert_eq!(
+        fetch_outcome(&mut bench, 2, 1, None),
+        FetchOutcome::Recorded
+    );
 }
 
 #[test]
@@ -538,17 +544,17 @@ fn a_log_that_begins_within_a_batch_begins_with_that_batch() {
     let mut bench = started(&MemoryStorage::new(), BugSet::NONE);
     bench.image(meta(2, 1, 1, &[1, 2]));
     let log_start = Offset(1);
-    bench.answered(LeaderSaid::OutOfRange { log_start }, Bytes::new(), 1);
+    bench.respond(LeaderSaid::OutOfRange { log_start }, Bytes::new(), 1);
     let said = LeaderSaid::Records {
         first: Some((Offset(0), LeaderEpoch(1))),
         leader_hw: Offset(2),
     };
-    bench.answered(said, first_batch(1), 1);
+    bench.respond(said, first_batch(1), 1);
     assert_eq!((bench.end(), bench.actor.log.log_start()), (2, Offset(1)));
 }
 
 #[test]
-fn what_a_follower_has_deleted_is_not_read_from_a_new_leader() {
+fn a_new_leader_does_not_serve_records_that_a_follower_deleted() {
     let mut bench = leading(BugSet::NONE);
     bench.produce(Acks::All, &[0, 2]);
     bench.commit();
@@ -573,7 +579,7 @@ fn a_log_without_idempotent_producers_is_not_read_from_its_beginning() {
     };
     bench.produce(Acks::All, &[0]);
     let producers = bench.actor.producers.as_mut().expect("known");
-    (0..2_000).for_each(|_| producers.passed_one());
+    (0..2_000).for_each(|_| producers.count_non_idempotent());
     bench.commit();
     assert_eq!(noted(&bench), Some(Offset(0)), "nothing is committed");
     bench.fetched(1, 2);
@@ -581,7 +587,7 @@ fn a_log_without_idempotent_producers_is_not_read_from_its_beginning() {
 }
 
 #[test]
-fn what_a_disk_refuses_to_read_for_long_counts_as_lost() {
+fn persistently_unreadable_data_counts_as_lost() {
     let disk = MemoryStorage::new();
     let mut bench = started(&disk, BugSet::NONE);
     bench.image(meta(1, 1, 1, &[1, 2]));
@@ -598,9 +604,9 @@ fn what_a_disk_refuses_to_read_for_long_counts_as_lost() {
     bench.image(meta(1, 2, 2, &[1]));
     bench.produce(Acks::One, &[2]);
     assert_eq!(bench.end(), 2, "it may be a repetition");
-    let (place, _) = bench.actor.unreadable.expect("noted");
-    bench.actor.unreadable = Some((place, Duration::ZERO));
-    bench.actor.read_again_at = Duration::ZERO;
+    let (offset, _) = bench.actor.unreadable.expect("noted");
+    bench.actor.unreadable = Some((offset, Duration::ZERO));
+    bench.actor.retry_rebuild_at = Duration::ZERO;
     bench.produce(Acks::One, &[2]);
     assert_eq!(bench.end(), 4, "nobody will ever know");
     let (reply, mut deleted) = oneshot::channel();
@@ -612,7 +618,7 @@ fn what_a_disk_refuses_to_read_for_long_counts_as_lost() {
 
 /// The disk recovers after its data was counted as lost, and that data counts again.
 #[test]
-fn what_can_be_read_again_is_remembered_again() {
+fn producer_state_is_rebuilt_once_the_log_is_readable_again() {
     let disk = MemoryStorage::new();
     let mut bench = started(&disk, BugSet::NONE);
     bench.image(meta(1, 1, 1, &[1, 2]));
@@ -622,9 +628,9 @@ fn what_can_be_read_again_is_remembered_again() {
     let store = store_on(&disk, BugSet::NONE);
     disk.fail_reads(true);
     let mut bench = bench_on(store, BugSet::NONE);
-    let (place, _) = bench.actor.unreadable.expect("noted");
-    bench.actor.unreadable = Some((place, Duration::ZERO));
-    bench.actor.read_again_at = Duration::ZERO;
+    let (offset, _) = bench.actor.unreadable.expect("noted");
+    bench.actor.unreadable = Some((offset, Duration::ZERO));
+    bench.actor.retry_rebuild_at = Duration::ZERO;
     bench.image(meta(1, 2, 2, &[1]));
     disk.fail_reads(false);
     bench.turn(vec![Message::Tick]);

@@ -31,7 +31,7 @@ use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
 use crate::manager::ReplicaManager;
-use crate::partition::{Message, Partition, Taken};
+use crate::partition::{FollowOutcome, Message, Partition};
 
 /// From this version on, a follower reports its high watermark (KIP-1166).
 pub const FETCH_VERSION: i16 = 18;
@@ -42,11 +42,11 @@ const PARTITION_MAX_BYTES: i32 = 2 << 20;
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
 /// Initial and maximum timeout for connecting, and for a response beyond the long poll. It grows
 /// with each failure, so that a slow link is not mistaken for a broken one.
-const PATIENCE: (Duration, Duration) = (Duration::from_millis(2500), Duration::from_secs(8));
+const TIMEOUT: (Duration, Duration) = (Duration::from_millis(2500), Duration::from_secs(8));
 /// Backoff after a failure of the connection (initial and maximum), and of one partition.
-const RECONNECT_PAUSE: (Duration, Duration) =
+const RECONNECT_BACKOFF: (Duration, Duration) =
     (Duration::from_millis(20), Duration::from_millis(500));
-const PARTITION_PAUSE: Duration = Duration::from_millis(50);
+const PARTITION_BACKOFF: Duration = Duration::from_millis(50);
 /// Leader changes come in bursts. The fetcher waits this long for the rest of one.
 const BURST: Duration = Duration::from_millis(2);
 
@@ -76,8 +76,8 @@ pub(super) async fn run(parts: FetcherParts) {
     let mut fetcher = Fetcher {
         parts,
         connection: None,
-        reconnect_pause: RECONNECT_PAUSE.0,
-        patience: PATIENCE.0,
+        reconnect_backoff: RECONNECT_BACKOFF.0,
+        timeout: TIMEOUT.0,
         paused: BTreeMap::new(),
         turn: 0,
     };
@@ -91,8 +91,8 @@ pub(super) async fn run(parts: FetcherParts) {
 struct Fetcher {
     parts: FetcherParts,
     connection: Option<Connection>,
-    reconnect_pause: Duration,
-    patience: Duration,
+    reconnect_backoff: Duration,
+    timeout: Duration,
     /// Partitions whose last response was an error, and the end of their backoff.
     paused: BTreeMap<TopicPartition, Instant>,
     /// Rotates the partition order, so that full responses starve no partition.
@@ -100,7 +100,7 @@ struct Fetcher {
 }
 
 /// One partition's part of a fetch request.
-struct Asked {
+struct PartitionFetch {
     partition: Arc<Partition>,
     position: FetchPosition,
     hw: Offset,
@@ -111,17 +111,17 @@ impl Fetcher {
     async fn fetch_forever(&mut self) {
         loop {
             self.parts.following.mark_unchanged();
-            let asked = self.asked();
-            if asked.is_empty() {
+            let fetches = self.ready_partitions();
+            if fetches.is_empty() {
                 self.wait_for_work().await;
                 continue;
             }
             self.parts.store.wait_for_room().await;
-            match self.round(&asked).await {
+            match self.round(&fetches).await {
                 Ok(Some(response)) => {
-                    self.reconnect_pause = RECONNECT_PAUSE.0;
-                    self.patience = (self.patience * 9 / 10).max(PATIENCE.0);
-                    self.take(asked, response).await;
+                    self.reconnect_backoff = RECONNECT_BACKOFF.0;
+                    self.timeout = (self.timeout * 9 / 10).max(TIMEOUT.0);
+                    self.handle_response(fetches, response).await;
                 }
                 Ok(None) => {
                     // Another partition started following, so restart with all of them.
@@ -129,11 +129,11 @@ impl Fetcher {
                     tokio::time::sleep(BURST).await;
                 }
                 Err(error) => {
-                    let pause = self.reconnect_pause;
+                    let pause = self.reconnect_backoff;
                     info!(leader = %self.parts.leader, %error, ?pause, "fetch failed");
                     self.connection = None;
-                    self.reconnect_pause = (pause * 2).min(RECONNECT_PAUSE.1);
-                    self.patience = (self.patience * 3 / 2).min(PATIENCE.1);
+                    self.reconnect_backoff = (pause * 2).min(RECONNECT_BACKOFF.1);
+                    self.timeout = (self.timeout * 3 / 2).min(TIMEOUT.1);
                     tokio::time::sleep(pause).await;
                 }
             }
@@ -141,10 +141,10 @@ impl Fetcher {
     }
 
     /// The partitions that follow this leader, hold their whole log, and are not backing off.
-    fn asked(&mut self) -> Vec<Asked> {
+    fn ready_partitions(&mut self) -> Vec<PartitionFetch> {
         let now = Instant::now();
         self.paused.retain(|_, until| *until > now);
-        let mut asked: Vec<_> = self
+        let mut fetches: Vec<_> = self
             .parts
             .manager
             .routing()
@@ -152,7 +152,7 @@ impl Fetcher {
             .filter_map(|partition| {
                 let view = partition.view();
                 let position = view.position.filter(|at| at.leader == self.parts.leader)?;
-                (!self.paused.contains_key(&partition.tp())).then(|| Asked {
+                (!self.paused.contains_key(&partition.tp())).then(|| PartitionFetch {
                     partition: Arc::clone(partition),
                     position,
                     hw: view.hw,
@@ -160,11 +160,11 @@ impl Fetcher {
                 })
             })
             .collect();
-        if !asked.is_empty() {
-            self.turn = (self.turn + 1) % asked.len();
-            asked.rotate_left(self.turn);
+        if !fetches.is_empty() {
+            self.turn = (self.turn + 1) % fetches.len();
+            fetches.rotate_left(self.turn);
         }
-        asked
+        fetches
     }
 
     /// Waits until a partition may be ready to fetch from this leader.
@@ -186,17 +186,20 @@ impl Fetcher {
     }
 
     /// Sends one fetch and returns its response; `None` if it was cancelled for a new partition.
-    async fn round(&mut self, asked: &[Asked]) -> Result<Option<FetchResponse>, CallError> {
+    async fn round(
+        &mut self,
+        fetches: &[PartitionFetch],
+    ) -> Result<Option<FetchResponse>, CallError> {
         let wait = self.poll_wait();
-        let request = self.request(asked, wait);
-        let timeout = wait + self.patience;
+        let request = self.request(fetches, wait);
+        let timeout = wait + self.timeout;
         if self.connection.is_none() {
             self.connection = Some(self.connect().await?);
         }
         let connection = self.connection.as_mut().expect("just connected");
         tokio::select! {
             biased;
-            answer = connection.call(&request, FETCH_VERSION, timeout) => answer.map(Some),
+            response = connection.call(&request, FETCH_VERSION, timeout) => response.map(Some),
             _ = self.parts.following.changed() => Ok(None),
         }
     }
@@ -217,17 +220,17 @@ impl Fetcher {
         };
         let name = format!("replica-{}", self.parts.settings.me);
         let endpoint = &leader.replication;
-        Connection::open(endpoint, &name, MAX_RESPONSE_BYTES, self.patience).await
+        Connection::open(endpoint, &name, MAX_RESPONSE_BYTES, self.timeout).await
     }
 
-    fn request(&self, asked: &[Asked], wait: Duration) -> FetchRequest {
+    fn request(&self, fetches: &[PartitionFetch], wait: Duration) -> FetchRequest {
         let mut topics: Vec<FetchTopic> = Vec::new();
-        for Asked {
+        for PartitionFetch {
             partition,
             position,
             hw,
             log_start,
-        } in asked
+        } in fetches
         {
             let tp = partition.tp();
             let fetch = FetchPartition::default()
@@ -261,18 +264,18 @@ impl Fetcher {
     }
 
     /// Passes each partition's response to its actor, and waits until the records are held.
-    async fn take(&mut self, asked: Vec<Asked>, response: FetchResponse) {
+    async fn handle_response(&mut self, fetches: Vec<PartitionFetch>, response: FetchResponse) {
         if response.error_code != 0 {
             let error = response.error_code;
             warn!(leader = %self.parts.leader, error, "the leader refuses all fetches");
-            for asked in &asked {
-                self.pause(asked.partition.tp());
+            for fetch in &fetches {
+                self.pause(fetch.partition.tp());
             }
             return;
         }
-        let mut asked: BTreeMap<_, _> = asked
+        let mut fetches: BTreeMap<_, _> = fetches
             .into_iter()
-            .map(|asked| (asked.partition.tp(), asked))
+            .map(|fetch| (fetch.partition.tp(), fetch))
             .collect();
         let mut settling = Vec::new();
         for topic in response.responses {
@@ -281,51 +284,51 @@ impl Fetcher {
                     topic: broker_base::types::TopicId(topic.topic_id),
                     partition: data.partition_index,
                 };
-                if let Some(asked) = asked.remove(&tp) {
-                    settling.extend(self.hand_over(&asked, data).map(|taken| (tp, taken)));
+                if let Some(fetch) = fetches.remove(&tp) {
+                    settling.extend(self.dispatch(&fetch, data).map(|taken| (tp, taken)));
                 }
             }
         }
         for (tp, taken) in settling {
             // An error means that the sender was dropped, so there is nothing to wait for.
-            if let Ok(Taken::Refused) = taken.await {
+            if let Ok(FollowOutcome::Refused) = taken.await {
                 self.pause(tp);
             }
         }
     }
 
     /// Passes one partition's response to its actor, unless it is an error or has nothing new.
-    fn hand_over(
+    fn dispatch(
         &mut self,
-        asked: &Asked,
+        fetch: &PartitionFetch,
         data: PartitionData,
-    ) -> Option<oneshot::Receiver<Taken>> {
-        let tp = asked.partition.tp();
+    ) -> Option<oneshot::Receiver<FollowOutcome>> {
+        let tp = fetch.partition.tp();
         let log_start = Offset(data.log_start_offset);
-        let (said, records) = match leader_said(data) {
-            Ok(answer) => answer,
+        let (said, records) = match parse_response(data) {
+            Ok(parsed) => parsed,
             Err(error) => {
                 debug!(partition = %tp, leader = %self.parts.leader, error, "fetch refused");
                 self.pause(tp);
                 return None;
             }
         };
-        let news = match said {
+        let has_update = match said {
             LeaderSaid::Records {
                 first: None,
                 leader_hw,
-            } => leader_hw != asked.hw || log_start > asked.log_start,
+            } => leader_hw != fetch.hw || log_start > fetch.log_start,
             _ => true,
         };
-        if !news {
+        if !has_update {
             return None;
         }
         let (taken, waits) = oneshot::channel();
         let answer = FetchAnswer {
-            asked: asked.position,
+            asked: fetch.position,
             said,
         };
-        asked.partition.send(Message::Fetched {
+        fetch.partition.send(Message::Fetched {
             answer,
             records,
             log_start,
@@ -335,13 +338,13 @@ impl Fetcher {
     }
 
     fn pause(&mut self, tp: TopicPartition) {
-        self.paused.insert(tp, Instant::now() + PARTITION_PAUSE);
+        self.paused.insert(tp, Instant::now() + PARTITION_BACKOFF);
     }
 }
 
 /// Translates one partition's response for the core. Returns it with its records, or the error
 /// code.
-fn leader_said(data: PartitionData) -> Result<(LeaderSaid, Bytes), i16> {
+fn parse_response(data: PartitionData) -> Result<(LeaderSaid, Bytes), i16> {
     if data.error_code == ResponseError::OffsetOutOfRange.code() {
         let log_start = Offset(data.log_start_offset);
         return Ok((LeaderSaid::OutOfRange { log_start }, Bytes::new()));

@@ -40,7 +40,7 @@ impl ReplicaManager {
             let Some(epoch) = *epochs.borrow_and_update() else {
                 tokio::select! {
                     biased;
-                    () = turned_true(&mut stopping) => return,
+                    () = wait_until_set(&mut stopping) => return,
                     changed = epochs.changed() => match changed {
                         Ok(()) => continue,
                         Err(_) => return,
@@ -124,7 +124,7 @@ impl Incarnation {
         let again = loop {
             let event = tokio::select! {
                 biased;
-                () = turned_true(stopping) => Event::Stop,
+                () = wait_until_set(stopping) => Event::Stop,
                 changed = epochs.changed() => changed.map_or(Event::Stop, |()| Event::Registered),
                 changed = images.changed() => changed.map_or(Event::Stop, |()| Event::Image),
                 _ = ticks.tick() => Event::Tick,
@@ -163,9 +163,9 @@ impl Incarnation {
     fn tick(&self) {
         for held in self.held.values() {
             let has_followers = held
-                .told
+                .sent_meta
                 .as_ref()
-                .is_some_and(|told| told.replicas.len() > 1);
+                .is_some_and(|sent_meta| sent_meta.replicas.len() > 1);
             if has_followers && held.partition.view().is_leader() {
                 held.partition.send(Message::Tick);
             }
@@ -198,8 +198,8 @@ impl Incarnation {
     async fn apply(&mut self, image: &MetadataImage) {
         let me = self.shared.settings.me;
         let broker_epoch = self.shared.settings.broker_epoch;
-        let knows_me = image.brokers.get(&me);
-        if knows_me.is_none_or(|broker| broker.epoch != broker_epoch) {
+        let registration = image.brokers.get(&me);
+        if registration.is_none_or(|broker| broker.epoch != broker_epoch) {
             return;
         }
         self.remove_deleted(image).await;
@@ -217,7 +217,7 @@ impl Incarnation {
                 if !self.held.contains_key(&tp) {
                     topics_changed |= self.open(tp, &topic.name);
                 }
-                self.tell(tp, image);
+                self.send_metadata(tp, image);
             }
         }
         if topics_changed {
@@ -277,20 +277,26 @@ impl Incarnation {
             Arc::clone(&self.shared.inbox),
         ));
         exec::spawn("partition", actor.run());
-        let told = None;
-        self.held.insert(tp, Held { partition, told });
+        let sent_meta = None;
+        self.held.insert(
+            tp,
+            Held {
+                partition,
+                sent_meta,
+            },
+        );
         true
     }
 
     /// Sends a partition its metadata from `image`, if that has changed.
-    fn tell(&mut self, tp: TopicPartition, image: &MetadataImage) {
+    fn send_metadata(&mut self, tp: TopicPartition, image: &MetadataImage) {
         let (Some(held), Some(meta)) = (self.held.get_mut(&tp), PartitionMeta::of(image, tp))
         else {
             return;
         };
-        if held.told.as_deref() != Some(&meta) {
+        if held.sent_meta.as_deref() != Some(&meta) {
             let meta = Arc::new(meta);
-            held.told = Some(Arc::clone(&meta));
+            held.sent_meta = Some(Arc::clone(&meta));
             held.partition.send(Message::Image(meta));
         }
     }
@@ -417,14 +423,14 @@ enum Event {
 }
 
 /// Waits until the flag is set or its sender is dropped.
-async fn turned_true(flag: &mut watch::Receiver<bool>) {
+async fn wait_until_set(flag: &mut watch::Receiver<bool>) {
     // An error means that the sender was dropped.
     let _ = flag.wait_for(|set| *set).await;
 }
 
 struct Held {
     partition: Arc<Partition>,
-    told: Option<Arc<PartitionMeta>>,
+    sent_meta: Option<Arc<PartitionMeta>>,
 }
 
 fn configs_index(image: &MetadataImage, topic: &TopicImage) -> u64 {

@@ -44,7 +44,7 @@ pub type ProduceOutcome = Result<Produced, ProduceFailure>;
 
 /// The outcome of applying a leader's fetch response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Taken {
+pub enum FollowOutcome {
     /// All fetched records are held.
     Held,
     /// The response was not applied (a full disk, a flipped bit), and an immediate retry will not
@@ -107,7 +107,7 @@ pub enum Message {
         log_start: Offset,
         /// Notified when the next fetch position is published; dropped if this leader is no longer
         /// followed.
-        taken: oneshot::Sender<Taken>,
+        taken: oneshot::Sender<FollowOutcome>,
     },
     /// The partition's metadata from a newer image.
     Image(Arc<PartitionMeta>),
@@ -269,7 +269,7 @@ impl Partition {
     /// Enqueues a producer's batch without waiting. One caller's batches keep their order.
     #[must_use]
     pub fn append(&self, batch: ProducedBatch, acks: Acks) -> oneshot::Receiver<ProduceOutcome> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let share = self.inbox.share(batch.size());
         self.send(Message::Append {
             batch,
@@ -277,7 +277,7 @@ impl Partition {
             reply,
             share,
         });
-        answer
+        response
     }
 
     /// Like [`Partition::append`], but fails unless the batch gets the offset `at`.
@@ -288,14 +288,14 @@ impl Partition {
         batch: ProducedBatch,
         acks: Acks,
     ) -> oneshot::Receiver<ProduceOutcome> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         self.send(Message::AppendAt {
             at,
             batch,
             acks,
             reply,
         });
-        answer
+        response
     }
 
     /// Rejects a batch, unless it duplicates one in the log. Clocks and settings can change between
@@ -307,14 +307,14 @@ impl Partition {
         failure: ProduceFailure,
         acks: Acks,
     ) -> oneshot::Receiver<ProduceOutcome> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         self.send(Message::Inadmissible {
             header: Box::new(header),
             failure,
             acks,
             reply,
         });
-        answer
+        response
     }
 
     /// Enqueues a follower's fetch without waiting.
@@ -324,13 +324,13 @@ impl Partition {
         fetch: FollowerFetch,
         log_start: Offset,
     ) -> oneshot::Receiver<FetchOutcome> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         self.send(Message::Fetch {
             fetch,
             log_start,
             reply,
         });
-        answer
+        response
     }
 
     /// Enqueues the deletion of records below `before` (`None`: all committed ones) without
@@ -340,9 +340,9 @@ impl Partition {
         &self,
         before: Option<Offset>,
     ) -> oneshot::Receiver<Result<Offset, ResponseError>> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         self.send(Message::Delete { before, reply });
-        answer
+        response
     }
 
     /// Reports that the records around `offset` are corrupt.
@@ -356,6 +356,10 @@ impl Partition {
     }
 }
 
+#[doc(hidden)]
+#[deprecated = "renamed to `FollowOutcome`"]
+pub use FollowOutcome as Taken;
+
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt;
@@ -363,7 +367,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_mailbox_holds_when_it_ends_is_counted_no_more() {
+    fn dropping_a_mailbox_releases_its_inbox_bytes() {
         let inbox = Arc::new(Inbox::new(100));
         let (mailbox, mut held) = mpsc::unbounded_channel();
         for bytes in [60, 30, 50] {

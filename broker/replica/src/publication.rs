@@ -13,7 +13,7 @@
 use super::sync::{Arc, ArcSwap, ArcSwapOption, Weak};
 
 /// A published value whose changes readers can wait for.
-pub trait Shows {
+pub trait Observable {
     /// The state that a reader has seen, and waits to change.
     type Seen: Copy;
 
@@ -28,7 +28,7 @@ pub trait Wake {
 }
 
 /// The latest value, and the waiters for a change.
-pub struct Publication<V: Shows, W> {
+pub struct Publication<V: Observable, W> {
     current: ArcSwap<V>,
     parked: ArcSwapOption<Parked<V::Seen, W>>,
     /// Dead waiters are swept when the stack's height reaches a multiple of this.
@@ -54,7 +54,7 @@ impl<S, W> Drop for Parked<S, W> {
     }
 }
 
-impl<V: Shows, W: Wake> Publication<V, W> {
+impl<V: Observable, W: Wake> Publication<V, W> {
     /// Creates a publication without waiters.
     pub fn new(first: Arc<V>, sweep_from: usize) -> Self {
         Self {
@@ -72,7 +72,7 @@ impl<V: Shows, W: Wake> Publication<V, W> {
     /// Publishes `value`, then wakes every waiter for which it differs.
     pub fn publish(&self, value: Arc<V>) {
         self.current.store(value.clone());
-        self.sort_out(&value);
+        self.wake_changed(&value);
     }
 
     /// Registers `wake` to be woken once, after a value that differs from `seen` is published.
@@ -91,7 +91,7 @@ impl<V: Shows, W: Wake> Publication<V, W> {
     /// so this reloads the value afterwards, as `park` does.
     fn sweep(&self, mut value: Arc<V>) {
         loop {
-            self.sort_out(&value);
+            self.wake_changed(&value);
             let newest = self.load();
             if Arc::ptr_eq(&newest, &value) {
                 return;
@@ -108,7 +108,7 @@ impl<V: Shows, W: Wake> Publication<V, W> {
 
     /// Takes the whole stack, wakes the waiters for which `value` differs, drops dead ones, and
     /// pushes the rest back.
-    fn sort_out(&self, value: &V) {
+    fn wake_changed(&self, value: &V) {
         let mut next = self.parked.swap(None);
         while let Some(parked) = next {
             if let Some(wake) = parked.wake.upgrade() {
@@ -136,3 +136,7 @@ impl<V: Shows, W: Wake> Publication<V, W> {
         height
     }
 }
+
+#[doc(hidden)]
+#[deprecated = "renamed to `Observable`"]
+pub use Observable as Shows;

@@ -12,7 +12,7 @@ use crate::manager::ReplicaManager;
 /// Delay between two steps.
 const PAUSE: Duration = Duration::from_millis(100);
 /// Delay between two full scans.
-const REST: Duration = Duration::from_secs(5);
+const SCAN_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Runs until `ended`, reading at most `per_second` bytes a second; 0 disables scrubbing.
 pub(super) async fn run(
@@ -26,11 +26,11 @@ pub(super) async fn run(
     tokio::select! {
         biased;
         _ = ended.wait_for(|ended| *ended) => {}
-        () = look_for_ever(&manager, per_second.div_ceil(10)) => {}
+        () = scrub_forever(&manager, per_second.div_ceil(10)) => {}
     }
 }
 
-async fn look_for_ever(manager: &ReplicaManager, bytes: usize) {
+async fn scrub_forever(manager: &ReplicaManager, bytes: usize) {
     let mut at: Option<(TopicPartition, Offset)> = None;
     loop {
         tokio::time::sleep(PAUSE).await;
@@ -41,7 +41,7 @@ async fn look_for_ever(manager: &ReplicaManager, bytes: usize) {
         let Some(partition) = all.get(from) else {
             at = None;
             drop(routing);
-            tokio::time::sleep(REST).await;
+            tokio::time::sleep(SCAN_INTERVAL).await;
             continue;
         };
         let tp = partition.tp();
@@ -50,7 +50,7 @@ async fn look_for_ever(manager: &ReplicaManager, bytes: usize) {
             Some((known, offset)) if known == tp => offset,
             _ => view.log_start(),
         };
-        let (next, damaged) = view.look_through(begin, bytes);
+        let (next, damaged) = view.scrub(begin, bytes);
         if let Some(offset) = damaged {
             partition.damaged_at(offset);
         }
@@ -60,7 +60,7 @@ async fn look_for_ever(manager: &ReplicaManager, bytes: usize) {
         };
         if at.is_none() {
             drop(routing);
-            tokio::time::sleep(REST).await;
+            tokio::time::sleep(SCAN_INTERVAL).await;
         }
     }
 }

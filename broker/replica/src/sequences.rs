@@ -26,7 +26,7 @@ pub(super) fn sequenced(header: &BatchHeader) -> Option<SequencedBatch> {
 
 /// Minimum batches between producer snapshots. The interval grows with the number of producers, so
 /// that snapshots stay a small part of the log.
-const NOTED_AFTER: usize = 1024;
+const SNAPSHOT_INTERVAL: usize = 1024;
 
 /// A partition's producer state (invariant I19: a fold over the log).
 ///
@@ -109,7 +109,7 @@ impl Producers {
                     producers.partial = true;
                 }
             }
-            if producers.uncommitted.len() >= NOTED_AFTER {
+            if producers.uncommitted.len() >= SNAPSHOT_INTERVAL {
                 producers.commit(hw);
             }
         }
@@ -130,7 +130,7 @@ impl Producers {
     }
 
     /// Records the append of a non-idempotent batch.
-    pub fn passed_one(&mut self) {
+    pub fn count_non_idempotent(&mut self) {
         self.unwritten += 1;
     }
 
@@ -147,7 +147,7 @@ impl Producers {
                 self.newest.fold(&batch, header.base_offset);
                 self.uncommitted.push_back((batch, header.base_offset));
             }
-            None => self.passed_one(),
+            None => self.count_non_idempotent(),
         }
     }
 
@@ -185,9 +185,9 @@ impl Producers {
 
     /// Whether enough has been committed up to `hw` for a new snapshot. With `force`, one batch is
     /// enough.
-    pub fn is_worth_writing(&self, hw: Offset, at_last: bool) -> bool {
-        let enough = NOTED_AFTER.max(8 * self.committed.len());
-        let many = self.unwritten >= if at_last { 1 } else { enough };
+    pub fn is_snapshot_due(&self, hw: Offset, force: bool) -> bool {
+        let enough = SNAPSHOT_INTERVAL.max(8 * self.committed.len());
+        let many = self.unwritten >= if force { 1 } else { enough };
         many && !self.partial && hw > self.written_at
     }
 

@@ -17,7 +17,7 @@ use broker_replication::leader;
 use kafka_protocol::ResponseError;
 use tokio::sync::Notify;
 
-use crate::publication::{Publication, Shows};
+use crate::publication::{Observable, Publication};
 
 /// The kind of reader, which determines how far it may read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -169,8 +169,8 @@ impl PartitionView {
     #[must_use]
     pub fn is_hw_stale(&self) -> bool {
         let leadership = self.leadership.as_ref();
-        let tells = self.bugs.has(SeededBug::LatestBeforeLeso);
-        leadership.is_some_and(|leadership| self.hw < leadership.epoch_start && !tells)
+        let reports_stale = self.bugs.has(SeededBug::LatestBeforeLeso);
+        leadership.is_some_and(|leadership| self.hw < leadership.epoch_start && !reports_stale)
     }
 
     /// Checks that a client whose current leader epoch is `epoch` (-1: none, KIP-320) may be
@@ -200,7 +200,7 @@ impl PartitionView {
 
     /// Whether this view differs from `seen`. A reader checks this after registering for wakeups.
     #[must_use]
-    pub fn is_news_to(&self, seen: Seen) -> bool {
+    pub fn has_changed_since(&self, seen: Seen) -> bool {
         self.shows_else(&seen) && !self.bugs.has(SeededBug::LostWakeup)
     }
 
@@ -214,8 +214,8 @@ impl PartitionView {
 
     /// Verifies on-disk batches without exposing their bytes; see [`LogSnapshot::scrub`].
     #[must_use]
-    pub fn look_through(&self, from: Offset, bytes: usize) -> (Offset, Option<Offset>) {
-        self.log.look_through(from, bytes)
+    pub fn scrub(&self, from: Offset, bytes: usize) -> (Offset, Option<Offset>) {
+        self.log.scrub(from, bytes)
     }
 
     /// The end offset of `epoch`.
@@ -384,11 +384,24 @@ impl Seen {
     }
 }
 
-impl Shows for PartitionView {
+impl Observable for PartitionView {
     type Seen = Seen;
 
     fn shows_else(&self, seen: &Seen) -> bool {
         Seen::of(self, seen.isolation) != *seen
+    }
+}
+
+#[doc(hidden)]
+impl PartitionView {
+    #[deprecated = "renamed to `has_changed_since`"]
+    pub fn is_news_to(&self, seen: Seen) -> bool {
+        self.has_changed_since(seen)
+    }
+
+    #[deprecated = "renamed to `scrub`"]
+    pub fn look_through(&self, from: Offset, bytes: usize) -> (Offset, Option<Offset>) {
+        self.scrub(from, bytes)
     }
 }
 

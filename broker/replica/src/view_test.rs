@@ -178,7 +178,7 @@ fn m45_sleeps_through_what_was_published_before_it_registered() {
         let published: Published = Arc::new(Publication::new(Arc::new(published), SWEEP_FROM));
         published
             .park(seen, &Arc::new(Notify::new()))
-            .is_news_to(seen)
+            .has_changed_since(seen)
     });
     assert_eq!(noticed, [true, false]);
 }
@@ -218,7 +218,7 @@ async fn no_wake_up_is_lost_between_registering_and_publishing() {
                 seen_round.store(i64::from(view.epoch.get()), Ordering::Release);
                 let wake = Arc::new(Notify::new());
                 let seen = Seen::of(&view, Isolation::ReadUncommitted);
-                if !published.park(seen, &wake).is_news_to(seen) {
+                if !published.park(seen, &wake).has_changed_since(seen) {
                     let woken = tokio::time::timeout(Duration::from_secs(20), wake.notified());
                     woken.await.expect("a wake-up was lost");
                 }

@@ -18,7 +18,7 @@ const BUFFERS_MAX: usize = 1024;
 const LOCK_FILE: &str = "LOCK";
 
 /// Backoff between attempts to open a directory while out of file descriptors.
-const HANDLE_PAUSE: Duration = Duration::from_millis(20);
+const OPEN_BACKOFF: Duration = Duration::from_millis(20);
 
 /// The real file system.
 #[derive(Clone, Copy, Debug, Default)]
@@ -98,16 +98,16 @@ fn sync_dir(dir: &Path) -> io::Result<()> {
 /// Like [`sync_dir`], for files that already exist. While out of file descriptors, it logs a
 /// warning and polls, since there is no notification. No sync was attempted then, so this does not
 /// retry a failed sync.
-fn sync_dir_in_the_end(dir: &Path) -> io::Result<()> {
-    let mut told = false;
+fn sync_dir_with_retry(dir: &Path) -> io::Result<()> {
+    let mut logged = false;
     loop {
         match fs::File::open(dir) {
             Err(error) if is_no_handle(&error) => {
-                if !std::mem::replace(&mut told, true) {
+                if !std::mem::replace(&mut logged, true) {
                     let dir = dir.display();
                     tracing::warn!(%dir, %error, "its names wait for another file to be closed");
                 }
-                std::thread::sleep(HANDLE_PAUSE);
+                std::thread::sleep(OPEN_BACKOFF);
             }
             opened => return opened?.sync_all(),
         }
@@ -167,7 +167,7 @@ impl Storage for Disk {
     }
 
     fn sync_names(&self, dir: &Path) -> io::Result<()> {
-        sync_dir_in_the_end(dir)
+        sync_dir_with_retry(dir)
     }
 
     fn open(&self, path: &Path, write: bool) -> io::Result<Arc<dyn File>> {
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_is_taken_once() {
+    fn a_directory_is_locked_once() {
         let dir = tempfile::tempdir().unwrap();
         let first = Disk.lock(dir.path()).unwrap();
         let second = Disk.lock(dir.path()).err().map(|error| error.kind());

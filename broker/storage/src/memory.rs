@@ -48,10 +48,10 @@ struct Inode {
 }
 
 #[derive(Debug, Default)]
-struct World {
+struct DiskState {
     files: BTreeMap<PathBuf, Arc<Mutex<Inode>>>,
     /// Files whose directory entries are not yet durable.
-    unnamed: BTreeSet<PathBuf>,
+    unsynced_names: BTreeSet<PathBuf>,
     locks: BTreeMap<PathBuf, Arc<()>>,
     /// Changes left until the disk dies; `None` means never.
     fuse: Option<u64>,
@@ -70,7 +70,7 @@ struct World {
 /// A file system in memory. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryStorage {
-    world: Arc<Mutex<World>>,
+    state: Arc<Mutex<DiskState>>,
     /// Set when this mount's process is dead, so that writes from its destructors fail.
     unmounted: Arc<AtomicBool>,
 }
@@ -149,24 +149,24 @@ impl MemoryStorage {
         Self::default()
     }
 
-    fn world(&self) -> MutexGuard<'_, World> {
-        locked(&self.world)
+    fn state(&self) -> MutexGuard<'_, DiskState> {
+        locked(&self.state)
     }
 
     /// Clears the fuse and the injected datasync and read failures, as when a process dies but its
     /// kernel survives. All writes stay readable, synced or not.
-    pub fn mend(&self) {
-        let mut world = self.world();
-        world.fuse = None;
-        world.fail_datasync = false;
-        world.fail_reads = false;
+    pub fn clear_faults(&self) {
+        let mut state = self.state();
+        state.fuse = None;
+        state.fail_datasync = false;
+        state.fail_reads = false;
     }
 
     /// Mounts the same disk for the next process.
     #[must_use]
     pub fn remount(&self) -> Self {
         Self {
-            world: self.world.clone(),
+            state: self.state.clone(),
             unmounted: Arc::default(),
         }
     }
@@ -175,9 +175,9 @@ impl MemoryStorage {
     #[must_use]
     pub fn copy(&self) -> Self {
         let other = Self::new();
-        let world = self.world();
-        let named = |(path, _): &(&PathBuf, _)| !world.unnamed.contains(*path);
-        for (path, inode) in world.files.iter().filter(named) {
+        let state = self.state();
+        let named = |(path, _): &(&PathBuf, _)| !state.unsynced_names.contains(*path);
+        for (path, inode) in state.files.iter().filter(named) {
             let durable = locked(inode).durable.clone();
             let inode = Inode {
                 current: durable.clone(),
@@ -185,7 +185,7 @@ impl MemoryStorage {
                 unsynced: Vec::new(),
             };
             let inode = Arc::new(Mutex::new(inode));
-            other.world().files.insert(path.clone(), inode);
+            other.state().files.insert(path.clone(), inode);
         }
         other
     }
@@ -194,102 +194,102 @@ impl MemoryStorage {
     /// in the page cache after a process is killed.
     pub fn unmount(&self) {
         self.unmounted.store(true, Ordering::Release);
-        self.world().locks.clear();
+        self.state().locks.clear();
     }
 
     /// Locks the state for a change. Fails after an unmount.
-    fn changing(&self) -> io::Result<MutexGuard<'_, World>> {
+    fn lock_for_change(&self) -> io::Result<MutexGuard<'_, DiskState>> {
         match self.unmounted.load(Ordering::Acquire) {
             true => Err(dead()),
-            false => Ok(self.world()),
+            false => Ok(self.state()),
         }
     }
 
     /// Kills the disk midway through the last of the next `changes` changes. That change is partial
     /// and fails, as does every later one until [`Self::crash`].
     pub fn blow_fuse_after(&self, changes: u64) {
-        self.world().fuse = Some(changes);
+        self.state().fuse = Some(changes);
     }
 
     /// Whether the fuse has blown.
     #[must_use]
     pub fn is_dead(&self) -> bool {
-        self.world().fuse == Some(0)
+        self.state().fuse == Some(0)
     }
 
     /// Limits the total size of all files; `None` means no limit.
     pub fn set_capacity(&self, capacity: Option<usize>) {
-        self.world().capacity = capacity;
+        self.state().capacity = capacity;
     }
 
     /// Makes the next datasync fail. Its unsynced data will be lost in a crash.
     pub fn fail_next_datasync(&self) {
-        self.world().fail_datasync = true;
+        self.state().fail_datasync = true;
     }
 
     /// Cancels [`MemoryStorage::fail_next_datasync`]. Returns whether the failure was still
     /// pending.
-    pub fn spare_next_datasync(&self) -> bool {
-        std::mem::take(&mut self.world().fail_datasync)
+    pub fn cancel_datasync_failure(&self) -> bool {
+        std::mem::take(&mut self.state().fail_datasync)
     }
 
     /// Whether an injected datasync failure is still pending.
     #[must_use]
     pub fn will_fail_datasync(&self) -> bool {
-        self.world().fail_datasync
+        self.state().fail_datasync
     }
 
     /// Makes all reads fail, or work again.
     pub fn fail_reads(&self, fail: bool) {
-        let mut world = self.world();
-        world.fail_reads = fail;
-        world.failed_reads = 0;
+        let mut state = self.state();
+        state.fail_reads = fail;
+        state.failed_reads = 0;
     }
 
     /// Makes every read that includes byte `at` of a file fail.
     ///
     /// # Panics
     /// If there is no such file.
-    pub fn wear_out(&self, path: &Path, at: u64) {
-        let mut world = self.world();
-        world.bad_sector = Some((Arc::clone(&world.files[path]), at));
+    pub fn add_bad_sector(&self, path: &Path, at: u64) {
+        let mut state = self.state();
+        state.bad_sector = Some((Arc::clone(&state.files[path]), at));
     }
 
     /// Reads that have failed since [`Self::fail_reads`] was last called.
     #[must_use]
     pub fn failed_reads(&self) -> u64 {
-        self.world().failed_reads
+        self.state().failed_reads
     }
 
     /// Makes writes fail with `errno` and change nothing; `None` restores them.
     pub fn refuse_writes(&self, errno: Option<i32>) {
-        self.world().refuse_writes = errno;
+        self.state().refuse_writes = errno;
     }
 
     /// Makes file creation and removal fail with `errno`; `None` restores them.
     pub fn refuse_names(&self, errno: Option<i32>) {
-        self.world().refuse_names = errno;
+        self.state().refuse_names = errno;
     }
 
     /// Simulates a power loss or process crash. A later `open` sees what survived, and files opened
     /// earlier must not be used again. Faults are cleared, but the capacity limit stays.
     pub fn crash(&self, crash: Crash, rng: &mut impl Rng) {
-        let mut world = self.world();
+        let mut state = self.state();
         if crash != Crash::KeepUnsynced {
-            for path in std::mem::take(&mut world.unnamed) {
+            for path in std::mem::take(&mut state.unsynced_names) {
                 if crash == Crash::LoseUnsynced || rng.random() {
-                    world.files.remove(&path);
+                    state.files.remove(&path);
                 }
             }
         }
-        for inode in world.files.values_mut() {
+        for inode in state.files.values_mut() {
             let found = locked(inode).after(crash, rng);
             *inode = Arc::new(Mutex::new(found));
         }
-        world.fuse = None;
-        world.fail_datasync = false;
-        world.fail_reads = false;
-        world.locks.clear();
+        state.fuse = None;
+        state.fail_datasync = false;
+        state.fail_reads = false;
+        state.locks.clear();
     }
 
     /// Modifies a file's bytes directly, to simulate corruption.
@@ -297,8 +297,8 @@ impl MemoryStorage {
     /// # Panics
     /// If there is no such file.
     pub fn tamper(&self, path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
-        let world = self.world();
-        let mut inode = locked(&world.files[path]);
+        let state = self.state();
+        let mut inode = locked(&state.files[path]);
         change(&mut inode.current);
         inode.durable = inode.current.clone();
         inode.unsynced.clear();
@@ -307,11 +307,11 @@ impl MemoryStorage {
     /// Every file with its size, sorted.
     #[must_use]
     pub fn files(&self) -> Vec<(PathBuf, usize)> {
-        let world = self.world();
+        let state = self.state();
         let sized = |(path, inode): (&PathBuf, &Arc<Mutex<Inode>>)| {
             (path.clone(), locked(inode).current.len())
         };
-        world.files.iter().map(sized).collect()
+        state.files.iter().map(sized).collect()
     }
 }
 
@@ -322,9 +322,9 @@ fn refused(errno: Option<i32>) -> io::Result<()> {
     }
 }
 
-impl World {
+impl DiskState {
     /// Counts one change, and returns whether the disk dies during it.
-    fn burn(&mut self) -> io::Result<bool> {
+    fn count_change(&mut self) -> io::Result<bool> {
         match &mut self.fuse {
             Some(0) => Err(dead()),
             Some(left) => {
@@ -355,10 +355,10 @@ impl File for MemoryFile {
         buffers
             .iter()
             .for_each(|buffer| bytes.extend_from_slice(buffer));
-        let mut world = self.storage.changing()?;
-        refused(world.refuse_writes)?;
-        let dies = world.burn()?;
-        let room = world.room();
+        let mut state = self.storage.lock_for_change()?;
+        refused(state.refuse_writes)?;
+        let dies = state.count_change()?;
+        let room = state.room();
         let mut inode = locked(&self.inode);
         let grows = (at + bytes.len()).saturating_sub(inode.current.len());
         let full = grows > room;
@@ -378,19 +378,19 @@ impl File for MemoryFile {
     }
 
     fn read_at(&self, position: u64, buffer: &mut [u8]) -> io::Result<usize> {
-        let mut world = self.storage.world();
-        if world.fail_reads {
-            world.failed_reads += 1;
+        let mut state = self.storage.state();
+        if state.fail_reads {
+            state.failed_reads += 1;
             return Err(io::Error::other("the disk cannot be read"));
         }
         let read = position..position + buffer.len() as u64;
-        if let Some((inode, at)) = &world.bad_sector
+        if let Some((inode, at)) = &state.bad_sector
             && Arc::ptr_eq(inode, &self.inode)
             && read.contains(at)
         {
             return Err(io::Error::other("a bad sector"));
         }
-        drop(world);
+        drop(state);
         let inode = locked(&self.inode);
         let from = usize::try_from(position).map_err(io::Error::other)?;
         let rest = inode.current.get(from..).unwrap_or_default();
@@ -400,12 +400,12 @@ impl File for MemoryFile {
     }
 
     fn datasync(&self) -> io::Result<()> {
-        let mut world = self.storage.changing()?;
-        if world.burn()? {
+        let mut state = self.storage.lock_for_change()?;
+        if state.count_change()? {
             return Err(dead());
         }
         let mut inode = locked(&self.inode);
-        if std::mem::take(&mut world.fail_datasync) {
+        if std::mem::take(&mut state.fail_datasync) {
             inode.unsynced.clear();
             return Err(io::Error::other("the disk could not sync"));
         }
@@ -422,7 +422,7 @@ impl File for MemoryFile {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        if self.storage.changing()?.burn()? {
+        if self.storage.lock_for_change()?.count_change()? {
             return Err(dead());
         }
         let len = usize::try_from(len).map_err(io::Error::other)?;
@@ -452,40 +452,42 @@ impl Storage for MemoryStorage {
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
-        let world = self.world();
-        let inside = world.files.keys().filter(|path| path.parent() == Some(dir));
+        let state = self.state();
+        let inside = state.files.keys().filter(|path| path.parent() == Some(dir));
         let names = inside.filter_map(|path| Some(path.file_name()?.to_str()?.to_owned()));
         Ok(names.collect())
     }
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
         let file = self.create_soon(path)?;
-        self.world().unnamed.remove(path);
+        self.state().unsynced_names.remove(path);
         Ok(file)
     }
 
     fn sync_names(&self, dir: &Path) -> io::Result<()> {
-        let mut world = self.changing()?;
-        if world.burn()? {
+        let mut state = self.lock_for_change()?;
+        if state.count_change()? {
             return Err(dead());
         }
-        world.unnamed.retain(|path| path.parent() != Some(dir));
+        state
+            .unsynced_names
+            .retain(|path| path.parent() != Some(dir));
         Ok(())
     }
 
     fn create_soon(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        let mut world = self.changing()?;
-        refused(world.refuse_names)?;
-        if world.files.contains_key(path) {
+        let mut state = self.lock_for_change()?;
+        refused(state.refuse_names)?;
+        if state.files.contains_key(path) {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
-        if world.room() == 0 {
+        if state.room() == 0 {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        let dies = world.burn()?;
+        let dies = state.count_change()?;
         let inode = Arc::new(Mutex::new(Inode::default()));
-        world.files.insert(path.to_owned(), inode.clone());
-        world.unnamed.insert(path.to_owned());
+        state.files.insert(path.to_owned(), inode.clone());
+        state.unsynced_names.insert(path.to_owned());
         match dies {
             true => Err(dead()),
             false => Ok(self.file(&inode)),
@@ -493,17 +495,17 @@ impl Storage for MemoryStorage {
     }
 
     fn open(&self, path: &Path, _write: bool) -> io::Result<Arc<dyn File>> {
-        let world = self.world();
-        let inode = world.files.get(path).ok_or(io::ErrorKind::NotFound)?;
+        let state = self.state();
+        let inode = state.files.get(path).ok_or(io::ErrorKind::NotFound)?;
         Ok(self.file(inode))
     }
 
     fn replace(&self, path: &Path, contents: &[u8]) -> io::Result<()> {
-        let mut world = self.changing()?;
-        if world.burn()? {
+        let mut state = self.lock_for_change()?;
+        if state.count_change()? {
             return Err(dead());
         }
-        if world.room() < contents.len() {
+        if state.room() < contents.len() {
             return Err(io::ErrorKind::StorageFull.into());
         }
         let inode = Inode {
@@ -511,34 +513,52 @@ impl Storage for MemoryStorage {
             current: contents.to_vec(),
             unsynced: Vec::new(),
         };
-        world
+        state
             .files
             .insert(path.to_owned(), Arc::new(Mutex::new(inode)));
         Ok(())
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        let mut world = self.changing()?;
-        refused(world.refuse_names)?;
-        if world.burn()? {
+        let mut state = self.lock_for_change()?;
+        refused(state.refuse_names)?;
+        if state.count_change()? {
             return Err(dead());
         }
-        world.files.remove(path);
-        world.unnamed.remove(path);
+        state.files.remove(path);
+        state.unsynced_names.remove(path);
         Ok(())
     }
 
     fn free_space(&self, _dir: &Path) -> io::Result<u64> {
-        Ok(self.world().room() as u64)
+        Ok(self.state().room() as u64)
     }
 
     fn lock(&self, dir: &Path) -> io::Result<Box<dyn Send + Sync>> {
-        let mut world = self.world();
-        let holder = world.locks.entry(dir.to_owned()).or_default();
+        let mut state = self.state();
+        let holder = state.locks.entry(dir.to_owned()).or_default();
         if Arc::strong_count(holder) > 1 {
             return Err(io::ErrorKind::WouldBlock.into());
         }
         Ok(Box::new(holder.clone()))
+    }
+}
+
+#[doc(hidden)]
+impl MemoryStorage {
+    #[deprecated = "renamed to `clear_faults`"]
+    pub fn mend(&self) {
+        self.clear_faults();
+    }
+
+    #[deprecated = "renamed to `cancel_datasync_failure`"]
+    pub fn spare_next_datasync(&self) -> bool {
+        self.cancel_datasync_failure()
+    }
+
+    #[deprecated = "renamed to `add_bad_sector`"]
+    pub fn wear_out(&self, path: &Path, at: u64) {
+        self.add_bad_sector(path, at);
     }
 }
 

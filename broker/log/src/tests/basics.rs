@@ -38,7 +38,7 @@ fn appended_batches_come_back_byte_for_byte_with_offset_and_epoch_set() {
 }
 
 #[test]
-fn an_append_is_held_when_it_was_committed_and_the_owner_hears_of_it_once_a_group() {
+fn an_append_is_held_after_its_commit_and_the_owner_is_notified_once_per_group() {
     let store = healthy(&MemoryStorage::new());
     let told = Arc::new(AtomicUsize::new(0));
     let count = told.clone();
@@ -96,7 +96,7 @@ fn a_replicated_log_holds_what_was_written_and_syncs_whole_files() {
 }
 
 #[test]
-fn truncation_takes_back_what_older_frames_would_claim() {
+fn truncation_caps_the_held_end_of_older_frames() {
     let store = healthy(&MemoryStorage::new());
     let mut log = take(&store, tp(1, 0));
     let mut model = ModelLog::default();
@@ -130,7 +130,7 @@ fn truncation_takes_back_what_older_frames_would_claim() {
 }
 
 #[test]
-fn a_follower_takes_only_what_continues_its_log() {
+fn a_follower_accepts_only_contiguous_records() {
     let store = healthy(&MemoryStorage::new());
     let mut log = take(&store, tp(1, 0));
     let (first, second) = (
@@ -288,7 +288,7 @@ fn a_partition_has_one_owner_even_when_many_ask_at_once() {
 }
 
 #[test]
-fn a_log_given_back_and_taken_again_is_the_same() {
+fn a_released_log_reopens_unchanged() {
     let store = healthy(&MemoryStorage::new());
     let mut log = take(&store, tp(1, 0));
     log.append(EPOCH, &produced(&batch(1, 3, 10))).unwrap();
@@ -358,7 +358,7 @@ fn high_watermarks_survive_as_of_the_last_checkpoint() {
 }
 
 #[test]
-fn a_clean_shutdown_is_told_once() {
+fn a_clean_shutdown_is_reported_once() {
     let disk = MemoryStorage::new();
     let store = healthy(&disk);
     assert_eq!(store.clean_shutdown(), None);
@@ -417,7 +417,7 @@ fn restarts_without_writes_leave_nothing_behind() {
 }
 
 #[tokio::test]
-async fn the_real_thing_commits_by_itself_and_survives_a_restart() {
+async fn a_threaded_store_on_disk_commits_and_survives_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let settings = LogConfig {
         wal_roll_bytes: 10_000,
@@ -470,7 +470,7 @@ async fn a_task_can_commit_and_ends_with_the_store() {
 }
 
 #[tokio::test]
-async fn those_who_take_in_data_wait_while_the_queue_is_full() {
+async fn a_full_queue_applies_backpressure() {
     let settings = LogConfig {
         queue_bytes: 1000,
         ..config(4096)
@@ -490,7 +490,7 @@ async fn those_who_take_in_data_wait_while_the_queue_is_full() {
 /// Small batches of one partition can leave more held but unsynced frames between two rolls than
 /// are tracked individually.
 #[test]
-fn what_was_held_once_is_held_whatever_comes_after_it() {
+fn later_appends_never_lower_the_held_end() {
     let settings = LogConfig {
         durability: Durability::Replicated,
         ..config(1 << 30)

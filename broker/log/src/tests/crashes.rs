@@ -400,7 +400,7 @@ proptest! {
 }
 
 #[test]
-fn what_a_dead_process_left_unsynced_is_durable_once_it_counts_as_held() {
+fn recovered_unsynced_data_is_durable_once_it_counts_as_held() {
     let rng = &mut ChaCha8Rng::seed_from_u64(1);
     for durability in [Durability::Fsync, Durability::Replicated] {
         // In the second round an fsync fails first, so the page cache has data that the disk lacks.
@@ -492,7 +492,7 @@ fn survives_a_restart_and_a_power_loss(trouble: impl FnOnce(&MemoryStorage)) {
     assert!(run.failed());
     run.logs.clear();
     drop(run);
-    disk.mend();
+    disk.clear_faults();
     let (store, _) = open(&disk, config(1 << 20)).unwrap();
     let mut log = take(&store, tp(1, 0));
     let held = log.held_end();
@@ -508,12 +508,12 @@ fn survives_a_restart_and_a_power_loss(trouble: impl FnOnce(&MemoryStorage)) {
 }
 
 #[test]
-fn what_a_failed_fsync_left_in_the_page_cache_is_written_again() {
+fn recovery_rewrites_the_page_cache_after_a_failed_fsync() {
     survives_a_restart_and_a_power_loss(MemoryStorage::fail_next_datasync);
 }
 
 #[test]
-fn what_was_written_before_a_kill_and_not_synced_is_synced_by_the_next_process() {
+fn recovery_syncs_the_unsynced_writes_of_a_killed_process() {
     // The write succeeds, and its sync fails.
     survives_a_restart_and_a_power_loss(|disk| disk.blow_fuse_after(2));
 }

@@ -18,8 +18,8 @@ use super::support::{
     tp,
 };
 use crate::{
-    AppendError, LogConfig, LogFound, LogIdentity, LogStore, Mended, OpenError, PartitionLog,
-    ReadError,
+    AppendError, LogConfig, LogFound, LogIdentity, LogStore, OpenError, PartitionLog, ReadError,
+    RepairOutcome,
 };
 
 const EPOCH: LeaderEpoch = LeaderEpoch(1);
@@ -60,7 +60,7 @@ fn contents(disk: &MemoryStorage) -> Vec<(PathBuf, Vec<u8>)> {
 
 /// Acts as a follower: it fetches from the start of the damage, serves no corrupt data, and
 /// installs the leader's batch.
-fn mend_like(log: &mut PartitionLog, store: &LogStore, models: &[ModelLog]) {
+fn repair_from_models(log: &mut PartitionLog, store: &LogStore, models: &[ModelLog]) {
     let (from, _) = log.fetch_position();
     assert!(from < log.written_end());
     let snapshot = log.snapshot();
@@ -70,8 +70,8 @@ fn mend_like(log: &mut PartitionLog, store: &LogStore, models: &[ModelLog]) {
     let serial = serial.unwrap() as u64 - 1;
     let right = stored(&batch(serial, 2, 300), from.get(), EPOCH.get());
     // Half a batch repairs nothing.
-    assert!(log.mend(&right.slice(..right.len() / 2)).is_err());
-    log.mend(&right).unwrap();
+    assert!(log.repair(&right.slice(..right.len() / 2)).is_err());
+    log.repair(&right).unwrap();
     while store.commit_pending() {}
     assert!(!log.is_damaged());
 }
@@ -122,7 +122,7 @@ impl Damaged {
     }
 
     /// Asserts that the log is intact and contains `right`, now and after a restart.
-    fn expect_mended_to(self, right: &[u8]) {
+    fn expect_repaired_to(self, right: &[u8]) {
         let read = |log: &PartitionLog| {
             let snapshot = log.snapshot();
             let (start, end) = (snapshot.log_start(), snapshot.end());
@@ -146,24 +146,27 @@ impl Damaged {
 
 /// If the log start offset lies within the extent, the leader sends only the rest of it.
 #[test]
-fn damage_around_the_logs_start_is_mended_with_what_is_left() {
+fn damage_around_the_log_start_is_repaired_with_the_remaining_batches() {
     let mut damaged = Damaged::from(5);
     assert_eq!(damaged.log.fetch_position().0, Offset(5));
     let right = damaged.batches[2..].concat();
     let together: Bytes = damaged.batches[2..4].concat().into();
-    assert_eq!(damaged.log.mend(&together).unwrap(), Mended::Replaced);
-    damaged.expect_mended_to(&right);
+    assert_eq!(
+        damaged.log.repair(&together).unwrap(),
+        RepairOutcome::Replaced
+    );
+    damaged.expect_repaired_to(&right);
 }
 
 /// The prefix shared with the leader may be committed, so it replaces the damage atomically, even
 /// on a full disk or across a crash.
 #[test]
-fn where_the_leaders_log_parts_the_common_part_is_at_no_time_missing() {
+fn repair_from_a_diverging_leader_never_drops_the_shared_prefix() {
     let mut damaged = Damaged::from(5);
     let theirs = stored(&batch(9, 2, 300), 6, 2);
     let common = damaged.batches[2].clone();
-    let found = damaged.log.mend(&[&common[..], &theirs].concat().into());
-    let parted = Mended::Parted {
+    let found = damaged.log.repair(&[&common[..], &theirs].concat().into());
+    let parted = RepairOutcome::Parted {
         from: Offset(5),
         at: Offset(6),
         shared: common.len(),
@@ -173,7 +176,7 @@ fn where_the_leaders_log_parts_the_common_part_is_at_no_time_missing() {
     // The committer detects this with the first frame.
     damaged.log.note_producers(Offset(6), Bytes::new()).unwrap();
     while damaged.store.commit_pending() {}
-    let full = damaged.log.end_with(&common);
+    let full = damaged.log.replace_suffix(&common);
     assert!(
         matches!(full, Err(AppendError::DiskFull { .. })),
         "{full:?}"
@@ -181,35 +184,35 @@ fn where_the_leaders_log_parts_the_common_part_is_at_no_time_missing() {
     assert_eq!(damaged.log.written_end(), Offset(10));
     damaged.disk.set_capacity(None);
     while damaged.store.commit_pending() {}
-    damaged.log.end_with(&common).unwrap();
+    damaged.log.replace_suffix(&common).unwrap();
     assert_eq!(damaged.log.held_end(), Offset(5), "until it is written");
     while damaged.store.commit_pending() {}
     assert_eq!(damaged.log.held_end(), Offset(6));
     damaged.log.append_as_follower(&theirs).unwrap();
-    damaged.expect_mended_to(&[common, theirs].concat());
+    damaged.expect_repaired_to(&[common, theirs].concat());
 }
 
 /// The leader's log ends within the damage. The shared prefix stays, since it may be committed, and
 /// the rest is truncated where the leader's next epoch starts.
 #[test]
-fn damage_that_is_longer_than_the_leaders_log_is_mended_as_far_as_that_goes() {
+fn damage_is_repaired_up_to_the_leaders_log_end() {
     let mut damaged = Damaged::from(0);
     let log = &mut damaged.log;
     assert_eq!(log.fetch_position(), (Offset(0), None));
     let shared: Bytes = damaged.batches[..2].concat().into();
-    assert_eq!(log.mend(&shared).unwrap(), Mended::Replaced);
+    assert_eq!(log.repair(&shared).unwrap(), RepairOutcome::Replaced);
     assert_eq!(log.fetch_position(), (Offset(4), Some(EPOCH)));
     assert_eq!(log.written_end(), Offset(10), "nothing is cut");
     let theirs = stored(&batch(9, 2, 300), 4, 2);
-    let parted = Mended::Parted {
+    let parted = RepairOutcome::Parted {
         from: Offset(4),
         at: Offset(4),
         shared: 0,
     };
-    assert_eq!(log.mend(&theirs).unwrap(), parted);
+    assert_eq!(log.repair(&theirs).unwrap(), parted);
     log.truncate(Offset(4)).unwrap();
     log.append_as_follower(&theirs).unwrap();
-    damaged.expect_mended_to(&[shared, theirs].concat());
+    damaged.expect_repaired_to(&[shared, theirs].concat());
 }
 
 /// Nothing proves that the last records were durable, yet they may have been acknowledged.
@@ -265,7 +268,7 @@ proptest! {
                 let whole = models.last().unwrap();
                 if log.is_damaged() {
                     prop_assert_eq!(log.written_end().get(), whole.end);
-                    mend_like(&mut log, &store, &models);
+                    repair_from_models(&mut log, &store, &models);
                     assert_like(&log, whole, 1000);
                     drop((log, store));
                     // The corrupt bytes are still on disk, but are no longer read.
@@ -347,7 +350,7 @@ fn a_missing_first_file_is_refused() {
 }
 
 #[test]
-fn a_log_knows_whose_it_is_and_whether_it_is_the_one_that_was() {
+fn a_log_records_its_owner_and_id() {
     let disk = MemoryStorage::new();
     let of = |broker, id| LogConfig {
         identity: Some(LogIdentity {
@@ -507,7 +510,7 @@ fn damage_is_found_when_it_is_read() {
 }
 
 #[test]
-fn what_is_sound_before_a_bad_sector_is_served() {
+fn intact_data_before_a_bad_sector_is_served() {
     let disk = MemoryStorage::new();
     let store = healthy(&disk);
     let mut log = take(&store, tp(1, 0));
@@ -524,7 +527,7 @@ fn what_is_sound_before_a_bad_sector_is_served() {
     let at = bytes.windows(second.len()).position(|part| part == second);
     let store = healthy(&disk);
     let log = take(&store, tp(1, 0));
-    disk.wear_out(&path, at.unwrap() as u64 + 100);
+    disk.add_bad_sector(&path, at.unwrap() as u64 + 100);
     let snapshot = log.snapshot();
     let read = |from| snapshot.read(Offset(from), snapshot.end(), 1 << 20, true);
     assert_eq!(read(0).unwrap().into_bytes(), first);
@@ -532,7 +535,7 @@ fn what_is_sound_before_a_bad_sector_is_served() {
 }
 
 #[test]
-fn a_damaged_note_on_producers_is_passed_over() {
+fn a_corrupt_producer_snapshot_is_skipped() {
     let disk = MemoryStorage::new();
     let store = healthy(&disk);
     let mut log = take(&store, tp(1, 0));
@@ -561,7 +564,7 @@ fn a_damaged_note_on_producers_is_passed_over() {
 }
 
 #[test]
-fn foreign_files_are_left_alone() {
+fn unrelated_files_are_left_alone() {
     let disk = MemoryStorage::new();
     disk.replace(Path::new("log/notes.txt"), b"mine").unwrap();
     written(&disk, 3, false);

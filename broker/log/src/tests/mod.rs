@@ -1,10 +1,10 @@
 //! Tests of the whole log against a model, on a disk with injected faults.
 
 mod basics;
+mod cleaning;
 mod crashes;
 mod damage;
 mod full_disk;
-mod keeping;
 mod readers;
 mod records;
 mod seeded;

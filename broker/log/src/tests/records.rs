@@ -38,7 +38,7 @@ fn admit(
 }
 
 #[test]
-fn a_search_by_time_answers_the_record_in_every_codec() {
+fn a_timestamp_lookup_finds_the_record_in_every_codec() {
     for (name, codec) in Codec::NAMED {
         let store = healthy(&MemoryStorage::new());
         let mut log = take(&store, tp(1, 0));
@@ -83,7 +83,7 @@ fn the_largest_time_is_at_the_first_record_that_has_it_and_is_not_deleted() {
 }
 
 #[test]
-fn a_refusal_names_the_records_that_are_to_blame() {
+fn a_rejection_names_the_invalid_records() {
     use ResponseError::{InvalidRecord, InvalidTimestamp, MessageTooLarge};
     let refused = |rules| admit(rules, &twenty()).err();
     assert_eq!(admit(ANY, &twenty()).unwrap().bytes(), twenty().bytes());
@@ -129,7 +129,7 @@ fn records_that_are_cut_short_or_too_many_are_refused_in_every_codec() {
 }
 
 #[test]
-fn what_is_decompressed_for_a_request_is_bounded() {
+fn decompression_per_request_is_bounded() {
     let plain = vec![7; 200_000];
     for (name, codec) in &Codec::NAMED[1..] {
         let (packed, mut room) = (codec.pack(&plain), 300_000);
@@ -146,7 +146,7 @@ fn what_is_decompressed_for_a_request_is_bounded() {
 }
 
 #[test]
-fn records_without_a_time_go_when_they_have_been_here_for_long() {
+fn records_without_a_timestamp_expire_by_arrival_time() {
     let store = healthy(&MemoryStorage::new());
     let mut log = take(&store, tp(1, 0));
     let retention = Retention {
@@ -161,7 +161,7 @@ fn records_without_a_time_go_when_they_have_been_here_for_long() {
         log.append(LeaderEpoch(0), &produced(&batch_of(&[b"v"], time)))
             .unwrap();
         let old = arrivals.note(&retention, Duration::from_secs(second), log.written_end());
-        starts.push(log.snapshot().start_after_timeless(old).get());
+        starts.push(log.snapshot().start_after_untimestamped(old).get());
     }
     assert_eq!(starts, [0, 0, 0, 1, 2, 2, 2]);
 }

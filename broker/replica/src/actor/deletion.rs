@@ -16,25 +16,25 @@ impl Actor {
         let (log, hw) = (self.log.snapshot(), self.core.hw());
         let old = self.arrivals.note(retention, self.now(), hw);
         let start = log.start_to_keep(retention, now, hw);
-        self.begin_at(start.max(log.start_after_timeless(old)));
+        self.advance_log_start(start.max(log.start_after_untimestamped(old)));
     }
 
     /// Advances the log start offset to `at`, capped at the high watermark, so that records deleted
     /// here or on the leader are not served again. Keeps their producer state.
-    pub(super) fn begin_at(&mut self, at: Offset) {
+    pub(super) fn advance_log_start(&mut self, at: Offset) {
         let at = at.min(self.core.hw());
         if at <= self.log.log_start() {
             return;
         }
         let hw = self.core.hw();
-        let Some(about_producers) = self.producers().map(|known| known.store(at, hw)) else {
+        let Some(producer_state) = self.producers().map(|known| known.store(at, hw)) else {
             return;
         };
-        match self.log.advance_log_start(at, about_producers) {
+        match self.log.advance_log_start(at, producer_state) {
             Ok(()) => {
                 debug!(partition = %self.tp, %at, "the log begins later");
                 self.grew = true;
-                self.read_what_is_whole_again();
+                self.rebuild_partial_producers();
             }
             Err(error) => warn!(partition = %self.tp, %error, "old records are not deleted"),
         }
@@ -42,17 +42,17 @@ impl Actor {
 
     /// Skips damage that the leader has deleted: its log starts at `at`, within this log. Returns
     /// whether this log now starts there too.
-    pub(super) fn begin_after_damage(&mut self, at: Offset) -> bool {
+    pub(super) fn skip_deleted_damage(&mut self, at: Offset) -> bool {
         // Records up to `at` that are not known to be committed may differ from the leader's, so
         // their producer state cannot be trusted.
         if at > self.core.hw() || self.producers().is_none() {
-            self.forget_producers(at);
+            self.reset_producers(at);
         }
         // A log start offset is always committed.
         let effects = self.core.followed(Some(at.max(self.core.hw())), &self.log);
-        self.carry_out(effects);
-        self.begin_at(at);
-        self.read_producers();
+        self.apply_effects(effects);
+        self.advance_log_start(at);
+        self.rebuild_producers();
         self.log.log_start() >= at
     }
 
@@ -70,7 +70,7 @@ impl Actor {
         if before < Offset::ZERO || before > hw {
             return Err(ResponseError::OffsetOutOfRange);
         }
-        self.begin_at(before);
+        self.advance_log_start(before);
         match self.log.log_start() >= before {
             true => Ok(before),
             false => Err(ResponseError::KafkaStorageError),

@@ -14,25 +14,26 @@ use super::Actor;
 use crate::sequences::Producers;
 
 /// Backoff before rereading a log that could not be read.
-const AGAIN_AFTER: Duration = Duration::from_millis(200);
+const REBUILD_BACKOFF: Duration = Duration::from_millis(200);
 /// How long reads of an offset may fail before its data counts as lost. Until then, deletion and
 /// idempotent producers are blocked.
-const PATIENCE: Duration = Duration::from_secs(30);
+const UNREADABLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Actor {
     /// The producer state. Retries rebuilding it from the log if that failed earlier.
     pub(super) fn producers(&mut self) -> Option<&mut Producers> {
-        if self.producers.is_none() && self.now() >= self.read_again_at {
-            self.read_producers();
+        if self.producers.is_none() && self.now() >= self.retry_rebuild_at {
+            self.rebuild_producers();
         }
         self.producers.as_mut()
     }
 
     /// Discards the producer state and rebuilds it from the log.
-    pub(super) fn read_producers(&mut self) {
+    pub(super) fn rebuild_producers(&mut self) {
         let now = self.now();
         let refused = self.unreadable;
-        let lost = refused.is_some_and(|(_, since)| now.saturating_sub(since) >= PATIENCE);
+        let lost =
+            refused.is_some_and(|(_, since)| now.saturating_sub(since) >= UNREADABLE_TIMEOUT);
         let snapshot = self.log.snapshot();
         self.producers = match Producers::read(&snapshot, self.core.hw(), self.bugs(), lost) {
             Ok((producers, damaged)) => {
@@ -47,10 +48,10 @@ impl Actor {
                     "the log does not say now who has written what: until it does, idempotent \
                      producers are told to try again"
                 );
-                let same = refused.filter(|(place, _)| *place == at);
+                let same = refused.filter(|(offset, _)| *offset == at);
                 let refused = matches!(error, ReadError::Io { .. });
                 self.unreadable = refused.then(|| same.unwrap_or((at, now)));
-                self.read_again_at = now + AGAIN_AFTER;
+                self.retry_rebuild_at = now + REBUILD_BACKOFF;
                 self.note_damage(at);
                 None
             }
@@ -58,28 +59,28 @@ impl Actor {
     }
 
     /// Resets the producer state for a log that will start at `at`.
-    pub(super) fn forget_producers(&mut self, at: Offset) {
-        let nobody = ProducerStates::for_log_starting_at(at).with_bugs(self.bugs());
-        self.producers = Some(Producers::of(nobody));
+    pub(super) fn reset_producers(&mut self, at: Offset) {
+        let empty = ProducerStates::for_log_starting_at(at).with_bugs(self.bugs());
+        self.producers = Some(Producers::of(empty));
     }
 
     /// Rebuilds partial producer state once the damage behind it is truncated or deleted.
-    pub(super) fn read_what_is_whole_again(&mut self) {
+    pub(super) fn rebuild_partial_producers(&mut self) {
         let partial = self.producers.as_ref().is_some_and(Producers::is_partial);
         if partial && !self.log.is_damaged() {
-            self.read_producers();
+            self.rebuild_producers();
         }
     }
 
     /// On becoming leader, checks that the producer state matches the log (invariant I19).
-    pub(super) fn remember_producers(&mut self) {
+    pub(super) fn verify_producers(&mut self) {
         if self.core.as_leader().is_none() {
             return;
         }
         let (bugs, hw) = (self.bugs(), self.core.hw());
         if bugs.has(SeededBug::ProducerStateNotRebuilt) {
-            let nobody = ProducerStates::forgetful().with_bugs(bugs);
-            self.producers = Some(Producers::of(nobody));
+            let empty = ProducerStates::forgetful().with_bugs(bugs);
+            self.producers = Some(Producers::of(empty));
         }
         let (end, log) = (self.log.written_end(), self.log.snapshot());
         let Some(producers) = self.producers() else {
@@ -96,14 +97,14 @@ impl Actor {
 
     /// Advances the committed producer state, and snapshots it after enough batches, or after any
     /// if `force`.
-    pub(super) fn note_producers(&mut self, at_last: bool) {
+    pub(super) fn snapshot_producers(&mut self, force: bool) {
         let hw = self.core.hw();
         let Some(producers) = &mut self.producers else {
             return;
         };
         producers.commit(hw);
         // Even the headers of corrupt batches may be wrong.
-        if !self.log.is_damaged() && producers.is_worth_writing(hw, at_last) {
+        if !self.log.is_damaged() && producers.is_snapshot_due(hw, force) {
             match self.log.note_producers(hw, producers.store(hw, hw)) {
                 Ok(()) => producers.written(hw),
                 Err(error) => debug!(partition = %self.tp, %error, "producers are not noted"),

@@ -66,7 +66,7 @@ impl Kept {
 }
 
 #[test]
-fn files_go_when_nothing_in_them_lives() {
+fn files_without_live_data_are_removed() {
     let disk = MemoryStorage::new();
     let store = start(&disk);
     let mut log = Kept::new(&store, 1);
@@ -96,7 +96,7 @@ fn files_go_when_nothing_in_them_lives() {
 }
 
 #[test]
-fn what_lives_among_what_does_not_is_copied_and_found_by_older_snapshots() {
+fn live_batches_are_copied_and_stay_readable_by_older_snapshots() {
     let disk = MemoryStorage::new();
     let store = start(&disk);
     let mut forever = Kept::new(&store, 1);
@@ -201,7 +201,7 @@ fn a_file_that_cannot_be_removed_is_removed_first_when_it_can() {
 }
 
 #[test]
-fn a_reader_of_deleted_records_is_told_that_they_are_out_of_range() {
+fn reading_deleted_records_is_out_of_range() {
     let disk = MemoryStorage::new();
     let store = start(&disk);
     let mut log = Kept::new(&store, 1);
@@ -236,7 +236,7 @@ fn missing_files_are_noticed() {
 }
 
 #[test]
-fn what_a_checkpoint_holds_is_not_replayed() {
+fn records_covered_by_a_checkpoint_are_not_replayed() {
     let disk = MemoryStorage::new();
     let small = LogConfig {
         checkpoint_bytes: 8192,
@@ -291,7 +291,7 @@ fn a_log_start_is_held_when_it_is_written() {
 
 /// The previous owner's writes become held under the next owner, which must be notified.
 #[test]
-fn a_new_owner_is_told_when_what_it_found_is_held() {
+fn a_new_owner_is_notified_when_earlier_writes_are_held() {
     let store = start(&MemoryStorage::new());
     let mut log = take(&store, tp(1, 0));
     log.append(EPOCH, &produced(&batch(1, 2, 300))).unwrap();

@@ -16,7 +16,7 @@ use crate::partition_state::{PartitionState, Relocation};
 
 /// The state of all partitions. See the module documentation.
 #[derive(Debug, Default)]
-pub(super) struct Ledger {
+pub(super) struct WalState {
     pub partitions: BTreeMap<TopicPartition, PartitionState>,
     /// Permanently deleted topics, whose records are skipped.
     pub deleted: BTreeSet<TopicId>,
@@ -24,7 +24,7 @@ pub(super) struct Ledger {
     pub last_deleted: Option<TopicId>,
 }
 
-impl Ledger {
+impl WalState {
     pub const fn of(
         partitions: BTreeMap<TopicPartition, PartitionState>,
         deleted: BTreeSet<TopicId>,

@@ -19,23 +19,23 @@ use broker_base::types::{Lsn, TopicId, TopicPartition};
 use broker_records::batch;
 
 use crate::checkpoint;
-use crate::checkpoint::Pointer;
+use crate::checkpoint::CheckpointPointer;
 use crate::erasure::Erasure;
 use crate::frame::{PAYLOAD_MAX, Payload, decode_record};
-use crate::ledger::Ledger;
 use crate::metrics::LogMetrics;
 use crate::partition_state::Relocation;
 use crate::wal::{Frame, Wal};
 use crate::wal_files::WalFiles;
-use crate::wal_jobs::{Done, Job};
+use crate::wal_jobs::{Job, JobOutcome};
+use crate::wal_state::WalState;
 
 /// Bytes of batches copied in one step.
 const MOVE_BYTES: usize = 4 << 20;
 /// A checkpoint must save this multiple of its own size, in replay or in disk space.
-const WORTH: u64 = 8;
+const CHECKPOINT_PAYOFF: u64 = 8;
 
 /// Settings of a cleaner.
-pub(super) struct KeeperConfig {
+pub(super) struct CleanerConfig {
     pub files: Arc<WalFiles>,
     pub metrics: Arc<LogMetrics>,
     pub erasure: Arc<Erasure>,
@@ -48,19 +48,19 @@ pub(super) struct KeeperConfig {
 /// A checkpoint that is enqueued but not yet recorded in the pointer file.
 #[derive(Clone, Copy)]
 struct InFlight {
-    pointer: Pointer,
+    pointer: CheckpointPointer,
     /// WAL files that end at or below this LSN are no longer needed.
     floor: Lsn,
     /// `Lsn(u64::MAX)` while the pointer file is being written; after a failure, the LSN that was
     /// held then.
-    naming_since: Option<Lsn>,
+    pointer_attempted_at: Option<Lsn>,
 }
 
 /// Writes checkpoints and reclaims WAL files. See the module documentation.
-pub(super) struct Keeper {
-    config: KeeperConfig,
-    ledger: Ledger,
-    /// `state` covers the frames below this LSN.
+pub(super) struct Cleaner {
+    config: CleanerConfig,
+    wal_state: WalState,
+    /// `wal_state` covers the frames below this LSN.
     folded: Lsn,
     /// End LSN and size of the newest checkpoint's frame.
     last: (Lsn, u64),
@@ -86,20 +86,20 @@ pub(super) struct Keeper {
 /// Enqueues a record. Returns its frame's start and end LSN, or `None` if it is rejected.
 pub(super) type Enqueue<'a> = &'a mut dyn FnMut(Payload) -> Option<(Lsn, Lsn)>;
 
-impl Keeper {
-    /// Creates a cleaner for a WAL that ends at `end` and replays to `state`. The newest checkpoint
-    /// ends at `last`.
-    pub fn new(config: KeeperConfig, ledger: Ledger, end: Lsn, last: Lsn) -> Self {
-        let remains = ledger.last_deleted.map(|topic| (topic, end));
+impl Cleaner {
+    /// Creates a cleaner for a WAL that ends at `end` and replays to `wal_state`. The newest
+    /// checkpoint ends at `last`.
+    pub fn new(config: CleanerConfig, wal_state: WalState, end: Lsn, last: Lsn) -> Self {
+        let remains = wal_state.last_deleted.map(|topic| (topic, end));
         if remains.is_some() {
-            config.erasure.offer(ledger.live_bytes());
+            config.erasure.offer(wal_state.live_bytes());
         }
         Self {
             config,
             remains,
             erasing: None,
             moved: Vec::new(),
-            ledger,
+            wal_state,
             folded: end,
             last: (last, 0),
             in_flight: None,
@@ -114,22 +114,22 @@ impl Keeper {
     pub fn fold(&mut self, frame: &Frame) {
         let payload = &frame.payload;
         let record = decode_record(payload.kind, &payload.bytes).expect("written by ourselves");
-        self.shrunk |= payload.ends_something();
-        let partitions = self.ledger.partitions.len();
-        let moved = self.ledger.fold(frame.lsn, record);
+        self.shrunk |= payload.may_free_space();
+        let partitions = self.wal_state.partitions.len();
+        let moved = self.wal_state.fold(frame.lsn, record);
         let moved = moved.expect("every partition's writer folds the same records");
         // The batch that could not be copied may now be deleted, or repaired from the leader.
-        self.stuck &= moved.is_empty() && !payload.ends_something();
-        let untold = self.moved.first().map_or(Lsn(u64::MAX), |first| first.to);
-        if moved.iter().any(|again| again.from >= untold) {
+        self.stuck &= moved.is_empty() && !payload.may_free_space();
+        let unpublished = self.moved.first().map_or(Lsn(u64::MAX), |first| first.to);
+        if moved.iter().any(|again| again.from >= unpublished) {
             self.forward();
         }
         self.moved.extend(moved);
         self.folded = frame.end();
-        if self.ledger.partitions.len() < partitions {
+        if self.wal_state.partitions.len() < partitions {
             // Copies of the topic's batches may be queued behind the deletion.
             let below = self.folded.max(self.copying_to);
-            self.remains = self.ledger.last_deleted.map(|topic| (topic, below));
+            self.remains = self.wal_state.last_deleted.map(|topic| (topic, below));
             self.offer_erasure();
         }
     }
@@ -141,14 +141,14 @@ impl Keeper {
 
     fn offer_erasure(&self) {
         match self.remains.is_some() && self.erasing.is_none() {
-            true => self.config.erasure.offer(self.ledger.live_bytes()),
+            true => self.config.erasure.offer(self.wal_state.live_bytes()),
             false => self.config.erasure.withdraw(),
         }
     }
 
     /// Starts a requested erasure, or completes a finished one. Returns whether it enqueued
     /// anything.
-    fn turn_erasure(&mut self, wal: &mut Wal, enqueue: Enqueue<'_>) -> bool {
+    fn advance_erasure(&mut self, wal: &mut Wal, enqueue: Enqueue<'_>) -> bool {
         let Some((topic, below)) = self.remains else {
             return false;
         };
@@ -162,7 +162,7 @@ impl Keeper {
             // Checkpoint without repeating the deletion, or the next start would erase again.
             return self.queue_checkpoint(wal, enqueue);
         }
-        if self.erasing.is_some() || self.folded < below || !self.config.erasure.take_order() {
+        if self.erasing.is_some() || self.folded < below || !self.config.erasure.take_request() {
             return false;
         }
         self.erasing = Some(below);
@@ -174,15 +174,20 @@ impl Keeper {
 
     /// Performs the next step that is due. Returns whether it enqueued anything.
     pub fn work(&mut self, wal: &mut Wal, enqueue: Enqueue<'_>, full: bool) -> bool {
-        self.name_checkpoint(wal);
+        self.write_pointer(wal);
         if self.in_flight.is_some() || self.removing {
             return false;
         }
-        if self.turn_erasure(wal, enqueue) {
+        if self.advance_erasure(wal, enqueue) {
             return true;
         }
         let since = self.folded.get() - self.last.0.get().min(self.folded.get());
-        if since >= self.config.checkpoint_bytes.max(WORTH * self.last.1) {
+        if since
+            >= self
+                .config
+                .checkpoint_bytes
+                .max(CHECKPOINT_PAYOFF * self.last.1)
+        {
             return self.queue_checkpoint(wal, enqueue);
         }
         if !std::mem::take(&mut self.shrunk) {
@@ -191,7 +196,7 @@ impl Keeper {
         let floor = self.floor(wal);
         let room = floor.get() - self.config.files.first().get();
         let erased = self.erasing.is_some_and(|below| below <= floor);
-        if erased || room >= self.config.roll_bytes.max(WORTH * self.last.1) {
+        if erased || room >= self.config.roll_bytes.max(CHECKPOINT_PAYOFF * self.last.1) {
             return self.queue_checkpoint(wal, enqueue);
         }
         let copied = !full && self.is_worth_copying(wal) && self.copy_oldest(wal, enqueue);
@@ -202,18 +207,18 @@ impl Keeper {
 
     /// Base LSN of the oldest file that is still needed after the next checkpoint.
     fn floor(&self, wal: &Wal) -> Lsn {
-        let lowest = self.ledger.lowest().unwrap_or(self.folded);
+        let lowest = self.wal_state.lowest().unwrap_or(self.folded);
         let needed = lowest.min(self.folded).min(wal.current_base());
         self.config.files.base_of(needed)
     }
 
     fn queue_checkpoint(&mut self, wal: &Wal, enqueue: Enqueue<'_>) -> bool {
-        let mut encoded = checkpoint::encode(&self.ledger, self.folded);
+        let mut encoded = checkpoint::encode(&self.wal_state, self.folded);
         if encoded.len() > PAYLOAD_MAX {
             // Producer snapshots can be rebuilt from the log, so drop them.
-            let states = self.ledger.partitions.values_mut();
+            let states = self.wal_state.partitions.values_mut();
             states.for_each(|state| state.producers_later = None);
-            encoded = checkpoint::encode(&self.ledger, self.folded);
+            encoded = checkpoint::encode(&self.wal_state, self.folded);
         }
         if encoded.len() > PAYLOAD_MAX {
             let bytes = encoded.len();
@@ -235,22 +240,22 @@ impl Keeper {
         };
         self.last = (end, bytes);
         self.in_flight = Some(InFlight {
-            pointer: Pointer {
+            pointer: CheckpointPointer {
                 lsn,
                 end,
                 as_of: self.folded,
             },
             floor: self.floor(wal),
-            naming_since: None,
+            pointer_attempted_at: None,
         });
         true
     }
 
     /// Submits the write of the pointer file once the checkpoint is durable.
-    fn name_checkpoint(&mut self, wal: &mut Wal) {
+    fn write_pointer(&mut self, wal: &mut Wal) {
         let Some(written) = self.in_flight.as_mut().filter(|checkpoint| {
             checkpoint
-                .naming_since
+                .pointer_attempted_at
                 .is_none_or(|since| since < self.folded)
                 && checkpoint.pointer.end <= wal.written()
         }) else {
@@ -259,27 +264,27 @@ impl Keeper {
         if wal.durable() < written.pointer.end {
             return wal.sync_soon();
         }
-        written.naming_since = Some(Lsn(u64::MAX));
-        wal.jobs.submit(Job::Name(written.pointer));
+        written.pointer_attempted_at = Some(Lsn(u64::MAX));
+        wal.jobs.submit(Job::WritePointer(written.pointer));
     }
 
     /// Handles a finished job and returns the next one, if any.
-    pub fn note_done(&mut self, done: Done) -> Option<Job> {
+    pub fn collect_outcomes(&mut self, done: JobOutcome) -> Option<Job> {
         match done {
-            Done::Synced { .. } => None,
-            Done::Named(Ok(())) => {
+            JobOutcome::Synced { .. } => None,
+            JobOutcome::PointerWritten(Ok(())) => {
                 let floor = self.in_flight.take()?.floor;
                 self.shrunk = true;
                 self.config.metrics.checkpoints.add(1);
                 self.drop_below(floor)
             }
-            Done::Named(Err(error)) => {
+            JobOutcome::PointerWritten(Err(error)) => {
                 // Retry after the next group. Nothing is removed until then.
                 tracing::warn!(%error, "the checkpoint cannot be named");
-                self.in_flight.as_mut()?.naming_since = Some(self.folded);
+                self.in_flight.as_mut()?.pointer_attempted_at = Some(self.folded);
                 None
             }
-            Done::Removed { gone, left } => {
+            JobOutcome::Removed { gone, left } => {
                 self.removing = false;
                 self.config.metrics.files_removed.add(gone);
                 let (left, error) = left?;
@@ -316,8 +321,8 @@ impl Keeper {
 
     fn is_worth_copying(&self, wal: &Wal) -> bool {
         let all = wal.written().get() - self.config.files.first().get();
-        let dead = all.saturating_sub(self.ledger.live_bytes());
-        let least = (2 * self.config.roll_bytes).max(2 * WORTH * self.last.1);
+        let dead = all.saturating_sub(self.wal_state.live_bytes());
+        let least = (2 * self.config.roll_bytes).max(2 * CHECKPOINT_PAYOFF * self.last.1);
         !self.stuck
             && self.copying_to <= self.folded
             && self.config.files.first() < wal.current_base()
@@ -327,13 +332,13 @@ impl Keeper {
     /// Copies live batches from the oldest file that has any to the end of the WAL. Returns whether
     /// it copied any.
     fn copy_oldest(&mut self, wal: &Wal, enqueue: Enqueue<'_>) -> bool {
-        let Some(lowest) = self.ledger.lowest() else {
+        let Some(lowest) = self.wal_state.lowest() else {
             return false;
         };
         let end = self.config.files.after(lowest).min(wal.current_base());
         let mut left = MOVE_BYTES;
         let mut runs: Vec<(TopicPartition, Vec<u8>)> = Vec::new();
-        for (tp, state) in &self.ledger.partitions {
+        for (tp, state) in &self.wal_state.partitions {
             let mut run = Vec::new();
             let mut next = None;
             for extent in state.index.iter_from(0).filter(|extent| extent.lsn < end) {

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use broker_base::types::Offset;
 use broker_controller::command::Command;
-use broker_log::{AppendError, Mended};
+use broker_log::{AppendError, RepairOutcome};
 use bytes::Bytes;
 use tracing::{error, info, warn};
 
@@ -18,40 +18,43 @@ impl Actor {
         if !self.log.note_damage(offset) {
             return;
         }
-        let mend = match self.core.as_leader() {
+        let remedy = match self.core.as_leader() {
             None => "they are fetched again from the leader",
             Some(_) => {
                 "this broker leads: another replica that is in sync is to lead, so that they can \
                  be fetched from it; until there is one, readers get an error"
             }
         };
-        error!(partition = %self.tp, %offset, mend, "records on disk are not what was written");
+        error!(
+            partition = %self.tp, %offset, mend = remedy,
+            "records on disk are not what was written"
+        );
     }
 
     /// Replaces corrupt records with the leader's. Returns whether that succeeded.
-    pub(super) fn mend(&mut self, records: &Bytes) -> Result<bool, AppendError> {
-        match self.log.mend(records)? {
-            Mended::Replaced => {
+    pub(super) fn repair(&mut self, records: &Bytes) -> Result<bool, AppendError> {
+        match self.log.repair(records)? {
+            RepairOutcome::Replaced => {
                 let next = self.log.fetch_position().0;
                 info!(partition = %self.tp, %next, "damaged records were replaced");
                 self.grew = true;
-                self.refold();
+                self.rebuild_producers_if_repaired();
             }
-            Mended::Parted { at, .. } if at < self.core.hw() => {
+            RepairOutcome::Parted { at, .. } if at < self.core.hw() => {
                 error!(
                     partition = %self.tp, %at,
                     "the leader has other records where some were committed here: nothing is cut"
                 );
                 return Ok(false);
             }
-            Mended::Parted {
+            RepairOutcome::Parted {
                 from, shared: 0, ..
             } => self.truncate(from)?,
             // The shared prefix may be committed, so the log must never be without it.
-            Mended::Parted { shared, .. } => {
-                self.log.end_with(&records.slice(..shared))?;
+            RepairOutcome::Parted { shared, .. } => {
+                self.log.replace_suffix(&records.slice(..shared))?;
                 self.grew = true;
-                self.refold();
+                self.rebuild_producers_if_repaired();
             }
         }
         Ok(true)
@@ -59,22 +62,22 @@ impl Actor {
 
     /// Rebuilds the producer state after a repair, since it covered only the readable part of the
     /// log.
-    pub(super) fn refold(&mut self) {
+    pub(super) fn rebuild_producers_if_repaired(&mut self) {
         if !self.log.is_damaged() {
-            self.read_producers();
+            self.rebuild_producers();
         }
     }
 
     /// Handles damage on a leader, which cannot refetch: it rewrites batches with a single flipped
     /// bit, and resigns for any other damage.
-    pub(super) fn restore(&mut self) {
+    pub(super) fn repair_as_leader(&mut self) {
         if self.core.as_leader().is_none() || !self.log.is_damaged() {
             return;
         }
         // A transient disk error is no reason to resign.
-        self.log.look_again();
+        self.log.recheck_damage();
         if !self.log.is_damaged() {
-            self.read_what_is_whole_again();
+            self.rebuild_partial_producers();
             return;
         }
         match self.log.restore_flipped() {
@@ -82,7 +85,7 @@ impl Actor {
             Ok(true) => {
                 info!(partition = %self.tp, "damaged records were written again as they were");
                 self.grew = true;
-                self.refold();
+                self.rebuild_producers_if_repaired();
             }
             Err(error) => warn!(partition = %self.tp, %error, "damaged records stay as they are"),
         }

@@ -11,32 +11,32 @@ use broker_base::types::{BrokerEpoch, Lsn};
 use broker_storage::Storage;
 
 use crate::checkpoint;
-use crate::checkpoint::Pointer;
+use crate::checkpoint::CheckpointPointer;
 use crate::error::OpenError;
 use crate::frame::Record;
-use crate::ledger::Ledger;
-use crate::recovery::{Origin, Replayed, read_checkpoint, replay, wal_files};
+use crate::recovery::{ReplayRange, ReplayResult, read_checkpoint, replay, wal_files};
+use crate::wal_state::WalState;
 
 /// The recovered content of a log directory: all partitions of one broker.
-pub(super) struct Replica {
+pub(super) struct RecoveredLog {
     pub dir: PathBuf,
-    pub ledger: Ledger,
+    pub wal_state: WalState,
     /// Where the newest known checkpoint ends.
     pub checkpoint: Lsn,
     pub clean_shutdown: Option<BrokerEpoch>,
-    pub wal: Replayed,
+    pub wal: ReplayResult,
 }
 
 /// The initial state for replay.
 struct Start {
-    ledger: Ledger,
-    /// `state` covers the frames below this LSN.
+    wal_state: WalState,
+    /// `wal_state` covers the frames below this LSN.
     as_of: Lsn,
     /// The checkpoint's frame ends here.
     end: Lsn,
 }
 
-impl Replica {
+impl RecoveredLog {
     /// Replays `dir`. `marker` is the content of the clean-shutdown marker, if any. The last
     /// `verify` bytes before the checkpoint are verified as well.
     pub fn recover(
@@ -46,7 +46,8 @@ impl Replica {
         (verify, bugs): (u64, BugSet),
     ) -> Result<Self, OpenError> {
         let files = wal_files(storage, dir)?;
-        let pointer = Pointer::read(storage, dir).map_err(|error| OpenError::io(dir, error))?;
+        let pointer =
+            CheckpointPointer::read(storage, dir).map_err(|error| OpenError::io(dir, error))?;
         let closed_at = marker.map(|(_, end)| end);
         let claims = (closed_at, pointer.map(|pointer| pointer.end));
         let named = match pointer {
@@ -55,27 +56,31 @@ impl Replica {
         };
         let named = named.and_then(|bytes| checkpoint::decode(&bytes).ok());
         let start = match (named, pointer, files.first()) {
-            (Some((ledger, as_of)), Some(Pointer { end, .. }), _) => Start { ledger, as_of, end },
+            (Some((wal_state, as_of)), Some(CheckpointPointer { end, .. }), _) => Start {
+                wal_state,
+                as_of,
+                end,
+            },
             (_, _, Some((first, _))) if first.get() > 0 => search(storage, &files, (claims, bugs))?,
             _ => Start {
-                ledger: Ledger::default(),
+                wal_state: WalState::default(),
                 as_of: Lsn(0),
                 end: Lsn(0),
             },
         };
-        if let (Some(lowest), Some((first, path))) = (start.ledger.lowest(), files.first())
+        if let (Some(lowest), Some((first, path))) = (start.wal_state.lowest(), files.first())
             && lowest < *first
         {
             return Err(missing(path, *first));
         }
-        let mut ledger = start.ledger;
-        let origin = Origin {
+        let mut wal_state = start.wal_state;
+        let origin = ReplayRange {
             from: start.as_of,
             verify,
             claims,
         };
         let wal = replay(storage, &files, (origin, bugs), |lsn, record| {
-            ledger.fold(lsn, record).map(|_| ())
+            wal_state.fold(lsn, record).map(|_| ())
         })?;
         let claimed = claims.0.max(claims.1).max(Some(start.end));
         if let Some(end) = claimed.filter(|end| *end > wal.end) {
@@ -92,7 +97,7 @@ impl Replica {
         }
         Ok(Self {
             dir: dir.to_owned(),
-            ledger,
+            wal_state,
             checkpoint: start.end,
             clean_shutdown: marker.map(|(epoch, _)| epoch),
             wal,
@@ -108,7 +113,7 @@ fn search(
 ) -> Result<Start, OpenError> {
     let (first, path) = files.first().expect("the caller saw it");
     tracing::info!("no file names a checkpoint: the WAL is searched for one");
-    let origin = Origin {
+    let origin = ReplayRange {
         from: *first,
         verify: 0,
         claims,
@@ -116,9 +121,13 @@ fn search(
     let mut newest = None;
     replay(storage, files, (origin, bugs), |lsn, record| {
         if let Record::Checkpoint(bytes) = record {
-            let (ledger, as_of) = checkpoint::decode(bytes)?;
+            let (wal_state, as_of) = checkpoint::decode(bytes)?;
             let end = Lsn(lsn.get() + super::frame::frame_len(bytes.len()));
-            newest = Some(Start { ledger, as_of, end });
+            newest = Some(Start {
+                wal_state,
+                as_of,
+                end,
+            });
         }
         Ok(())
     })?;
