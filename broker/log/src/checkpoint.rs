@@ -1,20 +1,20 @@
-//! All partitions of a log directory at one LSN, as one record of the WAL.
+//! Checkpoints: the state of all partitions at one LSN, stored as one WAL record.
 //!
-//! A checkpoint says nothing that the records before it do not say. It is written so that
-//! * opening the log need not begin at the WAL's beginning: a small file names the newest one;
-//! * WAL files of which nothing lives on can be removed, and with them what they said.
+//! A checkpoint only summarizes earlier records. It exists so that
+//! * recovery need not replay the whole WAL: a small pointer file locates the newest checkpoint;
+//! * WAL files without live batches can be removed.
 //!
-//! The file is derived: without it the WAL is searched for the newest checkpoint, or replayed
-//! whole when its beginning is there. It is written after the checkpoint's frame was synced, so
-//! that what it says is also a proof of how far the WAL went.
+//! The pointer file is derived. Without it, recovery replays the whole WAL, or searches for the
+//! newest checkpoint if the oldest files are gone. It is written after the checkpoint's frame is
+//! synced, so it also proves that the WAL was durable up to there.
 //!
 //! Layout, integers little-endian: version (u32, 2), as-of LSN (u64); number of deleted topics
-//! (u32), their ids (16 bytes each); number of partitions (u32), each: topic id, number (i32), log
-//! start, end, high watermark (i64 each), bytes about producers (u32 and they), as of which offset
-//! more was said of them (i64, -1: it was not) and those bytes (u32 and they; version 1 has
-//! neither), number of epochs (u32) and each epoch (i32) with its start (i64), number of extents
-//! (u32) and each extent: base, next (i64), LSN (u64), length, batches (u32), epoch (i32), largest
-//! timestamp (i64).
+//! (u32) and their ids (16 bytes each); number of partitions (u32), and for each: topic id,
+//! partition (i32), log start offset, log end offset, high watermark (i64 each), producer state at
+//! the log start (u32 length and bytes), offset of the later producer snapshot (i64, -1 if none)
+//! and that snapshot (u32 length and bytes; version 1 has neither), number of epochs (u32) and each
+//! epoch (i32) with its start offset (i64), number of extents (u32) and each extent: base, next
+//! (i64), LSN (u64), length, batches (u32), epoch (i32), largest timestamp (i64).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -28,52 +28,52 @@ use uuid::Uuid;
 
 use crate::epoch_cache::EpochCache;
 use crate::extent::{Extent, Index};
-use crate::ledger::Ledger;
 use crate::partition_state::PartitionState;
+use crate::wal_state::WalState;
 
 const VERSION: u32 = 2;
-/// Bytes of an extent.
+/// Encoded size of an extent.
 const EXTENT_BYTES: usize = 44;
-/// The file that names the newest checkpoint.
+/// Name of the pointer file.
 const FILE: &str = "checkpoint";
 
-/// Where the newest checkpoint is.
+/// Location of the newest checkpoint; the content of the pointer file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Pointer {
-    /// Its frame.
+pub(super) struct CheckpointPointer {
+    /// Start of the checkpoint's frame.
     pub lsn: Lsn,
-    /// Where the frame ends: the WAL was durable up to here.
+    /// End of the frame. The WAL was durable up to here.
     pub end: Lsn,
-    /// It holds what the frames below this LSN say.
+    /// The checkpoint covers the frames below this LSN.
     pub as_of: Lsn,
 }
 
-impl Pointer {
-    /// What `dir` says; what cannot be read counts as not there.
+impl CheckpointPointer {
+    /// Reads the pointer file in `dir`. An unparsable file counts as missing.
     pub fn read(storage: &dyn Storage, dir: &Path) -> io::Result<Option<Self>> {
         let text = read_small(storage, &dir.join(FILE))?;
         Ok(text.and_then(|text| serde_json::from_slice(&text).ok()))
     }
 
-    /// Writes it durably. The frame must have been synced.
+    /// Writes the pointer file durably. The checkpoint's frame must already be synced.
     pub fn write(self, storage: &dyn Storage, dir: &Path) -> io::Result<()> {
         let text = serde_json::to_vec(&self).expect("three integers");
         storage.replace(&dir.join(FILE), &text)
     }
 }
 
-/// The record for `ledger`, which holds what the frames below `as_of` say.
-pub(super) fn encode(ledger: &Ledger, as_of: Lsn) -> BytesMut {
-    let extents: usize = ledger.partitions.values().map(|s| s.index.len()).sum();
+/// Encodes a checkpoint of `wal_state`, which covers the frames below `as_of`.
+pub(super) fn encode(wal_state: &WalState, as_of: Lsn) -> BytesMut {
+    let extents: usize = wal_state.partitions.values().map(|s| s.index.len()).sum();
     let mut out = BytesMut::with_capacity(64 + extents * EXTENT_BYTES);
     out.put_u32_le(VERSION);
     out.put_u64_le(as_of.get());
-    out.put_u32_le(count(ledger.deleted.len()));
-    for topic in &ledger.deleted {
+    out.put_u32_le(count(wal_state.deleted.len()));
+    for topic in &wal_state.deleted {
         out.put_slice(topic.0.as_bytes());
     }
-    out.put_u32_le(count(ledger.partitions.len()));
-    for (tp, state) in &ledger.partitions {
+    out.put_u32_le(count(wal_state.partitions.len()));
+    for (tp, state) in &wal_state.partitions {
         put_partition(&mut out, *tp, state);
     }
     out
@@ -118,14 +118,14 @@ fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
     out.put_slice(bytes);
 }
 
-/// What is wrong with a checkpoint.
-type Wrong = String;
+/// The reason why a checkpoint is invalid.
+type DecodeError = String;
 
-/// Reads [`encode`]'s record, and as of which LSN it is.
+/// Decodes the output of [`encode`] into the state and its as-of LSN.
 ///
 /// # Errors
-/// In words; nothing is allocated for what is not there.
-pub(super) fn decode(mut bytes: &[u8]) -> Result<(Ledger, Lsn), Wrong> {
+/// The checkpoint is malformed. Lengths are checked before anything is allocated.
+pub(super) fn decode(mut bytes: &[u8]) -> Result<(WalState, Lsn), DecodeError> {
     let from = &mut bytes;
     let version = u32_of(from)?;
     if !(1..=VERSION).contains(&version) {
@@ -139,38 +139,38 @@ pub(super) fn decode(mut bytes: &[u8]) -> Result<(Ledger, Lsn), Wrong> {
         .map(|_| partition(from, version))
         .collect::<Result<_, _>>()?;
     match from.is_empty() {
-        true => Ok((Ledger::of(partitions, deleted), as_of)),
+        true => Ok((WalState::of(partitions, deleted), as_of)),
         false => Err(format!("{} bytes too many in a checkpoint", from.len())),
     }
 }
 
-fn has(from: &[u8], bytes: usize) -> Result<(), Wrong> {
+fn has(from: &[u8], bytes: usize) -> Result<(), DecodeError> {
     match from.len() >= bytes {
         true => Ok(()),
         false => Err("a checkpoint ends too early".to_owned()),
     }
 }
 
-fn u32_of(from: &mut &[u8]) -> Result<u32, Wrong> {
+fn u32_of(from: &mut &[u8]) -> Result<u32, DecodeError> {
     has(from, 4).map(|()| from.get_u32_le())
 }
 
-fn u64_of(from: &mut &[u8]) -> Result<u64, Wrong> {
+fn u64_of(from: &mut &[u8]) -> Result<u64, DecodeError> {
     has(from, 8).map(|()| from.get_u64_le())
 }
 
-fn offset(from: &mut &[u8]) -> Result<Offset, Wrong> {
+fn offset(from: &mut &[u8]) -> Result<Offset, DecodeError> {
     u64_of(from).map(|value| Offset(value.cast_signed()))
 }
 
-fn topic(from: &mut &[u8]) -> Result<TopicId, Wrong> {
+fn topic(from: &mut &[u8]) -> Result<TopicId, DecodeError> {
     has(from, 16)?;
     let mut id = [0; 16];
     from.copy_to_slice(&mut id);
     Ok(TopicId(Uuid::from_bytes(id)))
 }
 
-fn bytes_of(from: &mut &[u8]) -> Result<Bytes, Wrong> {
+fn bytes_of(from: &mut &[u8]) -> Result<Bytes, DecodeError> {
     let len = u32_of(from)? as usize;
     has(from, len)?;
     let bytes = Bytes::copy_from_slice(&from[..len]);
@@ -178,7 +178,10 @@ fn bytes_of(from: &mut &[u8]) -> Result<Bytes, Wrong> {
     Ok(bytes)
 }
 
-fn partition(from: &mut &[u8], version: u32) -> Result<(TopicPartition, PartitionState), Wrong> {
+fn partition(
+    from: &mut &[u8],
+    version: u32,
+) -> Result<(TopicPartition, PartitionState), DecodeError> {
     let tp = TopicPartition {
         topic: topic(from)?,
         partition: u32_of(from)?.cast_signed(),
@@ -192,7 +195,7 @@ fn partition(from: &mut &[u8], version: u32) -> Result<(TopicPartition, Partitio
     let producers_later = later.filter(|(as_of, _)| log_start <= *as_of && *as_of <= end);
     let epochs: Vec<_> = (0..u32_of(from)?)
         .map(|_| Ok((LeaderEpoch(u32_of(from)?.cast_signed()), offset(from)?)))
-        .collect::<Result<_, Wrong>>()?;
+        .collect::<Result<_, DecodeError>>()?;
     let epochs = EpochCache::from_list(epochs).ok_or_else(|| format!("{tp}: epochs go back"))?;
     let mut index = Index::default();
     let mut next: Option<Offset> = None;
@@ -226,7 +229,7 @@ fn partition(from: &mut &[u8], version: u32) -> Result<(TopicPartition, Partitio
     Ok((tp, state))
 }
 
-fn extent(from: &mut &[u8]) -> Result<Extent, Wrong> {
+fn extent(from: &mut &[u8]) -> Result<Extent, DecodeError> {
     has(from, EXTENT_BYTES)?;
     Ok(Extent {
         base: offset(from)?,

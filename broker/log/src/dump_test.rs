@@ -33,7 +33,7 @@ fn kinds(lines: &[Value]) -> Vec<&str> {
 }
 
 #[test]
-fn records_partitions_and_the_wal_are_told_as_recovered() {
+fn the_dump_shows_the_recovered_wal_partitions_and_records() {
     let disk = MemoryStorage::new();
     let store = healthy(&disk);
     let mut log = take(&store, tp(1, 2));
@@ -88,7 +88,7 @@ fn records_partitions_and_the_wal_are_told_as_recovered() {
 }
 
 #[test]
-fn a_torn_tail_is_told_and_left_as_it_is() {
+fn a_torn_tail_is_reported_but_not_truncated() {
     let disk = MemoryStorage::new();
     let store = healthy(&disk);
     let mut log = take(&store, tp(1, 0));
@@ -133,7 +133,7 @@ fn a_real_directory_is_found_by_either_name() {
 proptest! {
     #![proptest_config(cases(500))]
 
-    /// Records are the producer's bytes: whatever they are, decoding ends, and never panics.
+    /// Record bytes come from producers, so decoding any input must terminate without a panic.
     #[test]
     fn any_bytes_decode_or_not(
         records in prop::collection::vec(any::<u8>(), 0..200),

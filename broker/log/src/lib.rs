@@ -1,16 +1,19 @@
 //! The log: one group-committed WAL per broker, and each partition's view of it.
 //!
-//! * [`LogStore`] owns the directory: it is opened once, replays the WAL, and hands out each
+//! * [`LogStore`] owns the directory. It is opened once, replays the WAL, and hands each
 //!   partition's log to one owner.
-//! * [`PartitionLog`] is the single writer of one partition. Its methods do not wait: they put
-//!   frames into the WAL's queue, and a committer thread makes many of them durable with one
-//!   write and one fdatasync. The owner is told through the callback that it gave to
-//!   [`LogStore::partition`], and asks [`PartitionLog::held_end`].
-//! * [`LogSnapshot`] is what readers see: immutable, cheap to clone, no locks.
+//! * [`PartitionLog`] is the single writer of one partition. Its methods do not block: they enqueue
+//!   frames, and a committer thread makes many frames durable with one write and one fdatasync. The
+//!   committer then invokes the callback passed to [`LogStore::partition`], and the owner reads
+//!   [`PartitionLog::held_end`].
+//! * [`LogSnapshot`] is the readers' view: immutable, cheap to clone and lock-free.
 //!
-//! A partition has no files of its own: its log is an index over extents of the WAL, plus the
-//! bytes of recent batches in memory. The WAL is append-only, truncation included, so whatever a
-//! snapshot points to stays readable.
+//! Data is *held* once it meets the durability mode: fdatasynced in fsync mode, written to the
+//! operating system in replicated mode.
+//!
+//! A partition has no files of its own. Its log is an index over extents of the WAL, plus a cache
+//! of recent batches. The WAL is append-only, even for truncations, so the data behind a snapshot
+//! stays readable.
 
 mod config;
 pub mod dump;
@@ -22,6 +25,7 @@ mod shared;
 
 mod by_time;
 mod checkpoint;
+mod cleaner;
 mod committer;
 mod damage;
 mod epoch_cache;
@@ -30,24 +34,23 @@ mod extent;
 mod flipped_bit;
 mod frame;
 mod identity;
-mod keeper;
-mod ledger;
 mod partition_log;
 mod partition_state;
+mod recovered;
 mod recovery;
-mod replayed;
 mod retention;
 mod snapshot;
 mod store;
 mod wal;
 mod wal_files;
 mod wal_jobs;
+mod wal_state;
 
 pub use broker_base::types::{EpochEnd, Retention};
 pub use broker_records::batch::{BatchError, BatchHeader, ProducedBatch};
 
 pub use crate::config::{LOG_DIR, LogConfig};
-pub use crate::damage::Mended;
+pub use crate::damage::RepairOutcome;
 pub use crate::error::{AppendError, OpenError, PartitionError, ReadError};
 pub use crate::identity::{LogFound, LogIdentity};
 pub use crate::metrics::LogMetrics;
@@ -57,6 +60,10 @@ pub use crate::recovery::TornTail;
 pub use crate::retention::Arrivals;
 pub use crate::snapshot::{LogSnapshot, Records, TimestampOffset};
 pub use crate::store::LogStore;
+
+#[doc(hidden)]
+#[deprecated = "renamed to `RepairOutcome`"]
+pub use crate::damage::RepairOutcome as Mended;
 
 #[cfg(test)]
 mod tests;

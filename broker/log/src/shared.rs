@@ -1,4 +1,4 @@
-//! What the store shares with the logs that it has handed out.
+//! State shared between the store and its open partition logs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use broker_base::types::{BrokerEpoch, Lsn, Offset, TopicId, TopicPartition};
 use broker_runtime::locks::{Mutex, MutexGuard};
 use broker_storage::Storage;
 
-use crate::committer::{Committer, Refusal};
+use crate::committer::{Committer, EnqueueError};
 use crate::erasure::Erasure;
 use crate::error::AppendError;
 use crate::frame::Payload;
@@ -17,12 +17,12 @@ use crate::identity::LogFound;
 use crate::metrics::LogMetrics;
 use crate::parked::Parked;
 use crate::receipt::{Owner, Receipt};
-use crate::recovery::{Flipped, TornTail};
-use crate::replayed::Replica;
-use crate::wal::Lack;
+use crate::recovered::RecoveredLog;
+use crate::recovery::{CorrectedFrame, TornTail};
+use crate::wal::Resource;
 use crate::wal_files::WalFiles;
 
-/// Who has a partition's log.
+/// The current owner of a partition's log.
 pub(crate) enum Slot {
     /// The store.
     Parked(Box<Parked>),
@@ -34,7 +34,7 @@ pub(crate) enum Slot {
 pub(crate) struct Partitions {
     pub(crate) slots: BTreeMap<TopicPartition, Slot>,
     pub(crate) deleted: BTreeSet<TopicId>,
-    /// As last checkpointed.
+    /// The last checkpointed high watermarks.
     pub(crate) high_watermarks: BTreeMap<TopicPartition, Offset>,
 }
 
@@ -46,13 +46,13 @@ impl Partitions {
     }
 }
 
-impl From<Replica> for Partitions {
-    fn from(replica: Replica) -> Self {
+impl From<RecoveredLog> for Partitions {
+    fn from(recovered: RecoveredLog) -> Self {
         let mut partitions = Self {
-            deleted: replica.ledger.deleted,
+            deleted: recovered.wal_state.deleted,
             ..Self::default()
         };
-        for (tp, state) in replica.ledger.partitions {
+        for (tp, state) in recovered.wal_state.partitions {
             partitions.high_watermarks.insert(tp, state.high_watermark);
             partitions
                 .slots
@@ -70,18 +70,18 @@ pub(super) struct StoreInner {
     pub(crate) metrics: Arc<LogMetrics>,
     pub(crate) partitions: Mutex<Partitions>,
     pub(crate) erasure: Arc<Erasure>,
-    /// Size of a WAL file, and what has to stay free of the disk.
+    /// Size of a WAL file, and the disk space that must stay free.
     pub(crate) roll_bytes: u64,
     pub(crate) min_free_bytes: u64,
     pub(crate) found: LogFound,
     pub(crate) clean_shutdown: Option<BrokerEpoch>,
     pub(crate) torn_tail: Option<TornTail>,
-    /// Frames in whose records one bit was flipped when the log was opened.
-    pub flipped: Vec<Flipped>,
+    /// Frames in which recovery found a single flipped bit.
+    pub flipped: Vec<CorrectedFrame>,
     pub bugs: BugSet,
-    /// Whether a thread of its own commits.
+    /// Whether the committer has its own thread.
     pub(crate) threaded: bool,
-    /// Keeps other processes out until the last write is done.
+    /// The directory lock, held until the last write is done.
     pub(crate) _lock: Box<dyn Send + Sync>,
 }
 
@@ -94,20 +94,20 @@ impl StoreInner {
         self.partitions.lock()
     }
 
-    /// Puts a record that is no append into the WAL.
+    /// Enqueues a record, and maps a rejection to an [`AppendError`].
     pub fn enqueue(&self, payload: Payload, receipt: Receipt) -> Result<Lsn, AppendError> {
         let enqueued = self.committer.enqueue(payload, receipt);
-        enqueued.map_err(|refusal| match refusal {
-            Refusal::Lacks(Lack::Space) => AppendError::DiskFull {
+        enqueued.map_err(|error| match error {
+            EnqueueError::Exhausted(Resource::Space) => AppendError::DiskFull {
                 dir: self.dir.display().to_string(),
             },
-            Refusal::Lacks(Lack::Handles) => AppendError::TooManyOpenFiles,
-            Refusal::Closed(reason) => AppendError::Closed { reason },
-            Refusal::Deleted => AppendError::Deleted,
+            EnqueueError::Exhausted(Resource::FileDescriptors) => AppendError::TooManyOpenFiles,
+            EnqueueError::Closed(reason) => AppendError::Closed { reason },
+            EnqueueError::Deleted => AppendError::Deleted,
         })
     }
 
-    /// An owner gives its log back.
+    /// Takes back a log from its owner.
     pub fn park(&self, tp: TopicPartition, owner: &Arc<Owner>, parked: Parked) {
         let mut partitions = self.partitions();
         if let Some(slot) = partitions.slots.get_mut(&tp)
@@ -122,7 +122,7 @@ impl Drop for StoreInner {
     fn drop(&mut self) {
         self.committer.stop();
         if self.threaded {
-            // What fails here has been reported, or was never acknowledged.
+            // A failure here was already reported, or concerns unacknowledged data.
             let _ = self.committer.wait_finished();
         }
     }

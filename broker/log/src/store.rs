@@ -1,8 +1,7 @@
-//! The log directory: opened once, replayed, and each partition handed to one owner.
+//! The log store: opens and recovers the log directory, and hands each partition to one owner.
 //!
-//! Lock: `partitions`, held for a look-up or a change of who owns what, never during IO. That a
-//! partition is looked up and taken under one hold of it is what keeps two callers from making
-//! the same partition twice.
+//! Lock: `partitions` is held for a lookup or a change of ownership, never during IO. A partition
+//! is looked up and taken in one critical section, so two callers cannot both create it.
 
 use std::io;
 use std::path::Path;
@@ -19,27 +18,27 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::checkpoint;
+use crate::cleaner::{Cleaner, CleanerConfig};
 use crate::committer::{Committer, CommitterConfig, OnFatal};
 use crate::config::LogConfig;
 use crate::erasure::Erasure;
 use crate::error::{AppendError, OpenError, PartitionError};
 use crate::frame::Payload;
 use crate::identity::LogFound;
-use crate::keeper::{Keeper, KeeperConfig};
-use crate::ledger::Ledger;
 use crate::metrics::LogMetrics;
 use crate::partition_log::PartitionLog;
 use crate::receipt::{OnHeld, Owner, Receipt};
+use crate::recovered::RecoveredLog;
 use crate::recovery::TornTail;
-use crate::replayed::Replica;
 use crate::shared::{Partitions, Slot, StoreInner};
 use crate::wal::{Wal, cut_tail};
 use crate::wal_files::WalFiles;
+use crate::wal_state::WalState;
 
-/// File that says that the last incarnation stopped cleanly.
+/// Name of the marker file that a clean shutdown leaves.
 const CLEAN_SHUTDOWN: &str = "clean-shutdown";
 
-/// What the clean-shutdown marker holds.
+/// The content of the clean-shutdown marker.
 #[derive(Debug, Serialize, Deserialize)]
 struct CleanShutdown {
     broker_epoch: BrokerEpoch,
@@ -53,9 +52,9 @@ pub struct LogStore {
 }
 
 impl LogStore {
-    /// Opens or makes the store on the real file system, and starts its committer thread. When
-    /// nothing can be written any more (an fsync failed), the process aborts: what it has not
-    /// acknowledged may be lost, what it has is not.
+    /// Opens or creates the store on the real file system, and starts its committer thread. If the
+    /// WAL fails permanently (a failed fsync), the process aborts. Only unacknowledged records can
+    /// be lost then.
     ///
     /// # Errors
     /// See [`OpenError`].
@@ -73,9 +72,9 @@ impl LogStore {
         }
     }
 
-    /// Opens or makes the store on `storage`, for tests and simulation: nothing is committed but
-    /// by [`Self::commit_pending`] or [`Self::driver`], and `on_fatal` is called in place of an
-    /// abort.
+    /// Opens or creates the store on `storage`, for tests and simulation. Only
+    /// [`Self::commit_pending`] or [`Self::driver`] commits, and `on_fatal` is called instead of
+    /// aborting.
     ///
     /// # Errors
     /// See [`OpenError`].
@@ -94,13 +93,13 @@ impl LogStore {
         threaded: bool,
     ) -> Result<Self, OpenError> {
         let dir = config.dir.clone();
-        let lock = take_dir(&*storage, &dir)?;
+        let lock = lock_dir(&*storage, &dir)?;
         let identity = config.identity.map(|mine| mine.read(&*storage, &dir));
-        let begun = identity.transpose()?.flatten();
+        let existing = identity.transpose()?.flatten();
         let marker = read_marker(&*storage, &dir)?;
         let rules = (config.verify_bytes, config.bugs);
-        let replica = Replica::recover(&*storage, &dir, marker, rules)?;
-        if begun.is_some() && replica.wal.bases.is_empty() {
+        let recovered = RecoveredLog::recover(&*storage, &dir, marker, rules)?;
+        if existing.is_some() && recovered.wal.bases.is_empty() {
             return Err(OpenError::Gone {
                 dir: dir.display().to_string(),
             });
@@ -109,25 +108,26 @@ impl LogStore {
             dir: dir.display().to_string(),
             source,
         };
-        // From here on the directory may be changed: it is known to be sound.
-        let bases = make_appendable(&*storage, &replica).map_err(fail)?;
+        // The directory has passed validation, and may be modified from here on.
+        let bases = make_appendable(&*storage, &recovered).map_err(fail)?;
         storage.remove(&dir.join(CLEAN_SHUTDOWN)).map_err(fail)?;
         let found = LogFound {
-            id: begun
+            id: existing
                 .or(config.identity)
                 .map_or(Uuid::nil(), |known| known.log),
-            empty: replica.ledger.partitions.is_empty(),
+            empty: recovered.wal_state.partitions.is_empty(),
         };
         let metrics = Arc::new(LogMetrics::default());
         let files = Arc::new(WalFiles::new(storage.clone(), &dir, &bases));
         let parts = (storage.clone(), files.clone(), metrics.clone());
         let erasure = Arc::new(Erasure::default());
-        let committer = committer(&config, parts, erasure.clone(), &replica, on_fatal);
-        if let (None, Some(identity)) = (begun, config.identity) {
-            // The record first: an identity without any says that the log's files are gone.
-            let nothing = checkpoint::encode(&Ledger::default(), Lsn(0));
-            let is_begun = !bases.is_empty() || committer.begin(Payload::checkpoint(nothing));
-            if !is_begun {
+        let committer = committer(&config, parts, erasure.clone(), &recovered, on_fatal);
+        if let (None, Some(identity)) = (existing, config.identity) {
+            // Write a record first: an identity without any record means that the WAL files were
+            // lost.
+            let nothing = checkpoint::encode(&WalState::default(), Lsn(0));
+            let is_initialized = !bases.is_empty() || committer.begin(Payload::checkpoint(nothing));
+            if !is_initialized {
                 return Err(fail(io::ErrorKind::StorageFull.into()));
             }
             identity.write(&*storage, &dir).map_err(fail)?;
@@ -142,11 +142,11 @@ impl LogStore {
             erasure,
             roll_bytes: config.wal_roll_bytes,
             min_free_bytes: config.min_free_bytes,
-            clean_shutdown: replica.clean_shutdown,
-            torn_tail: replica.wal.torn.clone(),
-            flipped: replica.wal.flipped.clone(),
+            clean_shutdown: recovered.clean_shutdown,
+            torn_tail: recovered.wal.torn.clone(),
+            flipped: recovered.wal.flipped.clone(),
             bugs: config.bugs,
-            partitions: Mutex::new(Lock::LogPartitions, Partitions::from(replica)),
+            partitions: Mutex::new(Lock::LogPartitions, Partitions::from(recovered)),
             threaded,
             _lock: lock,
         };
@@ -154,21 +154,21 @@ impl LogStore {
         Ok(Self { inner })
     }
 
-    /// One group commit of everything that waits (stores of [`Self::open_manual`] only). Returns
-    /// whether there is more to commit.
+    /// Runs one group commit, for stores from [`Self::open_manual`]. Returns whether there is more
+    /// to commit.
     ///
     /// # Panics
-    /// On a store with a committer thread.
+    /// If the store has a committer thread.
     pub fn commit_pending(&self) -> bool {
         assert!(!self.inner.threaded, "the committer's thread commits");
         self.inner.committer.commit_group()
     }
 
-    /// What commits a store of [`Self::open_manual`] as a task until it is closed or dropped;
-    /// `sync_time` is how long the disk takes for the next group.
+    /// Returns a task that commits a store from [`Self::open_manual`] until it is closed or
+    /// dropped. `sync_time` gives the simulated disk latency of each group.
     ///
     /// # Panics
-    /// On a store with a committer thread.
+    /// If the store has a committer thread.
     pub fn driver(
         &self,
         sync_time: impl FnMut() -> Duration + Send + 'static,
@@ -177,11 +177,11 @@ impl LogStore {
         self.inner.committer.clone().drive(sync_time)
     }
 
-    /// Takes the log of one partition, made empty if it is new. `on_held` is called from the
-    /// committer's thread until the log is dropped.
+    /// Opens the log of one partition, creating it if necessary. The committer calls `on_held`
+    /// until the log is dropped.
     ///
     /// # Errors
-    /// It has an owner, or was deleted.
+    /// The log is already open, or was deleted.
     pub fn partition(
         &self,
         tp: TopicPartition,
@@ -201,8 +201,8 @@ impl LogStore {
         *slot = Slot::Open(owner.clone());
         drop(partitions);
         let mut log = PartitionLog::new(self.inner.clone(), tp, owner, parked);
-        log.note_flipped();
-        log.ask_for_news();
+        log.mark_flipped_as_damaged();
+        log.ensure_notification();
         Ok(log)
     }
 
@@ -212,7 +212,7 @@ impl LogStore {
         self.inner.partitions().slots.keys().copied().collect()
     }
 
-    /// Forgets every partition of a deleted topic; their open logs refuse appends.
+    /// Removes every partition of a deleted topic. Their open logs reject further appends.
     ///
     /// # Errors
     /// The WAL is closed.
@@ -230,11 +230,11 @@ impl LogStore {
         Ok(())
     }
 
-    /// Has the files that hold bytes of deleted topics given up, if that has `waited` long enough
-    /// for what it costs and does not fill the disk. Returns whether it has to wait on.
+    /// Requests the erasure of files with bytes of deleted topics, if the caller has `waited` long
+    /// enough for its cost and the disk has space. Returns whether an erasure must keep waiting.
     #[must_use]
     pub fn erase_deleted(&self, waited: Duration) -> bool {
-        /// Copies are ahead of removals by fewer files than this.
+        /// Copying runs ahead of removal by fewer files than this.
         const FILES_AHEAD: u64 = 3;
         let inner = &self.inner;
         let Some((bytes, wait)) = inner.erasure.cost() else {
@@ -244,31 +244,33 @@ impl LogStore {
         if waited < wait || bytes > 0 && self.free_space().is_some_and(|free| free < needed) {
             return true;
         }
-        inner.erasure.order();
-        // The keeper works after each group. A WAL that is closed is erased after the next start.
+        inner.erasure.request();
+        // Trigger a group, since the cleaner runs after each. A closed WAL is erased after a
+        // restart.
         let _ = inner.enqueue(Payload::high_watermarks(&[]), Receipt::default());
         false
     }
 
-    /// Bytes that are free on the log's disk, if the system tells.
+    /// Free bytes on the log's disk, if known.
     #[must_use]
     pub fn free_space(&self) -> Option<u64> {
         self.inner.storage.free_space(&self.inner.dir).ok()
     }
 
-    /// Bytes of the log's disk, if the system tells.
+    /// Capacity of the log's disk in bytes, if known.
     #[must_use]
     pub fn total_space(&self) -> Option<u64> {
         self.inner.storage.total_space(&self.inner.dir)
     }
 
-    /// Whether the log's disk has too little room for new records, looked at now.
+    /// Checks now whether the log's disk has too little free space for appends.
     #[must_use]
     pub fn disk_is_full(&self) -> bool {
         self.inner.committer.disk_is_full()
     }
 
-    /// Waits until the committer's queue has room: called before taking in more data.
+    /// Waits until the committer's queue has capacity. Call it for backpressure before accepting
+    /// more data.
     pub async fn wait_for_room(&self) {
         self.inner.committer.wait_for_room().await;
     }
@@ -302,36 +304,36 @@ impl LogStore {
         Ok(())
     }
 
-    /// The broker epoch of the last incarnation if it stopped cleanly. Reading it consumed the
-    /// marker: it is gone from disk since `open`.
+    /// The previous incarnation's broker epoch, if it shut down cleanly. `open` has already removed
+    /// the marker from disk.
     #[must_use]
     pub fn clean_shutdown(&self) -> Option<BrokerEpoch> {
         self.inner.clean_shutdown
     }
 
-    /// Which log this is, as it was found at `open`.
+    /// The log's id and state at the time of `open`.
     #[must_use]
     pub fn found(&self) -> LogFound {
         self.inner.found
     }
 
-    /// The tail that was cut off at `open`, if the last incarnation died while writing.
+    /// The tail that `open` truncated, if the previous incarnation crashed while writing.
     #[must_use]
     pub fn torn_tail(&self) -> Option<&TornTail> {
         self.inner.torn_tail.as_ref()
     }
 
-    /// What it counts.
+    /// The store's metrics.
     #[must_use]
     pub fn metrics(&self) -> &LogMetrics {
         &self.inner.metrics
     }
 
-    /// Checkpoints high watermarks, commits what waits, closes the WAL to writes, and leaves the
-    /// clean-shutdown marker. Blocks until all is durable.
+    /// Checkpoints high watermarks, commits queued frames, closes the WAL, and writes the
+    /// clean-shutdown marker. Blocks until everything is durable.
     ///
     /// # Errors
-    /// The WAL has failed or the disk is full; no marker is left then.
+    /// The WAL has failed or the disk is full. No marker is written then.
     pub fn close(&self, broker_epoch: BrokerEpoch) -> Result<(), AppendError> {
         self.checkpoint()?;
         let committer = &self.inner.committer;
@@ -353,16 +355,16 @@ impl LogStore {
     }
 }
 
-/// What writes the log from where replay ended.
+/// Builds the committer, which continues where replay ended.
 fn committer(
     config: &LogConfig,
     (storage, files, metrics): (Arc<dyn Storage>, Arc<WalFiles>, Arc<LogMetrics>),
     erasure: Arc<Erasure>,
-    replica: &Replica,
+    recovered: &RecoveredLog,
     on_fatal: OnFatal,
 ) -> Arc<Committer> {
     let rules = (config.durability, config.wal_roll_bytes, config.bugs);
-    let end = replica.wal.end;
+    let end = recovered.wal.end;
     let wal = Wal::new(
         storage.clone(),
         &config.dir,
@@ -371,17 +373,17 @@ fn committer(
         metrics.clone(),
         end,
     );
-    let keeper = Keeper::new(
-        KeeperConfig {
+    let cleaner = Cleaner::new(
+        CleanerConfig {
             erasure,
             files: files.clone(),
             metrics: metrics.clone(),
             roll_bytes: config.wal_roll_bytes,
             checkpoint_bytes: config.checkpoint_bytes,
         },
-        replica.ledger.fork(),
+        recovered.wal_state.fork(),
         end,
-        replica.checkpoint,
+        recovered.checkpoint,
     );
     Committer::new(
         CommitterConfig {
@@ -393,11 +395,11 @@ fn committer(
             metrics: metrics.clone(),
         },
         wal,
-        keeper,
+        cleaner,
     )
 }
 
-fn take_dir(storage: &dyn Storage, dir: &Path) -> Result<Box<dyn Send + Sync>, OpenError> {
+fn lock_dir(storage: &dyn Storage, dir: &Path) -> Result<Box<dyn Send + Sync>, OpenError> {
     let name = dir.display().to_string();
     let locked = storage.create_dir_all(dir).and_then(|()| storage.lock(dir));
     locked.map_err(|source| match source.kind() {
@@ -406,7 +408,7 @@ fn take_dir(storage: &dyn Storage, dir: &Path) -> Result<Box<dyn Send + Sync>, O
     })
 }
 
-/// What the clean-shutdown marker says: the broker epoch, and where the WAL ended.
+/// Reads the clean-shutdown marker: the broker epoch and the WAL's end LSN.
 pub(super) fn read_marker(
     storage: &dyn Storage,
     dir: &Path,
@@ -416,36 +418,36 @@ pub(super) fn read_marker(
         dir: path.display().to_string(),
         source,
     })?;
-    // A marker that cannot be read proves nothing: the stop then counts as unclean.
+    // An unparsable marker proves nothing, so the shutdown counts as unclean.
     let marker = text.and_then(|text| serde_json::from_slice::<CleanShutdown>(&text).ok());
     Ok(marker.map(|marker| (marker.broker_epoch, marker.end)))
 }
 
-/// Cuts a torn tail, removes files without frames that count, and makes the rest durable: a process
-/// that died between a write and its sync, or of a sync that failed, left bytes and names that only
-/// the kernel has. What is left are the WAL's files.
-fn make_appendable(storage: &dyn Storage, replica: &Replica) -> io::Result<Vec<Lsn>> {
-    let mut bases = replica.wal.bases.clone();
-    if let Some(torn) = &replica.wal.torn {
+/// Truncates a torn tail, removes files without valid frames, and makes the rest durable. A process
+/// that died before or during a sync may have left bytes and directory entries only in the page
+/// cache. Returns the base LSNs of the remaining files.
+fn make_appendable(storage: &dyn Storage, recovered: &RecoveredLog) -> io::Result<Vec<Lsn>> {
+    let mut bases = recovered.wal.bases.clone();
+    if let Some(torn) = &recovered.wal.torn {
         tracing::warn!("{torn}");
-        // From the newest on: whatever is left by a crash now is judged as it was before.
+        // Remove the newest first, so that recovery reaches the same result after a crash here.
         torn.later
             .iter()
             .try_for_each(|path| storage.remove(path))?;
         cut_tail(storage, &torn.file, torn.position)?;
     }
-    if bases.last() == Some(&replica.wal.end) {
+    if bases.last() == Some(&recovered.wal.end) {
         let last = bases.pop().map(super::wal_files::file_name);
-        storage.remove(&replica.dir.join(last.unwrap_or_default()))?;
+        storage.remove(&recovered.dir.join(last.unwrap_or_default()))?;
     }
-    let (proven, end) = (replica.wal.proven, replica.wal.end);
+    let (proven, end) = (recovered.wal.proven, recovered.wal.end);
     if proven >= end {
         return Ok(bases);
     }
-    storage.sync_names(&replica.dir)?;
+    storage.sync_names(&recovered.dir)?;
     let ends = bases.iter().skip(1).chain([&end]);
     for (base, _) in bases.iter().zip(ends).filter(|(_, end)| **end > proven) {
-        let path = replica.dir.join(super::wal_files::file_name(*base));
+        let path = recovered.dir.join(super::wal_files::file_name(*base));
         let from = match proven > *base {
             true => super::wal_files::position_in(*base, proven),
             false => 0,
@@ -463,7 +465,7 @@ fn disk_probe(
     Box::new(move || storage.free_space(&dir).is_ok_and(|free| free < least))
 }
 
-/// What production does when the WAL has failed.
+/// The production handler for a failed WAL.
 fn abort(reason: &str) {
     tracing::error!("the log has failed and cannot be trusted to hold what comes next: {reason}");
     eprintln!("broker: the log has failed: {reason}; aborting");

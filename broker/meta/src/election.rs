@@ -1,9 +1,9 @@
-//! When this broker stands for the Raft leadership: after a random time without a leader, and only
-//! if a majority would vote for it.
+//! The Raft election timer with pre-vote: this broker starts an election after a randomized timeout
+//! without a leader, and only if a majority would vote for it.
 //!
-//! The question before the election (pre-vote, Raft thesis 9.6) keeps a broker that was cut off
-//! from coming back with a higher term and ending a leadership that works. openraft 0.9 has none,
-//! so its own election timer is off and this one triggers its elections.
+//! Pre-vote (Raft thesis 9.6) prevents a partitioned broker from rejoining with a higher term and
+//! deposing a healthy leader. openraft 0.9 lacks it, so its own timer is disabled and this one
+//! triggers its elections.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,38 +15,38 @@ use rand::Rng;
 use rand_chacha::ChaCha8Rng;
 
 use crate::raft::Core;
-use crate::rpc::{Answer, Request};
+use crate::rpc::{Request, Response};
 
-/// Draws between the two, the first included.
+/// Returns a random duration in `from..to`.
 fn draw(rng: &mut ChaCha8Rng, (from, to): (Duration, Duration)) -> Duration {
     let spread = to.saturating_sub(from).as_micros();
     let extra = rng.random_range(0..u64::try_from(spread).unwrap_or(u64::MAX).max(1));
     from + Duration::from_micros(extra)
 }
 
-/// Watches for the leader's silence, and stands when it lasts. Runs until it is dropped.
+/// Starts an election whenever the election timeout expires. Runs until it is dropped.
 pub async fn run(core: Arc<Core>, mut rng: ChaCha8Rng, started: Arc<AtomicU64>) {
     let (least, most) = core.config.raft_election_timeout;
     let heartbeat = core.config.raft_heartbeat_interval;
     let alone = core.peers.majority() == 1;
-    // Who restarts does not know of a leader yet, but a pre-vote disturbs nobody: ask early.
-    let mut patience = if alone {
+    // A restarted broker knows no leader yet, and a pre-vote is harmless, so start one early.
+    let mut timeout = if alone {
         Duration::ZERO
     } else {
         draw(&mut rng, (heartbeat * 2, least.max(heartbeat * 3)))
     };
     let mut since = core.now();
     loop {
-        let deadline = since.max(core.last_contact().unwrap_or_default()) + patience;
+        let deadline = since.max(core.last_contact().unwrap_or_default()) + timeout;
         let now = core.now();
         if now < deadline {
             tokio::time::sleep(deadline - now).await;
             continue;
         }
         since = now;
-        let may_stand = core.recovery_state().may_elect(core.store.last_log_id());
-        if core.leads() || !is_voter(&core) || !may_stand {
-            patience = if alone {
+        let may_campaign = core.recovery_state().may_elect(core.store.last_log_id());
+        if core.leads() || !is_voter(&core) || !may_campaign {
+            timeout = if alone {
                 heartbeat
             } else {
                 draw(&mut rng, (least, most))
@@ -57,17 +57,17 @@ pub async fn run(core: Arc<Core>, mut rng: ChaCha8Rng, started: Arc<AtomicU64>) 
             if core.raft.trigger().elect().await.is_err() {
                 return;
             }
-            // Votes are being written to disks; a split vote is tried again apart from others.
+            // Allow time to persist the votes. Retry a split vote after a randomized timeout.
             since = core.now();
-            patience = draw(&mut rng, (least / 2, least));
+            timeout = draw(&mut rng, (least / 2, least));
         } else {
             since = core.now();
-            patience = draw(&mut rng, (heartbeat, heartbeat * 2));
+            timeout = draw(&mut rng, (heartbeat, heartbeat * 2));
         }
     }
 }
 
-/// Whether the group has been formed, with this broker in it.
+/// Whether the group has been formed with this broker as a voter.
 fn is_voter(core: &Core) -> bool {
     let metrics = core.metrics.borrow();
     let voters = metrics.membership_config.membership();
@@ -75,22 +75,22 @@ fn is_voter(core: &Core) -> bool {
     voters.voter_ids().any(is_me)
 }
 
-/// Asks everybody at once; true as soon as a majority would vote for this broker.
+/// Sends a pre-vote to all peers concurrently. Returns true as soon as a majority grants it.
 async fn would_win(core: &Core) -> bool {
     let last_log_id = core.store.last_log_id();
-    let patience = core.lease() / 2;
-    let ask = |peer: &Arc<crate::raft_net::Peer>| {
+    let timeout = core.lease() / 2;
+    let query = |peer: &Arc<crate::raft_net::Peer>| {
         let peer = peer.clone();
         async move {
             let request = Request::PreVote { last_log_id };
-            let answer = peer.call(request, patience).await;
-            matches!(answer, Ok(Answer::PreVote { granted: true }))
+            let response = peer.call(request, timeout).await;
+            matches!(response, Ok(Response::PreVote { granted: true }))
         }
     };
-    let mut answers: FuturesUnordered<_> = core.peers.iter().map(ask).collect();
+    let mut responses: FuturesUnordered<_> = core.peers.iter().map(query).collect();
     let mut granted = 1;
     while granted < core.peers.majority() {
-        match answers.next().await {
+        match responses.next().await {
             Some(true) => granted += 1,
             Some(false) => {}
             None => return false,

@@ -1,16 +1,15 @@
-//! This broker as a member of the cluster: registration, heartbeats, and whether it still is one.
+//! The broker's cluster membership: registration, heartbeats, and detection of a duplicate id.
 //!
-//! A process registers once and keeps its registration for life. When its session ends it is
-//! fenced, not removed: it goes on sending heartbeats, and the first that reaches the controller
-//! with everything applied gets it unfenced in the same broker epoch. That is sound because the
-//! process has lost nothing; only a new process (another incarnation) may have, and gets a new
-//! epoch.
+//! A process registers once and keeps its registration until it exits. When its session expires it
+//! is fenced, not removed. It keeps sending heartbeats, and is unfenced in the same broker epoch
+//! once it has caught up with the metadata. This is safe because the process has lost no data. Only
+//! a new process (another incarnation) may have, and that gets a new epoch.
 //!
-//! When the image shows another incarnation under this broker's id, it is either a late copy of
-//! its own former life's registration or another process with the same id. Once it registers
-//! anew, which undoes the first, but claims nothing for its log: what the broker id is a member of
-//! by then, the other process may have earned with other contents. The second time it stops, so of
-//! two processes that share an id by mistake only the younger goes on.
+//! If the image shows another incarnation under this broker's id, it is either a delayed
+//! registration of its predecessor or another process with the same id. The first time, the broker
+//! registers again, which overrides a delayed registration. It then claims nothing for its log,
+//! since the other process may have joined ISRs with different data. The second time it stops, so
+//! of two processes that share an id by mistake only the newer one survives.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,26 +27,26 @@ use crate::error::MetaError;
 use crate::latest::Publisher;
 use crate::raft::Core;
 use crate::raft_store::MetaStore;
-use crate::rpc::{Answer, Heartbeat, HeartbeatAnswer, Request};
+use crate::rpc::{Heartbeat, HeartbeatResponse, Request, Response};
 
-/// What this broker can say of its log, and the marker's end: it is removed before the broker
-/// registers, so that it speaks for one stop only.
+/// Determines what this broker can claim about its log when it registers. Removes the
+/// clean-shutdown marker first, so that the marker covers one shutdown only.
 ///
-/// A store that never saw a registration belongs to a new disk: an empty log recovers without a
-/// fault and is worth nothing. The same goes for an empty log that is not the one with which this
-/// broker registered. And that a log was recovered proves that nothing is missing only when it was
-/// written in fsync mode, whatever the mode is now.
+/// A store without a past registration is on a new disk, where an empty log recovers without errors
+/// but proves nothing. The same applies to an empty log other than the one with which the broker
+/// registered. Recovery proves a log complete only if it was written in fsync mode, regardless of
+/// the current mode.
 ///
 /// # Errors
-/// When the store fails, or the log is another broker's or another life's.
+/// The store fails, or the log is not empty and not the one with which this broker registered.
 pub async fn claim(
     config: &BrokerConfig,
     recovered: bool,
     log: LogFound,
     store: &MetaStore,
 ) -> Result<LogClaim, MetaError> {
-    let past = store.past();
-    let same = past.log_id.is_none_or(|known| known == log.id);
+    let startup_state = store.startup_state();
+    let same = startup_state.log_id.is_none_or(|known| known == log.id);
     if !same && !log.empty {
         return Err(MetaError::Config(format!(
             "the log in {} is not the one with which broker {} registered: directories were \
@@ -57,12 +56,12 @@ pub async fn claim(
             config.id
         )));
     }
-    if past.clean_epoch.is_some() {
+    if startup_state.clean_epoch.is_some() {
         store.set_clean_epoch(None).await?;
     }
-    let kept = recovered && past.registered && same;
-    let was_synced = past.durability == Some(Durability::Fsync);
-    Ok(match (config.durability, past.clean_epoch) {
+    let kept = recovered && startup_state.registered && same;
+    let was_synced = startup_state.durability == Some(Durability::Fsync);
+    Ok(match (config.durability, startup_state.clean_epoch) {
         (Durability::Fsync, _) if kept && was_synced => LogClaim::Recovered,
         (Durability::Fsync, _) if !kept => LogClaim::Lost,
         (_, Some(epoch)) if kept => LogClaim::CleanShutdown(epoch),
@@ -70,14 +69,14 @@ pub async fn claim(
     })
 }
 
-/// Registers this broker, then sends heartbeats. Returns why it is no member any more.
+/// Registers this broker, then sends heartbeats. Returns the reason why its membership ended.
 pub async fn run(
     core: Arc<Core>,
     incarnation: Uuid,
     (log, log_id): (LogClaim, Uuid),
     epoch: Publisher<Option<BrokerEpoch>>,
 ) -> MetaError {
-    // What was earned since then may have been earned by the other process, with another log.
+    // The second claim is unclean: the other process may have joined ISRs with another log.
     for log in [log, LogClaim::Unclean] {
         let granted = register(&core, incarnation, log).await;
         tracing::info!(broker = %core.config.id, epoch = %granted, ?log, "registered");
@@ -86,7 +85,7 @@ pub async fn run(
             return MetaError::from(error);
         }
         if log == LogClaim::Lost {
-            tell_of_orphans(&core);
+            log_leaderless_partitions(&core);
         }
         epoch.send_replace(Some(granted));
         tokio::select! {
@@ -99,8 +98,8 @@ pub async fn run(
     MetaError::Superseded(core.config.id)
 }
 
-/// Names the partitions that nobody may lead any more because this broker's log is gone.
-fn tell_of_orphans(core: &Core) {
+/// Logs the partitions that have no eligible leader because this broker's log is lost.
+fn log_leaderless_partitions(core: &Core) {
     let (id, image) = (core.config.id, core.image());
     for topic in image.topics.values() {
         for (number, partition) in topic.partitions.iter().enumerate() {
@@ -119,7 +118,8 @@ fn tell_of_orphans(core: &Core) {
     }
 }
 
-/// In Kafka's form: 22 characters, of which the first is no dash, which tools take for a flag.
+/// Formats a cluster id as Kafka does: 22 characters, without a leading dash, which tools would
+/// parse as a flag.
 fn cluster_id(drawn: Uuid) -> String {
     let mut bytes = drawn.into_bytes();
     bytes[0] &= 0x7f;
@@ -146,7 +146,7 @@ async fn register(core: &Core, incarnation: Uuid, log: LogClaim) -> BrokerEpoch 
     }
 }
 
-/// Ends when another process has registered under this broker's id.
+/// Completes when another process has registered under this broker's id.
 async fn superseded(core: &Core, incarnation: Uuid) {
     let id = core.config.id;
     let mut images = core.images.watch();
@@ -155,7 +155,7 @@ async fn superseded(core: &Core, incarnation: Uuid) {
         broker.is_some_and(|broker| broker.incarnation != incarnation)
     });
     if another.await.is_err() {
-        // The actor is being torn down: whoever does that says why.
+        // The actor is shutting down, and the cause is reported elsewhere.
         std::future::pending::<()>().await;
     }
 }
@@ -165,11 +165,11 @@ async fn send_heartbeats(core: &Core, epoch: BrokerEpoch) {
     let mut metrics = core.metrics.clone();
     loop {
         let leader = core.leader();
-        let answer = send_heartbeat(core, epoch).await;
+        let response = send_heartbeat(core, epoch).await;
         let image = core.image();
         let fenced = image.live_broker(core.config.id).is_none();
-        tracing::trace!(broker = %core.config.id, ?leader, ?answer, "heartbeat");
-        // A fenced broker is of no use to anybody: it asks more often.
+        tracing::trace!(broker = %core.config.id, ?leader, answer = ?response, "heartbeat");
+        // A fenced broker cannot serve, so it sends heartbeats more often.
         let pause = if fenced { interval / 5 } else { interval };
         let another_leader =
             metrics.wait_for(|now| now.current_leader.map(crate::raft_types::broker_id) != leader);
@@ -177,13 +177,13 @@ async fn send_heartbeats(core: &Core, epoch: BrokerEpoch) {
         let stopped = matches!(waited, Ok(Err(_)));
         drop(waited);
         if stopped {
-            // Raft has stopped: whoever stopped it says why.
+            // Raft has stopped, and the cause is reported elsewhere.
             std::future::pending::<()>().await;
         }
     }
 }
 
-async fn send_heartbeat(core: &Core, epoch: BrokerEpoch) -> Option<HeartbeatAnswer> {
+async fn send_heartbeat(core: &Core, epoch: BrokerEpoch) -> Option<HeartbeatResponse> {
     let heartbeat = Heartbeat {
         id: core.config.id,
         epoch,
@@ -198,11 +198,11 @@ async fn send_heartbeat(core: &Core, epoch: BrokerEpoch) -> Option<HeartbeatAnsw
     if leader == core.config.id {
         return Some(core.heartbeat(heartbeat));
     }
-    let patience = core.config.broker_heartbeat_interval * 2;
-    let patience = patience.max(Duration::from_millis(100));
+    let timeout = core.config.broker_heartbeat_interval * 2;
+    let timeout = timeout.max(Duration::from_millis(100));
     let peer = core.peers.get(leader)?;
-    match peer.call(Request::Heartbeat(heartbeat), patience).await {
-        Ok(Answer::Heartbeat(answer)) => Some(answer),
+    match peer.call(Request::Heartbeat(heartbeat), timeout).await {
+        Ok(Response::Heartbeat(response)) => Some(response),
         Ok(other) => {
             tracing::warn!(%leader, ?other, "a heartbeat was answered with something else");
             None
@@ -221,10 +221,11 @@ mod tests {
     use broker_storage::memory::MemoryStorage;
 
     use super::*;
-    use crate::store_writer::Drive;
+    use crate::store_writer::WriterMode;
 
-    /// One life on a disk: what it claims with this log; then what it left is done.
-    async fn life(
+    /// Runs one incarnation on a disk: returns its claim for this log, and writes what it leaves
+    /// behind.
+    async fn incarnation(
         (disk, durability): (&MemoryStorage, Durability),
         recovered: bool,
         log: LogFound,
@@ -234,7 +235,7 @@ mod tests {
             durability,
             ..BrokerConfig::default()
         };
-        let opened = MetaStore::open(disk, Path::new("meta"), Drive::Inline);
+        let opened = MetaStore::open(disk, Path::new("meta"), WriterMode::Inline);
         let store = opened.expect("opened").0;
         let claimed = claim(&config, recovered, log, &store).await?;
         let registered = store.set_registered(log.id, durability);
@@ -257,57 +258,66 @@ mod tests {
     ];
 
     #[tokio::test]
-    async fn a_marker_speaks_for_one_stop_and_an_unknown_disk_for_nothing() {
+    async fn a_marker_covers_one_shutdown_and_a_new_disk_claims_nothing() {
         for (durability, nothing) in MODES {
             let disk = MemoryStorage::new();
-            let life = async |recovered: bool, stopped_at: Option<i64>| {
-                let claimed = life((&disk, durability), recovered, log(1, false), stopped_at);
+            let incarnation = async |recovered: bool, stopped_at: Option<i64>| {
+                let claimed =
+                    incarnation((&disk, durability), recovered, log(1, false), stopped_at);
                 claimed.await.expect("the same log")
             };
             let kept = |claim| match durability {
                 Durability::Fsync => LogClaim::Recovered,
                 Durability::Replicated => claim,
             };
-            assert_eq!(life(true, Some(7)).await, nothing, "a new disk");
+            assert_eq!(incarnation(true, Some(7)).await, nothing, "a new disk");
             let marker = LogClaim::CleanShutdown(BrokerEpoch(7));
-            assert_eq!(life(true, None).await, kept(marker));
+            assert_eq!(incarnation(true, None).await, kept(marker));
             let crashed = kept(LogClaim::Unclean);
-            assert_eq!(life(true, Some(9)).await, crashed, "crashed");
-            assert_eq!(life(false, None).await, nothing, "not recovered");
-            assert_eq!(life(true, None).await, crashed, "marker used up");
+            assert_eq!(incarnation(true, Some(9)).await, crashed, "crashed");
+            assert_eq!(incarnation(false, None).await, nothing, "not recovered");
+            assert_eq!(incarnation(true, None).await, crashed, "marker used up");
         }
     }
 
-    /// Power was lost in `replicated` mode, and the next life is one of `fsync`: what it recovers
-    /// may lack an acknowledged tail.
+    /// After a power loss in `replicated` mode, the broker restarts in `fsync` mode. The recovered
+    /// log may lack an acknowledged tail.
     #[tokio::test]
-    async fn a_log_that_was_not_synced_is_not_believed_in_another_mode() {
+    async fn an_unsynced_log_is_not_trusted_after_a_mode_change() {
         let disk = MemoryStorage::new();
-        let life = async |durability, stopped_at: Option<i64>| {
-            let claimed = life((&disk, durability), true, log(1, false), stopped_at);
+        let incarnation = async |durability, stopped_at: Option<i64>| {
+            let claimed = incarnation((&disk, durability), true, log(1, false), stopped_at);
             claimed.await.expect("the same log")
         };
-        life(Durability::Replicated, None).await;
-        assert_eq!(life(Durability::Fsync, None).await, LogClaim::Unclean);
-        assert_eq!(life(Durability::Fsync, None).await, LogClaim::Recovered);
-        life(Durability::Replicated, Some(7)).await;
+        incarnation(Durability::Replicated, None).await;
+        assert_eq!(
+            incarnation(Durability::Fsync, None).await,
+            LogClaim::Unclean
+        );
+        assert_eq!(
+            incarnation(Durability::Fsync, None).await,
+            LogClaim::Recovered
+        );
+        incarnation(Durability::Replicated, Some(7)).await;
         let marker = LogClaim::CleanShutdown(BrokerEpoch(7));
-        assert_eq!(life(Durability::Fsync, None).await, marker);
+        assert_eq!(incarnation(Durability::Fsync, None).await, marker);
     }
 
     #[tokio::test]
-    async fn another_log_is_worth_nothing_when_empty_and_refused_when_not() {
+    async fn a_different_log_claims_nothing_if_empty_and_is_refused_otherwise() {
         for (durability, nothing) in MODES {
             let disk = MemoryStorage::new();
             let on = (&disk, durability);
-            let first = life(on, true, log(1, true), None).await;
+            let first = incarnation(on, true, log(1, true), None).await;
             assert_eq!(first.expect("a new disk"), nothing);
-            let refused = life(on, true, log(2, false), None).await;
+            let refused = incarnation(on, true, log(2, false), None).await;
             let refused = refused.expect_err("exchanged").to_string();
             assert!(refused.contains("not the one with which"), "{refused}");
-            let gone = life(on, true, log(2, true), Some(7)).await;
+            let gone = incarnation(on, true, log(2, true), Some(7)).await;
             assert_eq!(gone.expect("begun anew"), nothing);
-            let marked = life(on, true, log(2, false), None).await.expect("its own");
+            let marked = incarnation(on, true, log(2, false), None)
+                .await
+                .expect("its own");
             assert_ne!(marked, nothing, "what it holds since counts");
         }
     }

@@ -1,8 +1,8 @@
-//! Raft's view of the metadata state: applies committed entries in order and publishes the image.
+//! The Raft state machine: applies committed entries in order and publishes the metadata image.
 //!
-//! The state lives in memory; what survives a restart is the snapshot and the log after it. An
-//! image is published before the proposer of its last command is answered, and only here: no
-//! part of the broker ever sees an entry that is not committed.
+//! The state is in memory, and is rebuilt after a restart from the snapshot and the log after it.
+//! Only this module publishes images, so no part of the broker sees an uncommitted entry. An image
+//! is published before the proposer of its last command gets a response.
 
 use std::io::Cursor;
 use std::sync::Arc;
@@ -21,26 +21,26 @@ use openraft::{
 use crate::latest::Publisher;
 use crate::raft_store::{MetaStore, StoredSnapshot};
 use crate::raft_types::{
-    Entry, LogId, MetaRaft, Response, SnapshotMeta, StorageError, StoredMembership,
+    ApplyResult, Entry, LogId, MetaRaft, SnapshotMeta, StorageError, StoredMembership,
 };
 
-/// The state, what was applied last, and who hears of it.
+/// The metadata state, its last applied entry, and the publisher of its images.
 pub struct Machine {
     state: MetadataState,
     applied: Option<LogId>,
     membership: StoredMembership,
     store: MetaStore,
     images: Publisher<Arc<MetadataImage>>,
-    /// Where the log ended when this process started.
+    /// The end of the Raft log when this process started.
     found: Option<LogId>,
     bugs: BugSet,
 }
 
 impl Machine {
-    /// The machine as the newest snapshot in `store` left it.
+    /// Restores the state machine from the newest snapshot in `store`.
     ///
     /// # Errors
-    /// When that snapshot cannot be read.
+    /// The snapshot cannot be decoded.
     pub fn new(
         store: MetaStore,
         images: Publisher<Arc<MetadataImage>>,
@@ -68,22 +68,22 @@ impl Machine {
         self.images.send_replace(self.state.image());
     }
 
-    fn apply_one(&mut self, entry: Entry) -> Response {
+    fn apply_one(&mut self, entry: Entry) -> ApplyResult {
         let index = entry.log_id.index;
         self.applied = Some(entry.log_id);
         match entry.payload {
             EntryPayload::Normal(command) if self.applied <= self.found => {
-                Response(Some(self.state.replay(index, command)))
+                ApplyResult(Some(self.state.replay(index, command)))
             }
-            EntryPayload::Normal(command) => Response(Some(self.state.apply(index, command))),
+            EntryPayload::Normal(command) => ApplyResult(Some(self.state.apply(index, command))),
             EntryPayload::Blank => {
                 self.state.skip(index);
-                Response(None)
+                ApplyResult(None)
             }
             EntryPayload::Membership(membership) => {
                 self.state.skip(index);
                 self.membership = StoredMembership::new(Some(entry.log_id), membership);
-                Response(None)
+                ApplyResult(None)
             }
         }
     }
@@ -96,7 +96,7 @@ impl RaftStateMachine<MetaRaft> for Machine {
         Ok((self.applied, self.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Response>, StorageError>
+    async fn apply<I>(&mut self, entries: I) -> Result<Vec<ApplyResult>, StorageError>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
@@ -147,7 +147,7 @@ impl RaftStateMachine<MetaRaft> for Machine {
     }
 }
 
-/// Writes down the state as it was when the builder was made.
+/// Builds a snapshot of the state at the time of the builder's creation.
 pub struct SnapshotBuilder {
     state: MetadataState,
     applied: Option<LogId>,

@@ -1,8 +1,8 @@
-//! The controller listener: who may call, and how many calls at a time.
+//! The controller listener: handshake validation and limits on concurrent calls.
 //!
-//! Of each peer only the newest connection is served: a peer that reconnects has given up what it
-//! sent before, and a copy of a proposal that was still under way in the old connection must not
-//! be carried out after its successor in the new one.
+//! Only each peer's newest connection is served. A peer that reconnects has abandoned its earlier
+//! requests, and a proposal still in flight on the old connection must not be executed after its
+//! successor on the new one.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -23,20 +23,20 @@ use tokio::sync::mpsc;
 use crate::raft::Core;
 use crate::raft_net::OwnedTask;
 use crate::rpc;
-use crate::rpc::{Answer, Hello, MAX_FRAME_BYTES, ProposeAnswer, Request};
+use crate::rpc::{Hello, MAX_FRAME_BYTES, ProposeResponse, Request, Response};
 
-/// Connections at a time. Peers need one each; more is somebody else, or what is left of old ones.
+/// Maximum concurrent connections. Each peer needs one; any others are stale or not from peers.
 const MAX_CONNECTIONS: usize = 64;
-/// Proposals of one connection in progress at a time; more are turned away.
+/// Maximum proposals in flight per connection. Further ones get `Busy`.
 const MAX_PROPOSALS: usize = 512;
-/// Calls of one connection in progress at a time; beyond this it is not read from.
+/// Maximum calls in flight per connection. Beyond it, the connection is not read.
 const MAX_CALLS: usize = 1024;
-/// How long a new connection may take to say who it is, and a peer to take an answer.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// Timeout for the handshake, and for writing a response.
+const IO_TIMEOUT: Duration = Duration::from_secs(5);
 
 type InProgress = FuturesUnordered<Pin<Box<dyn Future<Output = Bytes> + Send>>>;
 
-/// Accepts connections until it is dropped; with it end all of them.
+/// Accepts connections until it is dropped, which closes all of them.
 pub async fn serve(core: Arc<Core>, listener: TcpListener) {
     let newest = Arc::new(Newest::default());
     let mut connections: BTreeMap<u64, OwnedTask> = BTreeMap::new();
@@ -50,7 +50,8 @@ pub async fn serve(core: Arc<Core>, listener: TcpListener) {
             }
             accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => {
                 let Ok((stream, _)) = accepted else {
-                    // Out of file descriptors, mostly: others have to close some first.
+                    // Usually the process is out of file descriptors, so wait for some to be
+                    // closed.
                     tokio::time::sleep(Duration::from_millis(100)).await;
                     continue;
                 };
@@ -64,7 +65,7 @@ pub async fn serve(core: Arc<Core>, listener: TcpListener) {
                 let task = async move {
                     let serial = connection.serial;
                     connection.run(stream).await;
-                    // The listener is gone when nobody hears this.
+                    // The listener may be gone.
                     let _ = ended.send(serial).await;
                 };
                 connections.insert(serial, OwnedTask::spawn("controller-connection", task));
@@ -73,7 +74,7 @@ pub async fn serve(core: Arc<Core>, listener: TcpListener) {
     }
 }
 
-/// The newest connection of each peer, by the order in which they were accepted.
+/// The serial number of each peer's most recently accepted connection.
 struct Newest(Mutex<BTreeMap<BrokerId, u64>>);
 
 impl Default for Newest {
@@ -83,7 +84,7 @@ impl Default for Newest {
 }
 
 impl Newest {
-    /// Whether connection `serial` is the newest of `peer`, which it becomes if it is.
+    /// Whether connection `serial` is the newest of `peer`, recording it if so.
     fn is(&self, peer: BrokerId, serial: u64) -> bool {
         let mut newest = self.0.lock();
         let known = newest.entry(peer).or_insert(serial);
@@ -105,7 +106,7 @@ impl Connection {
         }
         let (reader, mut writer) = stream.into_split();
         let mut reader = BufReader::with_capacity(16 << 10, reader);
-        let hello = tokio::time::timeout(PATIENCE, read_hello(&mut reader)).await;
+        let hello = tokio::time::timeout(IO_TIMEOUT, read_hello(&mut reader)).await;
         let peer = match hello.unwrap_or_else(|_| Err("it did not say who it is".to_owned())) {
             Ok(None) => return,
             Ok(Some(hello)) => self.admit(&hello).map(|()| hello.from),
@@ -115,8 +116,8 @@ impl Connection {
             Ok(peer) => self.serve(peer, reader, writer).await,
             Err(reason) => {
                 tracing::warn!(reason, "connection to the controller port refused");
-                let refusal = rpc::encode(0, &Answer::Refused(reason), b"");
-                let _ = tokio::time::timeout(PATIENCE, writer.write_all(&refusal)).await;
+                let refusal = rpc::encode(0, &Response::Refused(reason), b"");
+                let _ = tokio::time::timeout(IO_TIMEOUT, writer.write_all(&refusal)).await;
             }
         }
     }
@@ -156,25 +157,26 @@ impl Connection {
         if self.newest.is(peer, self.serial) {
             let core = &self.core;
             let grace = core.config.broker_heartbeat_interval * 2;
-            core.sessions().hung_up(core.now(), peer, grace);
+            core.sessions().disconnected(core.now(), peer, grace);
             if self.is_refused_by(peer).await && self.newest.is(peer, self.serial) {
-                core.sessions().hung_up(core.now(), peer, Duration::ZERO);
+                core.sessions()
+                    .disconnected(core.now(), peer, Duration::ZERO);
             }
         }
     }
 
-    /// Whether nobody listens where `peer` does for as long as it lives: then it need not be waited
-    /// for.
+    /// Whether the controller port of `peer` refuses connections. A live broker always listens
+    /// there, so its session can then expire immediately.
     async fn is_refused_by(&self, peer: BrokerId) -> bool {
         let mut voters = self.core.config.voters.iter();
         let Some(voter) = voters.find(|voter| voter.id == peer) else {
             return false;
         };
-        let connected = broker_net::connect(&voter.controller, PATIENCE).await;
+        let connected = broker_net::connect(&voter.controller, IO_TIMEOUT).await;
         connected.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
     }
 
-    /// Carries out requests side by side and writes each answer when it is there.
+    /// Executes requests concurrently, and writes each response as soon as it is ready.
     async fn work(
         &self,
         peer: BrokerId,
@@ -186,8 +188,9 @@ impl Connection {
         loop {
             tokio::select! {
                 biased;
-                Some(answer) = in_progress.next(), if !in_progress.is_empty() => {
-                    let written = tokio::time::timeout(PATIENCE, writer.write_all(&answer)).await;
+                Some(response) = in_progress.next(), if !in_progress.is_empty() => {
+                    let write = writer.write_all(&response);
+                    let written = tokio::time::timeout(IO_TIMEOUT, write).await;
                     if !matches!(written, Ok(Ok(()))) {
                         return;
                     }
@@ -214,14 +217,14 @@ impl Connection {
         let slot = proposals.clone();
         let crowded = Arc::strong_count(&slot) > MAX_PROPOSALS + 1;
         if crowded && matches!(request, Request::Propose(_)) {
-            let busy = rpc::encode(call, &Answer::Propose(ProposeAnswer::Busy), b"");
+            let busy = rpc::encode(call, &Response::Propose(ProposeResponse::Busy), b"");
             return Box::pin(std::future::ready(busy));
         }
         Box::pin(async move {
             let slot = matches!(request, Request::Propose(_)).then_some(slot);
-            let answer = core.answer(request).await;
+            let response = core.handle_request(request).await;
             drop(slot);
-            rpc::encode(call, &answer, b"")
+            rpc::encode(call, &response, b"")
         })
     }
 }

@@ -1,24 +1,24 @@
-//! PURE: what a voter may do whose metadata store is new.
+//! PURE: recovery of a Raft voter whose metadata store is new.
 //!
-//! Raft rests on two promises: a vote is not given twice in one term, and what was acknowledged is
-//! kept. A voter whose disk was replaced has forgotten both. If it voted, two leaders could be
-//! elected in one term; if it voted for a log that lacks what it once held, committed metadata
-//! would vanish. So a new store votes for nobody and takes no entries: it is *recovering*, until it
-//! knows what it may have promised (the recovery of Viewstamped Replication, section 4.3 of Liskov
-//! and Cowling 2012, for Raft).
+//! Raft requires that a voter never votes twice in one term and never loses acknowledged entries. A
+//! voter whose disk was replaced can guarantee neither: its vote could elect a second leader in one
+//! term, or a leader that lacks committed metadata. A new store is therefore *recovering*, and
+//! neither votes nor accepts entries until it knows what it may have promised. This adapts the
+//! recovery protocol of Viewstamped Replication (Liskov and Cowling 2012, section 4.3).
 //!
-//! It asks every other voter for its term and the end of its log. Every answer comes after this
-//! store was made, and so after the last promise that was forgotten:
-//! * whoever was promised a vote in a term had that term itself, and a leader with that vote has a
-//!   majority that has it: the forgotten votes are of terms up to the highest answer. Below and in
-//!   that term it will not vote, nor follow leaders of lower terms;
-//! * what was committed with its help is held by somebody else of the majority that committed it,
-//!   so the longest log among the answers holds it: it votes for no shorter log.
+//! The voter requests every other voter's term and last log id. Each response postdates the
+//! creation of the store, and thus every forgotten promise:
+//! * A candidate that got a forgotten vote had that term itself, as does a majority if it won. So
+//!   no forgotten vote is above the highest reported term. The voter does not vote in or below that
+//!   term, and does not follow leaders of lower terms.
+//! * An entry committed with its help is stored on another member of that majority, so the most
+//!   up-to-date reported log contains it. The voter does not vote for a log behind that one.
 //!
-//! That is sound if every majority has a member that has forgotten nothing, so most of the others
-//! must not be new themselves. When *all* are, the cluster is new, and there is nothing to know.
-//! A voter that recovered at this founding remembers the stores of the others: one of them that
-//! restarts before it has recovered itself is told so, and need ask nobody else.
+//! This is sound if every majority has a member that has forgotten nothing, so most other voters
+//! must not be new. If *all* are new, the cluster is being bootstrapped and there is nothing to
+//! recover. A voter that recovered during bootstrap remembers the others' store ids. If one of
+//! those restarts before finishing its own recovery, this voter vouches for it, and it needs no
+//! other response.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,28 +28,29 @@ use uuid::Uuid;
 
 use crate::raft_types::LogId;
 
-/// What a voter that has recovered must respect for ever.
+/// The lower bounds that a recovered voter must always respect.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Floor {
     /// The highest term in which a forgotten vote may have been given.
     pub term: u64,
-    /// The end of the longest log that it may have helped to commit.
+    /// The last log id of the most up-to-date log that it may have helped to commit.
     pub last: Option<LogId>,
 }
 
-/// A voter's store: which it is, and how far it has come. Kept on disk.
+/// The persistent id and recovery progress of a voter's store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoveryState {
-    /// Drawn when the store was made; nil for a store from before there were ages.
+    /// A random id generated with the store; nil for a legacy store.
     pub store: Uuid,
-    /// Set once it has recovered.
+    /// Set once the voter has recovered.
     pub floor: Option<Floor>,
-    /// The cluster was new then: this voter may form the group. With the others' stores.
+    /// The other voters' store ids, if this voter recovered during bootstrap and may thus form the
+    /// group.
     pub founding: Option<BTreeMap<BrokerId, Uuid>>,
 }
 
 impl RecoveryState {
-    /// A store that was just made.
+    /// The state of a newly created store.
     #[must_use]
     pub fn recovering(store: Uuid) -> Self {
         Self {
@@ -59,9 +60,10 @@ impl RecoveryState {
         }
     }
 
-    /// A store that holds votes or entries, but no age: nothing was forgotten.
+    /// The state of a legacy store, which has votes or entries but no recovery state. It has
+    /// forgotten nothing.
     #[must_use]
-    pub fn of_old() -> Self {
+    pub fn legacy() -> Self {
         Self {
             floor: Some(Floor::default()),
             founding: Some(BTreeMap::new()),
@@ -69,115 +71,116 @@ impl RecoveryState {
         }
     }
 
-    /// Whether it may neither vote nor follow yet.
+    /// Whether the voter may neither vote nor follow yet.
     #[must_use]
     pub fn is_recovering(&self) -> bool {
         self.floor.is_none()
     }
 
-    /// Whether a candidate of `term` whose log ends at `last` may be voted for.
+    /// Whether the voter may vote for a candidate of `term` whose log ends at `last`.
     #[must_use]
     pub fn may_vote(&self, term: u64, last: Option<LogId>) -> bool {
         self.may_elect(last) && self.floor.is_some_and(|floor| term > floor.term)
     }
 
-    /// The same without a term, for pre-votes and for its own candidacy.
+    /// Like `may_vote` without the term check, for pre-votes and the voter's own candidacy.
     #[must_use]
     pub fn may_elect(&self, last: Option<LogId>) -> bool {
         self.floor.is_some_and(|floor| last >= floor.last)
     }
 
-    /// Whether entries of a leader of `term` may be taken.
+    /// Whether the voter may accept entries from a leader of `term`.
     #[must_use]
     pub fn may_follow(&self, term: u64) -> bool {
         self.floor.is_some_and(|floor| term >= floor.term)
     }
 
-    /// Whether the store of `id` was there when the cluster was founded.
+    /// Whether `id` had this `store` when the cluster was bootstrapped.
     #[must_use]
-    pub fn knew(&self, id: BrokerId, store: Uuid) -> bool {
+    pub fn is_founder(&self, id: BrokerId, store: Uuid) -> bool {
         let founding = self.founding.as_ref();
         founding.is_some_and(|stores| stores.get(&id) == Some(&store))
     }
 }
 
-/// What one voter says to another.
+/// The recovery status that one voter reports to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Standing {
-    /// Who says it.
+    /// The reporting voter.
     pub id: BrokerId,
-    /// Its store.
+    /// Its store id.
     pub store: Uuid,
-    /// It has not recovered.
+    /// It is still recovering.
     pub young: bool,
-    /// Its term, as on its disk.
+    /// Its persisted term.
     pub term: u64,
-    /// The end of its log.
+    /// Its last log id.
     pub last: Option<LogId>,
-    /// It was there when the cluster was founded, and so was the asker's store.
+    /// Both it and the requester's store took part in the cluster's bootstrap.
     pub knew_you: bool,
 }
 
-/// What a recovering voter has heard since its process began.
+/// The statuses that a recovering voter has collected since its process started.
 #[derive(Debug)]
 pub struct Recovery {
     others: BTreeSet<BrokerId>,
-    /// The first answer of each: it may have recovered since.
+    /// Voters whose first status was "recovering". They may have recovered since.
     young: BTreeMap<BrokerId, Uuid>,
-    grown: BTreeMap<BrokerId, Floor>,
+    recovered: BTreeMap<BrokerId, Floor>,
     vouched: bool,
 }
 
-/// What comes of what was heard.
+/// The result of evaluating the collected statuses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Not yet: these have not answered.
+    /// These voters have not responded yet.
     Wait(Vec<BrokerId>),
-    /// All have, but too many stores are new: what they forgot cannot be known.
+    /// All have responded, but too many stores are new to determine what they forgot.
     TooManyNew(Vec<BrokerId>),
-    /// It has recovered.
+    /// The voter has recovered.
     Grown(RecoveryState),
 }
 
 impl Recovery {
-    /// Nothing is heard yet.
+    /// Starts without any status.
     #[must_use]
     pub fn new(others: impl IntoIterator<Item = BrokerId>) -> Self {
         Self {
             others: others.into_iter().collect(),
             young: BTreeMap::new(),
-            grown: BTreeMap::new(),
+            recovered: BTreeMap::new(),
             vouched: false,
         }
     }
 
-    /// Another voter has spoken (it answered, or asked).
-    pub fn hear(&mut self, said: &Standing) {
-        if !self.others.contains(&said.id) {
+    /// Records another voter's status, from a response or a request.
+    pub fn observe(&mut self, reported: &Standing) {
+        if !self.others.contains(&reported.id) {
             return;
         }
-        self.vouched |= said.knew_you;
-        let first = !self.young.contains_key(&said.id) && !self.grown.contains_key(&said.id);
+        self.vouched |= reported.knew_you;
+        let first =
+            !self.young.contains_key(&reported.id) && !self.recovered.contains_key(&reported.id);
         let replaced = self
             .young
-            .get(&said.id)
-            .is_some_and(|store| *store != said.store);
-        if said.young && (first || replaced) {
-            self.young.insert(said.id, said.store);
-        } else if !said.young && (first || replaced) {
-            self.young.remove(&said.id);
+            .get(&reported.id)
+            .is_some_and(|store| *store != reported.store);
+        if reported.young && (first || replaced) {
+            self.young.insert(reported.id, reported.store);
+        } else if !reported.young && (first || replaced) {
+            self.young.remove(&reported.id);
             let floor = Floor {
-                term: said.term,
-                last: said.last,
+                term: reported.term,
+                last: reported.last,
             };
-            self.grown.insert(said.id, floor);
+            self.recovered.insert(reported.id, floor);
         }
     }
 
-    /// Whether `store` has recovered.
+    /// Decides whether `store` has recovered.
     #[must_use]
-    pub fn judge(&self, store: Uuid) -> Verdict {
-        let grown = |floor, founding| {
+    pub fn evaluate(&self, store: Uuid) -> Verdict {
+        let recovered = |floor, founding| {
             Verdict::Grown(RecoveryState {
                 store,
                 floor: Some(floor),
@@ -185,9 +188,9 @@ impl Recovery {
             })
         };
         if self.vouched || self.young.len() == self.others.len() {
-            return grown(Floor::default(), Some(self.young.clone()));
+            return recovered(Floor::default(), Some(self.young.clone()));
         }
-        let heard = |id: &&BrokerId| self.young.contains_key(id) || self.grown.contains_key(id);
+        let heard = |id: &&BrokerId| self.young.contains_key(id) || self.recovered.contains_key(id);
         let missing: Vec<_> = self
             .others
             .iter()
@@ -197,18 +200,18 @@ impl Recovery {
         if !missing.is_empty() {
             return Verdict::Wait(missing);
         }
-        // Every majority has one that has forgotten nothing.
+        // Every majority must have a member that has forgotten nothing.
         let voters = self.others.len() + 1;
         let majority = voters / 2 + 1;
-        if self.grown.len() + majority <= voters {
+        if self.recovered.len() + majority <= voters {
             return Verdict::TooManyNew(self.young.keys().copied().collect());
         }
-        let floors = self.grown.values();
+        let floors = self.recovered.values();
         let floor = Floor {
             term: floors.clone().map(|floor| floor.term).max().unwrap_or(0),
             last: floors.map(|floor| floor.last).max().flatten(),
         };
-        grown(floor, None)
+        recovered(floor, None)
     }
 }
 
@@ -224,6 +227,29 @@ impl RecoveryState {
     pub fn is_young(&self) -> bool {
         self.is_recovering()
     }
+
+    #[deprecated = "renamed to `legacy`"]
+    pub fn of_old() -> Self {
+        Self::legacy()
+    }
+
+    #[deprecated = "renamed to `is_founder`"]
+    pub fn knew(&self, id: BrokerId, store: Uuid) -> bool {
+        self.is_founder(id, store)
+    }
+}
+
+#[doc(hidden)]
+impl Recovery {
+    #[deprecated = "renamed to `observe`"]
+    pub fn hear(&mut self, status: &Standing) {
+        self.observe(status);
+    }
+
+    #[deprecated = "renamed to `evaluate`"]
+    pub fn judge(&self, store: Uuid) -> Verdict {
+        self.evaluate(store)
+    }
 }
 
 #[cfg(test)]
@@ -235,7 +261,7 @@ mod tests {
         Some(LogId::new(leader, index))
     }
 
-    fn said(id: i32, term: Option<u64>, last: Option<LogId>) -> Standing {
+    fn reported(id: i32, term: Option<u64>, last: Option<LogId>) -> Standing {
         Standing {
             id: BrokerId(id),
             store: Uuid::from_u128(u128::from(id.unsigned_abs())),
@@ -253,88 +279,97 @@ mod tests {
     }
 
     #[test]
-    fn a_lone_voter_has_nobody_to_ask() {
-        let Verdict::Grown(age) = Recovery::new([]).judge(MINE) else {
+    fn a_single_voter_recovers_immediately() {
+        let Verdict::Grown(state) = Recovery::new([]).evaluate(MINE) else {
             panic!("it is the cluster");
         };
-        assert!(age.may_vote(1, None) && age.founding.is_some());
+        assert!(state.may_vote(1, None) && state.founding.is_some());
     }
 
     #[test]
-    fn a_new_cluster_is_founded_when_all_have_come() {
+    fn a_new_cluster_bootstraps_once_all_voters_respond() {
         let mut recovery = recovery();
         assert_eq!(
-            recovery.judge(MINE),
+            recovery.evaluate(MINE),
             Verdict::Wait(vec![BrokerId(2), BrokerId(3)])
         );
-        recovery.hear(&said(2, None, None));
-        assert_eq!(recovery.judge(MINE), Verdict::Wait(vec![BrokerId(3)]));
-        recovery.hear(&said(3, None, None));
-        // The first answer counts: one that has recovered since did so at the same founding.
-        recovery.hear(&said(3, Some(1), log_id(1, 1)));
-        let Verdict::Grown(age) = recovery.judge(MINE) else {
+        recovery.observe(&reported(2, None, None));
+        assert_eq!(recovery.evaluate(MINE), Verdict::Wait(vec![BrokerId(3)]));
+        recovery.observe(&reported(3, None, None));
+        // The first response counts: a voter that has recovered since did so in the same bootstrap.
+        recovery.observe(&reported(3, Some(1), log_id(1, 1)));
+        let Verdict::Grown(state) = recovery.evaluate(MINE) else {
             panic!("all are young");
         };
-        assert_eq!(age.floor, Some(Floor::default()));
-        assert!(age.knew(BrokerId(2), Uuid::from_u128(2)));
-        assert!(!age.knew(BrokerId(2), Uuid::from_u128(7)), "another disk");
+        assert_eq!(state.floor, Some(Floor::default()));
+        assert!(state.is_founder(BrokerId(2), Uuid::from_u128(2)));
+        assert!(
+            !state.is_founder(BrokerId(2), Uuid::from_u128(7)),
+            "another disk"
+        );
     }
 
     #[test]
     fn a_replaced_disk_respects_what_it_may_have_promised() {
         let mut recovery = recovery();
-        recovery.hear(&said(2, Some(4), log_id(3, 20)));
-        assert_eq!(recovery.judge(MINE), Verdict::Wait(vec![BrokerId(3)]));
-        recovery.hear(&said(3, Some(5), log_id(4, 10)));
-        let Verdict::Grown(age) = recovery.judge(MINE) else {
+        recovery.observe(&reported(2, Some(4), log_id(3, 20)));
+        assert_eq!(recovery.evaluate(MINE), Verdict::Wait(vec![BrokerId(3)]));
+        recovery.observe(&reported(3, Some(5), log_id(4, 10)));
+        let Verdict::Grown(state) = recovery.evaluate(MINE) else {
             panic!("both others have answered");
         };
-        assert_eq!(age.founding, None, "it may not form a group");
+        assert_eq!(state.founding, None, "it may not form a group");
         assert!(
-            !age.may_vote(5, log_id(4, 10)),
+            !state.may_vote(5, log_id(4, 10)),
             "it may have voted in term 5"
         );
-        assert!(age.may_vote(6, log_id(4, 10)));
+        assert!(state.may_vote(6, log_id(4, 10)));
         assert!(
-            !age.may_vote(6, log_id(3, 20)),
+            !state.may_vote(6, log_id(3, 20)),
             "an older log may lack what it held"
         );
-        assert!(!age.may_follow(4) && age.may_follow(5));
-        assert!(!age.may_elect(None), "its own log, as long as it is empty");
+        assert!(!state.may_follow(4) && state.may_follow(5));
+        assert!(
+            !state.may_elect(None),
+            "its own log, as long as it is empty"
+        );
     }
 
     #[test]
     fn two_replaced_disks_of_three_are_too_many() {
         let mut recovery = recovery();
-        recovery.hear(&said(2, None, None));
-        recovery.hear(&said(3, Some(5), log_id(4, 10)));
-        assert_eq!(recovery.judge(MINE), Verdict::TooManyNew(vec![BrokerId(2)]));
-        let age = RecoveryState::recovering(MINE);
-        assert!(!age.may_vote(9, log_id(9, 99)) && !age.may_follow(9));
+        recovery.observe(&reported(2, None, None));
+        recovery.observe(&reported(3, Some(5), log_id(4, 10)));
+        assert_eq!(
+            recovery.evaluate(MINE),
+            Verdict::TooManyNew(vec![BrokerId(2)])
+        );
+        let state = RecoveryState::recovering(MINE);
+        assert!(!state.may_vote(9, log_id(9, 99)) && !state.may_follow(9));
     }
 
     #[test]
-    fn whoever_was_known_at_the_founding_needs_no_other_answer() {
+    fn a_founding_voter_needs_no_other_response() {
         let mut recovery = recovery();
-        recovery.hear(&Standing {
+        recovery.observe(&Standing {
             knew_you: true,
-            ..said(3, Some(5), log_id(4, 10))
+            ..reported(3, Some(5), log_id(4, 10))
         });
-        let Verdict::Grown(age) = recovery.judge(MINE) else {
+        let Verdict::Grown(state) = recovery.evaluate(MINE) else {
             panic!("it is vouched for");
         };
-        assert_eq!(age.floor, Some(Floor::default()));
+        assert_eq!(state.floor, Some(Floor::default()));
     }
 
     #[test]
     fn one_replaced_disk_of_five_asks_all_and_two_are_not_too_many() {
         let mut recovery = Recovery::new((2..=5).map(BrokerId));
-        recovery.hear(&said(2, None, None));
+        recovery.observe(&reported(2, None, None));
         for id in 3..=4 {
-            recovery.hear(&said(id, Some(2), log_id(2, 2)));
+            recovery.observe(&reported(id, Some(2), log_id(2, 2)));
         }
-        assert_eq!(recovery.judge(MINE), Verdict::Wait(vec![BrokerId(5)]));
-        recovery.hear(&said(5, Some(2), log_id(2, 2)));
-        assert!(matches!(recovery.judge(MINE), Verdict::Grown(_)));
+        assert_eq!(recovery.evaluate(MINE), Verdict::Wait(vec![BrokerId(5)]));
+        recovery.observe(&reported(5, Some(2), log_id(2, 2)));
+        assert!(matches!(recovery.evaluate(MINE), Verdict::Grown(_)));
     }
 }

@@ -1,8 +1,8 @@
-//! The single writer of one partition: a task that owns its log, its core and its producers.
+//! The partition actor: the single writer of a partition's log, core and producer state.
 //!
-//! It takes everything that waits in its mailbox, works on it, and only then publishes one view
-//! and answers: an answer never says more than the published view shows. The core decides; this
-//! file carries out.
+//! In each turn it drains its mailbox, handles the messages, publishes one view, and only then
+//! sends responses. A response is thus never ahead of the published view. The pure core makes the
+//! decisions, and this module executes them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ use kafka_protocol::ResponseError;
 use tokio::sync::{mpsc, oneshot};
 use tracing::{error, info, warn};
 
-use crate::partition::{Message, ProduceFailure, ProduceOutcome, Produced, Taken};
+use crate::partition::{FollowOutcome, Message, ProduceFailure, ProduceOutcome, Produced};
 use crate::publication::Publication;
 use crate::publish::{facts_of, view_of};
 use crate::sequences::{Producers, sequence_error, sequenced};
@@ -38,16 +38,16 @@ use crate::view::{Published, SWEEP_FROM, VisibleHw};
 use crate::waiters::ProduceWaiters;
 
 mod deletion;
-mod mending;
 mod remembering;
+mod repair;
 
-/// Messages worked on between two views.
+/// Maximum messages handled between two views.
 const MESSAGES_PER_TURN: usize = 256;
 
 /// The epoch in which a batch may be acknowledged, and its first and last offset.
-type Place = (LeaderEpoch, Offset, Offset);
+type AckRange = (LeaderEpoch, Offset, Offset);
 
-/// A produce that waits for its records to be held.
+/// A produce request that waits for its records to be held.
 struct Waiting {
     epoch: LeaderEpoch,
     base_offset: Offset,
@@ -61,38 +61,38 @@ pub(super) struct Actor {
     tp: TopicPartition,
     log: PartitionLog,
     core: ReplicaCore,
-    /// `None`: the log could not be read.
+    /// `None` if the log could not be read.
     producers: Option<Producers>,
-    /// When it may be tried again, on the core's clock.
-    read_again_at: Duration,
-    /// The first place that a disk refuses to read, and since when.
+    /// When to retry reading the producer state, on the core's clock.
+    retry_rebuild_at: Duration,
+    /// The first offset whose read fails with an IO error, and since when.
     unreadable: Option<(Offset, Duration)>,
-    /// The controller is being asked for another leader.
+    /// A request to resign the leadership is in flight.
     resigning: Arc<AtomicBool>,
-    /// Appended, not folded yet: only with the seeded bug check-then-act-sequences.
+    /// Batches appended but not yet folded; only with the seeded bug check-then-act-sequences.
     unfolded: Vec<(SequencedBatch, Offset)>,
     mailbox: mpsc::UnboundedReceiver<Message>,
     own_mailbox: mpsc::WeakUnboundedSender<Message>,
-    /// A [`Message::Held`] is on its way.
+    /// A [`Message::Held`] is already queued.
     held_pending: Arc<AtomicBool>,
     published: Published,
     visible_hw: VisibleHw,
     produces: ProduceWaiters<Waiting>,
-    /// Fetchers that wait for the next position.
-    settling: Vec<oneshot::Sender<Taken>>,
-    /// The view shows where to fetch next.
+    /// Fetchers that wait for the next fetch position.
+    settling: Vec<oneshot::Sender<FollowOutcome>>,
+    /// The view has a fetch position.
     has_position: bool,
-    /// Where each follower's log starts, as it said last in this epoch.
+    /// Each follower's log start offset, as last reported in this epoch.
     starts: BTreeMap<BrokerId, Offset>,
-    /// Answers of this turn, sent after the view is published.
-    answers: Vec<Answer>,
-    /// The log or what is held of it changed in this turn.
+    /// This turn's responses, sent after the view is published.
+    responses: Vec<Response>,
+    /// The log or its held end changed in this turn.
     grew: bool,
     alarms: AlarmWatch,
     arrivals: Arrivals,
 }
 
-enum Answer {
+enum Response {
     Produce(oneshot::Sender<ProduceOutcome>, ProduceOutcome),
     Fetch(oneshot::Sender<FetchOutcome>, FetchOutcome),
     Delete(
@@ -101,7 +101,7 @@ enum Answer {
     ),
 }
 
-/// What an actor is made of.
+/// The arguments of [`Actor::new`].
 pub(super) struct Parts {
     pub shared: Arc<Shared>,
     pub log: PartitionLog,
@@ -111,7 +111,7 @@ pub(super) struct Parts {
 }
 
 impl Actor {
-    /// A replica after a start: it follows nobody until the first image comes.
+    /// Creates a replica that has no leader until the first image arrives.
     pub(super) fn new(parts: Parts) -> Self {
         let Parts {
             shared,
@@ -129,7 +129,7 @@ impl Actor {
         let mut actor = Self {
             tp: log.topic_partition(),
             producers: None,
-            read_again_at: Duration::ZERO,
+            retry_rebuild_at: Duration::ZERO,
             unreadable: None,
             resigning: Arc::default(),
             unfolded: Vec::new(),
@@ -145,21 +145,21 @@ impl Actor {
             settling: Vec::new(),
             has_position: false,
             starts,
-            answers: Vec::new(),
+            responses: Vec::new(),
             grew: false,
             arrivals: Arrivals::default(),
             alarms,
         };
-        actor.read_producers();
+        actor.rebuild_producers();
         actor
     }
 
-    /// Where its views appear.
+    /// The publication of this actor's views.
     pub(super) fn published(&self) -> Published {
         Arc::clone(&self.published)
     }
 
-    /// Runs until it is stopped or nobody can reach it any more.
+    /// Runs until it is stopped or all senders are dropped.
     pub(super) async fn run(mut self) {
         let mut turn = Vec::with_capacity(MESSAGES_PER_TURN);
         loop {
@@ -170,14 +170,14 @@ impl Actor {
             for message in turn.drain(..) {
                 match message {
                     Message::Stop { done } => stop = Some(done),
-                    message => self.take(message),
+                    message => self.handle(message),
                 }
             }
             self.end_turn();
             if let Some(done) = stop {
-                self.note_producers(true);
+                self.snapshot_producers(true);
                 self.fail_waiting("this broker is stopping");
-                self.send_answers();
+                self.send_responses();
                 drop(self);
                 let _ = done.send(());
                 return;
@@ -185,7 +185,7 @@ impl Actor {
         }
     }
 
-    fn take(&mut self, message: Message) {
+    fn handle(&mut self, message: Message) {
         let now = self.now();
         match message {
             Message::Append {
@@ -217,7 +217,7 @@ impl Actor {
                 reply,
             } => {
                 let outcome = self.serve(&fetch, log_start);
-                self.answers.push(Answer::Fetch(reply, outcome));
+                self.responses.push(Response::Fetch(reply, outcome));
             }
             Message::Fetched {
                 answer,
@@ -226,15 +226,15 @@ impl Actor {
                 taken,
             } => {
                 if self.follow(&answer, &records) {
-                    self.begin_at(log_start);
+                    self.advance_log_start(log_start);
                     self.settling.push(taken);
                 } else {
-                    let _ = taken.send(Taken::Refused);
+                    let _ = taken.send(FollowOutcome::Refused);
                 }
             }
             Message::Image(meta) => {
                 let effects = self.core.adopt(&meta, &self.log, now);
-                self.carry_out(effects);
+                self.apply_effects(effects);
             }
             Message::Held => {
                 self.held_pending.store(false, Ordering::Release);
@@ -242,68 +242,68 @@ impl Actor {
             }
             Message::Altered(proposal, reply) => {
                 let effects = self.core.alter_reply(&proposal, &reply, &self.log, now);
-                self.carry_out(effects);
+                self.apply_effects(effects);
             }
             Message::Tick => {
-                self.restore();
+                self.repair_as_leader();
                 let effects = self.core.tick(&self.log, now);
-                self.carry_out(effects);
+                self.apply_effects(effects);
                 self.produces.retain(|waiting| !waiting.reply.is_closed());
-                self.look_for_alarms(now);
+                self.check_alarms(now);
             }
             Message::Retain { retention, now } => self.retain(&retention, now),
             Message::Damaged(offset) => self.note_damage(offset),
             Message::Delete { before, reply } => {
                 let deleted = self.delete_records(before);
-                self.answers.push(Answer::Delete(reply, deleted));
+                self.responses.push(Response::Delete(reply, deleted));
             }
             Message::Stop { .. } => {}
         }
     }
 
-    /// A follower fetches, whose log begins at `its_start`.
-    fn serve(&mut self, fetch: &FollowerFetch, its_start: Offset) -> FetchOutcome {
-        self.starts.insert(fetch.replica, its_start);
+    /// Handles a fetch from a follower whose log starts at `follower_start`.
+    fn serve(&mut self, fetch: &FollowerFetch, follower_start: Offset) -> FetchOutcome {
+        self.starts.insert(fetch.replica, follower_start);
         let (outcome, effects) = self.core.fetch(fetch, &self.log, self.now());
-        self.carry_out(effects);
+        self.apply_effects(effects);
         if outcome == FetchOutcome::Recorded {
-            // What it has deleted, a leader had: it is not to be read again.
-            self.begin_at(its_start);
+            // An earlier leader deleted those records, so they must not be served again.
+            self.advance_log_start(follower_start);
         }
         outcome
     }
 
-    /// One high watermark, one view and one round of answers for all that was done.
+    /// Updates the high watermark, publishes one view and sends the responses for the whole turn.
     fn end_turn(&mut self) {
         if std::mem::take(&mut self.grew) {
             let effects = self.core.log_grew(&self.log, self.now());
-            self.carry_out(effects);
+            self.apply_effects(effects);
         }
         for (batch, base_offset) in std::mem::take(&mut self.unfolded) {
             if let Some(producers) = &mut self.producers {
                 producers.appended(&batch, base_offset);
             }
         }
-        self.note_producers(false);
+        self.snapshot_producers(false);
         self.complete_produces();
         self.publish();
-        self.send_answers();
+        self.send_responses();
         self.settle();
     }
 
-    /// Tells fetchers that the next position is there, or that there will be none.
+    /// Notifies fetchers that the next fetch position is available, or that there will be none.
     fn settle(&mut self) {
         let has_position = self.core.position(&self.log).is_some();
         let newly = has_position && !std::mem::replace(&mut self.has_position, has_position);
         let follows = self.core.as_leader().is_none() && self.core.leader_id().is_some();
         if newly && self.settling.is_empty() {
-            // No fetcher knows of it yet.
+            // No fetcher knows of this partition yet.
             self.shared.following.send_modify(|version| *version += 1);
         }
         if has_position || !follows {
             for taken in self.settling.drain(..) {
-                // The fetcher may have ended.
-                let _ = taken.send(Taken::Held);
+                // The fetcher may have exited.
+                let _ = taken.send(FollowOutcome::Held);
             }
         }
     }
@@ -326,22 +326,22 @@ impl Actor {
                 };
                 self.produces.park(acks, last, waiting);
             }
-            // It names the partition already, as the client does.
+            // The message already names the partition, as the client does.
             Err((error, message)) if inadmissible == Some(error) => {
                 let failure = ProduceFailure { error, message };
-                self.answers.push(Answer::Produce(reply, Err(failure)));
+                self.responses.push(Response::Produce(reply, Err(failure)));
             }
             Err((error, message)) => self.refuse(reply, error, &message),
         }
     }
 
-    /// Appends, or finds where the same batch is already. Returns its largest timestamp, too.
+    /// Appends the batch, or finds the original of a duplicate. Also returns its largest timestamp.
     fn try_append(
         &mut self,
         header: &BatchHeader,
         batch: Result<&ProducedBatch, ProduceFailure>,
         acks: Acks,
-    ) -> Result<(Place, i64), (ResponseError, String)> {
+    ) -> Result<(AckRange, i64), (ResponseError, String)> {
         let epoch = self.core.admit(acks).map_err(|refusal| match refusal {
             AppendRefusal::NotLeader => (
                 ResponseError::NotLeaderOrFollower,
@@ -361,7 +361,7 @@ impl Actor {
             match producers.validate(sequenced) {
                 Verdict::Accept => {}
                 Verdict::Duplicate(first) => {
-                    return Ok((self.repeated(epoch, &first), first.max_timestamp_ms));
+                    return Ok((self.duplicate_range(epoch, &first), first.max_timestamp_ms));
                 }
                 _ if batch.is_err() => {}
                 verdict => return Err(sequence_error(&verdict)),
@@ -377,23 +377,22 @@ impl Actor {
         match (sequenced, &mut self.producers) {
             (Some(batch), Some(_)) if late => self.unfolded.push((batch, appended.base_offset)),
             (Some(batch), Some(producers)) => producers.appended(&batch, appended.base_offset),
-            (None, Some(producers)) => producers.passed_one(),
+            (None, Some(producers)) => producers.count_non_idempotent(),
             (_, None) => {}
         }
         self.grew = true;
-        let place = (epoch, appended.base_offset, appended.end.plus(-1));
-        Ok((place, header.max_timestamp))
+        let range = (epoch, appended.base_offset, appended.end.plus(-1));
+        Ok((range, header.max_timestamp))
     }
 
-    /// A repetition of `first` is acknowledged like the original: with its offsets, when those
-    /// are held.
-    fn repeated(&self, epoch: LeaderEpoch, first: &AppendedBatch) -> Place {
+    /// A duplicate of `first` is acknowledged with the original's offsets, once those are held.
+    fn duplicate_range(&self, epoch: LeaderEpoch, first: &AppendedBatch) -> AckRange {
         let end = self.log.written_end();
         if self.bugs().has(SeededBug::DuplicateNewOffset) {
             return (epoch, end, end.plus(-1));
         }
         let early = self.bugs().has(SeededBug::DuplicateAckedEarly);
-        // What is below every end is held already.
+        // Offset -1 is below every end offset, so it counts as held immediately.
         let last = if early { Offset(-1) } else { first.last_offset };
         (epoch, first.base_offset, last)
     }
@@ -402,10 +401,10 @@ impl Actor {
         self.shared.settings.bugs
     }
 
-    /// Does to the log what a leader's answer asks for. Returns whether it could.
+    /// Applies a leader's fetch response to the log. Returns whether that succeeded.
     fn follow(&mut self, answer: &FetchAnswer, records: &Bytes) -> bool {
         let step = self.core.follow(answer, &self.log);
-        // What is fetched again says nothing of the records after it.
+        // A response to a repair fetch implies nothing about the records after the damage.
         let again = self.log.is_damaged();
         let done = match step {
             FollowStep::Ignore => return true,
@@ -422,13 +421,13 @@ impl Actor {
                 return false;
             }
             FollowStep::Keep => Ok(()),
-            FollowStep::Append if again => match self.mend(records) {
+            FollowStep::Append if again => match self.repair(records) {
                 Ok(true) => Ok(()),
                 Ok(false) => return false,
                 Err(error) => Err(error),
             },
             FollowStep::RestartAt(at) if again && at <= self.log.written_end() => {
-                if !self.begin_after_damage(at) {
+                if !self.skip_deleted_damage(at) {
                     return false;
                 }
                 Ok(())
@@ -451,12 +450,12 @@ impl Actor {
             _ => None,
         };
         let effects = self.core.followed(leader_hw, &self.log);
-        self.carry_out(effects);
+        self.apply_effects(effects);
         true
     }
 
-    /// Says what began to go wrong, or ended.
-    fn look_for_alarms(&mut self, now: Duration) {
+    /// Logs and counts the alarms that fire or clear.
+    fn check_alarms(&mut self, now: Duration) {
         let Some(facts) = facts_of(&self.core, &self.log) else {
             return;
         };
@@ -483,7 +482,7 @@ impl Actor {
     fn restart_at(&mut self, at: Offset) -> Result<(), AppendError> {
         info!(partition = %self.tp, %at, "below the leader's log: starting anew");
         self.log.restart_at(at)?;
-        self.forget_producers(at);
+        self.reset_producers(at);
         self.grew = true;
         Ok(())
     }
@@ -494,14 +493,14 @@ impl Actor {
         let to = self.log.truncate(to)?;
         let known = self.producers.as_mut();
         if !known.is_some_and(|known| known.truncate(to)) {
-            self.read_producers();
+            self.rebuild_producers();
         }
-        self.read_what_is_whole_again();
+        self.rebuild_partial_producers();
         self.grew = true;
         Ok(())
     }
 
-    fn carry_out(&mut self, effects: Vec<Effect>) {
+    fn apply_effects(&mut self, effects: Vec<Effect>) {
         for effect in effects {
             match effect {
                 Effect::HighWatermark(hw) => self.log.note_high_watermark(hw),
@@ -514,9 +513,9 @@ impl Actor {
                 Effect::EpochBegan(epoch) => {
                     let leader = self.core.leader_id();
                     info!(partition = %self.tp, %epoch, ?leader, "a leader epoch began");
-                    self.restore();
-                    self.remember_producers();
-                    // A fetch of the epoch before is of no use any more.
+                    self.repair_as_leader();
+                    self.verify_producers();
+                    // A fetch from the previous epoch is obsolete.
                     self.has_position = false;
                     self.settling.clear();
                     self.starts.clear();
@@ -530,13 +529,13 @@ impl Actor {
                         warn!(partition = %self.tp, %error, "cannot truncate");
                     }
                     let effects = self.core.followed(None, &self.log);
-                    self.carry_out(effects);
+                    self.apply_effects(effects);
                 }
             }
         }
     }
 
-    /// Asks the controller, without waiting here; the answer comes as a message.
+    /// Sends AlterPartition to the controller asynchronously. The response arrives as a message.
     fn propose(&self, proposal: Proposal) {
         let Some(mailbox) = self.own_mailbox.upgrade() else {
             return;
@@ -561,7 +560,7 @@ impl Actor {
         }
         broker_runtime::exec::spawn("alter-partition", async move {
             let reply = alter_reply(meta.propose(command).await);
-            // A partition that has ended needs no answer.
+            // The actor may have exited.
             let _ = mailbox.send(Message::Altered(proposal, reply));
         });
     }
@@ -572,7 +571,7 @@ impl Actor {
         }
         let (mut held, mut committed) = (self.log.held_end(), self.core.hw());
         if !self.bugs().is_empty() {
-            // A seeded bug may acknowledge more than is held or committed: ask for all.
+            // A seeded bug may acknowledge more than is held or committed, so check all waiters.
             (held, committed) = (self.log.written_end(), self.log.written_end());
         }
         for (acks, end) in [(Acks::One, held), (Acks::All, committed)] {
@@ -602,7 +601,8 @@ impl Actor {
                 "leadership ended before the records were committed",
             )),
         };
-        self.answers.push(Answer::Produce(waiting.reply, outcome));
+        self.responses
+            .push(Response::Produce(waiting.reply, outcome));
     }
 
     fn failure(&self, error: ResponseError, message: &str) -> ProduceFailure {
@@ -617,7 +617,7 @@ impl Actor {
         message: &str,
     ) {
         let failure = self.failure(error, message);
-        self.answers.push(Answer::Produce(reply, Err(failure)));
+        self.responses.push(Response::Produce(reply, Err(failure)));
     }
 
     fn fail_waiting(&mut self, why: &str) {
@@ -645,13 +645,13 @@ impl Actor {
         self.published.publish(Arc::new(view));
     }
 
-    fn send_answers(&mut self) {
-        for answer in self.answers.drain(..) {
-            // Who has stopped waiting needs no answer.
-            match answer {
-                Answer::Produce(reply, outcome) => drop(reply.send(outcome)),
-                Answer::Fetch(reply, outcome) => drop(reply.send(outcome)),
-                Answer::Delete(reply, outcome) => drop(reply.send(outcome)),
+    fn send_responses(&mut self) {
+        for response in self.responses.drain(..) {
+            // The requester may have given up.
+            match response {
+                Response::Produce(reply, outcome) => drop(reply.send(outcome)),
+                Response::Fetch(reply, outcome) => drop(reply.send(outcome)),
+                Response::Delete(reply, outcome) => drop(reply.send(outcome)),
             }
         }
     }
@@ -661,7 +661,7 @@ impl Actor {
     }
 }
 
-/// R9: the outcome of a proposal, in the core's terms.
+/// R9: translates the outcome of a proposal for the core.
 fn alter_reply(outcome: Result<Applied, ProposeError>) -> AlterReply {
     match outcome {
         Ok(Applied::PartitionAltered {

@@ -1,11 +1,12 @@
-//! Fetches from one leader broker for all partitions that follow it: one connection to its
-//! replication listener, one long poll at a time, by topic id and with this broker's epoch.
+//! The replica fetcher for one leader broker. It serves all partitions that follow that broker,
+//! with one connection to its replication listener and one long poll at a time. Requests use topic
+//! ids and carry this broker's epoch.
 //!
-//! A round takes the position of every partition from its published view, sends them in one
-//! request, hands each answer to the partition's writer, and waits until what came is held:
-//! then the next positions promise it. When a partition begins to follow this leader while a
-//! long poll is under way, the poll is dropped and a new round begins, so that nobody waits for
-//! its end. An answer that arrives for an older epoch or another position is ignored by the core.
+//! Each round reads the fetch positions from the published views, sends one request, passes each
+//! partition's response to its actor, and waits until the records are held, since the next fetch
+//! offsets acknowledge them. When a partition starts following this leader during a long poll, the
+//! poll is cancelled and a new round starts immediately. The core ignores a response for an older
+//! epoch or another position.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,42 +31,42 @@ use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
 use crate::manager::ReplicaManager;
-use crate::partition::{Message, Partition, Taken};
+use crate::partition::{FollowOutcome, Message, Partition};
 
-/// KIP-1166: with this version a follower tells the watermark that it knows.
+/// From this version on, a follower reports its high watermark (KIP-1166).
 pub const FETCH_VERSION: i16 = 18;
-/// Bytes asked for at once, of all partitions and of each.
+/// Maximum bytes per fetch, in total and per partition.
 const MAX_BYTES: i32 = 10 << 20;
 const PARTITION_MAX_BYTES: i32 = 2 << 20;
-/// A response may be larger than asked for by one batch a partition.
+/// A response may exceed the requested size by one batch per partition.
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
-/// How long a connection, and an answer beyond the long poll, may take: at first, and after many
-/// timeouts. A slow link is not a cut one: it is waited for longer each time.
-const PATIENCE: (Duration, Duration) = (Duration::from_millis(2500), Duration::from_secs(8));
-/// Pauses after failures: of the connection, and of one partition.
-const RECONNECT_PAUSE: (Duration, Duration) =
+/// Initial and maximum timeout for connecting, and for a response beyond the long poll. It grows
+/// with each failure, so that a slow link is not mistaken for a broken one.
+const TIMEOUT: (Duration, Duration) = (Duration::from_millis(2500), Duration::from_secs(8));
+/// Backoff after a failure of the connection (initial and maximum), and of one partition.
+const RECONNECT_BACKOFF: (Duration, Duration) =
     (Duration::from_millis(20), Duration::from_millis(500));
-const PARTITION_PAUSE: Duration = Duration::from_millis(50);
-/// Changes of who follows whom come in bursts: this is how long one is waited for.
+const PARTITION_BACKOFF: Duration = Duration::from_millis(50);
+/// Leader changes come in bursts. The fetcher waits this long for the rest of one.
 const BURST: Duration = Duration::from_millis(2);
 
-/// What a fetcher is made of.
+/// The dependencies of a fetcher.
 pub(super) struct FetcherParts {
-    /// From whom.
+    /// The broker to fetch from.
     pub leader: BrokerId,
-    /// Where the partitions are found.
+    /// Provides the partitions.
     pub manager: Arc<ReplicaManager>,
-    /// This broker.
+    /// This broker's replication settings.
     pub settings: Settings,
-    /// Waiting times.
+    /// Provides the maximum fetch wait.
     pub config: Arc<BrokerConfig>,
-    /// Where the leader's address is found.
+    /// Provides the leader's address.
     pub meta: MetadataHandle,
-    /// Its queue bounds what is taken in.
+    /// Its queue provides backpressure.
     pub store: LogStore,
-    /// Changes when a partition begins to follow somebody.
+    /// Changes when a partition starts following a leader.
     pub following: watch::Receiver<u64>,
-    /// Set when this broker stops or is registered anew.
+    /// Set when this broker stops or registers again.
     pub ended: watch::Receiver<bool>,
 }
 
@@ -75,8 +76,8 @@ pub(super) async fn run(parts: FetcherParts) {
     let mut fetcher = Fetcher {
         parts,
         connection: None,
-        reconnect_pause: RECONNECT_PAUSE.0,
-        patience: PATIENCE.0,
+        reconnect_backoff: RECONNECT_BACKOFF.0,
+        timeout: TIMEOUT.0,
         paused: BTreeMap::new(),
         turn: 0,
     };
@@ -90,16 +91,16 @@ pub(super) async fn run(parts: FetcherParts) {
 struct Fetcher {
     parts: FetcherParts,
     connection: Option<Connection>,
-    reconnect_pause: Duration,
-    patience: Duration,
-    /// Partitions whose last answer was an error, and until when they are left out.
+    reconnect_backoff: Duration,
+    timeout: Duration,
+    /// Partitions whose last response was an error, and the end of their backoff.
     paused: BTreeMap<TopicPartition, Instant>,
-    /// Rotates who comes first, so that a full response starves nobody.
+    /// Rotates the partition order, so that full responses starve no partition.
     turn: usize,
 }
 
-/// A partition in a round.
-struct Asked {
+/// One partition's part of a fetch request.
+struct PartitionFetch {
     partition: Arc<Partition>,
     position: FetchPosition,
     hw: Offset,
@@ -110,40 +111,40 @@ impl Fetcher {
     async fn fetch_forever(&mut self) {
         loop {
             self.parts.following.mark_unchanged();
-            let asked = self.asked();
-            if asked.is_empty() {
+            let fetches = self.ready_partitions();
+            if fetches.is_empty() {
                 self.wait_for_work().await;
                 continue;
             }
             self.parts.store.wait_for_room().await;
-            match self.round(&asked).await {
+            match self.round(&fetches).await {
                 Ok(Some(response)) => {
-                    self.reconnect_pause = RECONNECT_PAUSE.0;
-                    self.patience = (self.patience * 9 / 10).max(PATIENCE.0);
-                    self.take(asked, response).await;
+                    self.reconnect_backoff = RECONNECT_BACKOFF.0;
+                    self.timeout = (self.timeout * 9 / 10).max(TIMEOUT.0);
+                    self.handle_response(fetches, response).await;
                 }
                 Ok(None) => {
-                    // Somebody else wants to follow: start over with all of them.
+                    // Another partition started following, so restart with all of them.
                     self.connection = None;
                     tokio::time::sleep(BURST).await;
                 }
                 Err(error) => {
-                    let pause = self.reconnect_pause;
+                    let pause = self.reconnect_backoff;
                     info!(leader = %self.parts.leader, %error, ?pause, "fetch failed");
                     self.connection = None;
-                    self.reconnect_pause = (pause * 2).min(RECONNECT_PAUSE.1);
-                    self.patience = (self.patience * 3 / 2).min(PATIENCE.1);
+                    self.reconnect_backoff = (pause * 2).min(RECONNECT_BACKOFF.1);
+                    self.timeout = (self.timeout * 3 / 2).min(TIMEOUT.1);
                     tokio::time::sleep(pause).await;
                 }
             }
         }
     }
 
-    /// Every partition that follows this leader, holds all that it has, and is not paused.
-    fn asked(&mut self) -> Vec<Asked> {
+    /// The partitions that follow this leader, hold their whole log, and are not backing off.
+    fn ready_partitions(&mut self) -> Vec<PartitionFetch> {
         let now = Instant::now();
         self.paused.retain(|_, until| *until > now);
-        let mut asked: Vec<_> = self
+        let mut fetches: Vec<_> = self
             .parts
             .manager
             .routing()
@@ -151,7 +152,7 @@ impl Fetcher {
             .filter_map(|partition| {
                 let view = partition.view();
                 let position = view.position.filter(|at| at.leader == self.parts.leader)?;
-                (!self.paused.contains_key(&partition.tp())).then(|| Asked {
+                (!self.paused.contains_key(&partition.tp())).then(|| PartitionFetch {
                     partition: Arc::clone(partition),
                     position,
                     hw: view.hw,
@@ -159,14 +160,14 @@ impl Fetcher {
                 })
             })
             .collect();
-        if !asked.is_empty() {
-            self.turn = (self.turn + 1) % asked.len();
-            asked.rotate_left(self.turn);
+        if !fetches.is_empty() {
+            self.turn = (self.turn + 1) % fetches.len();
+            fetches.rotate_left(self.turn);
         }
-        asked
+        fetches
     }
 
-    /// Until somebody may follow this leader.
+    /// Waits until a partition may be ready to fetch from this leader.
     async fn wait_for_work(&mut self) {
         let next = self.paused.values().min().copied();
         let pause = next.map_or(self.parts.config.replica_fetch_wait_max, |until| {
@@ -176,7 +177,7 @@ impl Fetcher {
             biased;
             changed = self.parts.following.changed() => {
                 if changed.is_err() {
-                    // The incarnation is ending; `ended` is about to say so.
+                    // The incarnation is ending, and `ended` is about to be set.
                     tokio::time::sleep(pause).await;
                 }
             }
@@ -184,23 +185,26 @@ impl Fetcher {
         }
     }
 
-    /// One request and its answer; `None` when it was dropped for the sake of a newcomer.
-    async fn round(&mut self, asked: &[Asked]) -> Result<Option<FetchResponse>, CallError> {
+    /// Sends one fetch and returns its response; `None` if it was cancelled for a new partition.
+    async fn round(
+        &mut self,
+        fetches: &[PartitionFetch],
+    ) -> Result<Option<FetchResponse>, CallError> {
         let wait = self.poll_wait();
-        let request = self.request(asked, wait);
-        let timeout = wait + self.patience;
+        let request = self.request(fetches, wait);
+        let timeout = wait + self.timeout;
         if self.connection.is_none() {
             self.connection = Some(self.connect().await?);
         }
         let connection = self.connection.as_mut().expect("just connected");
         tokio::select! {
             biased;
-            answer = connection.call(&request, FETCH_VERSION, timeout) => answer.map(Some),
+            response = connection.call(&request, FETCH_VERSION, timeout) => response.map(Some),
             _ = self.parts.following.changed() => Ok(None),
         }
     }
 
-    /// A long poll ends when a paused partition wants to be asked for again.
+    /// The long poll's wait, capped at the earliest end of a partition's backoff.
     fn poll_wait(&self) -> Duration {
         let longest = self.parts.config.replica_fetch_wait_max;
         let next = self.paused.values().min();
@@ -216,17 +220,17 @@ impl Fetcher {
         };
         let name = format!("replica-{}", self.parts.settings.me);
         let endpoint = &leader.replication;
-        Connection::open(endpoint, &name, MAX_RESPONSE_BYTES, self.patience).await
+        Connection::open(endpoint, &name, MAX_RESPONSE_BYTES, self.timeout).await
     }
 
-    fn request(&self, asked: &[Asked], wait: Duration) -> FetchRequest {
+    fn request(&self, fetches: &[PartitionFetch], wait: Duration) -> FetchRequest {
         let mut topics: Vec<FetchTopic> = Vec::new();
-        for Asked {
+        for PartitionFetch {
             partition,
             position,
             hw,
             log_start,
-        } in asked
+        } in fetches
         {
             let tp = partition.tp();
             let fetch = FetchPartition::default()
@@ -259,19 +263,19 @@ impl Fetcher {
             .with_topics(topics)
     }
 
-    /// Hands the answers over and waits until what came is held.
-    async fn take(&mut self, asked: Vec<Asked>, response: FetchResponse) {
+    /// Passes each partition's response to its actor, and waits until the records are held.
+    async fn handle_response(&mut self, fetches: Vec<PartitionFetch>, response: FetchResponse) {
         if response.error_code != 0 {
             let error = response.error_code;
             warn!(leader = %self.parts.leader, error, "the leader refuses all fetches");
-            for asked in &asked {
-                self.pause(asked.partition.tp());
+            for fetch in &fetches {
+                self.pause(fetch.partition.tp());
             }
             return;
         }
-        let mut asked: BTreeMap<_, _> = asked
+        let mut fetches: BTreeMap<_, _> = fetches
             .into_iter()
-            .map(|asked| (asked.partition.tp(), asked))
+            .map(|fetch| (fetch.partition.tp(), fetch))
             .collect();
         let mut settling = Vec::new();
         for topic in response.responses {
@@ -280,51 +284,51 @@ impl Fetcher {
                     topic: broker_base::types::TopicId(topic.topic_id),
                     partition: data.partition_index,
                 };
-                if let Some(asked) = asked.remove(&tp) {
-                    settling.extend(self.hand_over(&asked, data).map(|taken| (tp, taken)));
+                if let Some(fetch) = fetches.remove(&tp) {
+                    settling.extend(self.dispatch(&fetch, data).map(|taken| (tp, taken)));
                 }
             }
         }
         for (tp, taken) in settling {
-            // An error says that nothing more will come of it: the other end was dropped.
-            if let Ok(Taken::Refused) = taken.await {
+            // An error means that the sender was dropped, so there is nothing to wait for.
+            if let Ok(FollowOutcome::Refused) = taken.await {
                 self.pause(tp);
             }
         }
     }
 
-    /// Gives one partition's answer to its writer, unless it is an error or says nothing new.
-    fn hand_over(
+    /// Passes one partition's response to its actor, unless it is an error or has nothing new.
+    fn dispatch(
         &mut self,
-        asked: &Asked,
+        fetch: &PartitionFetch,
         data: PartitionData,
-    ) -> Option<oneshot::Receiver<Taken>> {
-        let tp = asked.partition.tp();
+    ) -> Option<oneshot::Receiver<FollowOutcome>> {
+        let tp = fetch.partition.tp();
         let log_start = Offset(data.log_start_offset);
-        let (said, records) = match leader_said(data) {
-            Ok(answer) => answer,
+        let (said, records) = match parse_response(data) {
+            Ok(parsed) => parsed,
             Err(error) => {
                 debug!(partition = %tp, leader = %self.parts.leader, error, "fetch refused");
                 self.pause(tp);
                 return None;
             }
         };
-        let news = match said {
+        let has_update = match said {
             LeaderSaid::Records {
                 first: None,
                 leader_hw,
-            } => leader_hw != asked.hw || log_start > asked.log_start,
+            } => leader_hw != fetch.hw || log_start > fetch.log_start,
             _ => true,
         };
-        if !news {
+        if !has_update {
             return None;
         }
         let (taken, waits) = oneshot::channel();
         let answer = FetchAnswer {
-            asked: asked.position,
+            asked: fetch.position,
             said,
         };
-        asked.partition.send(Message::Fetched {
+        fetch.partition.send(Message::Fetched {
             answer,
             records,
             log_start,
@@ -334,12 +338,13 @@ impl Fetcher {
     }
 
     fn pause(&mut self, tp: TopicPartition) {
-        self.paused.insert(tp, Instant::now() + PARTITION_PAUSE);
+        self.paused.insert(tp, Instant::now() + PARTITION_BACKOFF);
     }
 }
 
-/// One partition's answer in the core's terms and its bytes, or the error code.
-fn leader_said(data: PartitionData) -> Result<(LeaderSaid, Bytes), i16> {
+/// Translates one partition's response for the core. Returns it with its records, or the error
+/// code.
+fn parse_response(data: PartitionData) -> Result<(LeaderSaid, Bytes), i16> {
     if data.error_code == ResponseError::OffsetOutOfRange.code() {
         let log_start = Offset(data.log_start_offset);
         return Ok((LeaderSaid::OutOfRange { log_start }, Bytes::new()));

@@ -1,4 +1,4 @@
-//! One registration of this broker: metadata images become actors, fetchers and routing.
+//! One registration of this broker: turns metadata images into actors, fetchers and routing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,15 +24,15 @@ use crate::routing::{Routing, TopicRoute};
 use crate::shared::Shared;
 use crate::{fetcher, scrub};
 
-/// How often leaders look for laggards and send proposals again.
+/// How often leaders check for lagging followers and retry proposals.
 const TICK: Duration = Duration::from_millis(200);
 
 /// How often high watermarks are checkpointed.
 const CHECKPOINT: Duration = Duration::from_secs(5);
 
 impl ReplicaManager {
-    /// Applies images until [`ReplicaManager::stop`] is called; then every partition's log has
-    /// been given back.
+    /// Applies images until [`ReplicaManager::stop`] is called. On return, every partition's log is
+    /// back in the store.
     pub async fn run(self: Arc<Self>) {
         let mut stopping = self.stopping.subscribe();
         let mut epochs = self.meta.watch_broker_epoch();
@@ -40,7 +40,7 @@ impl ReplicaManager {
             let Some(epoch) = *epochs.borrow_and_update() else {
                 tokio::select! {
                     biased;
-                    () = turned_true(&mut stopping) => return,
+                    () = wait_until_set(&mut stopping) => return,
                     changed = epochs.changed() => match changed {
                         Ok(()) => continue,
                         Err(_) => return,
@@ -63,9 +63,9 @@ struct Incarnation {
     held: BTreeMap<TopicPartition, Held>,
     fetchers: BTreeMap<BrokerId, tokio::task::JoinHandle<()>>,
     ended: watch::Sender<bool>,
-    /// How many deleted topics the store has been cleared of.
+    /// Number of deleted topics already removed from the store.
     deletions: usize,
-    /// When there last was nothing to erase.
+    /// When an erasure was last not pending.
     erased: Instant,
 }
 
@@ -101,7 +101,7 @@ impl Incarnation {
         }
     }
 
-    /// Until the broker stops (`None`) or is registered anew.
+    /// Runs until the broker stops (`None`) or registers again.
     async fn run(
         mut self,
         stopping: &mut watch::Receiver<bool>,
@@ -124,7 +124,7 @@ impl Incarnation {
         let again = loop {
             let event = tokio::select! {
                 biased;
-                () = turned_true(stopping) => Event::Stop,
+                () = wait_until_set(stopping) => Event::Stop,
                 changed = epochs.changed() => changed.map_or(Event::Stop, |()| Event::Registered),
                 changed = images.changed() => changed.map_or(Event::Stop, |()| Event::Image),
                 _ = ticks.tick() => Event::Tick,
@@ -147,7 +147,7 @@ impl Incarnation {
             }
         };
         self.end().await;
-        // It ended, or it panicked and has said so.
+        // The task finished, or its panic was already reported.
         let _ = scrub.await;
         again
     }
@@ -158,21 +158,21 @@ impl Incarnation {
         }
     }
 
-    /// Time matters to who leads others. A leader without followers has nobody to watch and
-    /// nothing to propose: of those there may be thousands.
+    /// Ticks only leaders with followers. The others have no lag to check and nothing to propose,
+    /// and there may be thousands of them.
     fn tick(&self) {
         for held in self.held.values() {
             let has_followers = held
-                .told
+                .sent_meta
                 .as_ref()
-                .is_some_and(|told| told.replicas.len() > 1);
+                .is_some_and(|sent_meta| sent_meta.replicas.len() > 1);
             if has_followers && held.partition.view().is_leader() {
                 held.partition.send(Message::Tick);
             }
         }
     }
 
-    /// Has leaders delete what is old, or too much. Followers follow their leader's log start.
+    /// Makes leaders apply retention. Followers adopt their leader's log start offset.
     fn retain(&self) {
         let now = clock::unix_millis();
         let routing = self.manager.routing();
@@ -198,8 +198,8 @@ impl Incarnation {
     async fn apply(&mut self, image: &MetadataImage) {
         let me = self.shared.settings.me;
         let broker_epoch = self.shared.settings.broker_epoch;
-        let knows_me = image.brokers.get(&me);
-        if knows_me.is_none_or(|broker| broker.epoch != broker_epoch) {
+        let registration = image.brokers.get(&me);
+        if registration.is_none_or(|broker| broker.epoch != broker_epoch) {
             return;
         }
         self.remove_deleted(image).await;
@@ -217,7 +217,7 @@ impl Incarnation {
                 if !self.held.contains_key(&tp) {
                     topics_changed |= self.open(tp, &topic.name);
                 }
-                self.tell(tp, image);
+                self.send_metadata(tp, image);
             }
         }
         if topics_changed {
@@ -239,7 +239,7 @@ impl Incarnation {
             })
     }
 
-    /// Opens the log of a partition that this broker is to hold, and starts its writer.
+    /// Opens the log of a partition assigned to this broker, and starts its actor.
     fn open(&mut self, tp: TopicPartition, topic: &str) -> bool {
         let (mailbox, receiver) = mpsc::unbounded_channel();
         let held_pending = Arc::new(AtomicBool::new(false));
@@ -250,7 +250,7 @@ impl Incarnation {
                 if !pending.swap(true, Ordering::AcqRel)
                     && let Some(mailbox) = mailbox.upgrade()
                 {
-                    // A partition that has ended wants to know no more.
+                    // The actor may have exited.
                     let _ = mailbox.send(Message::Held);
                 }
             })
@@ -277,20 +277,26 @@ impl Incarnation {
             Arc::clone(&self.shared.inbox),
         ));
         exec::spawn("partition", actor.run());
-        let told = None;
-        self.held.insert(tp, Held { partition, told });
+        let sent_meta = None;
+        self.held.insert(
+            tp,
+            Held {
+                partition,
+                sent_meta,
+            },
+        );
         true
     }
 
-    /// Tells a partition what the image says of it, if that is news.
-    fn tell(&mut self, tp: TopicPartition, image: &MetadataImage) {
+    /// Sends a partition its metadata from `image`, if that has changed.
+    fn send_metadata(&mut self, tp: TopicPartition, image: &MetadataImage) {
         let (Some(held), Some(meta)) = (self.held.get_mut(&tp), PartitionMeta::of(image, tp))
         else {
             return;
         };
-        if held.told.as_deref() != Some(&meta) {
+        if held.sent_meta.as_deref() != Some(&meta) {
             let meta = Arc::new(meta);
-            held.told = Some(Arc::clone(&meta));
+            held.sent_meta = Some(Arc::clone(&meta));
             held.partition.send(Message::Image(meta));
         }
     }
@@ -312,7 +318,7 @@ impl Incarnation {
         if std::mem::replace(&mut self.deletions, deleted.len()) == deleted.len() {
             return;
         }
-        // The store is asked: it also has what was deleted while this broker was away.
+        // Query the store, which also has topics that were deleted while this broker was down.
         let stored = self
             .manager
             .store
@@ -360,11 +366,11 @@ impl Incarnation {
             routing.by_name.insert(topic.name.clone(), route);
         }
         self.manager.routing.store(Arc::new(routing));
-        // Fetchers find their partitions by the routing.
+        // Fetchers find their partitions through the routing table.
         self.shared.following.send_modify(|version| *version += 1);
     }
 
-    /// One fetcher for each other broker; it sleeps while it has nothing to follow there.
+    /// Starts one fetcher for each other broker. It is idle while no partition follows that broker.
     fn start_fetchers(&mut self, image: &MetadataImage) {
         for id in image
             .brokers
@@ -393,7 +399,7 @@ impl Incarnation {
     async fn end(self) {
         self.ended.send_replace(true);
         for fetcher in self.fetchers.into_values() {
-            // It ended, or it panicked and has said so.
+            // The task finished, or its panic was already reported.
             let _ = fetcher.await;
         }
         self.manager.routing.store(Arc::default());
@@ -406,7 +412,7 @@ impl Incarnation {
     }
 }
 
-/// What an incarnation reacts to.
+/// The events that an incarnation handles.
 enum Event {
     Stop,
     Registered,
@@ -416,15 +422,15 @@ enum Event {
     Retain,
 }
 
-/// Until the flag is set, or nobody can set it any more.
-async fn turned_true(flag: &mut watch::Receiver<bool>) {
-    // An error says that nobody can.
+/// Waits until the flag is set or its sender is dropped.
+async fn wait_until_set(flag: &mut watch::Receiver<bool>) {
+    // An error means that the sender was dropped.
     let _ = flag.wait_for(|set| *set).await;
 }
 
 struct Held {
     partition: Arc<Partition>,
-    told: Option<Arc<PartitionMeta>>,
+    sent_meta: Option<Arc<PartitionMeta>>,
 }
 
 fn configs_index(image: &MetadataImage, topic: &TopicImage) -> u64 {
@@ -434,6 +440,6 @@ fn configs_index(image: &MetadataImage, topic: &TopicImage) -> u64 {
 async fn stop(partition: &Partition) {
     let (done, ended) = oneshot::channel();
     partition.send(Message::Stop { done });
-    // An error means that it has ended already.
+    // An error means that the actor has already exited.
     let _ = ended.await;
 }

@@ -1,6 +1,5 @@
-//! Looks through what is on disk, a little at a time, round and round: damage is to be found while
-//! other replicas still have what was written. What is in memory is looked at when it is not any
-//! more.
+//! The scrubber: continuously verifies the log on disk at a limited rate, to find corruption while
+//! other replicas still have intact copies. Cached batches are verified after their eviction.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,12 +9,12 @@ use tokio::sync::watch;
 
 use crate::manager::ReplicaManager;
 
-/// Between two looks.
+/// Delay between two steps.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Between two rounds through everything.
-const REST: Duration = Duration::from_secs(5);
+/// Delay between two full scans.
+const SCAN_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Runs until `ended`, reading `per_second` bytes at most; 0: not at all.
+/// Runs until `ended`, reading at most `per_second` bytes a second; 0 disables scrubbing.
 pub(super) async fn run(
     manager: Arc<ReplicaManager>,
     per_second: usize,
@@ -27,11 +26,11 @@ pub(super) async fn run(
     tokio::select! {
         biased;
         _ = ended.wait_for(|ended| *ended) => {}
-        () = look_for_ever(&manager, per_second.div_ceil(10)) => {}
+        () = scrub_forever(&manager, per_second.div_ceil(10)) => {}
     }
 }
 
-async fn look_for_ever(manager: &ReplicaManager, bytes: usize) {
+async fn scrub_forever(manager: &ReplicaManager, bytes: usize) {
     let mut at: Option<(TopicPartition, Offset)> = None;
     loop {
         tokio::time::sleep(PAUSE).await;
@@ -42,7 +41,7 @@ async fn look_for_ever(manager: &ReplicaManager, bytes: usize) {
         let Some(partition) = all.get(from) else {
             at = None;
             drop(routing);
-            tokio::time::sleep(REST).await;
+            tokio::time::sleep(SCAN_INTERVAL).await;
             continue;
         };
         let tp = partition.tp();
@@ -51,7 +50,7 @@ async fn look_for_ever(manager: &ReplicaManager, bytes: usize) {
             Some((known, offset)) if known == tp => offset,
             _ => view.log_start(),
         };
-        let (next, damaged) = view.look_through(begin, bytes);
+        let (next, damaged) = view.scrub(begin, bytes);
         if let Some(offset) = damaged {
             partition.damaged_at(offset);
         }
@@ -61,7 +60,7 @@ async fn look_for_ever(manager: &ReplicaManager, bytes: usize) {
         };
         if at.is_none() {
             drop(routing);
-            tokio::time::sleep(REST).await;
+            tokio::time::sleep(SCAN_INTERVAL).await;
         }
     }
 }

@@ -1,14 +1,14 @@
-//! Files in memory, on a disk that can fail in every way that matters to a log.
+//! An in-memory file system with injection of the faults that matter to a log.
 //!
-//! * [`MemoryStorage::crash`] is a power loss: what was not synced is lost or torn, block by block
-//!   and in any order, as the generator decides. Or the process dies alone: everything is still
-//!   there to be read, and no more durable than before.
-//! * [`MemoryStorage::blow_fuse_after`]: the disk dies in the middle of the n-th change from now;
-//!   so a crash can land inside any operation.
-//! * A capacity (disk full), and errors of the next datasync or read.
+//! * [`MemoryStorage::crash`] simulates a power loss, in which unsynced writes are lost or torn
+//!   randomly, block by block and in any order. It can also simulate a process crash, after which
+//!   all writes are readable but no more durable than before.
+//! * [`MemoryStorage::blow_fuse_after`] kills the disk in the middle of the n-th next change, so a
+//!   crash can occur inside any operation.
+//! * The disk can have a capacity limit, and can fail reads or the next datasync.
 //!
-//! A name made by `create`, or changed by `replace` or `remove`, is durable when the call
-//! returns, as [`Storage`] promises; one made by `create_soon` can be lost with its file.
+//! As [`Storage`] promises, directory changes by `create`, `replace` and `remove` are durable on
+//! return. A file from `create_soon` can be lost entirely.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IoSlice};
@@ -20,18 +20,17 @@ use rand::Rng;
 
 use crate::{File, Storage};
 
-/// A write reaches the disk in blocks of this many bytes, each or not.
+/// Each block of this many bytes reaches the disk atomically or not at all.
 const BLOCK: usize = 512;
 
-/// What a power loss does to writes that were not synced.
+/// The effect of a crash on unsynced writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Crash {
-    /// None of them reached the disk.
+    /// A power loss in which none reached the disk.
     LoseUnsynced,
-    /// The process died, the machine did not: all of them are there to be read, and a later power
-    /// loss can still take them.
+    /// A process crash: all stay readable, and a later power loss can still lose them.
     KeepUnsynced,
-    /// Each block of each of them did or did not.
+    /// A power loss in which a random subset of their blocks reached the disk.
     TearUnsynced,
 }
 
@@ -49,21 +48,21 @@ struct Inode {
 }
 
 #[derive(Debug, Default)]
-struct World {
+struct DiskState {
     files: BTreeMap<PathBuf, Arc<Mutex<Inode>>>,
-    /// Files whose names a power loss can take.
-    unnamed: BTreeSet<PathBuf>,
+    /// Files whose directory entries are not yet durable.
+    unsynced_names: BTreeSet<PathBuf>,
     locks: BTreeMap<PathBuf, Arc<()>>,
-    /// Changes until the disk dies; `None`: never.
+    /// Changes left until the disk dies; `None` means never.
     fuse: Option<u64>,
     capacity: Option<usize>,
     fail_datasync: bool,
     fail_reads: bool,
-    /// Reads that failed by order, since the last order.
+    /// Injected read failures since `fail_reads` was last called.
     failed_reads: u64,
-    /// A place that cannot be read any more.
+    /// An unreadable position in a file.
     bad_sector: Option<(Arc<Mutex<Inode>>, u64)>,
-    /// Errors of the operating system with which writes, and new or removed names, are refused.
+    /// The errno with which writes, and file creations or removals, fail.
     refuse_writes: Option<i32>,
     refuse_names: Option<i32>,
 }
@@ -71,8 +70,8 @@ struct World {
 /// A file system in memory. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryStorage {
-    world: Arc<Mutex<World>>,
-    /// Set when the process that has this mount is dead: what its destructors write is refused.
+    state: Arc<Mutex<DiskState>>,
+    /// Set when this mount's process is dead, so that writes from its destructors fail.
     unmounted: Arc<AtomicBool>,
 }
 
@@ -97,7 +96,7 @@ fn apply(content: &mut Vec<u8>, at: usize, bytes: &[u8]) {
 }
 
 impl Inode {
-    /// The file as whoever comes after the crash finds it.
+    /// The file's state after the crash.
     fn after(&mut self, crash: Crash, rng: &mut impl Rng) -> Self {
         let durable = std::mem::take(&mut self.durable);
         let unsynced = std::mem::take(&mut self.unsynced);
@@ -120,7 +119,7 @@ impl Inode {
     }
 }
 
-/// What the disk holds of `unsynced` changes, on top of `content`.
+/// Applies a random subset of the `unsynced` changes to `content`.
 fn torn(mut content: Vec<u8>, unsynced: &[Change], rng: &mut impl Rng) -> Vec<u8> {
     for change in unsynced {
         match change {
@@ -130,7 +129,7 @@ fn torn(mut content: Vec<u8>, unsynced: &[Change], rng: &mut impl Rng) -> Vec<u8
                 }
             }
             Change::Write { at, bytes } => {
-                // Biased per write, so that whole writes survive and vanish often enough.
+                // Choose the odds per write, so that whole writes often survive or vanish.
                 let odds = [0.0, 0.5, 0.9, 1.0][rng.random_range(0..4)];
                 for (block, part) in bytes.chunks(BLOCK).enumerate() {
                     if rng.random_bool(odds) {
@@ -150,35 +149,35 @@ impl MemoryStorage {
         Self::default()
     }
 
-    fn world(&self) -> MutexGuard<'_, World> {
-        locked(&self.world)
+    fn state(&self) -> MutexGuard<'_, DiskState> {
+        locked(&self.state)
     }
 
-    /// The process that used the disk died, its kernel lives: a blown fuse and other faults are
-    /// gone, and what was written is there, synced or not.
-    pub fn mend(&self) {
-        let mut world = self.world();
-        world.fuse = None;
-        world.fail_datasync = false;
-        world.fail_reads = false;
+    /// Clears the fuse and the injected datasync and read failures, as when a process dies but its
+    /// kernel survives. All writes stay readable, synced or not.
+    pub fn clear_faults(&self) {
+        let mut state = self.state();
+        state.fuse = None;
+        state.fail_datasync = false;
+        state.fail_reads = false;
     }
 
-    /// The same disk for the next process.
+    /// Mounts the same disk for the next process.
     #[must_use]
     pub fn remount(&self) -> Self {
         Self {
-            world: self.world.clone(),
+            state: self.state.clone(),
             unmounted: Arc::default(),
         }
     }
 
-    /// Another disk with the same durable contents.
+    /// Returns a separate disk with the same durable content.
     #[must_use]
     pub fn copy(&self) -> Self {
         let other = Self::new();
-        let world = self.world();
-        let named = |(path, _): &(&PathBuf, _)| !world.unnamed.contains(*path);
-        for (path, inode) in world.files.iter().filter(named) {
+        let state = self.state();
+        let named = |(path, _): &(&PathBuf, _)| !state.unsynced_names.contains(*path);
+        for (path, inode) in state.files.iter().filter(named) {
             let durable = locked(inode).durable.clone();
             let inode = Inode {
                 current: durable.clone(),
@@ -186,119 +185,120 @@ impl MemoryStorage {
                 unsynced: Vec::new(),
             };
             let inode = Arc::new(Mutex::new(inode));
-            other.world().files.insert(path.clone(), inode);
+            other.state().files.insert(path.clone(), inode);
         }
         other
     }
 
-    /// From now on nothing is changed any more through this mount and the files opened by it.
-    /// What was written stays, as in the page cache of a kernel whose process was killed.
+    /// Rejects all further changes through this mount and its open files. Earlier writes stay, as
+    /// in the page cache after a process is killed.
     pub fn unmount(&self) {
         self.unmounted.store(true, Ordering::Release);
-        self.world().locks.clear();
+        self.state().locks.clear();
     }
 
-    /// The world, to be changed.
-    fn changing(&self) -> io::Result<MutexGuard<'_, World>> {
+    /// Locks the state for a change. Fails after an unmount.
+    fn lock_for_change(&self) -> io::Result<MutexGuard<'_, DiskState>> {
         match self.unmounted.load(Ordering::Acquire) {
             true => Err(dead()),
-            false => Ok(self.world()),
+            false => Ok(self.state()),
         }
     }
 
-    /// The disk dies within the change after the next `changes`: it fails, done in part, and so
-    /// does everything after it until [`Self::crash`].
+    /// Kills the disk midway through the last of the next `changes` changes. That change is partial
+    /// and fails, as does every later one until [`Self::crash`].
     pub fn blow_fuse_after(&self, changes: u64) {
-        self.world().fuse = Some(changes);
+        self.state().fuse = Some(changes);
     }
 
     /// Whether the fuse has blown.
     #[must_use]
     pub fn is_dead(&self) -> bool {
-        self.world().fuse == Some(0)
+        self.state().fuse == Some(0)
     }
 
-    /// Bytes that all files together may have; `None`: no limit.
+    /// Limits the total size of all files; `None` means no limit.
     pub fn set_capacity(&self, capacity: Option<usize>) {
-        self.world().capacity = capacity;
+        self.state().capacity = capacity;
     }
 
-    /// The next datasync fails, and what it should have synced will be lost in a crash.
+    /// Makes the next datasync fail. Its unsynced data will be lost in a crash.
     pub fn fail_next_datasync(&self) {
-        self.world().fail_datasync = true;
+        self.state().fail_datasync = true;
     }
 
-    /// Takes [`MemoryStorage::fail_next_datasync`] back: whether it was still to come.
-    pub fn spare_next_datasync(&self) -> bool {
-        std::mem::take(&mut self.world().fail_datasync)
+    /// Cancels [`MemoryStorage::fail_next_datasync`]. Returns whether the failure was still
+    /// pending.
+    pub fn cancel_datasync_failure(&self) -> bool {
+        std::mem::take(&mut self.state().fail_datasync)
     }
 
-    /// Whether a datasync that is to fail has not come yet.
+    /// Whether an injected datasync failure is still pending.
     #[must_use]
     pub fn will_fail_datasync(&self) -> bool {
-        self.world().fail_datasync
+        self.state().fail_datasync
     }
 
-    /// Reads fail from now on, or work again.
+    /// Makes all reads fail, or work again.
     pub fn fail_reads(&self, fail: bool) {
-        let mut world = self.world();
-        world.fail_reads = fail;
-        world.failed_reads = 0;
+        let mut state = self.state();
+        state.fail_reads = fail;
+        state.failed_reads = 0;
     }
 
-    /// What holds this byte of a file cannot be read any more.
+    /// Makes every read that includes byte `at` of a file fail.
     ///
     /// # Panics
     /// If there is no such file.
-    pub fn wear_out(&self, path: &Path, at: u64) {
-        let mut world = self.world();
-        world.bad_sector = Some((Arc::clone(&world.files[path]), at));
+    pub fn add_bad_sector(&self, path: &Path, at: u64) {
+        let mut state = self.state();
+        state.bad_sector = Some((Arc::clone(&state.files[path]), at));
     }
 
     /// Reads that have failed since [`Self::fail_reads`] was last called.
     #[must_use]
     pub fn failed_reads(&self) -> u64 {
-        self.world().failed_reads
+        self.state().failed_reads
     }
 
-    /// Writes are refused with this error (`errno`) and change nothing, or work again.
+    /// Makes writes fail with `errno` and change nothing; `None` restores them.
     pub fn refuse_writes(&self, errno: Option<i32>) {
-        self.world().refuse_writes = errno;
+        self.state().refuse_writes = errno;
     }
 
-    /// Making and removing files is refused with this error (`errno`), or works again.
+    /// Makes file creation and removal fail with `errno`; `None` restores them.
     pub fn refuse_names(&self, errno: Option<i32>) {
-        self.world().refuse_names = errno;
+        self.state().refuse_names = errno;
     }
 
-    /// Power loss or death of the process: what is left is what a later `open` sees. Files opened
-    /// before must not be used any more. Faults are cleared; the capacity stays.
+    /// Simulates a power loss or process crash. A later `open` sees what survived, and files opened
+    /// earlier must not be used again. Faults are cleared, but the capacity limit stays.
     pub fn crash(&self, crash: Crash, rng: &mut impl Rng) {
-        let mut world = self.world();
+        let mut state = self.state();
         if crash != Crash::KeepUnsynced {
-            for path in std::mem::take(&mut world.unnamed) {
+            for path in std::mem::take(&mut state.unsynced_names) {
                 if crash == Crash::LoseUnsynced || rng.random() {
-                    world.files.remove(&path);
+                    state.files.remove(&path);
                 }
             }
         }
-        for inode in world.files.values_mut() {
+        for inode in state.files.values_mut() {
             let found = locked(inode).after(crash, rng);
             *inode = Arc::new(Mutex::new(found));
         }
-        world.fuse = None;
-        world.fail_datasync = false;
-        world.fail_reads = false;
-        world.locks.clear();
+        state.fuse = None;
+        state.fail_datasync = false;
+        state.fail_reads = false;
+        state.locks.clear();
     }
 
-    /// Changes the bytes of a file behind everybody's back.
+    /// Modifies a file's bytes directly, to simulate corruption.
     ///
     /// # Panics
     /// If there is no such file.
     pub fn tamper(&self, path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
-        let world = self.world();
-        let mut inode = locked(&world.files[path]);
+        let state = self.state();
+        let mut inode = locked(&state.files[path]);
         change(&mut inode.current);
         inode.durable = inode.current.clone();
         inode.unsynced.clear();
@@ -307,11 +307,11 @@ impl MemoryStorage {
     /// Every file with its size, sorted.
     #[must_use]
     pub fn files(&self) -> Vec<(PathBuf, usize)> {
-        let world = self.world();
+        let state = self.state();
         let sized = |(path, inode): (&PathBuf, &Arc<Mutex<Inode>>)| {
             (path.clone(), locked(inode).current.len())
         };
-        world.files.iter().map(sized).collect()
+        state.files.iter().map(sized).collect()
     }
 }
 
@@ -322,9 +322,9 @@ fn refused(errno: Option<i32>) -> io::Result<()> {
     }
 }
 
-impl World {
-    /// Counts one change; says whether it is the one in which the disk dies.
-    fn burn(&mut self) -> io::Result<bool> {
+impl DiskState {
+    /// Counts one change, and returns whether the disk dies during it.
+    fn count_change(&mut self) -> io::Result<bool> {
         match &mut self.fuse {
             Some(0) => Err(dead()),
             Some(left) => {
@@ -355,10 +355,10 @@ impl File for MemoryFile {
         buffers
             .iter()
             .for_each(|buffer| bytes.extend_from_slice(buffer));
-        let mut world = self.storage.changing()?;
-        refused(world.refuse_writes)?;
-        let dies = world.burn()?;
-        let room = world.room();
+        let mut state = self.storage.lock_for_change()?;
+        refused(state.refuse_writes)?;
+        let dies = state.count_change()?;
+        let room = state.room();
         let mut inode = locked(&self.inode);
         let grows = (at + bytes.len()).saturating_sub(inode.current.len());
         let full = grows > room;
@@ -378,19 +378,19 @@ impl File for MemoryFile {
     }
 
     fn read_at(&self, position: u64, buffer: &mut [u8]) -> io::Result<usize> {
-        let mut world = self.storage.world();
-        if world.fail_reads {
-            world.failed_reads += 1;
+        let mut state = self.storage.state();
+        if state.fail_reads {
+            state.failed_reads += 1;
             return Err(io::Error::other("the disk cannot be read"));
         }
         let read = position..position + buffer.len() as u64;
-        if let Some((inode, at)) = &world.bad_sector
+        if let Some((inode, at)) = &state.bad_sector
             && Arc::ptr_eq(inode, &self.inode)
             && read.contains(at)
         {
             return Err(io::Error::other("a bad sector"));
         }
-        drop(world);
+        drop(state);
         let inode = locked(&self.inode);
         let from = usize::try_from(position).map_err(io::Error::other)?;
         let rest = inode.current.get(from..).unwrap_or_default();
@@ -400,12 +400,12 @@ impl File for MemoryFile {
     }
 
     fn datasync(&self) -> io::Result<()> {
-        let mut world = self.storage.changing()?;
-        if world.burn()? {
+        let mut state = self.storage.lock_for_change()?;
+        if state.count_change()? {
             return Err(dead());
         }
         let mut inode = locked(&self.inode);
-        if std::mem::take(&mut world.fail_datasync) {
+        if std::mem::take(&mut state.fail_datasync) {
             inode.unsynced.clear();
             return Err(io::Error::other("the disk could not sync"));
         }
@@ -422,7 +422,7 @@ impl File for MemoryFile {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        if self.storage.changing()?.burn()? {
+        if self.storage.lock_for_change()?.count_change()? {
             return Err(dead());
         }
         let len = usize::try_from(len).map_err(io::Error::other)?;
@@ -452,40 +452,42 @@ impl Storage for MemoryStorage {
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
-        let world = self.world();
-        let inside = world.files.keys().filter(|path| path.parent() == Some(dir));
+        let state = self.state();
+        let inside = state.files.keys().filter(|path| path.parent() == Some(dir));
         let names = inside.filter_map(|path| Some(path.file_name()?.to_str()?.to_owned()));
         Ok(names.collect())
     }
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
         let file = self.create_soon(path)?;
-        self.world().unnamed.remove(path);
+        self.state().unsynced_names.remove(path);
         Ok(file)
     }
 
     fn sync_names(&self, dir: &Path) -> io::Result<()> {
-        let mut world = self.changing()?;
-        if world.burn()? {
+        let mut state = self.lock_for_change()?;
+        if state.count_change()? {
             return Err(dead());
         }
-        world.unnamed.retain(|path| path.parent() != Some(dir));
+        state
+            .unsynced_names
+            .retain(|path| path.parent() != Some(dir));
         Ok(())
     }
 
     fn create_soon(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        let mut world = self.changing()?;
-        refused(world.refuse_names)?;
-        if world.files.contains_key(path) {
+        let mut state = self.lock_for_change()?;
+        refused(state.refuse_names)?;
+        if state.files.contains_key(path) {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
-        if world.room() == 0 {
+        if state.room() == 0 {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        let dies = world.burn()?;
+        let dies = state.count_change()?;
         let inode = Arc::new(Mutex::new(Inode::default()));
-        world.files.insert(path.to_owned(), inode.clone());
-        world.unnamed.insert(path.to_owned());
+        state.files.insert(path.to_owned(), inode.clone());
+        state.unsynced_names.insert(path.to_owned());
         match dies {
             true => Err(dead()),
             false => Ok(self.file(&inode)),
@@ -493,17 +495,17 @@ impl Storage for MemoryStorage {
     }
 
     fn open(&self, path: &Path, _write: bool) -> io::Result<Arc<dyn File>> {
-        let world = self.world();
-        let inode = world.files.get(path).ok_or(io::ErrorKind::NotFound)?;
+        let state = self.state();
+        let inode = state.files.get(path).ok_or(io::ErrorKind::NotFound)?;
         Ok(self.file(inode))
     }
 
     fn replace(&self, path: &Path, contents: &[u8]) -> io::Result<()> {
-        let mut world = self.changing()?;
-        if world.burn()? {
+        let mut state = self.lock_for_change()?;
+        if state.count_change()? {
             return Err(dead());
         }
-        if world.room() < contents.len() {
+        if state.room() < contents.len() {
             return Err(io::ErrorKind::StorageFull.into());
         }
         let inode = Inode {
@@ -511,34 +513,52 @@ impl Storage for MemoryStorage {
             current: contents.to_vec(),
             unsynced: Vec::new(),
         };
-        world
+        state
             .files
             .insert(path.to_owned(), Arc::new(Mutex::new(inode)));
         Ok(())
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        let mut world = self.changing()?;
-        refused(world.refuse_names)?;
-        if world.burn()? {
+        let mut state = self.lock_for_change()?;
+        refused(state.refuse_names)?;
+        if state.count_change()? {
             return Err(dead());
         }
-        world.files.remove(path);
-        world.unnamed.remove(path);
+        state.files.remove(path);
+        state.unsynced_names.remove(path);
         Ok(())
     }
 
     fn free_space(&self, _dir: &Path) -> io::Result<u64> {
-        Ok(self.world().room() as u64)
+        Ok(self.state().room() as u64)
     }
 
     fn lock(&self, dir: &Path) -> io::Result<Box<dyn Send + Sync>> {
-        let mut world = self.world();
-        let holder = world.locks.entry(dir.to_owned()).or_default();
+        let mut state = self.state();
+        let holder = state.locks.entry(dir.to_owned()).or_default();
         if Arc::strong_count(holder) > 1 {
             return Err(io::ErrorKind::WouldBlock.into());
         }
         Ok(Box::new(holder.clone()))
+    }
+}
+
+#[doc(hidden)]
+impl MemoryStorage {
+    #[deprecated = "renamed to `clear_faults`"]
+    pub fn mend(&self) {
+        self.clear_faults();
+    }
+
+    #[deprecated = "renamed to `cancel_datasync_failure`"]
+    pub fn spare_next_datasync(&self) -> bool {
+        self.cancel_datasync_failure()
+    }
+
+    #[deprecated = "renamed to `add_bad_sector`"]
+    pub fn wear_out(&self, path: &Path, at: u64) {
+        self.add_bad_sector(path, at);
     }
 }
 

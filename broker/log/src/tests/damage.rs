@@ -1,6 +1,6 @@
-//! Damage that is no crash: flipped bits and missing files. A torn tail is cut, a batch of which
-//! one bit was flipped is fetched again, anything else is refused with file and position, and
-//! nothing is changed then.
+//! Corruption other than crashes: flipped bits and missing files. A torn tail is truncated, and a
+//! batch with one flipped bit is refetched. Anything else fails recovery with a file and position,
+//! and changes nothing.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,8 +18,8 @@ use super::support::{
     tp,
 };
 use crate::{
-    AppendError, LogConfig, LogFound, LogIdentity, LogStore, Mended, OpenError, PartitionLog,
-    ReadError,
+    AppendError, LogConfig, LogFound, LogIdentity, LogStore, OpenError, PartitionLog, ReadError,
+    RepairOutcome,
 };
 
 const EPOCH: LeaderEpoch = LeaderEpoch(1);
@@ -58,9 +58,9 @@ fn contents(disk: &MemoryStorage) -> Vec<(PathBuf, Vec<u8>)> {
         .collect()
 }
 
-/// A follower's part: it says that it holds only what is below, serves nothing of what is damaged,
-/// and puts the leader's batch in its place.
-fn mend_like(log: &mut PartitionLog, store: &LogStore, models: &[ModelLog]) {
+/// Acts as a follower: it fetches from the start of the damage, serves no corrupt data, and
+/// installs the leader's batch.
+fn repair_from_models(log: &mut PartitionLog, store: &LogStore, models: &[ModelLog]) {
     let (from, _) = log.fetch_position();
     assert!(from < log.written_end());
     let snapshot = log.snapshot();
@@ -69,14 +69,14 @@ fn mend_like(log: &mut PartitionLog, store: &LogStore, models: &[ModelLog]) {
     let serial = models.iter().position(|model| model.end > from.get());
     let serial = serial.unwrap() as u64 - 1;
     let right = stored(&batch(serial, 2, 300), from.get(), EPOCH.get());
-    // Half a batch mends nothing.
-    assert!(log.mend(&right.slice(..right.len() / 2)).is_err());
-    log.mend(&right).unwrap();
+    // Half a batch repairs nothing.
+    assert!(log.repair(&right.slice(..right.len() / 2)).is_err());
+    log.repair(&right).unwrap();
     while store.commit_pending() {}
     assert!(!log.is_damaged());
 }
 
-/// A log of batches of two records, one byte of the first of which is not what was written.
+/// A log of two-record batches, the first of which has a corrupt byte.
 struct Damaged {
     disk: MemoryStorage,
     store: LogStore,
@@ -84,7 +84,7 @@ struct Damaged {
     batches: Vec<Bytes>,
 }
 
-/// Nothing of it is kept in memory.
+/// Settings without a cache.
 fn uncached() -> LogConfig {
     LogConfig {
         cache_bytes: 0,
@@ -93,8 +93,8 @@ fn uncached() -> LogConfig {
 }
 
 impl Damaged {
-    /// Four batches that lie together and one by itself; the log begins at `start`, and somebody
-    /// noticed the damage who read there.
+    /// Four batches in one extent and a fifth in another. The log starts at `start`, and a read
+    /// there has detected the damage.
     fn from(start: i64) -> Self {
         let disk = MemoryStorage::new();
         let (store, _) = open(&disk, uncached()).unwrap();
@@ -121,8 +121,8 @@ impl Damaged {
         }
     }
 
-    /// The log is sound and holds `right`, now and after another start.
-    fn expect_mended_to(self, right: &[u8]) {
+    /// Asserts that the log is intact and contains `right`, now and after a restart.
+    fn expect_repaired_to(self, right: &[u8]) {
         let read = |log: &PartitionLog| {
             let snapshot = log.snapshot();
             let (start, end) = (snapshot.log_start(), snapshot.end());
@@ -144,36 +144,39 @@ impl Damaged {
     }
 }
 
-/// Where the log's start has passed a part of what lies together, the leader sends the rest.
+/// If the log start offset lies within the extent, the leader sends only the rest of it.
 #[test]
-fn damage_around_the_logs_start_is_mended_with_what_is_left() {
+fn damage_around_the_log_start_is_repaired_with_the_remaining_batches() {
     let mut damaged = Damaged::from(5);
     assert_eq!(damaged.log.fetch_position().0, Offset(5));
     let right = damaged.batches[2..].concat();
     let together: Bytes = damaged.batches[2..4].concat().into();
-    assert_eq!(damaged.log.mend(&together).unwrap(), Mended::Replaced);
-    damaged.expect_mended_to(&right);
+    assert_eq!(
+        damaged.log.repair(&together).unwrap(),
+        RepairOutcome::Replaced
+    );
+    damaged.expect_repaired_to(&right);
 }
 
-/// What this log and the leader's have in common may be committed. It takes the damage's place in
-/// one step: a disk that is full, or a crash, leaves all or nothing of it.
+/// The prefix shared with the leader may be committed, so it replaces the damage atomically, even
+/// on a full disk or across a crash.
 #[test]
-fn where_the_leaders_log_parts_the_common_part_is_at_no_time_missing() {
+fn repair_from_a_diverging_leader_never_drops_the_shared_prefix() {
     let mut damaged = Damaged::from(5);
     let theirs = stored(&batch(9, 2, 300), 6, 2);
     let common = damaged.batches[2].clone();
-    let found = damaged.log.mend(&[&common[..], &theirs].concat().into());
-    let parted = Mended::Parted {
+    let found = damaged.log.repair(&[&common[..], &theirs].concat().into());
+    let parted = RepairOutcome::Parted {
         from: Offset(5),
         at: Offset(6),
         shared: common.len(),
     };
     assert_eq!(found.unwrap(), parted);
     damaged.disk.set_capacity(Some(0));
-    // The committer finds out with the first frame.
+    // The committer detects this with the first frame.
     damaged.log.note_producers(Offset(6), Bytes::new()).unwrap();
     while damaged.store.commit_pending() {}
-    let full = damaged.log.end_with(&common);
+    let full = damaged.log.replace_suffix(&common);
     assert!(
         matches!(full, Err(AppendError::DiskFull { .. })),
         "{full:?}"
@@ -181,38 +184,38 @@ fn where_the_leaders_log_parts_the_common_part_is_at_no_time_missing() {
     assert_eq!(damaged.log.written_end(), Offset(10));
     damaged.disk.set_capacity(None);
     while damaged.store.commit_pending() {}
-    damaged.log.end_with(&common).unwrap();
+    damaged.log.replace_suffix(&common).unwrap();
     assert_eq!(damaged.log.held_end(), Offset(5), "until it is written");
     while damaged.store.commit_pending() {}
     assert_eq!(damaged.log.held_end(), Offset(6));
     damaged.log.append_as_follower(&theirs).unwrap();
-    damaged.expect_mended_to(&[common, theirs].concat());
+    damaged.expect_repaired_to(&[common, theirs].concat());
 }
 
-/// The leader's log ends within what is damaged here: what both have stays, since it may be
-/// committed, and the rest is cut where the leader goes on with another epoch.
+/// The leader's log ends within the damage. The shared prefix stays, since it may be committed, and
+/// the rest is truncated where the leader's next epoch starts.
 #[test]
-fn damage_that_is_longer_than_the_leaders_log_is_mended_as_far_as_that_goes() {
+fn damage_is_repaired_up_to_the_leaders_log_end() {
     let mut damaged = Damaged::from(0);
     let log = &mut damaged.log;
     assert_eq!(log.fetch_position(), (Offset(0), None));
     let shared: Bytes = damaged.batches[..2].concat().into();
-    assert_eq!(log.mend(&shared).unwrap(), Mended::Replaced);
+    assert_eq!(log.repair(&shared).unwrap(), RepairOutcome::Replaced);
     assert_eq!(log.fetch_position(), (Offset(4), Some(EPOCH)));
     assert_eq!(log.written_end(), Offset(10), "nothing is cut");
     let theirs = stored(&batch(9, 2, 300), 4, 2);
-    let parted = Mended::Parted {
+    let parted = RepairOutcome::Parted {
         from: Offset(4),
         at: Offset(4),
         shared: 0,
     };
-    assert_eq!(log.mend(&theirs).unwrap(), parted);
+    assert_eq!(log.repair(&theirs).unwrap(), parted);
     log.truncate(Offset(4)).unwrap();
     log.append_as_follower(&theirs).unwrap();
-    damaged.expect_mended_to(&[shared, theirs].concat());
+    damaged.expect_repaired_to(&[shared, theirs].concat());
 }
 
-/// Nothing later says that the last records were durable, and yet they may have been acknowledged.
+/// Nothing proves that the last records were durable, yet they may have been acknowledged.
 #[test]
 fn a_flipped_bit_in_the_last_records_loses_nothing() {
     let disk = MemoryStorage::new();
@@ -245,9 +248,9 @@ fn two_flipped_bits_in_the_middle_are_refused() {
 proptest! {
     #![proptest_config(cases(256))]
 
-    /// A flipped bit never changes what is read. In a batch that is known to have been durable it
-    /// is damage that the leader's copy mends. Elsewhere it is refused, unless it may be a torn
-    /// tail: it lies in the last group of the last file and no clean stop vouches for it.
+    /// A flipped bit never changes what is read. In a batch known to be durable, the leader's copy
+    /// repairs it. Elsewhere recovery fails, unless it may be a torn tail: in the last group of the
+    /// last file, without a clean shutdown.
     #[test]
     fn a_flipped_bit_is_mended_refused_or_cut_off(seed in any::<u64>(), clean in any::<bool>()) {
         let rng = &mut ChaCha8Rng::seed_from_u64(seed);
@@ -265,10 +268,10 @@ proptest! {
                 let whole = models.last().unwrap();
                 if log.is_damaged() {
                     prop_assert_eq!(log.written_end().get(), whole.end);
-                    mend_like(&mut log, &store, &models);
+                    repair_from_models(&mut log, &store, &models);
                     assert_like(&log, whole, 1000);
                     drop((log, store));
-                    // What is wrong on disk is still there, and nobody reads it any more.
+                    // The corrupt bytes are still on disk, but are no longer read.
                     let store = healthy(&disk);
                     let log = take(&store, tp(1, 0));
                     prop_assert!(!log.is_damaged());
@@ -296,7 +299,7 @@ proptest! {
         }
     }
 
-    /// Files may be cut short only where nothing says that more was durable.
+    /// A shortened file is accepted only if nothing proves that more was durable.
     #[test]
     fn a_file_cut_short_is_refused_or_cut_off(seed in any::<u64>(), clean in any::<bool>()) {
         let rng = &mut ChaCha8Rng::seed_from_u64(seed);
@@ -347,7 +350,7 @@ fn a_missing_first_file_is_refused() {
 }
 
 #[test]
-fn a_log_knows_whose_it_is_and_whether_it_is_the_one_that_was() {
+fn a_log_records_its_owner_and_id() {
     let disk = MemoryStorage::new();
     let of = |broker, id| LogConfig {
         identity: Some(LogIdentity {
@@ -396,7 +399,7 @@ fn a_log_of_which_only_the_identity_is_left_is_refused() {
             store.close(BrokerEpoch(1)).unwrap();
         }
     }
-    // It has not one record of a partition, and yet it is known that it had files.
+    // The log has no partition records, yet it is known to have had files.
     for (path, _) in disk.files() {
         if !path.ends_with("identity") {
             disk.remove(&path).unwrap();
@@ -507,11 +510,11 @@ fn damage_is_found_when_it_is_read() {
 }
 
 #[test]
-fn what_is_sound_before_a_bad_sector_is_served() {
+fn intact_data_before_a_bad_sector_is_served() {
     let disk = MemoryStorage::new();
     let store = healthy(&disk);
     let mut log = take(&store, tp(1, 0));
-    // Of two epochs, they are two extents side by side, which are read at once.
+    // Two epochs make two adjacent extents, which are read together.
     let [first, second] = [(0, 1), (2, 2)].map(|(at, epoch)| stored(&batch(1, 2, 300), at, epoch));
     let both = [&first[..], &second[..]].concat().into();
     log.append_as_follower(&both).unwrap();
@@ -524,7 +527,7 @@ fn what_is_sound_before_a_bad_sector_is_served() {
     let at = bytes.windows(second.len()).position(|part| part == second);
     let store = healthy(&disk);
     let log = take(&store, tp(1, 0));
-    disk.wear_out(&path, at.unwrap() as u64 + 100);
+    disk.add_bad_sector(&path, at.unwrap() as u64 + 100);
     let snapshot = log.snapshot();
     let read = |from| snapshot.read(Offset(from), snapshot.end(), 1 << 20, true);
     assert_eq!(read(0).unwrap().into_bytes(), first);
@@ -532,7 +535,7 @@ fn what_is_sound_before_a_bad_sector_is_served() {
 }
 
 #[test]
-fn a_damaged_note_on_producers_is_passed_over() {
+fn a_corrupt_producer_snapshot_is_skipped() {
     let disk = MemoryStorage::new();
     let store = healthy(&disk);
     let mut log = take(&store, tp(1, 0));
@@ -561,7 +564,7 @@ fn a_damaged_note_on_producers_is_passed_over() {
 }
 
 #[test]
-fn foreign_files_are_left_alone() {
+fn unrelated_files_are_left_alone() {
     let disk = MemoryStorage::new();
     disk.replace(Path::new("log/notes.txt"), b"mine").unwrap();
     written(&disk, 3, false);

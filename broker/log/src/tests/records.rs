@@ -1,4 +1,5 @@
-//! What is done with the records inside batches: admission, search by time, age without a time.
+//! Tests of the records inside batches: validation, lookup by timestamp, and retention without
+//! timestamps.
 
 use std::time::Duration;
 
@@ -22,12 +23,12 @@ const ANY: Admission = Admission {
     after_max_ms: i64::MAX,
 };
 
-/// Records of the times 1 to 20.
+/// Records with timestamps 1 to 20.
 fn twenty() -> ProducedBatch {
     produced(&batch_of(&[&b"value"[..]; 20], 1))
 }
 
-/// At the time 10.
+/// Validates a batch at time 10.
 fn admit(
     rules: Admission,
     batch: &ProducedBatch,
@@ -37,7 +38,7 @@ fn admit(
 }
 
 #[test]
-fn a_search_by_time_answers_the_record_in_every_codec() {
+fn a_timestamp_lookup_finds_the_record_in_every_codec() {
     for (name, codec) in Codec::NAMED {
         let store = healthy(&MemoryStorage::new());
         let mut log = take(&store, tp(1, 0));
@@ -65,10 +66,10 @@ fn the_largest_time_is_at_the_first_record_that_has_it_and_is_not_deleted() {
     let mut records = twenty().bytes()[HEADER_LEN..].to_vec();
     let each = records.len() / 20;
     for place in [3, 7] {
-        // Its timestamp's delta, zigzagged.
+        // The record's zigzag-encoded timestamp delta.
         records[place * each + 2] = 2 * 49;
     }
-    // The header still says 20.
+    // The header's maximum is still 20.
     let batch = admit(ANY, &twenty().with_codec(Codec::None, &records)).unwrap();
     let store = healthy(&MemoryStorage::new());
     let mut log = take(&store, tp(1, 0));
@@ -82,7 +83,7 @@ fn the_largest_time_is_at_the_first_record_that_has_it_and_is_not_deleted() {
 }
 
 #[test]
-fn a_refusal_names_the_records_that_are_to_blame() {
+fn a_rejection_names_the_invalid_records() {
     use ResponseError::{InvalidRecord, InvalidTimestamp, MessageTooLarge};
     let refused = |rules| admit(rules, &twenty()).err();
     assert_eq!(admit(ANY, &twenty()).unwrap().bytes(), twenty().bytes());
@@ -128,7 +129,7 @@ fn records_that_are_cut_short_or_too_many_are_refused_in_every_codec() {
 }
 
 #[test]
-fn what_is_decompressed_for_a_request_is_bounded() {
+fn decompression_per_request_is_bounded() {
     let plain = vec![7; 200_000];
     for (name, codec) in &Codec::NAMED[1..] {
         let (packed, mut room) = (codec.pack(&plain), 300_000);
@@ -145,7 +146,7 @@ fn what_is_decompressed_for_a_request_is_bounded() {
 }
 
 #[test]
-fn records_without_a_time_go_when_they_have_been_here_for_long() {
+fn records_without_a_timestamp_expire_by_arrival_time() {
     let store = healthy(&MemoryStorage::new());
     let mut log = take(&store, tp(1, 0));
     let retention = Retention {
@@ -160,7 +161,7 @@ fn records_without_a_time_go_when_they_have_been_here_for_long() {
         log.append(LeaderEpoch(0), &produced(&batch_of(&[b"v"], time)))
             .unwrap();
         let old = arrivals.note(&retention, Duration::from_secs(second), log.written_end());
-        starts.push(log.snapshot().start_after_timeless(old).get());
+        starts.push(log.snapshot().start_after_untimestamped(old).get());
     }
     assert_eq!(starts, [0, 0, 0, 1, 2, 2, 2]);
 }

@@ -1,5 +1,5 @@
-//! What a partition's writer does with its memory of producers: reads it from the log, holds a
-//! leadership to it, and writes it down.
+//! Producer state in the partition actor: rebuilding it from the log, verifying it on becoming
+//! leader, and snapshotting it.
 
 use std::time::Duration;
 
@@ -13,31 +13,32 @@ use tracing::{debug, warn};
 use super::Actor;
 use crate::sequences::Producers;
 
-/// How long a log that could not be read is left alone.
-const AGAIN_AFTER: Duration = Duration::from_millis(200);
-/// How long a disk may refuse to read a place before what is there counts as lost: no longer, for
-/// until then nothing is deleted either, and idempotent producers wait.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// Backoff before rereading a log that could not be read.
+const REBUILD_BACKOFF: Duration = Duration::from_millis(200);
+/// How long reads of an offset may fail before its data counts as lost. Until then, deletion and
+/// idempotent producers are blocked.
+const UNREADABLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Actor {
-    /// What is known of producers, read from the log if it could not be until now.
+    /// The producer state. Retries rebuilding it from the log if that failed earlier.
     pub(super) fn producers(&mut self) -> Option<&mut Producers> {
-        if self.producers.is_none() && self.now() >= self.read_again_at {
-            self.read_producers();
+        if self.producers.is_none() && self.now() >= self.retry_rebuild_at {
+            self.rebuild_producers();
         }
         self.producers.as_mut()
     }
 
-    /// Forgets what is known, and reads it from the log.
-    pub(super) fn read_producers(&mut self) {
+    /// Discards the producer state and rebuilds it from the log.
+    pub(super) fn rebuild_producers(&mut self) {
         let now = self.now();
         let refused = self.unreadable;
-        let lost = refused.is_some_and(|(_, since)| now.saturating_sub(since) >= PATIENCE);
+        let lost =
+            refused.is_some_and(|(_, since)| now.saturating_sub(since) >= UNREADABLE_TIMEOUT);
         let snapshot = self.log.snapshot();
         self.producers = match Producers::read(&snapshot, self.core.hw(), self.bugs(), lost) {
             Ok((producers, damaged)) => {
                 self.unreadable = refused.filter(|(at, _)| damaged.contains(at));
-                // What is damaged is fetched from another replica, or another one leads.
+                // Damage triggers a refetch from another replica, or a change of leader.
                 damaged.into_iter().for_each(|at| self.note_damage(at));
                 Some(producers)
             }
@@ -47,39 +48,39 @@ impl Actor {
                     "the log does not say now who has written what: until it does, idempotent \
                      producers are told to try again"
                 );
-                let same = refused.filter(|(place, _)| *place == at);
+                let same = refused.filter(|(offset, _)| *offset == at);
                 let refused = matches!(error, ReadError::Io { .. });
                 self.unreadable = refused.then(|| same.unwrap_or((at, now)));
-                self.read_again_at = now + AGAIN_AFTER;
+                self.retry_rebuild_at = now + REBUILD_BACKOFF;
                 self.note_damage(at);
                 None
             }
         };
     }
 
-    /// From `at` on, where the log is to begin, nothing is known of anybody.
-    pub(super) fn forget_producers(&mut self, at: Offset) {
-        let nobody = ProducerStates::for_log_starting_at(at).with_bugs(self.bugs());
-        self.producers = Some(Producers::of(nobody));
+    /// Resets the producer state for a log that will start at `at`.
+    pub(super) fn reset_producers(&mut self, at: Offset) {
+        let empty = ProducerStates::for_log_starting_at(at).with_bugs(self.bugs());
+        self.producers = Some(Producers::of(empty));
     }
 
-    /// Damage that hid who has written what may have been cut off, or deleted.
-    pub(super) fn read_what_is_whole_again(&mut self) {
+    /// Rebuilds partial producer state once the damage behind it is truncated or deleted.
+    pub(super) fn rebuild_partial_producers(&mut self) {
         let partial = self.producers.as_ref().is_some_and(Producers::is_partial);
         if partial && !self.log.is_damaged() {
-            self.read_producers();
+            self.rebuild_producers();
         }
     }
 
-    /// A leadership judges sequence numbers by what the log says (invariant I19).
-    pub(super) fn remember_producers(&mut self) {
+    /// On becoming leader, checks that the producer state matches the log (invariant I19).
+    pub(super) fn verify_producers(&mut self) {
         if self.core.as_leader().is_none() {
             return;
         }
         let (bugs, hw) = (self.bugs(), self.core.hw());
         if bugs.has(SeededBug::ProducerStateNotRebuilt) {
-            let nobody = ProducerStates::forgetful().with_bugs(bugs);
-            self.producers = Some(Producers::of(nobody));
+            let empty = ProducerStates::forgetful().with_bugs(bugs);
+            self.producers = Some(Producers::of(empty));
         }
         let (end, log) = (self.log.written_end(), self.log.snapshot());
         let Some(producers) = self.producers() else {
@@ -94,16 +95,16 @@ impl Actor {
         uphold(Invariant::ProducersAreFolded, bugs, folded);
     }
 
-    /// Takes note of what is committed, and writes it down when there is enough; `at_last`:
-    /// whatever there is.
-    pub(super) fn note_producers(&mut self, at_last: bool) {
+    /// Advances the committed producer state, and snapshots it after enough batches, or after any
+    /// if `force`.
+    pub(super) fn snapshot_producers(&mut self, force: bool) {
         let hw = self.core.hw();
         let Some(producers) = &mut self.producers else {
             return;
         };
         producers.commit(hw);
-        // Of damaged batches even the headers may be wrong.
-        if !self.log.is_damaged() && producers.is_worth_writing(hw, at_last) {
+        // Even the headers of corrupt batches may be wrong.
+        if !self.log.is_damaged() && producers.is_snapshot_due(hw, force) {
             match self.log.note_producers(hw, producers.store(hw, hw)) {
                 Ok(()) => producers.written(hw),
                 Err(error) => debug!(partition = %self.tp, %error, "producers are not noted"),

@@ -1,79 +1,83 @@
-//! What a partition's writer does about records on disk that are not what was written: a follower
-//! fetches them again, a leader writes again what one flipped bit changed.
+//! Repair of corrupt records in the partition actor. A follower refetches them, and a leader
+//! rewrites those with a single flipped bit.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use broker_base::types::Offset;
 use broker_controller::command::Command;
-use broker_log::{AppendError, Mended};
+use broker_log::{AppendError, RepairOutcome};
 use bytes::Bytes;
 use tracing::{error, info, warn};
 
 use super::Actor;
 
 impl Actor {
-    /// Somebody could not read the batches around `offset`.
+    /// Handles a report that the batches around `offset` are unreadable.
     pub(super) fn note_damage(&mut self, offset: Offset) {
         if !self.log.note_damage(offset) {
             return;
         }
-        let mend = match self.core.as_leader() {
+        let remedy = match self.core.as_leader() {
             None => "they are fetched again from the leader",
             Some(_) => {
                 "this broker leads: another replica that is in sync is to lead, so that they can \
                  be fetched from it; until there is one, readers get an error"
             }
         };
-        error!(partition = %self.tp, %offset, mend, "records on disk are not what was written");
+        error!(
+            partition = %self.tp, %offset, mend = remedy,
+            "records on disk are not what was written"
+        );
     }
 
-    /// Puts the leader's records in the place of damaged ones. Whether it could.
-    pub(super) fn mend(&mut self, records: &Bytes) -> Result<bool, AppendError> {
-        match self.log.mend(records)? {
-            Mended::Replaced => {
+    /// Replaces corrupt records with the leader's. Returns whether that succeeded.
+    pub(super) fn repair(&mut self, records: &Bytes) -> Result<bool, AppendError> {
+        match self.log.repair(records)? {
+            RepairOutcome::Replaced => {
                 let next = self.log.fetch_position().0;
                 info!(partition = %self.tp, %next, "damaged records were replaced");
                 self.grew = true;
-                self.refold();
+                self.rebuild_producers_if_repaired();
             }
-            Mended::Parted { at, .. } if at < self.core.hw() => {
+            RepairOutcome::Parted { at, .. } if at < self.core.hw() => {
                 error!(
                     partition = %self.tp, %at,
                     "the leader has other records where some were committed here: nothing is cut"
                 );
                 return Ok(false);
             }
-            Mended::Parted {
+            RepairOutcome::Parted {
                 from, shared: 0, ..
             } => self.truncate(from)?,
-            // What both have may be committed: the log is at no time without it.
-            Mended::Parted { shared, .. } => {
-                self.log.end_with(&records.slice(..shared))?;
+            // The shared prefix may be committed, so the log must never be without it.
+            RepairOutcome::Parted { shared, .. } => {
+                self.log.replace_suffix(&records.slice(..shared))?;
                 self.grew = true;
-                self.refold();
+                self.rebuild_producers_if_repaired();
             }
         }
         Ok(true)
     }
 
-    /// Producers were known only as far as the log could be read.
-    pub(super) fn refold(&mut self) {
+    /// Rebuilds the producer state after a repair, since it covered only the readable part of the
+    /// log.
+    pub(super) fn rebuild_producers_if_repaired(&mut self) {
         if !self.log.is_damaged() {
-            self.read_producers();
+            self.rebuild_producers();
         }
     }
 
-    /// A leader has nobody to fetch damaged records from: it writes again what one flipped bit
-    /// changed, and gives its leadership up for the rest.
-    pub(super) fn restore(&mut self) {
+    /// Handles damage on a leader, which cannot refetch: it rewrites batches with a single flipped
+    /// bit, and resigns for any other damage.
+    pub(super) fn repair_as_leader(&mut self) {
         if self.core.as_leader().is_none() || !self.log.is_damaged() {
             return;
         }
-        // A disk that failed for a moment is no reason to go.
-        self.log.look_again();
+        // A transient disk error is no reason to resign.
+        self.log.recheck_damage();
         if !self.log.is_damaged() {
-            self.read_what_is_whole_again();
+            self.rebuild_partial_producers();
             return;
         }
         match self.log.restore_flipped() {
@@ -81,14 +85,14 @@ impl Actor {
             Ok(true) => {
                 info!(partition = %self.tp, "damaged records were written again as they were");
                 self.grew = true;
-                self.refold();
+                self.rebuild_producers_if_repaired();
             }
             Err(error) => warn!(partition = %self.tp, %error, "damaged records stay as they are"),
         }
     }
 
-    /// Has another replica lead, if one is in sync. An image tells when it does; until then this is
-    /// asked again from time to time.
+    /// Requests that another in-sync replica take over, if there is one. The request is repeated
+    /// periodically until an image shows the new leader.
     fn resign(&self) {
         let Some(leader) = self.core.as_leader() else {
             return;

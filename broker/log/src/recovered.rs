@@ -1,8 +1,8 @@
-//! A log directory as it is found: the fold that `LogStore::open` and `dump` share. Nothing in
-//! the directory is changed.
+//! Read-only recovery of a log directory, shared by `LogStore::open` and `dump`.
 //!
-//! It begins with the newest checkpoint, if the file that names it is there; else with the newest
-//! that is found by reading the whole WAL, if the WAL's beginning is gone; else with nothing.
+//! Replay starts from the checkpoint in the pointer file. Without that, it starts from an empty
+//! state, or, if the oldest WAL files are gone, from the newest checkpoint found by scanning the
+//! WAL.
 
 use std::path::{Path, PathBuf};
 
@@ -11,34 +11,34 @@ use broker_base::types::{BrokerEpoch, Lsn};
 use broker_storage::Storage;
 
 use crate::checkpoint;
-use crate::checkpoint::Pointer;
+use crate::checkpoint::CheckpointPointer;
 use crate::error::OpenError;
 use crate::frame::Record;
-use crate::ledger::Ledger;
-use crate::recovery::{Origin, Replayed, read_checkpoint, replay, wal_files};
+use crate::recovery::{ReplayRange, ReplayResult, read_checkpoint, replay, wal_files};
+use crate::wal_state::WalState;
 
-/// One broker's copy of every partition that it holds.
-pub(super) struct Replica {
+/// The recovered content of a log directory: all partitions of one broker.
+pub(super) struct RecoveredLog {
     pub dir: PathBuf,
-    pub ledger: Ledger,
+    pub wal_state: WalState,
     /// Where the newest known checkpoint ends.
     pub checkpoint: Lsn,
     pub clean_shutdown: Option<BrokerEpoch>,
-    pub wal: Replayed,
+    pub wal: ReplayResult,
 }
 
-/// What replay begins with.
+/// The initial state for replay.
 struct Start {
-    ledger: Ledger,
-    /// The ledger holds the frames below.
+    wal_state: WalState,
+    /// `wal_state` covers the frames below this LSN.
     as_of: Lsn,
     /// The checkpoint's frame ends here.
     end: Lsn,
 }
 
-impl Replica {
-    /// Replays `dir`. `marker` is what the clean-shutdown marker says, if there is one; of what
-    /// the checkpoint makes superfluous, the newest `verify` bytes are checked all the same.
+impl RecoveredLog {
+    /// Replays `dir`. `marker` is the content of the clean-shutdown marker, if any. The last
+    /// `verify` bytes before the checkpoint are verified as well.
     pub fn recover(
         storage: &dyn Storage,
         dir: &Path,
@@ -46,7 +46,8 @@ impl Replica {
         (verify, bugs): (u64, BugSet),
     ) -> Result<Self, OpenError> {
         let files = wal_files(storage, dir)?;
-        let pointer = Pointer::read(storage, dir).map_err(|error| OpenError::io(dir, error))?;
+        let pointer =
+            CheckpointPointer::read(storage, dir).map_err(|error| OpenError::io(dir, error))?;
         let closed_at = marker.map(|(_, end)| end);
         let claims = (closed_at, pointer.map(|pointer| pointer.end));
         let named = match pointer {
@@ -55,31 +56,35 @@ impl Replica {
         };
         let named = named.and_then(|bytes| checkpoint::decode(&bytes).ok());
         let start = match (named, pointer, files.first()) {
-            (Some((ledger, as_of)), Some(Pointer { end, .. }), _) => Start { ledger, as_of, end },
+            (Some((wal_state, as_of)), Some(CheckpointPointer { end, .. }), _) => Start {
+                wal_state,
+                as_of,
+                end,
+            },
             (_, _, Some((first, _))) if first.get() > 0 => search(storage, &files, (claims, bugs))?,
             _ => Start {
-                ledger: Ledger::default(),
+                wal_state: WalState::default(),
                 as_of: Lsn(0),
                 end: Lsn(0),
             },
         };
-        if let (Some(lowest), Some((first, path))) = (start.ledger.lowest(), files.first())
+        if let (Some(lowest), Some((first, path))) = (start.wal_state.lowest(), files.first())
             && lowest < *first
         {
             return Err(missing(path, *first));
         }
-        let mut ledger = start.ledger;
-        let origin = Origin {
+        let mut wal_state = start.wal_state;
+        let origin = ReplayRange {
             from: start.as_of,
             verify,
             claims,
         };
         let wal = replay(storage, &files, (origin, bugs), |lsn, record| {
-            ledger.fold(lsn, record).map(|_| ())
+            wal_state.fold(lsn, record).map(|_| ())
         })?;
         let claimed = claims.0.max(claims.1).max(Some(start.end));
         if let Some(end) = claimed.filter(|end| *end > wal.end) {
-            // No file at all: replay had nothing to judge.
+            // There are no WAL files, so replay could not detect this.
             let known = match claims.0 == Some(end) {
                 true => "it was closed cleanly at",
                 false => "it was durable up to",
@@ -92,7 +97,7 @@ impl Replica {
         }
         Ok(Self {
             dir: dir.to_owned(),
-            ledger,
+            wal_state,
             checkpoint: start.end,
             clean_shutdown: marker.map(|(epoch, _)| epoch),
             wal,
@@ -100,7 +105,7 @@ impl Replica {
     }
 }
 
-/// The newest checkpoint of a WAL whose beginning is gone.
+/// Finds the newest checkpoint in a WAL whose oldest files are gone.
 fn search(
     storage: &dyn Storage,
     files: &[(Lsn, PathBuf)],
@@ -108,7 +113,7 @@ fn search(
 ) -> Result<Start, OpenError> {
     let (first, path) = files.first().expect("the caller saw it");
     tracing::info!("no file names a checkpoint: the WAL is searched for one");
-    let origin = Origin {
+    let origin = ReplayRange {
         from: *first,
         verify: 0,
         claims,
@@ -116,9 +121,13 @@ fn search(
     let mut newest = None;
     replay(storage, files, (origin, bugs), |lsn, record| {
         if let Record::Checkpoint(bytes) = record {
-            let (ledger, as_of) = checkpoint::decode(bytes)?;
+            let (wal_state, as_of) = checkpoint::decode(bytes)?;
             let end = Lsn(lsn.get() + super::frame::frame_len(bytes.len()));
-            newest = Some(Start { ledger, as_of, end });
+            newest = Some(Start {
+                wal_state,
+                as_of,
+                end,
+            });
         }
         Ok(())
     })?;
