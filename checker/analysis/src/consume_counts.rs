@@ -1,10 +1,11 @@
-//! How often each consumer of a group was given each message. No anomaly, a measure: after a
-//! rebalance or a crash a group reads again what it had not committed, so a second time is normal;
-//! many of them, or a high count, tell of offsets that were not committed or not kept.
+//! Counts how often each consumer of a group received each message. This is a metric, not an
+//! anomaly. After a rebalance or a crash a group rereads what it had not committed, so a redelivery
+//! is normal. Many redeliveries, or a high count, suggest that offsets were not committed or were
+//! lost.
 //!
-//! Counted are ok polls and transactions of processes that subscribed (who assigns by hand may read
-//! what it likes as often as it likes), by process, key and value, as the `consume-counts` of
-//! jepsen.tests.kafka.
+//! Like `consume-counts` in jepsen.tests.kafka, it counts the ok polls and transactions of
+//! subscribed processes, by process, key and value. A consumer with a manual assignment may reread
+//! freely.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use serde::Serialize;
 use serde_json::Value as Json;
 
-/// A message that one process was given more than once.
+/// A message that one process received more than once.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct ReadAgain {
@@ -21,9 +22,9 @@ pub struct ReadAgain {
     pub key: String,
     /// Its value.
     pub value: Json,
-    /// Who read it.
+    /// The process that read it.
     pub process: Json,
-    /// How often.
+    /// The number of deliveries.
     pub count: u64,
 }
 
@@ -31,17 +32,17 @@ pub struct ReadAgain {
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct ConsumeCounts {
-    /// By number of times: how many messages one process was given so often.
+    /// By delivery count: the number of messages that one process received that many times.
     pub distribution: BTreeMap<u64, u64>,
-    /// Those that were given more than once, by key, offset of the first read and process.
+    /// The redelivered messages, sorted by key, offset of the first read, and process.
     pub dup_counts: Vec<ReadAgain>,
 }
 
-/// Counts them.
+/// Counts the deliveries to subscribed consumers.
 #[must_use]
 pub fn consume_counts(history: &History) -> ConsumeCounts {
     let mut subscribed: FxHashSet<ProcessId> = FxHashSet::default();
-    // How often, and at which offset first.
+    // The delivery count and the offset of the first delivery.
     let mut counts: FxHashMap<(ProcessId, KeyId, Value), (u64, i64)> = FxHashMap::default();
     for op in history.ops().iter().filter(|op| op.outcome == Outcome::Ok) {
         match op.function {

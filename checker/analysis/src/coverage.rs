@@ -1,7 +1,7 @@
-//! Which checks could not have failed, because the history lacks what they look at.
+//! Finds the checks that could not have failed, because the history lacks the data they examine.
 //!
-//! Each anomaly lists its needs. Without this, "none found" would be said of transactions in a run
-//! that had none.
+//! Each anomaly lists its needs. Without this, a run with no transactions would report "none found"
+//! for transactional anomalies.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use crate::kind::Kind;
 use crate::need::Need;
 use crate::run::Evidence;
 
-/// The entry for a run with one replica, beside the names of anomalies.
+/// The extra entry, besides anomaly names, for a run with one replica.
 pub const REPLICATION: &str = "replication";
 
 impl Need {
@@ -67,7 +67,7 @@ impl Need {
                 steps.any(|step| step.step == FaultStage::Verified && !step.failed)
             }
             Need::RecoveryCheck => history.observed(RECOVERED).next().is_some(),
-            // A complete pass shows as well that its partitions exist.
+            // A full read also shows that its partitions exist.
             Need::RecoveryCheckOrPass => {
                 !history.drains.is_empty() || Need::RecoveryCheck.is_met(facts, evidence)
             }

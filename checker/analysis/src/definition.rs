@@ -1,4 +1,4 @@
-//! What there is to say of an anomaly. Each file of `anomalies/` fills this in.
+//! The definition of an anomaly, which each file in `anomalies/` fills in.
 
 use checker_base::Options;
 use checker_history::{History, OpId};
@@ -22,129 +22,132 @@ use crate::promise::{Guarantee, ProfileId, Rule};
 /// The definition of an anomaly.
 #[derive(Clone, Copy, Debug)]
 pub struct Anomaly {
-    /// As in `verdict.json` and on the command line.
+    /// The name in `verdict.json` and on the command line.
     pub name: &'static str,
-    /// The same as a heading.
+    /// The name as a heading.
     pub title: &'static str,
-    /// What it is, in one or two sentences.
+    /// The meaning, in one or two sentences.
     pub meaning: &'static str,
-    /// What usually causes it.
+    /// The usual cause.
     pub cause: &'static str,
-    /// What a picture of it would show, in a row of offsets.
+    /// A one-line illustration, as a row of offsets.
     pub sketch: &'static str,
     /// A report shows lower ranks first, and an index files a failed run under its lowest.
     pub rank: u16,
-    /// The detail of one finding as a sentence. Cycles have none: they are told edge by edge.
+    /// Describes one finding in a sentence. `None` for cycles, which are explained edge by edge.
     pub describe: Option<fn(&Json) -> String>,
-    /// What findings may come from other than the broker, and how such a history is mended.
+    /// Suggests a cause other than the broker, and how to fix such a history.
     pub hint: Option<Hint>,
-    /// What it is in Kafka-like logs, if they can show it.
+    /// The definition for Kafka-like logs, if they can show the anomaly.
     pub logs: Option<InLogs>,
-    /// What it is in lists (`--model list-append`), if they can show it.
+    /// The definition for lists (`--model list-append`), if they can show the anomaly.
     pub lists: Option<InLists>,
 }
 
 impl Anomaly {
-    /// The same under another name.
+    /// The same anomaly under another name.
     pub(crate) const fn variant(self, name: &'static str) -> Anomaly {
         Anomaly { name, ..self }
     }
 }
 
-/// A remark on findings, by their details.
+/// Derives a hint from the details of the findings.
 pub type Hint = fn(&History, &[&Map<String, Json>]) -> Option<String>;
 
-/// The second look: reads off the raw history what a finding claims ([`crate::recheck`]).
+/// Verifies a finding's claims against the raw history ([`crate::recheck`]).
 pub(crate) type Recheck = fn(&Lookup, &Finding) -> Claim;
 
 /// An anomaly in logs.
 #[derive(Clone, Copy, Debug)]
 pub struct InLogs {
-    /// What the profile `safe` says of it, and every other one that makes no exception.
+    /// The rule of the `safe` profile, and of every profile without an exception.
     pub(crate) promise: Rule,
-    /// Where profiles differ.
+    /// The profiles with a different rule.
     pub(crate) exceptions: &'static [(ProfileId, Rule)],
-    /// Under which heading a report lists it, found or not. Without one: only if it is found.
+    /// The heading under which a report always lists the anomaly. If `None`, it is listed only when
+    /// found.
     pub guarantee: Option<Guarantee>,
-    /// How it is treated, where not like any other.
+    /// Tags that select special treatment.
     pub tags: &'static [Tag],
-    /// What a history must contain for the search to be able to find it.
+    /// The data that a history must contain for the analysis to be able to find the anomaly.
     pub(crate) needs: &'static [Need],
-    /// How the sentence of a verdict counts it.
+    /// The wording of the count in the verdict's summary.
     pub counted: Counted,
-    /// What `checker explain` draws of a finding that is no cycle.
+    /// The diagram that `checker explain` draws for a finding that is not a cycle.
     pub picture: Picture,
     pub(crate) search: Search,
     pub(crate) recheck: Recheck,
 }
 
-/// An anomaly in lists. Which consistency models rule it out: [`crate::list_append::models`].
+/// An anomaly in lists. [`crate::list_append::models`] defines which consistency models rule it
+/// out.
 #[derive(Clone, Copy, Debug)]
 pub struct InLists {
-    /// Why it counts whatever is demanded; `None` where it is for the models to say.
+    /// The reason why it is forbidden under every model; `None` if that depends on the model.
     pub under_every_model: Option<&'static str>,
     pub(crate) search: ListSearch,
     pub(crate) recheck: Recheck,
 }
 
-/// What sets an anomaly of logs apart.
+/// A property that selects special treatment for an anomaly of logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tag {
-    /// Jepsen knows it. No other is looked for under `--profile jepsen`.
+    /// jepsen.tests.kafka checks it. `--profile jepsen` checks only these.
     Jepsen,
-    /// It proves a message lost, whose story is told. One may be lost by several definitions.
+    /// It proves that a message was lost, so the verdict includes that message's story. One message
+    /// may be lost by several definitions.
     Loss,
-    /// Like a loss, it is named in the verdict's sentence even where the profile allows it.
+    /// Severe: like a loss, it appears in the verdict's summary even if the profile allows it.
     Grave,
-    /// It proves nothing wrong: alone, it makes a run stalled.
+    /// It is not a safety violation: by itself, it makes a run `stalled`.
     Liveness,
-    /// Compaction may explain it: a later record with the same key took the missing one's place.
+    /// Compaction may explain it: a later record with the same key replaced the missing one.
     Compaction,
-    /// It is about no key, so every part of a history that is checked in parts shows it.
+    /// It concerns no key, so every part of a history that is checked in parts shows it.
     Keyless,
 }
 
-/// So many findings, in the words of somebody who uses the broker.
+/// The wording for a number of findings, in a broker user's terms.
 #[derive(Clone, Copy, Debug)]
 pub enum Counted {
-    /// What follows the number: of one, and of several.
+    /// The text after the number, in singular and plural.
     Each(&'static str, &'static str),
-    /// It is about the whole history, and has no number.
+    /// The finding concerns the whole history, and has no number.
     Once(&'static str),
-    /// As cycles, by their name: there is no shorter word for them.
+    /// The findings are counted as cycles, under the anomaly's name.
     Cycles,
 }
 
-/// What shows a finding best.
+/// The diagram that best shows a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Picture {
-    /// Who sent, read and said what at the offsets around it.
+    /// The sends, polls and broker responses at nearby offsets.
     Offsets,
-    /// The same, with its message marked as one that should not be there.
+    /// Like `Offsets`, with the message marked as one that should not be there.
     WrongMessage,
-    /// Leaders and epochs, as brokers named them.
+    /// The leaders and epochs in the brokers' responses.
     Answers,
-    /// The change of a topic, and what was said of it afterwards.
+    /// A topic change, and the brokers' later responses about the topic.
     Topic,
     /// Attempts over time, after the last fault.
     Recovery,
 }
 
-/// The analysis of an anomaly in logs, by the evidence that it needs beside the [`Context`]. Each
-/// kind of evidence is collected once.
+/// The analysis of an anomaly in logs, classified by the evidence that it needs besides the
+/// [`Context`]. Each kind of evidence is collected once.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Search {
-    /// None.
+    /// Needs no further evidence.
     Alone(FindAlone),
-    /// Complete passes, and the messages that those before it in the list have proven lost.
+    /// Full reads, and the messages that earlier anomalies in the list have proven lost.
     Messages(FindInMessages),
-    /// Consecutive reads or sends that are no neighbours in the log.
+    /// Consecutive reads or sends that are not adjacent in the log.
     Jumps(FindInJumps),
-    /// The highest offsets acknowledged and delivered before each answer of a broker.
+    /// The highest offsets acknowledged and delivered before each ListOffsets request.
     Reach(FindInReach),
-    /// What groups committed, and were given.
+    /// The offsets that groups committed and received.
     Groups(FindInGroups),
-    /// It has no analysis of its own: the search for cycles names it.
+    /// No analysis of its own: the cycle search reports it.
     Cycles,
 }
 
@@ -154,7 +157,7 @@ pub(crate) type FindInJumps = for<'h> fn(&Context<'h>, &Jumps, &Rebalances<'h>, 
 pub(crate) type FindInReach = fn(&Context, &Reached, &mut Findings);
 pub(crate) type FindInGroups = fn(&Context, &GroupOffsets, &mut Findings);
 
-/// What every analysis of logs is given.
+/// The input of every analysis of logs.
 pub(crate) struct Context<'h> {
     pub facts: &'h Facts<'h>,
     pub watermarks: &'h Watermarks,
@@ -165,13 +168,14 @@ pub(crate) struct Context<'h> {
 /// The analysis of an anomaly in lists.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ListSearch {
-    /// One of its own.
+    /// An analysis of its own.
     Alone(fn(&ListContext, &mut Findings)),
-    /// The search for cycles names it.
+    /// The cycle search reports it.
     Cycles,
 }
 
-/// What every analysis of lists is given: the facts, and what their methods of these names say.
+/// The input of every analysis of lists: the facts, and the results of their methods of the same
+/// names.
 pub(crate) struct ListContext<'h> {
     pub lists: &'h Lists<'h>,
     pub first_failed: &'h [u32],

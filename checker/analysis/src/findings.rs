@@ -1,5 +1,5 @@
-//! What the analyses found: every finding is judged and counted, a bounded number is kept in
-//! detail.
+//! The results of the analyses. Every finding is classified as allowed or forbidden, and counted;
+//! details are kept for a bounded number.
 
 use std::collections::BTreeMap;
 
@@ -8,38 +8,38 @@ use serde_json::{Map, Value as Json};
 
 use crate::kind::Kind;
 
-/// One anomaly.
+/// One occurrence of an anomaly.
 #[derive(Clone, Debug)]
 pub struct Finding {
     /// Its detail fields, as `verdict.json` has them.
     pub details: Map<String, Json>,
-    /// The key it is about, where it is about one.
+    /// The key that it concerns, if any.
     pub key: Option<KeyId>,
-    /// The value it is about, where it is about one.
+    /// The value that it concerns, if any.
     pub value: Option<Value>,
 }
 
-/// What a profile may need to know of a finding to allow it.
+/// The properties of a finding that a profile uses to decide whether to allow it.
 #[derive(Clone, Copy, Debug)]
 pub struct About {
     /// The key.
     pub key: KeyId,
     /// For missing messages: an ok poll had returned it before.
     pub was_read: bool,
-    /// What excuses a type in general is known not to excuse this one: a consumer's position moved
-    /// although its group was not rebalanced, a cycle takes no writes, a lost message left a hole.
+    /// The type's usual excuse is known not to apply: a consumer's position moved without a
+    /// rebalance, a cycle has no ww edge, or a lost message left a hole.
     pub inexcusable: bool,
     /// A transaction sent it.
     pub transactional: bool,
-    /// The event by which the message that is missing was stored; the last one where none is.
+    /// The event by which the missing message was stored; `u32::MAX` if there is none.
     pub stored: u32,
-    /// Its producer went on under a new epoch while it had it under way: if it sent it again, no
-    /// broker could know.
+    /// The producer's epoch was bumped while the message was in flight, so no broker could
+    /// deduplicate a retry.
     pub renewed: bool,
 }
 
 impl About {
-    /// About a message that is missing.
+    /// Describes a missing message.
     #[must_use]
     pub fn message(key: KeyId, was_read: bool) -> About {
         About {
@@ -48,13 +48,13 @@ impl About {
         }
     }
 
-    /// The same, where it is known by when the message was stored.
+    /// Sets the event by which the message was stored.
     #[must_use]
     pub fn stored(self, stored: u32) -> About {
         About { stored, ..self }
     }
 
-    /// The same, where the usual excuse is known not to hold.
+    /// Sets whether the usual excuse is known not to apply.
     #[must_use]
     pub fn inexcusable(self, inexcusable: bool) -> About {
         About {
@@ -63,7 +63,7 @@ impl About {
         }
     }
 
-    /// The same about something that a transaction sent.
+    /// Sets whether a transaction sent the message.
     #[must_use]
     pub fn transactional(self, transactional: bool) -> About {
         About {
@@ -86,7 +86,7 @@ impl From<KeyId> for About {
     }
 }
 
-/// Decides what is allowed; the profile's part.
+/// Decides which findings are allowed. Profiles implement this.
 pub trait Judge: Sync {
     /// Whether a finding of that type is allowed.
     fn allows(&self, kind: Kind, about: Option<About>) -> bool;
@@ -95,9 +95,9 @@ pub trait Judge: Sync {
 /// The findings of one type.
 #[derive(Clone, Debug, Default)]
 pub struct Found {
-    /// How many there are.
+    /// The number of findings.
     pub total: u64,
-    /// The first of them.
+    /// The first findings, up to the limit.
     pub listed: Vec<Finding>,
 }
 
@@ -121,7 +121,7 @@ impl<'j> Findings<'j> {
         }
     }
 
-    /// Takes over what another analysis found.
+    /// Merges in the findings of another analysis.
     pub fn absorb(&mut self, other: Findings) {
         for (mine, theirs) in [
             (&mut self.forbidden, other.forbidden),
@@ -162,12 +162,12 @@ impl<'j> Findings<'j> {
         self.judge.allows(kind, Some(about))
     }
 
-    /// A finding about no single key, that stands for `total` of them.
+    /// Adds a finding that concerns no single key and counts as `total` findings.
     pub fn add_whole(&mut self, kind: Kind, total: u64, detail: impl FnOnce() -> Finding) {
         self.add_several(kind, total, None, detail);
     }
 
-    /// A finding that stands for `total` of them; `about` the gravest, where they differ.
+    /// Adds a finding that counts as `total` findings; `about` describes the most severe of them.
     pub fn add_several(
         &mut self,
         kind: Kind,
@@ -183,35 +183,35 @@ impl<'j> Findings<'j> {
         }
     }
 
-    /// Forgets those of all other types.
+    /// Discards the findings of all other types.
     pub fn keep_only(&mut self, kind: Kind) {
         self.forbidden.retain(|&found, _| found == kind);
         self.allowed.retain(|&found, _| found == kind);
     }
 
-    /// Forgets those of these types.
+    /// Discards the findings of these types.
     pub fn forget(&mut self, kinds: &[Kind]) {
         self.forbidden.retain(|found, _| !kinds.contains(found));
         self.allowed.retain(|found, _| !kinds.contains(found));
     }
 
-    /// What the profile forbids, the gravest type first.
+    /// The forbidden findings, most severe type first.
     pub fn forbidden(&self) -> impl Iterator<Item = (Kind, &Found)> {
         self.forbidden.iter().map(|(&kind, found)| (kind, found))
     }
 
-    /// What the profile allows.
+    /// The allowed findings.
     pub fn allowed(&self) -> impl Iterator<Item = (Kind, &Found)> {
         self.allowed.iter().map(|(&kind, found)| (kind, found))
     }
 
-    /// What was found of one forbidden type.
+    /// The forbidden findings of one type.
     #[must_use]
     pub fn get(&self, kind: Kind) -> Option<&Found> {
         self.forbidden.get(&kind)
     }
 
-    /// How many were found of one type, allowed or not.
+    /// The number of findings of one type, allowed or not.
     #[must_use]
     pub fn total(&self, kind: Kind) -> u64 {
         let total = |found: &BTreeMap<Kind, Found>| found.get(&kind).map_or(0, |f| f.total);
@@ -226,7 +226,7 @@ pub struct Details<'h> {
 }
 
 impl<'h> Details<'h> {
-    /// Nothing yet.
+    /// Creates an empty builder.
     #[must_use]
     pub fn new(history: &'h History) -> Details<'h> {
         let finding = Finding {

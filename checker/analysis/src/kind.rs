@@ -1,10 +1,10 @@
-//! Types of anomaly, as findings are filed under them. What each one is: [`Kind::definition`].
+//! The anomaly types under which findings are grouped. [`Kind::definition`] describes each one.
 
 use crate::list::every_anomaly;
 
 macro_rules! kinds {
     ($($file:ident: $($kind:ident $(= $variant:ident)?),+;)*) => {
-        /// A type of anomaly, the gravest first.
+        /// An anomaly type, ordered from the most severe.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Kind {
             $($(#[doc = concat!("See `anomalies/", stringify!($file), ".rs`.")] $kind,)+)*

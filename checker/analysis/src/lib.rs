@@ -1,12 +1,12 @@
-//! What is wrong with a history, and whether that is allowed.
+//! Finds the anomalies in a history, and decides whether they are allowed.
 //!
-//! [`facts`] are derived once, and so is the further `evidence` that several analyses need. Each of
-//! the [`anomalies`] is one file, which fills in a [`definition`] and has a line in `list.rs`.
-//! [`run()`] has each of them look at the facts of a log, [`list_append`] at those of lists. A
-//! [`profile`] says of each finding whether it is allowed, and [`recheck`] looks it up again.
+//! The [`facts`] are derived once, as is the further `evidence` that several analyses share. Each
+//! of the [`anomalies`] is one file, which fills in a [`definition`] and has a line in `list.rs`.
+//! [`run()`] runs the analyses for logs, and [`list_append`] those for lists. A [`profile`] decides
+//! whether each finding is allowed, and [`recheck`] verifies it against the raw history.
 //!
-//! No analysis changes what another sees, but for one thing: a message whose loss is proven is not
-//! reported as `unseen` too ([`Claims`]).
+//! The analyses are independent, with one exception: a message that is proven lost is not also
+//! reported as `unseen` ([`Claims`]).
 
 pub mod anomalies;
 pub mod consume_counts;

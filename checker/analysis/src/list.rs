@@ -1,11 +1,11 @@
-//! The one list of anomalies. [`crate::Kind`], the analyses that run, the profiles, the report, the
-//! command line and `docs/anomalies.md` are made from it.
+//! The single list of anomalies. [`crate::Kind`], the set of analyses, the profiles, the report,
+//! the command line and `docs/anomalies.md` are generated from it.
 
-/// Hands the list to another macro.
+/// Passes the list to another macro.
 ///
-/// A line names a file of `anomalies/` and the [`crate::Kind`] of its `ANOMALY`; a variant names
-/// its own constant. A verdict tells of them in this order, the gravest first, and those that share
-/// a kind of search are looked for in it.
+/// Each line names a file in `anomalies/` and the [`crate::Kind`] of its `ANOMALY`; a variant names
+/// its own constant. A verdict lists anomalies in this order, most severe first. Analyses that
+/// share a kind of search also run in this order.
 macro_rules! every_anomaly {
     ($then:ident) => {
         $then! {

@@ -1,6 +1,7 @@
-//! What a history must contain for an anomaly to show. [`crate::coverage`] looks for it.
+//! The data that a history must contain for an anomaly to be detectable. [`crate::coverage`] checks
+//! for it.
 
-/// Something that a history must contain for an anomaly to show.
+/// A precondition for detecting an anomaly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Need {
     Acknowledgements,
@@ -30,7 +31,7 @@ pub(crate) enum Need {
 }
 
 impl Need {
-    /// Why a check with this need could not have failed without it.
+    /// The reason to report when this need is not met.
     pub(crate) fn lacking(self) -> &'static str {
         match self {
             Need::Acknowledgements => "no message was acknowledged",

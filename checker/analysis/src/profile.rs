@@ -1,8 +1,8 @@
-//! Profiles: which anomalies a configuration allows, and why, with the source of each row.
+//! Profiles: which anomalies a configuration allows, and why, with a source for each rule.
 //!
-//! A profile is a table over all types, made from their definitions. The base table is `safe`: what
-//! a broker owes to producers with acks=all and idempotence where min.insync.replicas is at least
-//! 2. Each anomaly says where other profiles differ. `jepsen` allows exactly what
+//! A profile is a table over all anomaly types, built from their definitions. The base table is
+//! `safe`: the guarantees for idempotent producers with acks=all and min.insync.replicas of at
+//! least 2. Each anomaly lists where other profiles differ. `jepsen` allows exactly what
 //! jepsen.tests.kafka allows.
 
 use std::sync::LazyLock;
@@ -54,7 +54,7 @@ pub static PROFILES: &[Profile] = &[
     },
 ];
 
-/// What is promised where a row says only why it may be broken.
+/// The guarantee to cite for clauses that only give the reason for an exception.
 static PROMISES: &[(Allowed, &str, &str)] = &[
     (
         Allowed::Rebalanced,
@@ -73,7 +73,8 @@ static PROMISES: &[(Allowed, &str, &str)] = &[
     ),
 ];
 
-/// By profile and type, out of the definitions; `None` for what logs cannot show.
+/// The clauses by profile and type, built from the definitions; `None` for types that logs cannot
+/// show.
 static CLAUSES: LazyLock<Vec<Vec<Option<Clause>>>> = LazyLock::new(|| {
     let clause = |profile: &Profile, kind: Kind| {
         let logs = kind.definition().logs?;
@@ -95,7 +96,7 @@ static CLAUSES: LazyLock<Vec<Vec<Option<Clause>>>> = LazyLock::new(|| {
     PROFILES.iter().map(table).collect()
 });
 
-/// How the clause of what the protocol itself permits begins in a verdict.
+/// The prefix, in a verdict, of a clause about behaviour that the protocol itself permits.
 pub const PROTOCOL: &str = "the protocol's own";
 
 /// One row of a profile.
@@ -105,24 +106,24 @@ pub struct Clause {
     pub kind: Kind,
     /// Whether it is allowed.
     pub allowed: Allowed,
-    /// What is promised, or why it is not.
+    /// The guarantee, or the reason why there is none.
     pub why: &'static str,
-    /// Where that is written.
+    /// The document that states it.
     pub source: &'static str,
 }
 
-/// A table of clauses by name.
+/// A named table of clauses.
 #[derive(Clone, Copy, Debug)]
 pub struct Profile {
     /// Its name.
     pub name: &'static str,
-    /// For which runs it is.
+    /// A description of the runs that it is meant for.
     pub says: &'static str,
     id: ProfileId,
 }
 
 impl Profile {
-    /// Whether it has anything to say of a type: jepsen.tests.kafka does not know ours.
+    /// Whether the profile checks a type. `jepsen` checks only those of jepsen.tests.kafka.
     #[must_use]
     pub fn judges(&self, kind: Kind) -> bool {
         self.id != ProfileId::Jepsen || !kind.is_ours()
@@ -136,8 +137,8 @@ impl Profile {
             .expect("profiles are asked about anomalies of logs alone")
     }
 
-    /// The clause that a finding breaks, or that allows it, with its source. Where the profile has
-    /// an excuse that does not hold, that is said beside what is promised.
+    /// The clause that a finding violates, or that allows it, with its source. If the profile has
+    /// an exception that does not apply, it is mentioned after the guarantee.
     #[must_use]
     pub fn explain(&self, kind: Kind, allowed: bool) -> String {
         let clause = self.clause(kind);
@@ -171,9 +172,9 @@ impl Profile {
             })
     }
 
-    /// The profile that a history names, or that fits its settings; `safe` where it has none. Those
-    /// that excuse a broker (`one-copy`, `txn`) have to be named: what they would allow is shown
-    /// all the same, with a word on them.
+    /// The profile that a history names, or that fits its settings; `safe` if it has none. Profiles
+    /// that excuse a broker (`one-copy`, `txn`) must be named explicitly. Otherwise the findings
+    /// that they would allow are reported, with a note.
     #[must_use]
     pub fn fitting(history: &History) -> &'static Profile {
         let name = history.config.get("profile").and_then(|name| name.as_str());
@@ -189,12 +190,12 @@ impl Profile {
     }
 }
 
-/// A profile applied to one history: decides finding by finding.
+/// A profile applied to one history. Decides whether each finding is allowed.
 #[derive(Debug)]
 pub struct AppliedProfile {
     /// The profile.
     pub profile: &'static Profile,
-    /// Whose acknowledgement producers asked for: by the run's settings, or else by the profile.
+    /// The producers' `acks`, from the run's settings or else from the profile.
     pub acks: Acks,
     subscribed: bool,
     ww_deps: bool,
@@ -203,7 +204,7 @@ pub struct AppliedProfile {
     strict_reads: bool,
     before_kip_890: bool,
     insisted: Vec<Kind>,
-    /// By key. A key that is not there is one that nobody could be asked about yet.
+    /// By key. A missing key has not been sampled yet.
     leader_changed: Vec<Changed>,
     compacts: bool,
 }
@@ -212,7 +213,7 @@ pub struct AppliedProfile {
 pub use AppliedProfile as Bench;
 
 impl AppliedProfile {
-    /// Reads off the history and the options what the profile's conditions ask.
+    /// Evaluates the profile's conditions from the history and the options.
     ///
     /// # Errors
     /// [`CheckError::Usage`] for a profile or type that does not exist.
@@ -226,7 +227,7 @@ impl AppliedProfile {
             .iter()
             .map(|name| match Kind::named(name) {
                 Some(kind) => Ok(vec![kind]),
-                // Elle's names for several at once, such as G1.
+                // Elle's umbrella names, such as G1.
                 None => models::anomaly(name).map(|anomaly| {
                     let all = models::implying(&[anomaly].into()).into_iter();
                     let kinds = all.filter_map(Kind::named);
@@ -262,7 +263,7 @@ impl AppliedProfile {
         })
     }
 
-    /// The same for a run that is still going on: whether a leader changed may be heard later.
+    /// Adapts the profile to a run in progress, where a leader change may be observed only later.
     #[must_use]
     pub fn while_it_runs(mut self) -> AppliedProfile {
         self.leader_changed.clear();
@@ -274,22 +275,21 @@ impl AppliedProfile {
         self.subscribed && !about.is_some_and(|about| about.inexcusable)
     }
 
-    /// Whether the protocol itself may abort a transaction that is committed then: messages may be
-    /// missing that nobody was ever given.
+    /// Whether the protocol itself may abort a transaction that is then reported as committed, so
+    /// that messages which were never delivered may be missing.
     #[must_use]
     pub fn excuses_aborts(&self) -> bool {
         self.before_kip_890 && self.profile.id == ProfileId::Txn
     }
 
-    /// Whether findings of that type may be the work of compaction: a history does not say which
-    /// records share a key.
+    /// Whether compaction may explain findings of that type. A history does not record which
+    /// records share a record key.
     #[must_use]
     pub fn may_be_compacted(&self, kind: Kind) -> bool {
         self.compacts && kind.is(Tag::Compaction) && self.profile.id != ProfileId::Jepsen
     }
 
-    /// What a finding breaks, or what allows it: as [`Profile::explain`], but where somebody asked
-    /// for its type, that is why it is forbidden.
+    /// Like [`Profile::explain`], but cites `--anomalies` if that is why the type is forbidden.
     #[must_use]
     pub fn explain(&self, kind: Kind, allowed: bool) -> String {
         match !allowed && self.insisted.contains(&kind) {
@@ -338,14 +338,14 @@ impl Judge for AppliedProfile {
     }
 }
 
-/// Whether producers were idempotent, by the run's settings: where they do not say, they were.
-/// `enable.idempotence` takes acks=all.
+/// Whether producers were idempotent, by the run's settings; true if unspecified.
+/// `enable.idempotence` requires acks=all.
 fn idempotent(history: &History, acks: Acks) -> bool {
     let on = history.config.get("idempotence");
     acks == Acks::All && on.is_none_or(|on| on.as_bool() != Some(false))
 }
 
-/// Whether the run's settings say that transactions have no epoch of their own (KIP-890).
+/// Whether the run's settings show that the epoch is not bumped for each transaction (KIP-890).
 #[must_use]
 pub fn before_kip_890(history: &History) -> bool {
     let version = history.config.get("transaction-version");
@@ -354,7 +354,7 @@ pub fn before_kip_890(history: &History) -> bool {
         .is_some_and(|version| version < 2)
 }
 
-/// How consumers were attached: by the options, the settings, or what they did.
+/// Whether consumers used subscribe, judging by the options, the settings, or their operations.
 fn subscribed(history: &History, options: &Options) -> bool {
     if !options.sub_via.is_empty() {
         return options.sub_via.contains(&SubVia::Subscribe);
@@ -371,16 +371,17 @@ fn subscribed(history: &History, options: &Options) -> bool {
 /// Whether a partition changed its leader.
 #[derive(Clone, Copy, Debug)]
 enum Changed {
-    /// It did, or did not.
+    /// Known either way.
     Known(bool),
-    /// At most before the event at which its epoch was heard of first: a new log's is 0.
+    /// It changed, if at all, before this event, at which a nonzero epoch was first seen. A new log
+    /// starts at epoch 0.
     Before(u32),
 }
 
-/// By key: whether two epochs were seen, or may have been before anybody asked. A history without
-/// samples cannot say, and is believed.
+/// By key: whether two epochs were seen, or the leader may have changed before the first sample.
+/// Without samples, a change is assumed.
 fn leader_changes(history: &History) -> Vec<Changed> {
-    // The first epoch and when it was heard of, and whether there were others.
+    // The first epoch, when it was seen, and whether there were others.
     let mut epochs: Vec<Option<(i64, u32, bool)>> = vec![None; history.keys().len()];
     for sample in &history.samples {
         if let Some(epoch) = sample.epoch {
@@ -399,7 +400,7 @@ fn leader_changes(history: &History) -> Vec<Changed> {
 }
 
 impl Dialect {
-    /// The dialect that a profile speaks.
+    /// The dialect that a profile uses.
     #[must_use]
     pub fn of(applied: &AppliedProfile) -> Dialect {
         if applied.profile.id == ProfileId::Jepsen {
@@ -411,8 +412,8 @@ impl Dialect {
 }
 
 impl<'h> Facts<'h> {
-    /// Derives them as a profile wants them: by its definitions, and with its `acks` where the
-    /// history does not say.
+    /// Derives the facts for a profile: in its dialect, and with its `acks` if the history has
+    /// none.
     #[must_use]
     pub fn judged_by(history: &'h History, applied: &AppliedProfile) -> Facts<'h> {
         let mut facts = Facts::derive(history, Dialect::of(applied));
@@ -445,7 +446,7 @@ mod tests {
         }
     }
 
-    /// What a profile forbids in a script.
+    /// The types that a profile forbids in a script.
     fn forbidden(profile: &str, text: &str) -> Vec<&'static str> {
         let history = checker_history::script::script(text);
         let options = Options {
@@ -481,7 +482,7 @@ mod tests {
         assert_eq!(told(1), ["lost-write"; 0]);
         assert_eq!(told(2), ["lost-write", "poll-skip", "int-poll-skip"]);
 
-        // A consumer that is ahead of what is left begins anew.
+        // A consumer that is ahead of the truncated log resets its position.
         let truncated = "
             0 ok send x=1@0 x=2@1
             1 ok poll x:1@0,2@1
@@ -509,7 +510,7 @@ mod tests {
 
     #[test]
     fn at_acks_1_an_election_excuses_what_nobody_was_given() {
-        // Nobody asked before the first leader was gone; but a new log begins with epoch 0.
+        // The first leader was never sampled, but a new log starts at epoch 0.
         let replaced = "
             0 ok send x=1@0
             0 ok send x=2@0

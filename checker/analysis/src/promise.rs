@@ -1,5 +1,5 @@
-//! The terms in which an anomaly says what is promised: when it is allowed, why, and where that is
-//! written. A rule changes only with its source.
+//! The vocabulary for an anomaly's guarantee: when the anomaly is allowed, why, and the source. A
+//! rule changes only with its source.
 
 /// When a type is allowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -8,38 +8,37 @@ pub enum Allowed {
     Never,
     /// Always.
     Always,
-    /// Consumers were attached by subscription.
+    /// Consumers used subscribe.
     Subscribed,
-    /// The same, and a rebalance may have moved the consumer: it is not shown that none did.
+    /// Consumers used subscribe, and a rebalance that moved the consumer cannot be ruled out.
     Rebalanced,
     /// Write dependencies were inferred from offsets (`--ww-deps`).
     WriteDependencies,
-    /// It takes a write dependency (`--ww-deps`), or consumers read uncommitted records, by the
-    /// run's settings.
+    /// The cycle includes a write dependency (`--ww-deps`), or consumers used read_uncommitted.
     NotIsolated,
     /// Producers were not idempotent, by the run's settings.
     NotIdempotent,
-    /// A transaction sent it, and consumers read uncommitted records, by the run's settings.
+    /// A transaction sent the message, and consumers used read_uncommitted.
     ReadUncommitted,
     /// The message was never delivered and left no hole, and its partition changed its leader (or
-    /// nobody sampled).
+    /// was not sampled).
     LeaderChangedUnread,
-    /// The partition changed its leader (or nobody sampled).
+    /// The partition changed its leader (or was not sampled).
     LeaderChanged,
-    /// The partition changed its leader (or nobody sampled), or a rebalance may have moved the
+    /// The partition changed its leader (or was not sampled), or a rebalance may have moved the
     /// consumer.
     LeaderChangedOrRebalanced,
     /// The message was never delivered.
     Unread,
-    /// Reads of polls were not asked to be snapshots (`--strict-reads`).
+    /// Polls were not required to be snapshots (`--strict-reads`).
     UnlessStrictReads,
-    /// A transaction sent it, by the protocol before KIP-890, which itself permits it: the run's
-    /// settings say `transaction-version` 0 or 1.
+    /// A transaction sent the message under the protocol before KIP-890, which permits the anomaly:
+    /// the run's `transaction-version` is 0 or 1.
     BeforeKip890,
 }
 
 impl Allowed {
-    /// In words, as `checker profiles` prints it.
+    /// The description that `checker profiles` prints.
     #[must_use]
     pub fn says(self) -> &'static str {
         match self {
@@ -63,7 +62,7 @@ impl Allowed {
     }
 }
 
-/// The profiles; [`crate::profile::PROFILES`] says for which runs each is.
+/// The profiles, which [`crate::profile::PROFILES`] describes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ProfileId {
     Safe,
@@ -74,11 +73,11 @@ pub(crate) enum ProfileId {
     Jepsen,
 }
 
-/// What a profile says of an anomaly.
+/// A profile's rule for an anomaly.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rule {
     pub allowed: Allowed,
-    /// What is promised, or why it is not.
+    /// The guarantee, or the reason why there is none.
     pub why: &'static str,
     pub source: &'static str,
 }
@@ -92,16 +91,16 @@ pub(crate) const fn rule(allowed: Allowed, why: &'static str, source: &'static s
 }
 
 impl Rule {
-    /// As the exception that one profile makes.
+    /// Makes the rule an exception for one profile.
     pub const fn under(self, profile: ProfileId) -> (ProfileId, Rule) {
         (profile, self)
     }
 }
 
-/// What a user relies on, in the order of a report. Several anomalies contradict each.
+/// A guarantee that users rely on, in report order. Several anomalies violate each one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Guarantee {
-    /// What is acknowledged stays, and can be read.
+    /// Acknowledged messages are kept and can be read.
     Durability,
     /// One offset, one message.
     UniqueOffsets,
@@ -111,11 +110,11 @@ pub enum Guarantee {
     Order,
     /// Nothing is read that was not written.
     Integrity,
-    /// Watermarks and leaders are what they claim.
+    /// High watermarks and leaders are reported correctly.
     Watermarks,
     /// Transactions and groups.
     TransactionsAndGroups,
-    /// After faults it goes on.
+    /// The cluster recovers after faults.
     Recovery,
 }
 

@@ -1,10 +1,10 @@
-//! Realtime lag: how stale each poll provably was. No anomaly, a measure.
+//! Realtime lag: how stale each poll provably was. This is a metric, not an anomaly.
 //!
-//! For each ok poll or transaction and each key that its process tracks: the time of invocation
-//! minus the time at which the offset after the process's position was first known to exist; 0 if
-//! it was not. A lower bound: the read may have happened at any time after its invocation. An
-//! assign keeps the positions of the keys it keeps and sets the others to before the start; a
-//! subscribe forgets all.
+//! For each ok poll or transaction and each key that its process tracks, the lag is the invocation
+//! time minus the time at which the offset after the process's position was first known to exist,
+//! or 0 if it was not. It is a lower bound, because the read may have happened at any time after
+//! the invocation. An assign keeps the positions of retained keys and sets the others to before the
+//! start; a subscribe clears all positions.
 
 mod in_time;
 
@@ -20,19 +20,19 @@ pub(super) use in_time::{Reach, WorstInTime};
 pub struct RealtimeLag {
     /// The key.
     pub key: KeyId,
-    /// Who polled.
+    /// The process that polled.
     pub process: ProcessId,
     /// When the poll was invoked, in ns.
     pub time: i64,
-    /// How stale it was at least, in ns.
+    /// A lower bound on its staleness, in ns.
     pub lag: i64,
 }
 
 /// Steps in a chunk of [`Known`].
 const CHUNK: usize = 1 << 12;
 
-/// By which operation offsets of one key were first known to exist, as ascending steps, in chunks:
-/// there are as many as operations, and a list that grows is copied.
+/// The operations that first proved each offset of a key to exist, as ascending steps. They are
+/// stored in chunks, because there are as many as operations and a growing vector is copied.
 #[derive(Default)]
 struct Known(Vec<Chunk>);
 
@@ -72,7 +72,7 @@ impl Known {
         });
     }
 
-    /// When an offset, or one behind it, was first known, in ns.
+    /// When this offset, or a higher one, was first known to exist, in ns.
     fn since(&self, history: &History, offset: i64) -> Option<i64> {
         let behind = |chunk: &Chunk| chunk.highest() < offset;
         let chunk = self.0.get(self.0.partition_point(behind))?;
@@ -82,7 +82,7 @@ impl Known {
     }
 }
 
-/// The worst of all, the first of equals; `None` where no ok poll tracked any key.
+/// The worst lag, or the first if several are equal; `None` if no ok poll tracked any key.
 #[must_use]
 pub fn worst(history: &History, dialect: Dialect) -> Option<RealtimeLag> {
     let mut worst: Option<RealtimeLag> = None;
@@ -145,8 +145,8 @@ pub fn each(history: &History, dialect: Dialect, mut visit: impl FnMut(RealtimeL
     }
 }
 
-/// Up to where a process has read a key. Many keys are tracked for each that a poll returns, so
-/// what is known of the next offset is looked up when the position changes, not at every poll.
+/// A process's position in a key. Many keys are tracked for each one that a poll returns, so the
+/// next offset is looked up when the position changes, not at every poll.
 struct Position {
     key: KeyId,
     offset: i64,
@@ -186,7 +186,7 @@ fn raise(positions: &mut Vec<(KeyId, i64)>, key: KeyId, offset: i64) {
 fn highest_offsets(history: &History, dialect: Dialect, op: &Op, offsets: &mut Vec<(KeyId, i64)>) {
     offsets.clear();
     for run in history.runs(op) {
-        // The offset that stands for "not known" is the lowest of all.
+        // `NO_OFFSET` is lower than every other offset.
         let records = history.records(run).iter();
         let highest = records.map(|record| record.offset).max();
         let known = highest.filter(|&offset| offset != Record::NO_OFFSET);

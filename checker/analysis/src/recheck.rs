@@ -1,9 +1,9 @@
-//! Every witness is checked a second time, against the raw history, before it is reported.
+//! Verifies every witness against the raw history before it is reported.
 //!
-//! This knows nothing of facts, logs, graphs or passes: it takes a finding's detail as it will be
-//! printed, looks up the operations that it names, and reads off them what the detail claims. A
-//! witness that fails is a fault of the checker, and stops it: a wrong finding must be loud, and
-//! one that is quietly dropped might have been right.
+//! The recheck does not use facts, logs, graphs or full reads. It takes a finding's details as they
+//! will be printed, looks up the operations that they name, and verifies each claim. A witness that
+//! fails is a bug in the checker and stops it: a wrong finding must fail loudly, and a silently
+//! dropped one might have been right.
 
 use checker_base::CheckError;
 use checker_history::History;
@@ -13,16 +13,14 @@ use crate::definition::{Anomaly, Recheck};
 use crate::findings::Findings;
 use crate::lookup::Lookup;
 
-/// Checks every listed finding of a Kafka history.
+/// Rechecks every listed finding of a Kafka history.
 ///
-/// [`CheckError::Witness`] for the first that does not hold.
+/// Returns [`CheckError::Witness`] for the first that does not hold.
 pub fn kafka(history: &History, findings: &Findings) -> Result<(), CheckError> {
     all(history, findings, |anomaly| Some(anomaly.logs?.recheck))
 }
 
-/// Checks every listed finding of a list-append history.
-///
-/// As [`kafka`].
+/// Rechecks every listed finding of a list-append history. Fails like [`kafka`].
 pub fn lists(history: &History, findings: &Findings) -> Result<(), CheckError> {
     all(history, findings, |anomaly| Some(anomaly.lists?.recheck))
 }

@@ -1,9 +1,9 @@
 //! Runs the analyses of logs.
 //!
-//! Each is a walk through the operations, and what limits it is memory. Records are most of a
-//! history, so walks avoid them: a bit beside each stored record says that it follows the one
-//! before ([`checker_base::marks`]), and one walk serves all who need the same evidence. Those that
-//! need different evidence run at the same time.
+//! Each analysis scans the operations and is memory-bound. Records make up most of a history, so
+//! scans avoid them: one bit per stored record marks that it follows the previous one
+//! ([`checker_base::marks`]), and one scan serves all analyses that need the same evidence.
+//! Analyses that need different evidence run in parallel.
 
 use checker_base::Options;
 use checker_base::parallel::both_if;
@@ -26,18 +26,18 @@ use crate::findings::{Findings, Judge};
 use crate::kind::Kind;
 use crate::realtime_lag::RealtimeLag;
 
-/// The evidence beside the facts, collected once.
+/// The evidence besides the facts, collected once.
 #[derive(Debug)]
 pub struct Evidence {
-    /// Answers to `list-offsets`.
+    /// The ListOffsets responses.
     pub watermarks: Watermarks,
-    /// Complete passes.
+    /// The full reads.
     pub passes: Passes,
     /// Messages whose loss is proven.
     pub claims: Claims,
-    /// How far behind a consumer was at worst.
+    /// The worst realtime lag of any consumer.
     pub worst_lag: Option<RealtimeLag>,
-    /// How far rw cycles on polls were looked for.
+    /// The extent of the search for rw cycles on polls.
     pub read_skew: Looked,
 }
 
@@ -77,7 +77,7 @@ pub fn run<'j>(facts: &Facts, judge: &'j dyn Judge, options: &Options) -> (Findi
     (findings, evidence)
 }
 
-/// The analyses of a dialect by the evidence that they need, each in the order of the list.
+/// A dialect's analyses, grouped by the evidence that they need, each group in list order.
 #[derive(Default)]
 struct Searches {
     alone: Vec<FindAlone>,
@@ -104,7 +104,7 @@ impl Searches {
         all
     }
 
-    /// What became of each message.
+    /// Runs the analyses of lost and unseen messages.
     fn messages(&self, context: &Context, findings: &mut Findings) -> (Passes, Claims) {
         let passes = match context.facts.dialect {
             Dialect::Own => Passes::collect(context.facts),
@@ -117,7 +117,7 @@ impl Searches {
         (passes, claims)
     }
 
-    /// In which order clients read and wrote.
+    /// Runs the analyses of poll and send order.
     fn jumps(&self, context: &Context, findings: &mut Findings) {
         let jumps = Jumps::walk(context.facts, context.watermarks);
         let rebalances = match context.facts.dialect {
@@ -129,7 +129,8 @@ impl Searches {
         }
     }
 
-    /// How far clients had come when brokers were asked, and how far behind they were at worst.
+    /// Runs the analyses that compare clients' offsets with ListOffsets responses. Returns the
+    /// worst lag.
     fn reach(&self, context: &Context, findings: &mut Findings) -> Option<RealtimeLag> {
         let (reached, worst_lag) = reach::collect(context.facts, context.watermarks);
         for find in &self.reach {
@@ -138,7 +139,7 @@ impl Searches {
         worst_lag
     }
 
-    /// Cycles, groups, and whatever needs no evidence.
+    /// Runs the analyses of cycles and groups, and those that need no further evidence.
     fn others(&self, context: &Context, findings: &mut Findings) -> Looked {
         let (facts, options) = (context.facts, context.options);
         cycles::find(facts, options.ww_deps, findings);
@@ -153,7 +154,7 @@ impl Searches {
         }
         match facts.dialect {
             Dialect::Own => read_skew::find(facts, options.strict_reads, findings),
-            // That one knows no rw cycles on polls.
+            // jepsen.tests.kafka does not check rw cycles on polls.
             Dialect::Jepsen => Looked::Throughout,
         }
     }

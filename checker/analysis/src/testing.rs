@@ -1,4 +1,4 @@
-//! What the analyses find in a script ([`checker_history::script`]), for tests.
+//! Test helpers that run the analyses on a script ([`checker_history::script`]).
 
 use checker_base::Options;
 use checker_history::History;
@@ -19,7 +19,7 @@ impl Judge for Strict {
     }
 }
 
-/// What our own dialect finds in a script.
+/// The findings for a script, in the checker's own dialect.
 pub(crate) fn own(text: &str) -> Findings<'static> {
     let history = script(text);
     run(
@@ -30,7 +30,7 @@ pub(crate) fn own(text: &str) -> Findings<'static> {
     .0
 }
 
-/// The same, with write dependencies.
+/// Like [`own`], with write dependencies.
 pub(crate) fn own_with_ww(text: &str) -> Findings<'static> {
     let options = Options {
         ww_deps: true,
@@ -44,7 +44,7 @@ pub(crate) fn own_with_ww(text: &str) -> Findings<'static> {
     .0
 }
 
-/// What every profile allows.
+/// The types that every profile allows.
 const ALWAYS_ALLOWED: [&str; 5] = [
     "int-send-skip",
     "empty-transaction-graph",
@@ -53,7 +53,7 @@ const ALWAYS_ALLOWED: [&str; 5] = [
     "G2-item",
 ];
 
-/// Names of the types found, without those that are no anomaly of ours.
+/// The names of the types found, omitting those that are always allowed.
 pub(crate) fn names(findings: &Findings) -> Vec<&'static str> {
     let names = findings.forbidden().map(|(kind, _)| kind.name());
     names
@@ -61,7 +61,7 @@ pub(crate) fn names(findings: &Findings) -> Vec<&'static str> {
         .collect()
 }
 
-/// The types that the fitting profile forbids in a history, after a second look at each finding.
+/// The types that the fitting profile forbids in a history, after rechecking each finding.
 pub(crate) fn forbidden(history: &History) -> Vec<&'static str> {
     let options = Options::default();
     let applied = AppliedProfile::new(history, &options).expect("good options");

@@ -1,5 +1,5 @@
-//! The detail of a finding in words, and the operations that it points at. A detail is JSON out of
-//! a verdict, perhaps of another version: any field may be missing.
+//! Formats the details of a finding as text, and extracts the operations that they name. Details
+//! are JSON from a verdict, possibly of another version, so any field may be missing.
 
 use checker_base::text::{clip, duration, in_words, message_value, moment};
 use serde_json::{Map, Value as Json};
@@ -33,7 +33,7 @@ pub fn points_at(witness: &Json) -> Vec<i64> {
     all
 }
 
-/// A field in words, or `?`.
+/// A field as text, or `?`.
 pub(crate) fn field(witness: &Json, name: &str) -> String {
     let text = witness.get(name).map(in_words);
     text.map_or_else(|| "?".to_owned(), |text| clip(&text, 200))
@@ -43,7 +43,7 @@ pub(crate) fn has(witness: &Json, name: &str) -> bool {
     witness.get(name).is_some_and(|value| !value.is_null())
 }
 
-/// The message that it is about.
+/// The value of the witness's message.
 pub(crate) fn value(witness: &Json) -> String {
     let text = witness.get("value").map(message_value);
     text.map_or_else(|| "?".to_owned(), |text| clip(&text, 200))
@@ -62,14 +62,14 @@ pub(crate) fn message(witness: &Json) -> String {
     )
 }
 
-/// The answer of a broker whose watermark is too low.
+/// Describes a response whose high watermark is too low.
 pub(crate) fn readable_only(witness: &Json) -> String {
     let [asked, op, key, end] =
         ["asked", "op", "key", "high-watermark"].map(|name| field(witness, name));
     format!("broker {asked} answered (operation {op}) that {key} is readable up to {end} only")
 }
 
-/// What was read or appended: `it read 1, 2 of x`.
+/// Describes a read or append: `it read 1, 2 of x`.
 pub(crate) fn micro_op(witness: &Json) -> String {
     let part = |at: usize| witness.get("mop").and_then(|mop| mop.get(at));
     let key = part(1).map_or_else(|| "?".to_owned(), |key| clip(&in_words(key), 60));
@@ -102,7 +102,7 @@ pub(crate) fn some(witness: &Json, name: &str, fallback: &str) -> String {
     }
 }
 
-/// A list, or its beginning.
+/// Formats a list, truncating a long one.
 pub(crate) fn few(list: &Json) -> String {
     match list {
         Json::Array(all) if all.len() > 6 => {
@@ -148,7 +148,7 @@ const FIRST: [&str; 7] = [
     "key", "value", "values", "offset", "offsets", "index", "count",
 ];
 
-/// Fields shown of one witness.
+/// The maximum number of fields shown per witness.
 const FIELDS: usize = 24;
 
 /// The fields of a witness as name and short value.

@@ -1,19 +1,20 @@
-//! Why a history could not be checked. Findings are not errors: they are part of a verdict.
+//! The errors that prevent a history from being checked. Findings are not errors: they are part of
+//! a verdict.
 
 use std::path::PathBuf;
 
-/// What stops the checker before it has a verdict.
+/// An error that stops the checker before it has a verdict.
 #[derive(Debug, thiserror::Error)]
 pub enum CheckError {
     /// The file cannot be opened or read.
     #[error("cannot read {path}: {reason}{}", instead(.reason))]
     Unreadable {
-        /// Which file.
+        /// The file.
         path: PathBuf,
-        /// Why. (Not a source: the sentence says it already.)
+        /// The cause. It is not the error's `source`, because the message already includes it.
         reason: std::io::Error,
     },
-    /// A line is not what history.md says.
+    /// A line does not follow the format in history.md.
     #[error(
         "{file}, line {line}, column {column}: field `{field}`: expected {expected}, found {found}"
     )]
@@ -26,9 +27,9 @@ pub enum CheckError {
         column: usize,
         /// Field, as a path: `value[3][2]`.
         field: String,
-        /// What stands there in a good history.
+        /// The expected content.
         expected: String,
-        /// What stands there.
+        /// The actual content.
         found: String,
     },
     /// A folder without a history.
@@ -37,19 +38,19 @@ pub enum CheckError {
         /// The folder.
         path: PathBuf,
     },
-    /// More than the checker's tables can number.
+    /// The history exceeds the capacity of the checker's tables.
     #[error("{file}, line {line}: more than {limit} {what}: split the history")]
     TooLarge {
         /// File name, or `-`.
         file: String,
         /// Line, from 1.
         line: u64,
-        /// What there are too many of.
+        /// The kind of item that exceeds the limit.
         what: &'static str,
         /// The limit.
         limit: u64,
     },
-    /// A finding does not hold when it is looked up in the history: a fault of the checker.
+    /// A finding failed its recheck against the history, which is a bug in the checker.
     #[error(
         "internal error: a witness of {anomaly} does not hold ({claim}): {detail}; please report it \
          with the history"
@@ -57,7 +58,7 @@ pub enum CheckError {
     Witness {
         /// The finding's type.
         anomaly: &'static str,
-        /// What should have held.
+        /// The claim that does not hold.
         claim: &'static str,
         /// The finding.
         detail: String,
@@ -67,7 +68,7 @@ pub enum CheckError {
     Usage(String),
 }
 
-/// What to give instead of what cannot be read; nothing where a history was given.
+/// A hint about valid inputs; empty if the input was a history with invalid data.
 fn instead(reason: &std::io::Error) -> &'static str {
     match reason.kind() {
         std::io::ErrorKind::InvalidData => "",

@@ -1,5 +1,5 @@
-//! What every floor of the checker stands on: options, errors, words for people, threads and
-//! memory. Nothing here knows what a history is.
+//! Utilities for every crate of the checker: options, errors, text formatting, threads and memory.
+//! Nothing here depends on histories.
 
 pub mod error;
 pub mod marks;

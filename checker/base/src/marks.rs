@@ -1,56 +1,56 @@
-//! One bit for each of many things that are numbered: operations, messages, stored records.
+//! A bit set over numbered items: operations, messages or stored records.
 //!
-//! Most of what consumers read was read before, and most of it in order. Whoever notes that once,
-//! where the records are stored, knows it of a run of reads by looking at a word or two.
+//! Most records that consumers read were read before, and in order. Marking that once per stored
+//! record lets a scan check a whole run of reads by testing a word or two.
 
-/// Marks, none of them set at first.
+/// A fixed-size bit set, initially empty.
 #[derive(Clone, Debug, Default)]
 pub struct Marks(Vec<u64>);
 
 impl Marks {
-    /// For things numbered below `count`.
+    /// Creates an empty set for items numbered below `count`.
     pub fn none(count: usize) -> Marks {
         Marks(vec![0; count / 64 + 1])
     }
 
-    /// Sets one.
+    /// Sets one bit.
     #[inline]
     pub fn set(&mut self, at: u32) {
         self.0[at as usize / 64] |= 1 << (at % 64);
     }
 
-    /// Whether one is set.
+    /// Whether a bit is set.
     #[inline]
     pub fn has(&self, at: u32) -> bool {
         self.0[at as usize / 64] & 1 << (at % 64) != 0
     }
 
-    /// Sets all from `from` on, `len` of them.
+    /// Sets `len` bits, starting at `from`.
     #[inline]
     pub fn set_all(&mut self, from: u32, len: u32) {
         words(from, len).for_each(|(word, bits)| self.0[word] |= bits);
     }
 
-    /// Whether all from `from` on are set, `len` of them.
+    /// Whether all `len` bits starting at `from` are set.
     #[inline]
     pub fn has_all(&self, from: u32, len: u32) -> bool {
         let bit = from % 64;
         if len > 0 && bit + len <= 64 {
-            // Nearly always: a run of reads is short.
+            // The common case: a run of reads is short.
             let bits = u64::MAX >> (64 - len) << bit;
             return self.0[from as usize / 64] & bits == bits;
         }
         words(from, len).all(|(word, bits)| self.0[word] & bits == bits)
     }
 
-    /// Whether any from `from` on is set, of `len`.
+    /// Whether any of the `len` bits starting at `from` is set.
     #[inline]
     pub fn has_any(&self, from: u32, len: u32) -> bool {
         words(from, len).any(|(word, bits)| self.0[word] & bits != 0)
     }
 }
 
-/// The words in which a range lies, and its bits in each.
+/// The words that a range covers, each with its bit mask.
 #[inline]
 fn words(from: u32, len: u32) -> impl Iterator<Item = (usize, u64)> {
     let (mut at, end) = (u64::from(from), u64::from(from) + u64::from(len));

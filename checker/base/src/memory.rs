@@ -1,35 +1,35 @@
-//! Memory for large tables, in huge pages and grown without copying; and how much there is.
+//! An allocator for large tables that uses huge pages and grows without copying, and a query for
+//! available memory.
 //!
-//! A check fills a few tables of gigabytes once. In pages of 4 KiB that is a fault for each of a
-//! million pages, taken under one lock of the process; in pages of 2 MiB it is some thousand. So
-//! every allocation of several megabytes is a mapping of its own, aligned to huge pages and marked
-//! for them; growing one moves its pages, not its bytes. Everything smaller is left to another
-//! allocator.
+//! A check fills a few multi-gigabyte tables once. With 4 KiB pages that takes a million page
+//! faults, all under one process-wide lock; with 2 MiB pages, a few thousand. So every allocation
+//! of several megabytes gets its own mapping, aligned and marked for huge pages, and growing it
+//! remaps pages instead of copying bytes. Smaller allocations go to another allocator.
 //!
-//! A program chooses it by `#[global_allocator] static MEMORY: LargeTables = LargeTables(System);`;
-//! the library works with any allocator. Where the kernel has no huge pages to give, the mappings
-//! work all the same. The `checker` binary takes mimalloc for what is small: each thread of glibc's
-//! grows its heap by a call for every 4 KiB, which stops the page faults of all others, and a
-//! check on two cores takes a tenth more CPU time.
+//! A program opts in with `#[global_allocator] static MEMORY: LargeTables = LargeTables(System);`.
+//! The library works with any allocator, and the mappings also work without huge pages. The
+//! `checker` binary uses mimalloc for small allocations: glibc grows each thread's heap with a
+//! system call every 4 KiB, which blocks the other threads' page faults and costs a tenth more CPU
+//! time on two cores.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::ptr;
 
-/// Size of a huge page, and what the size of each mapping is a multiple of: the kernel aligns such
-/// mappings.
+/// The size of a huge page. Each mapping's size is a multiple of it, so that the kernel aligns the
+/// mapping.
 const HUGE: usize = 2 << 20;
 
 /// Smaller allocations are left to the system: rounding them up would waste memory.
 const LARGE: usize = 4 << 20;
 
-/// Mappings are aligned to pages, which nothing in a program needs more than.
+/// Mappings are page-aligned. Allocations with a larger alignment go to the other allocator.
 const PAGE: usize = 4096;
 
-/// Share of what is available that a check plans to take.
+/// The fraction of available memory that a check plans to use.
 const SHARE: (u64, u64) = (4, 5);
 
-/// Bytes that a check may take on this machine: most of what is available, to the system and to
-/// the process's control group. As good as no limit where the system does not say.
+/// The number of bytes that a check may use: most of the memory available to both the system and
+/// the process's cgroup. Effectively unlimited if neither reports it.
 #[must_use]
 pub fn available() -> u64 {
     let read = |path: &str| std::fs::read_to_string(path).ok();
@@ -48,7 +48,7 @@ pub fn available() -> u64 {
     of_system.min(of_group) / SHARE.1 * SHARE.0
 }
 
-/// The allocator, with the one for everything that is not large.
+/// The allocator for large tables. It wraps the allocator for everything else.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LargeTables<A = System>(pub A);
 
@@ -56,12 +56,12 @@ fn is_large(layout: &Layout) -> bool {
     layout.size() >= LARGE && layout.align() <= PAGE
 }
 
-/// The length of the mapping that holds so many bytes; none where that is no number.
+/// The length of a mapping that holds `bytes`; `None` on overflow.
 fn mapped(bytes: usize) -> Option<usize> {
     bytes.checked_next_multiple_of(HUGE)
 }
 
-/// A fresh mapping, all zeros; null where there is no room.
+/// Creates a zeroed mapping; null on failure.
 fn map(bytes: usize) -> *mut u8 {
     let Some(length) = mapped(bytes) else {
         return ptr::null_mut();
@@ -73,13 +73,13 @@ fn map(bytes: usize) -> *mut u8 {
     checked(start, length)
 }
 
-/// What a mapping call gave back, marked for huge pages.
+/// Checks the result of `mmap` or `mremap`, and marks the mapping for huge pages.
 fn checked(start: *mut libc::c_void, length: usize) -> *mut u8 {
     if start == libc::MAP_FAILED {
         return ptr::null_mut();
     }
     #[cfg(target_os = "linux")]
-    // SAFETY: the range was mapped just now. Advice that is not taken changes nothing.
+    // SAFETY: the range was just mapped. If the kernel ignores the advice, nothing changes.
     unsafe {
         libc::madvise(start, length, libc::MADV_HUGEPAGE);
     }
@@ -88,7 +88,7 @@ fn checked(start: *mut libc::c_void, length: usize) -> *mut u8 {
     start.cast()
 }
 
-/// Grows or shrinks a mapping; null, and no change, where there is no room.
+/// Grows or shrinks a mapping. On failure, returns null and leaves it unchanged.
 #[cfg(target_os = "linux")]
 fn remap(start: *mut u8, from: usize, to: usize) -> *mut u8 {
     let (Some(before), Some(after)) = (mapped(from), mapped(to)) else {
@@ -102,14 +102,14 @@ fn remap(start: *mut u8, from: usize, to: usize) -> *mut u8 {
     checked(moved, after)
 }
 
-// SAFETY: whether an allocation is a mapping follows from its layout alone, so it is given back the
-// way it was made; mappings are at least as long as asked for, zeroed, and aligned to pages.
+// SAFETY: the layout alone determines whether an allocation is a mapping, so it is freed the way it
+// was allocated. Mappings are at least as long as requested, zeroed, and page-aligned.
 unsafe impl<A: GlobalAlloc> GlobalAlloc for LargeTables<A> {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         if is_large(&layout) {
             return map(layout.size());
         }
-        // SAFETY: the caller's promises are passed on.
+        // SAFETY: the caller's guarantees are passed on.
         unsafe { self.0.alloc(layout) }
     }
 
@@ -117,33 +117,34 @@ unsafe impl<A: GlobalAlloc> GlobalAlloc for LargeTables<A> {
         if is_large(&layout) {
             return map(layout.size());
         }
-        // SAFETY: the caller's promises are passed on.
+        // SAFETY: the caller's guarantees are passed on.
         unsafe { self.0.alloc_zeroed(layout) }
     }
 
     unsafe fn dealloc(&self, start: *mut u8, layout: Layout) {
         if !is_large(&layout) {
-            // SAFETY: the caller's promises are passed on.
+            // SAFETY: the caller's guarantees are passed on.
             return unsafe { self.0.dealloc(start, layout) };
         }
         if let Some(length) = mapped(layout.size()) {
-            // SAFETY: it is a mapping of that length, and the caller is done with it. Should the
-            // kernel refuse, the memory stays mapped, which harms nobody.
+            // SAFETY: it is a mapping of that length, and the caller is done with it. If `munmap`
+            // fails, the memory merely stays mapped.
             unsafe { libc::munmap(start.cast(), length) };
         }
     }
 
     unsafe fn realloc(&self, start: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        // SAFETY: the caller promises that the size, rounded up to the alignment, is a number.
+        // SAFETY: the caller guarantees that rounding the size up to the alignment does not
+        // overflow.
         let wanted = unsafe { Layout::from_size_align_unchecked(size, layout.align()) };
         match (is_large(&layout), is_large(&wanted)) {
-            // SAFETY: the caller's promises are passed on.
+            // SAFETY: the caller's guarantees are passed on.
             (false, false) => unsafe { self.0.realloc(start, layout, size) },
             #[cfg(target_os = "linux")]
             (true, true) => remap(start, layout.size(), size),
             _ => {
                 // SAFETY: a fresh allocation overlaps no other, both hold the smaller size, and the
-                // old one is given back by its own layout.
+                // old one is freed with its own layout.
                 unsafe {
                     let fresh = self.alloc(wanted);
                     if !fresh.is_null() {
@@ -168,7 +169,7 @@ mod tests {
         (at ^ at >> 8 ^ at >> 16) as u8
     }
 
-    /// Every so many bytes one is looked at.
+    /// The distance between sampled bytes.
     const STRIDE: usize = 997;
 
     fn fill(start: *mut u8, range: std::ops::Range<usize>) {
@@ -187,7 +188,7 @@ mod tests {
         ) {
             let layout = |size| Layout::from_size_align(size, 16).expect("a layout");
             let mut size = sizes[0];
-            // SAFETY: each call uses the allocation by the layout of its present size.
+            // SAFETY: each call passes the layout of the allocation's current size.
             let mut start = unsafe { LargeTables(System).alloc(layout(size)) };
             fill(start, 0..size);
             for &next in &sizes[1..] {
@@ -206,7 +207,7 @@ mod tests {
         #[test]
         fn fresh_zeros_are_zeros(size in prop_oneof![1usize..100, LARGE..3 * LARGE]) {
             let layout = Layout::from_size_align(size, 8).expect("a layout");
-            // SAFETY: read within the allocation, and given back by its layout.
+            // SAFETY: reads stay within the allocation, which is freed with its layout.
             unsafe {
                 let start = LargeTables(System).alloc_zeroed(layout);
                 let zero = (0..size).step_by(STRIDE).all(|at| start.add(at).read() == 0);

@@ -1,8 +1,8 @@
-//! What the caller may ask of a check.
+//! The options of a check.
 
 use std::time::Duration;
 
-/// Which model the history is held against.
+/// The model that the history is checked against.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Model {
     /// Logs with offsets.
@@ -12,12 +12,12 @@ pub enum Model {
     ListAppend,
 }
 
-/// How consumers were attached.
+/// How consumers got their partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum SubVia {
-    /// By hand.
+    /// Manual assignment.
     Assign,
-    /// By group.
+    /// Group subscription.
     Subscribe,
 }
 
@@ -26,28 +26,28 @@ pub enum SubVia {
 pub struct Options {
     /// `--model`
     pub model: Model,
-    /// `--profile`: a name out of `checker profiles`. Empty: the one that fits the history's own
-    /// settings, which is `safe` unless they say otherwise.
+    /// `--profile`: a name from `checker profiles`. If empty, the profile that fits the history's
+    /// settings, by default `safe`.
     pub profile: String,
     /// `--sub-via`; empty means: read it from the history.
     pub sub_via: Vec<SubVia>,
     /// `--ww-deps`
     pub ww_deps: bool,
-    /// `--anomalies`: look for these in any case; for lists without a consistency model, for
-    /// nothing else.
+    /// `--anomalies`: always forbid these. For list-append without a consistency model, forbid only
+    /// these.
     pub anomalies: Vec<String>,
     /// `--strict-reads`
     pub strict_reads: bool,
-    /// `--recovery-limit`; `None`: what the run itself says, or 30 s.
+    /// `--recovery-limit`. If `None`, the run's own limit, or 30 s.
     pub recovery_limit: Option<Duration>,
     /// `--consistency-model`
     pub consistency_models: Vec<String>,
     /// At most this many details of each type are listed; totals always count all.
     pub limit: usize,
-    /// At most this many stories are told.
+    /// At most this many message stories are included.
     pub stories: usize,
-    /// `--memory`: bytes that a check of a file may take, about; what is available if it does not
-    /// say. A history that needs more is checked in parts.
+    /// `--memory`: the approximate number of bytes that checking a file may use; by default, the
+    /// available memory. A history that needs more is checked in parts.
     pub memory: Option<u64>,
 }
 

@@ -1,4 +1,4 @@
-//! Work on as many cores as there are, split so that the result never depends on how many.
+//! Runs work on all cores, split so that the result never depends on their number.
 
 use std::num::NonZero;
 use std::thread;
@@ -8,7 +8,8 @@ pub fn cores() -> usize {
     thread::available_parallelism().map_or(1, NonZero::get)
 }
 
-/// Does each part on a thread of its own, the last on this one; results in the order of the parts.
+/// Runs each part on its own thread, and the last on the current one. Returns the results in the
+/// order of the parts.
 pub fn each<T: Send, R: Send>(parts: Vec<T>, work: impl Fn(T) -> R + Sync) -> Vec<R> {
     let work = &work;
     let mut parts = parts.into_iter();
@@ -28,7 +29,7 @@ pub fn each<T: Send, R: Send>(parts: Vec<T>, work: impl Fn(T) -> R + Sync) -> Ve
     })
 }
 
-/// Does each of two things, at the same time where there are two cores.
+/// Runs two closures, in parallel if there are at least two cores.
 pub fn both<A: Send, B: Send>(one: impl FnOnce() -> A + Send, other: impl FnOnce() -> B) -> (A, B) {
     if cores() == 1 {
         return (one(), other());
@@ -43,7 +44,7 @@ pub fn both<A: Send, B: Send>(one: impl FnOnce() -> A + Send, other: impl FnOnce
     })
 }
 
-/// As [`both`] where the work is `worth` a thread, and else one after the other.
+/// Like [`both`] if the work is `worth` a thread; otherwise runs them sequentially.
 pub fn both_if<A: Send, B: Send>(
     worth: bool,
     one: impl FnOnce() -> A + Send,
@@ -55,7 +56,7 @@ pub fn both_if<A: Send, B: Send>(
     }
 }
 
-/// Deals items out in turn to so many shards.
+/// Distributes items round-robin over `shards` shards.
 pub fn dealt<T>(items: impl IntoIterator<Item = T>, shards: usize) -> Vec<Vec<T>> {
     let mut dealt: Vec<Vec<T>> = Vec::new();
     dealt.resize_with(shards.max(1), Vec::new);

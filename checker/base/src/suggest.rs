@@ -1,9 +1,10 @@
-//! "Did you mean": the nearest of a few names.
+//! "Did you mean" suggestions: finds the closest of a few names.
 
-/// Names told, at most.
+/// The maximum number of names listed.
 const LISTED: usize = 80;
 
-/// `what` has no `name`; says which ones there are, the nearest first.
+/// The error message for an unknown `name` of kind `what`. Suggests the closest name and lists the
+/// valid ones.
 #[must_use]
 pub fn unknown(what: &str, name: &str, names: &[&str]) -> String {
     let mut all = names[..names.len().min(LISTED)].join(", ");
@@ -16,7 +17,7 @@ pub fn unknown(what: &str, name: &str, names: &[&str]) -> String {
     }
 }
 
-/// The name that is nearest to `given`, if one is near enough to be meant; without regard to case.
+/// The name closest to `given`, ignoring case, if it is close enough to be a typo.
 #[must_use]
 pub fn nearest<'a>(given: &str, names: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let names = names.into_iter().map(|name| (distance(given, name), name));
@@ -26,7 +27,7 @@ pub fn nearest<'a>(given: &str, names: impl IntoIterator<Item = &'a str>) -> Opt
         .map(|(_, name)| name)
 }
 
-/// Levenshtein's distance with swaps of neighbours counted once, in characters.
+/// The Levenshtein distance in characters, where a transposition counts as one edit.
 pub fn distance(a: &str, b: &str) -> usize {
     let (a, b) = (a.to_lowercase(), b.to_lowercase());
     let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());

@@ -1,11 +1,11 @@
-//! Words and numbers for people: escaping, durations, counts.
+//! Formats text and numbers for display: escaping, durations, counts.
 
 use serde_json::Value as Json;
 
-/// Text as it may stand in HTML and SVG, between tags or in a quoted attribute.
+/// Escapes text for HTML and SVG, between tags or in a quoted attribute.
 ///
-/// Beyond the five characters of markup it makes visible what would act on a terminal or reorder
-/// a line: control characters and the direction overrides of Unicode.
+/// Besides the five markup characters, it replaces characters that could control a terminal or
+/// reorder a line: control characters and Unicode direction overrides.
 #[must_use]
 pub fn escape(text: &str) -> String {
     let mut out = String::with_capacity(text.len() + 8);
@@ -23,7 +23,7 @@ pub fn escape(text: &str) -> String {
     out
 }
 
-/// Text in which nothing acts: control characters and direction overrides become visible.
+/// Replaces control characters and direction overrides with visible characters.
 #[must_use]
 pub fn visible(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
@@ -36,8 +36,8 @@ pub fn visible(text: &str) -> String {
     out
 }
 
-/// Text in which a build server finds no command. GitHub's and Azure's runners obey lines that
-/// begin with `::`, and `##[` or `##vso[` anywhere. JSON keeps its meaning.
+/// Neutralizes CI runner commands. GitHub's and Azure's runners execute lines that begin with `::`,
+/// and `##[` or `##vso[` anywhere. JSON keeps its meaning.
 #[must_use]
 pub fn without_runner_commands(text: &str) -> String {
     let lines = text.split_inclusive(['\n', '\r']).flat_map(|line| {
@@ -51,7 +51,7 @@ pub fn without_runner_commands(text: &str) -> String {
 
 fn push_visible(out: &mut String, c: char) {
     match c {
-        // The pictures of control characters begin at U+2400.
+        // Unicode's Control Pictures block begins at U+2400.
         '\u{0}'..='\u{1f}' => out.push(char::from_u32(0x2400 + c as u32).unwrap_or('\u{fffd}')),
         '\u{7f}'..='\u{9f}'
         | '\u{200e}'
@@ -59,14 +59,14 @@ fn push_visible(out: &mut String, c: char) {
         | '\u{2028}'..='\u{202e}'
         | '\u{2066}'..='\u{2069}'
         | '\u{feff}'
-        // XML has no such characters.
+        // XML does not allow these characters.
         | '\u{fffe}'
         | '\u{ffff}' => out.push('\u{fffd}'),
         _ => out.push(c),
     }
 }
 
-/// At most so many characters of a text; an ellipsis says that there were more.
+/// Truncates text to `most` characters, and adds an ellipsis if it was longer.
 #[must_use]
 pub fn clip(text: &str, most: usize) -> String {
     match text.char_indices().nth(most) {
@@ -75,7 +75,7 @@ pub fn clip(text: &str, most: usize) -> String {
     }
 }
 
-/// The same with its beginning and its end, for names that differ there.
+/// Like [`clip`], but keeps the beginning and the end, for names that differ there.
 #[must_use]
 pub fn clip_middle(text: &str, most: usize) -> String {
     let count = text.chars().count();
@@ -88,7 +88,7 @@ pub fn clip_middle(text: &str, most: usize) -> String {
     format!("{first}…{last}")
 }
 
-/// A count with thin groups of three digits: `104 212`.
+/// Formats a count with thin spaces between groups of three digits: `104 212`.
 #[must_use]
 pub fn count(n: u64) -> String {
     let digits = n.to_string();
@@ -131,7 +131,7 @@ pub fn duration(ns: i64) -> String {
     format!("{sign}{text}")
 }
 
-/// The same of a duration in ms.
+/// Like [`duration`], for milliseconds.
 #[must_use]
 pub fn millis(ms: u64) -> String {
     duration(i64::try_from(ms.saturating_mul(1_000_000)).unwrap_or(i64::MAX))
@@ -151,7 +151,7 @@ fn significant(x: f64, unit: &str) -> String {
     format!("{number} {unit}")
 }
 
-/// A moment of the run: `14.23 s`.
+/// Formats a time since the start of the run: `14.23 s`.
 #[must_use]
 pub fn moment(ns: i64) -> String {
     if ns < 0 {
@@ -174,7 +174,7 @@ pub fn axis_number(x: f64) -> String {
     format!("{text}{unit}")
 }
 
-/// A message's value in words: `null` is one.
+/// Formats a message's value, which may be `null`.
 #[must_use]
 pub fn message_value(json: &Json) -> String {
     match json {
@@ -183,7 +183,7 @@ pub fn message_value(json: &Json) -> String {
     }
 }
 
-/// JSON in words: lists with commas, strings without quotes.
+/// Formats JSON as plain text: lists with commas, strings without quotes.
 #[must_use]
 pub fn in_words(json: &Json) -> String {
     match json {

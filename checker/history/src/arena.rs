@@ -1,27 +1,27 @@
-//! Where the records of all runs lie: by key, what was written apart from what was read.
+//! Storage for the records of all runs, by key, with written and read records kept apart.
 //!
-//! Everybody who reads a log reads the same records, so a run of reads is first looked for among
-//! what stands there already, and shares it if it is the same to the last bit: each part of a log
-//! is stored about once, however many clients read it, and so is each state of a growing list. A
-//! run is a start and a length, whoever else lies on the same records.
+//! All consumers of a log read the same records, so a run of reads is first looked up among the
+//! stored records, and shares them if they are identical. Each part of a log is stored about once,
+//! however many clients read it, and so is each state of a growing list. A run is a start and a
+//! length, and may overlap other runs.
 //!
-//! Deliberately absent: any promise that equal runs are shared. Only what was stored lately is
-//! found again.
+//! Equal runs are not guaranteed to be shared: only recently stored records are found again.
 
 use checker_base::marks::Marks;
 
 use crate::{Record, Run, RunKind};
 
-/// Places that are remembered of one key, at most: those further back are stored again.
+/// The maximum number of positions remembered per key. Older records are stored again.
 const RECENT_MAX: usize = 1 << 16;
 
 const NOWHERE: u32 = u32::MAX;
 
-/// What was written to one key, or read from it.
+/// The records written to one key, or those read from it.
 #[derive(Clone, Debug, Default)]
 struct Lane {
     records: Vec<Record>,
-    /// By a hash of a record, where it lies; reads only. A power of two long, or empty.
+    /// Maps a record's hash to its position; used only for reads. The length is a power of two, or
+    /// 0.
     recent: Vec<u32>,
 }
 
@@ -32,7 +32,7 @@ pub struct Arena {
     stored: usize,
 }
 
-/// Written and read records of a key lie apart.
+/// Each key has one lane for written records and one for read records.
 #[inline]
 fn lane_of(run: &Run) -> usize {
     let read = matches!(run.kind, RunKind::Poll | RunKind::Read);
@@ -54,13 +54,13 @@ impl Arena {
         }
     }
 
-    /// How many records are stored.
+    /// The number of stored records.
     #[inline]
     pub fn stored(&self) -> usize {
         self.stored
     }
 
-    /// Stores a run's records, and says where they begin.
+    /// Stores a run's records, and returns their start position.
     #[inline]
     pub fn store(&mut self, run: &Run, records: &[Record]) -> u32 {
         if records.is_empty() {
@@ -82,7 +82,7 @@ impl Arena {
         start
     }
 
-    /// Forgets those of keys that are not kept.
+    /// Drops the records of keys that are not kept.
     #[inline]
     pub fn retain(&mut self, keeps: impl Fn(crate::KeyId) -> bool) {
         for (at, lane) in self.lanes.iter_mut().enumerate() {
@@ -93,13 +93,13 @@ impl Arena {
         }
     }
 
-    /// Forgets all of them.
+    /// Drops all records.
     #[inline]
     pub fn clear(&mut self) {
         *self = Arena::default();
     }
 
-    /// Every record of a key, each stored one once: those written, and those read.
+    /// A key's stored records: first those written, then those read.
     #[inline]
     pub fn of_key(&self, key: crate::KeyId) -> [&[Record]; 2] {
         [0, 1].map(|read| {
@@ -122,7 +122,7 @@ impl Arena {
         Marked(lanes.collect())
     }
 
-    /// One value beside every record of a key, as [`Arena::of_key`] gives them.
+    /// Vectors filled with `value`, parallel to [`Arena::of_key`].
     pub fn beside<T: Clone>(&self, key: crate::KeyId, value: &T) -> [Vec<T>; 2] {
         let of_key = self.of_key(key);
         of_key.map(|records| vec![value.clone(); records.len()])
@@ -137,8 +137,8 @@ impl Lane {
         start
     }
 
-    /// Where the records lie already, if that is known; at the end of the lane only their beginning
-    /// need lie there, and the rest is added.
+    /// Returns the position of an existing copy of the records, or else stores them. A copy at the
+    /// end of the lane may be just a prefix, and is then extended.
     #[inline]
     fn share(&mut self, records: &[Record]) -> u32 {
         let mask = self.recent.len().wrapping_sub(1);
@@ -172,7 +172,7 @@ impl Lane {
     }
 }
 
-/// Neighbours in a log have different hashes.
+/// Adjacent records in a log have different hashes.
 #[inline]
 fn hash(record: Record) -> usize {
     match record.offset() {
@@ -181,23 +181,23 @@ fn hash(record: Record) -> usize {
     }
 }
 
-/// Some of the records.
+/// A subset of the stored records.
 #[derive(Debug, Default)]
 pub struct Marked(Vec<Marks>);
 
 impl Marked {
-    /// Whether any of a run's records is one of them.
+    /// Whether any of a run's records is in the subset.
     #[inline]
     pub fn any_of(&self, run: &Run) -> bool {
         run.len > 0 && self.0[lane_of(run)].has_any(run.start, run.len)
     }
 }
 
-/// Something known of each record: of all runs that lie on it.
+/// One value per stored record, shared by all runs that contain the record.
 #[derive(Debug)]
 pub struct Column<T>(Vec<Vec<T>>);
 
-/// What stands beside a run's records, of what stands beside all records of its key.
+/// The values for a run's records, out of the values for all records of its key.
 #[inline]
 pub fn beside_run<'c, T>(of_key: &'c mut [Vec<T>; 2], run: &Run) -> &'c mut [T] {
     match run.len {
@@ -207,12 +207,12 @@ pub fn beside_run<'c, T>(of_key: &'c mut [Vec<T>; 2], run: &Run) -> &'c mut [T] 
 }
 
 impl<T> Column<T> {
-    /// Of what stands beside the records of each key, in the order of the keys.
+    /// Builds a column from each key's values, in key order.
     pub fn of_keys(keys: impl IntoIterator<Item = [Vec<T>; 2]>) -> Column<T> {
         Column(keys.into_iter().flatten().collect())
     }
 
-    /// Beside a run's records.
+    /// The values for a run's records.
     #[inline]
     pub fn of(&self, run: &Run) -> &[T] {
         match run.len {
@@ -221,7 +221,7 @@ impl<T> Column<T> {
         }
     }
 
-    /// Beside every record of a key, as [`Arena::of_key`] gives them.
+    /// The values for a key's records, parallel to [`Arena::of_key`].
     #[inline]
     pub fn of_key(&self, key: crate::KeyId) -> [&[T]; 2] {
         [0, 1].map(|read| {
@@ -299,7 +299,7 @@ mod tests {
             let column = Column::of_keys(beside);
             for (at, (run, records)) in stored.iter().enumerate() {
                 prop_assert_eq!(column.of(run).len(), records.len());
-                // Later runs may lie on the same records.
+                // Later runs may share the same records.
                 prop_assert!(column.of(run).iter().all(|&last| last > at as u32));
             }
         }

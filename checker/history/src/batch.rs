@@ -1,8 +1,8 @@
-//! Events as they stand in one piece of a history, before they are put together.
+//! The parsed events of one piece of a history file, before they are assembled into a history.
 //!
-//! Pieces are parsed independently of each other, on as many cores as there are, so everything in a
-//! batch is numbered within the batch: keys, values that are no small integers, and errors. The
-//! [`crate::build::Builder`] takes batches in the order of the file and renumbers.
+//! Pieces are parsed independently on all cores, so keys, values other than small integers, and
+//! errors are numbered within each batch. The [`crate::build::Builder`] takes the batches in file
+//! order and renumbers them.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use crate::{Function, KeyId, Keys, Process, Record, Run, RunKind, Values};
 /// Nanoseconds by which times may go back.
 pub(crate) const CLOCK_JITTER: i64 = 1_000_000;
 
-/// No error stands beside an event.
+/// The error number of an event without an error.
 pub(crate) const NO_ERROR: u32 = u32::MAX;
 
 /// The `type` of an event.
@@ -38,14 +38,14 @@ pub(crate) struct Head {
     pub(crate) function: Function,
 }
 
-/// An event's value, as far as it is not in the arenas already.
+/// The part of an event's value that is not already in the arenas.
 #[derive(Debug)]
 pub(crate) enum Payload {
     /// No value.
     None,
     /// Micro-ops or keys: at the end of the arenas.
     Data,
-    /// Not yet looked at.
+    /// JSON that has not been interpreted yet.
     Json(Json),
     Samples(Vec<SampleValue>),
     Ranges(Vec<(KeyId, i64, i64)>),
@@ -87,18 +87,18 @@ pub(crate) struct AuditValue {
     pub records: Vec<AuditRecord>,
 }
 
-/// The longest list of one key that was read lately.
+/// The longest recently read list of one key.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RecentList {
-    /// Where its text begins in the piece, behind the bracket.
+    /// The start of its text in the piece, after the opening bracket.
     pub text: usize,
-    /// How long that is, without the closing bracket; 0 where nothing was read yet.
+    /// The length of its text, without the closing bracket; 0 if nothing was read yet.
     pub length: usize,
     /// Where its records begin in the batch.
     pub records: usize,
 }
 
-/// What most events do not have.
+/// The fields that most events do not have.
 #[derive(Debug)]
 pub(crate) struct Extra {
     pub(crate) payload: Payload,
@@ -111,43 +111,43 @@ pub(crate) struct Event {
     pub(crate) head: Head,
     /// It has a value: micro-ops or keys in the arenas, or what [`Extra`] holds.
     pub(crate) has_value: bool,
-    /// One of its polls does not say what it returned.
+    /// One of its polls does not record its result.
     pub(crate) untold: bool,
-    /// Its error, as a number within the batch; [`NO_ERROR`] if it has none, or has more beside it
-    /// than an error.
+    /// Its error's number within the batch; [`NO_ERROR`] if it has no error, or has further details
+    /// that hold it.
     pub(crate) error: u32,
     /// Ends of its runs and records in the arenas.
     pub(crate) ends: (u32, u32),
     pub(crate) extra: Option<Box<Extra>>,
 }
 
-/// Keys met lately, by their text.
+/// A cache of recently seen keys, by their text.
 #[derive(Debug, Default)]
 pub(crate) struct RecentKeys(Vec<Option<(ShortText, KeyId)>>);
 
 impl RecentKeys {
     const BITS: u32 = 6;
 
-    /// The key of that text, if it was noted lately.
+    /// The key for that text, if it is cached.
     #[inline]
     pub(crate) fn get(&self, text: ShortText) -> Option<KeyId> {
         let (known, key) = (*self.0.get(text.slot(RecentKeys::BITS))?)?;
         (known == text).then_some(key)
     }
 
-    /// That text stands for the key.
+    /// Caches the key for that text.
     pub(crate) fn note(&mut self, text: ShortText, key: KeyId) {
         self.0.resize(1 << RecentKeys::BITS, None);
         self.0[text.slot(RecentKeys::BITS)] = Some((text, key));
     }
 }
 
-/// What the times of a batch's events say of their order.
+/// A summary of the order of a batch's event times.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Times {
     /// The lowest and the highest; none where no event has a time.
     pub(crate) span: Option<(i64, i64)>,
-    /// They go back by more than is ordinary.
+    /// The times go back by more than the clock jitter.
     pub(crate) go_back: bool,
     /// An event has no index.
     pub(crate) unnumbered: bool,
@@ -161,16 +161,16 @@ pub struct Batch {
     pub(crate) runs: Vec<Run>,
     pub(crate) records: Vec<Record>,
     pub(crate) events: Vec<Event>,
-    /// Noted when all of its events are there.
+    /// Set once the batch is complete.
     pub(crate) times: Times,
     /// Distinct errors.
     pub(crate) errors: Vec<Json>,
     /// How often each unknown operation occurred.
     pub(crate) unknown: BTreeMap<String, u64>,
     key_texts: FxHashMap<Vec<u8>, KeyId>,
-    /// Keys met lately.
+    /// Recently seen keys.
     pub(crate) recent_keys: RecentKeys,
-    /// By key, what was read of it lately.
+    /// By key, the most recently read list.
     recent_lists: Vec<RecentList>,
     error_texts: FxHashMap<Vec<u8>, u32>,
     runs_mark: usize,
@@ -194,7 +194,7 @@ impl Batch {
         self.untold = false;
     }
 
-    /// Forgets what the event has put into the arenas.
+    /// Removes what the current event has added to the arenas.
     pub(crate) fn abandon_event(&mut self) {
         self.runs.truncate(self.runs_mark);
         self.forget_records(self.records_mark);
@@ -203,13 +203,13 @@ impl Batch {
         self.untold = false;
     }
 
-    /// What one micro-op polled begins.
+    /// Starts a poll micro-op.
     #[inline]
     pub(crate) fn begin_poll(&mut self) {
         self.polls += 1;
     }
 
-    /// Whether it polled the key already; from now on it did.
+    /// Marks the key as polled by the current micro-op, and returns whether it already was.
     #[inline]
     pub(crate) fn polled_before(&mut self, key: KeyId) -> bool {
         if key.at() >= self.polled.len() {
@@ -218,13 +218,13 @@ impl Batch {
         std::mem::replace(&mut self.polled[key.at()], self.polls) == self.polls
     }
 
-    /// What was read of a key lately, in the same piece of the file.
+    /// The most recently read list of a key, in the same piece of the file.
     #[inline]
     pub(crate) fn recent_list(&self, key: KeyId) -> Option<RecentList> {
         self.recent_lists.get(key.at()).copied()
     }
 
-    /// That was read of a key.
+    /// Remembers a list that was read of a key.
     #[inline]
     pub(crate) fn remember_list(&mut self, key: KeyId, recent: RecentList) {
         if key.at() >= self.recent_lists.len() {
@@ -234,31 +234,31 @@ impl Batch {
         self.recent_lists[key.at()] = recent;
     }
 
-    /// Takes back the records from `from` on, and with them all that is known of their text.
+    /// Removes the records from `from` on, and clears the remembered lists.
     pub(crate) fn forget_records(&mut self, from: usize) {
         self.records.truncate(from);
         self.forget_places();
     }
 
-    /// Another piece of the file begins.
+    /// Clears the remembered lists, whose positions are valid for only one piece of the file.
     pub(crate) fn forget_places(&mut self) {
         self.recent_lists.clear();
     }
 
-    /// The key that stands in the file as these bytes, if it did so before.
+    /// The key written as these bytes, if they were seen before.
     #[must_use]
     pub(crate) fn known_key(&self, text: &[u8]) -> Option<KeyId> {
         self.key_texts.get(text).copied()
     }
 
-    /// The key of that name, which stands in the file as these bytes.
+    /// Interns the key `name`, which is written as these bytes.
     pub(crate) fn intern_key(&mut self, text: &[u8], name: &str) -> KeyId {
         let key = self.keys.intern(name);
         self.key_texts.insert(text.to_owned(), key);
         key
     }
 
-    /// The number of the error that stands in the file as these bytes; parsed at first sight.
+    /// The number of the error written as these bytes, which is parsed on first use.
     pub(crate) fn error<F>(
         &mut self,
         text: &[u8],
@@ -277,7 +277,7 @@ impl Batch {
         Ok(error)
     }
 
-    /// One message sent; joins the run before it where that is of the same key.
+    /// Adds a sent message, extending the previous run if it has the same key.
     #[inline]
     pub(crate) fn push_send(&mut self, key: KeyId, micro_op: u32, record: Record) {
         let start = self.records.len();
@@ -293,7 +293,7 @@ impl Batch {
         self.push_run(RunKind::Send, key, micro_op, start);
     }
 
-    /// The records from `start` on are one run.
+    /// Adds a run of the records from `start` on.
     #[inline]
     pub(crate) fn push_run(&mut self, kind: RunKind, key: KeyId, micro_op: u32, start: usize) {
         let len = (self.records.len() - start) as u32;
@@ -301,24 +301,24 @@ impl Batch {
             .push(Run::new(kind, key, micro_op, start as u32, len));
     }
 
-    /// The last record's payload did not match its checksum.
+    /// Records that the last record's payload did not match its checksum.
     pub(crate) fn note_corrupt(&mut self, why: String) {
         let position = self.records.len() - 1 - self.records_mark;
         self.corrupt.push((position as u32, why));
     }
 
-    /// A poll says nothing of what it returned.
+    /// Records that a poll's result is missing.
     #[inline]
     pub(crate) fn note_untold(&mut self) {
         self.untold = true;
     }
 
-    /// Offsets were sent to the transaction.
+    /// Records offsets that were sent to the transaction.
     pub(crate) fn note_sent_offsets(&mut self, group: String, offsets: Vec<(KeyId, i64)>) {
         self.sent_offsets.push((group, offsets));
     }
 
-    /// An operation that we do not know.
+    /// Counts an operation with an unknown function.
     pub(crate) fn count_unknown(&mut self, name: &str) {
         match self.unknown.get_mut(name) {
             Some(count) => *count += 1,
@@ -328,7 +328,7 @@ impl Batch {
         }
     }
 
-    /// The event is complete.
+    /// Completes the current event.
     pub(crate) fn finish_event(
         &mut self,
         head: Head,
@@ -353,7 +353,7 @@ impl Batch {
         self.push_event(head, has_value, error, extra);
     }
 
-    /// The event is complete, and has micro-ops and nothing else, if nothing was noted of them.
+    /// Completes an event whose only content is micro-ops.
     #[inline]
     pub(crate) fn finish_data(&mut self, head: Head) {
         match self.corrupt.is_empty() && self.sent_offsets.is_empty() {
@@ -374,7 +374,7 @@ impl Batch {
         });
     }
 
-    /// Looks at the times of its events: there will be no more of them.
+    /// Summarizes the event times, once the batch is complete.
     pub(crate) fn note_times(&mut self) {
         let mut times = Times::default();
         for head in self.events.iter().map(|event| event.head) {
@@ -387,7 +387,7 @@ impl Batch {
         self.times = times;
     }
 
-    /// Empties it, and keeps its memory and what it knows of texts.
+    /// Empties the batch, keeping its allocations.
     pub(crate) fn clear(&mut self) {
         *self = Batch {
             runs: std::mem::take(&mut self.runs),

@@ -1,9 +1,9 @@
-//! Puts events together into a [`History`]: takes batches in order, pairs completions with
-//! invocations, fills the arenas.
+//! Assembles events into a [`History`]: takes batches in order, pairs completions with invocations,
+//! and fills the arenas.
 //!
-//! Pairing is by process and function, so that a `drain` may stay open around the polls that it
-//! is made of. The micro-ops of an invocation are kept only while it is open: a completion repeats
-//! them. Where an imported completion has no value, it inherits its invocation's.
+//! Pairing is by process and function, so that a `drain` can stay open around its polls. An
+//! invocation's micro-ops are kept only while it is open, because the completion repeats them. An
+//! imported completion without a value inherits its invocation's.
 
 use std::mem;
 
@@ -18,7 +18,7 @@ use crate::{
     Run, RunKind, Totals, Value,
 };
 
-/// Processes that are found again without a search.
+/// The size of the cache of process ids.
 const PROCESSES_AT_HAND: usize = 256;
 
 /// An invocation that has not completed.
@@ -29,7 +29,7 @@ struct Pending {
     untold: bool,
     runs: Vec<Run>,
     records: Vec<Record>,
-    /// What its runs count their records from.
+    /// The offset that its runs' record positions are relative to.
     base: u32,
     detail: Option<Box<Detail>>,
 }
@@ -39,18 +39,17 @@ struct Pending {
 pub struct Builder {
     pub history: History,
     process_ids: FxHashMap<Process, ProcessId>,
-    /// Those that acted lately, by their last digits.
+    /// A cache of recently active processes, indexed by their low bits.
     at_hand: Vec<Option<(Process, ProcessId)>>,
     pending: FxHashMap<(ProcessId, Function), Pending>,
     /// Invocations replaced by a second one of the same process and function.
     abandoned: FxHashMap<(ProcessId, Function), Vec<Pending>>,
-    /// When the oldest of several that cannot be told apart was invoked, see
-    /// [`Builder::begin_with_the_oldest`].
+    /// The oldest of several indistinguishable invocations: see [`Builder::begin_with_the_oldest`].
     oldest: FxHashMap<(ProcessId, Function), Moment>,
     last_index: Option<i64>,
     /// An event's index was not above the one before.
     disordered: bool,
-    /// The highest time so far, and whether one went back by more than is ordinary.
+    /// The highest time so far, and whether a time went back by more than the clock jitter.
     latest: Option<i64>,
     went_back: bool,
     /// An event has no index.
@@ -62,7 +61,7 @@ pub struct Builder {
     pub selection: Selection,
 }
 
-/// How a batch's numbers are written in the history.
+/// Maps a batch's numbers to those of the history.
 struct Renumbering {
     keys: Vec<KeyId>,
     values: Vec<Value>,
@@ -119,7 +118,7 @@ struct Slice<'b> {
     records: &'b [Record],
     /// Where its records begin in the batch.
     base: u32,
-    /// One of its polls does not say what it returned.
+    /// One of its polls does not record its result.
     untold: bool,
 }
 
@@ -199,7 +198,7 @@ impl Builder {
             Process::Client(number) => number as usize % PROCESSES_AT_HAND,
             Process::Nemesis | Process::Sampler | Process::Unknown => PROCESSES_AT_HAND,
         };
-        // There may be a million processes, but few are at work at a time.
+        // There may be a million processes, but few are active at a time.
         if let Some(&Some((known, id))) = self.at_hand.get(slot)
             && known == process
         {
@@ -221,7 +220,7 @@ impl Builder {
         index
     }
 
-    /// An invocation is set aside, a completion becomes an operation.
+    /// Stores an invocation as pending, or turns a completion into an operation.
     fn event(&mut self, event: Event, slice: &Slice, renumbering: &Renumbering) {
         let Event {
             head, has_value, ..
@@ -280,7 +279,7 @@ impl Builder {
             self.recycle(pending);
             return;
         }
-        // Without an invocation nothing says when it began: no operation can precede it.
+        // Without an invocation the start is unknown, so no operation can precede it.
         let unknown = Moment { seq: 0, ..at };
         let invoked = pending.as_ref().map_or(unknown, |p| p.invoked);
         let op = Op {
@@ -300,9 +299,9 @@ impl Builder {
         self.push_op(op, payload, detail);
     }
 
-    /// The invocation that completes. Whoever had no name may have been several, and clients that
-    /// should have done one thing at a time may not have: then the one that sent the same (of those
-    /// without a name the oldest).
+    /// Takes the invocation that a completion belongs to. Several may be pending, for an unnamed
+    /// process or a client that was not sequential. It then picks the one that sent the same
+    /// messages (for an unnamed process, the oldest such).
     fn take_pending(&mut self, who: (ProcessId, Function), slice: &Slice) -> Option<Pending> {
         let known = self.history.process(who.0) != Process::Unknown;
         if known && !self.abandoned.contains_key(&who) {
@@ -331,8 +330,8 @@ impl Builder {
         Some(taken)
     }
 
-    /// Operations without a name that wrote nothing cannot be told apart: as long as others go on,
-    /// each may have begun when the oldest did.
+    /// Operations of an unnamed process that wrote nothing are indistinguishable: while others are
+    /// pending, each may have begun when the oldest did.
     fn begin_with_the_oldest(&mut self, who: (ProcessId, Function), taken: &mut Pending) {
         let oldest = self.oldest.remove(&who);
         if let Some(oldest) = oldest.filter(|oldest| oldest.seq < taken.invoked.seq) {
@@ -344,7 +343,7 @@ impl Builder {
         }
     }
 
-    /// What the sampler and the nemesis note is no operation of a client.
+    /// Counts a client's event. Events of the sampler and the nemesis are not counted.
     fn count(&mut self, head: &Head) {
         if matches!(head.process, Process::Nemesis | Process::Sampler) {
             return;
@@ -358,7 +357,8 @@ impl Builder {
         }
     }
 
-    /// Puts micro-ops into the arenas for good; `false` if they are all of keys that are not kept.
+    /// Stores micro-ops in the arenas. Returns `false` if they all belong to keys that are not
+    /// kept.
     fn keep(&mut self, function: Function, slice: &Slice) -> bool {
         for run in slice.runs {
             self.selection.weights[run.key.at()] += u64::from(run.len);
@@ -414,8 +414,8 @@ impl Builder {
         }
     }
 
-    /// A nemesis writes one event for each step; where it writes an invocation first, that counts
-    /// as the asking and nothing else.
+    /// A nemesis writes one event per step. If it also writes an invocation, that counts only for
+    /// the `asked` step.
     fn asked(&mut self, at: Moment, payload: Payload) {
         if let Payload::Nemesis {
             step: FaultStage::Asked,
@@ -513,7 +513,7 @@ impl Builder {
         self.history.ops.push(op);
     }
 
-    /// Takes out what is about keys that are not kept.
+    /// Removes the data of keys that are not kept.
     fn select(&self, payload: &mut Payload, detail: Option<&mut Detail>) {
         let keeps = |key: KeyId| self.selection.keeps(key);
         if let Some(detail) = detail {
@@ -533,12 +533,12 @@ impl Builder {
         }
     }
 
-    /// The history ends here. Invocations still open become operations without a completion.
+    /// Finishes the history. Pending invocations become operations without a completion.
     pub fn finish(self) -> History {
         self.finish_part().0
     }
 
-    /// The same, and which of its keys it holds.
+    /// Like [`Builder::finish`], but also returns the selection of keys.
     pub fn finish_part(self) -> (History, Selection) {
         let mut history = self.history;
         for open in sorted(&self.pending, &self.abandoned) {
@@ -562,7 +562,7 @@ impl Builder {
         history
     }
 
-    /// The messages that operations send which have not completed.
+    /// The messages sent by operations that have not completed.
     pub fn in_flight(&self) -> FxHashSet<(KeyId, Value)> {
         let mut messages = FxHashSet::default();
         for (_, _, pending) in sorted(&self.pending, &self.abandoned) {
@@ -575,7 +575,7 @@ impl Builder {
         messages
     }
 
-    /// Keeps names and what is in flight, and none of the operations that have completed.
+    /// Drops all completed operations, keeping names and pending invocations.
     pub fn forget_operations(&mut self) {
         self.errors.clear();
         let history = &mut self.history;
@@ -603,7 +603,7 @@ fn audit(op: OpId, told: AuditValue) -> Audit {
     }
 }
 
-/// What stands beside a completion, and what only its invocation said.
+/// Merges a completion's details with those that only its invocation has.
 fn inherit(completion: Option<Box<Detail>>, invocation: Option<Box<Detail>>) -> Box<Detail> {
     let Some(mut detail) = completion else {
         return invocation.unwrap_or_default();
@@ -632,8 +632,8 @@ fn outcome(completion: EventType) -> Outcome {
     }
 }
 
-/// Operations are told apart by their index. Where it is not unique (two histories one after the
-/// other, say) the place of the event takes its part.
+/// Operations are identified by their index. If indices are not unique (in two concatenated
+/// histories, for example), the event's position replaces them.
 fn number_by_place(history: &mut History) {
     let mut indices: Vec<i64> = history.ops.iter().map(|op| op.index).collect();
     indices.sort_unstable();
@@ -697,15 +697,15 @@ fn push_open(
     });
 }
 
-/// Whether all that an operation sends is there, or nothing. Where everything is done in
-/// transactions (Jepsen's `--txn`), operations that only send are called `send` all the same.
+/// Whether an operation's sends are atomic. If everything runs in transactions (Jepsen's `--txn`),
+/// operations that only send are still called `send`.
 fn in_transaction(history: &History, function: Function, detail: Option<&Detail>) -> bool {
     let named = || detail.is_some_and(|detail| detail.transactional_id.is_some());
     function == Function::Txn
         || (function == Function::Send && (history.in_transactions || named()))
 }
 
-/// Puts micro-ops into the arenas for good.
+/// Stores micro-ops in the arenas.
 fn keep(history: &mut History, slice: &Slice, keeps: impl Fn(KeyId) -> bool) {
     let History { runs, records, .. } = history;
     for run in slice.runs.iter().filter(|run| keeps(run.key)) {

@@ -1,8 +1,7 @@
-//! Compressed histories: recognised by their first bytes, whatever the file is called.
+//! Compressed histories, detected by their magic bytes rather than the file name.
 //!
-//! gzip and zstd, of several members or frames too: compressed files may be concatenated. A file
-//! that ends in the middle of a frame is an error, not a history that was cut off: what a run
-//! writes line by line is not compressed.
+//! Supports gzip and zstd, including concatenated members or frames. A file that ends in the middle
+//! of a frame is an error, not a truncated history, because a run writes its history uncompressed.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -16,19 +15,19 @@ use ruzstd::encoding::{CompressionLevel, compress};
 
 const GZIP: [u8; 2] = [0x1f, 0x8b];
 const ZSTD: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
-/// UTF-8's byte order mark. Some editors put it before a text; it says nothing.
+/// UTF-8's byte order mark, which some editors prepend. It is ignored.
 const BYTE_ORDER_MARK: [u8; 3] = [0xef, 0xbb, 0xbf];
 
 /// Bytes that are read or compressed at once.
 const BUFFER_BYTES: usize = 1 << 20;
 
-/// What the reader says, decompressed if it is compressed, without a byte order mark before plain
-/// text. An archive that is damaged or was cut off ends in an error of the kind `InvalidData`.
+/// Wraps a reader to decompress its content if necessary, and strips a byte order mark from plain
+/// text. A corrupt or truncated archive ends in an `InvalidData` error.
 ///
 /// # Errors
 /// Those of the reader, and `InvalidData` for UTF-16.
 pub fn decompressed<'r>(mut reader: impl Read + 'r) -> io::Result<Box<dyn Read + 'r>> {
-    // A pipe may hand out its first bytes one by one.
+    // A pipe may deliver its first bytes one by one.
     let mut first = Vec::new();
     reader.by_ref().take(4).read_to_end(&mut first)?;
     let (gzip, zstd) = (first.starts_with(&GZIP), first.starts_with(&ZSTD));
@@ -41,7 +40,7 @@ pub fn decompressed<'r>(mut reader: impl Read + 'r) -> io::Result<Box<dyn Read +
         if first.starts_with(&BYTE_ORDER_MARK) {
             first.drain(..BYTE_ORDER_MARK.len());
         }
-        // Whoever reads asks for a lot at once: a buffer between would be one more copy.
+        // Callers read large blocks, so a buffer would only add a copy.
         return Ok(Box::new(io::Cursor::new(first).chain(reader)));
     }
     let whole = BufReader::with_capacity(BUFFER_BYTES, io::Cursor::new(first).chain(reader));
@@ -54,13 +53,13 @@ pub fn decompressed<'r>(mut reader: impl Read + 'r) -> io::Result<Box<dyn Read +
     })
 }
 
-/// Says in plain words that an archive cannot be unpacked, whatever its decoder calls that.
+/// Replaces a decoder's errors with one plain message that the archive is damaged.
 struct Archive<R>(R);
 
 impl<R: Read> Read for Archive<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.0.read(buffer).map_err(|error| match error.kind() {
-            // A disk's error, say: its own words are the best.
+            // An OS error, such as a disk failure, keeps its own message.
             _ if error.raw_os_error().is_some() => error,
             io::ErrorKind::Interrupted => error,
             _ => io::Error::new(
@@ -74,7 +73,7 @@ impl<R: Read> Read for Archive<R> {
 
 /// The frames of a zstd file, one after the other.
 struct Frames<R: BufRead> {
-    /// Between two frames.
+    /// The underlying reader, while between two frames.
     source: Option<R>,
     frame: Option<StreamingDecoder<R, FrameDecoder>>,
 }
@@ -105,7 +104,7 @@ impl<R: BufRead> Read for Frames<R> {
 /// A file to write, compressed if its name ends in `.gz` or `.zst`. Finish it by
 /// [`Output::finish`].
 pub enum Output {
-    /// As it is.
+    /// Uncompressed.
     Plain(io::BufWriter<File>),
     /// gzip.
     Gzip(GzEncoder<File>),
@@ -128,7 +127,7 @@ impl Output {
         })
     }
 
-    /// Everything is in the file.
+    /// Writes out all remaining data.
     ///
     /// # Errors
     /// Those of the file system.

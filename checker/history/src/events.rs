@@ -1,5 +1,4 @@
-//! Operations that are not sends or polls: what the sampler, the drains, the audits and the
-//! nemesis recorded.
+//! Operations other than sends and polls: samples, full reads, audits and nemesis steps.
 
 use std::collections::BTreeMap;
 
@@ -11,29 +10,29 @@ use crate::key::KeyId;
 use crate::op::{Moment, OpId};
 use crate::value::Value;
 
-/// One answer to `list-offsets`, for one key by one broker.
+/// One broker's `list-offsets` response for one key.
 #[derive(Clone, Copy, Debug)]
 pub struct Sample {
-    /// The operation that asked.
+    /// The operation that sent the request.
     pub op: OpId,
-    /// The key asked for.
+    /// The requested key.
     pub key: KeyId,
-    /// First offset still there.
+    /// The log start offset.
     pub log_start: Option<i64>,
     /// Last stable offset: end for `read_committed` consumers.
     pub last_stable: Option<i64>,
     /// High watermark: end for `read_uncommitted` consumers.
     pub high_watermark: Option<i64>,
-    /// Who leads, by that answer.
+    /// The leader, according to this response.
     pub leader: Option<i64>,
-    /// The leader epoch, by that answer.
+    /// The leader epoch, according to this response.
     pub epoch: Option<i64>,
-    /// Which broker was asked.
+    /// The broker that was queried.
     pub asked: Option<i64>,
 }
 
-/// A complete pass: every record that existed in `[from, to)` was returned by polls of the
-/// process between the operation's invocation and its completion.
+/// A full read: the process's polls returned every record that existed in `[from, to)`, between the
+/// operation's invocation and its completion.
 #[derive(Clone, Copy, Debug)]
 pub struct Drain {
     /// The operation.
@@ -46,7 +45,7 @@ pub struct Drain {
     pub to: i64,
 }
 
-/// What one replica holds.
+/// The contents of one replica's log.
 #[derive(Clone, Debug)]
 pub struct Audit {
     /// The operation.
@@ -57,9 +56,9 @@ pub struct Audit {
     pub broker: i64,
     /// Its high watermark, where it is known.
     pub high_watermark: Option<i64>,
-    /// Where its log begins, where that is told.
+    /// Its log start offset, if recorded.
     pub log_start: Option<i64>,
-    /// Where its log ends, where that is told.
+    /// Its log end offset, if recorded.
     pub log_end: Option<i64>,
     /// Its records, by offset.
     pub records: Vec<AuditRecord>,
@@ -76,18 +75,18 @@ pub struct AuditRecord {
     pub value: Value,
 }
 
-/// How far a fault has come.
+/// The stage that a fault has reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FaultStage {
-    /// It was asked for.
+    /// The fault was requested.
     Asked,
-    /// Its effect was seen.
+    /// Its effect was observed.
     Effective,
-    /// Its undoing was carried out.
+    /// It was healed.
     Healed,
-    /// Its undoing was seen to have worked.
+    /// The healing was verified.
     Verified,
-    /// It was not applied: nobody held the role that it was aimed at.
+    /// It was not applied, because no broker had the targeted role.
     Skipped,
     /// Anything else.
     Other,
@@ -99,25 +98,25 @@ pub use FaultStage as Step;
 /// One step of one fault.
 #[derive(Clone, Debug)]
 pub struct NemesisStep {
-    /// When (of the completion, where there is one).
+    /// The moment of the step (of its completion, if there is one).
     pub at: Moment,
     /// The fault's kind: `partition`, `kill`, ...
     pub fault: String,
-    /// Which instance of it.
+    /// The id of the fault instance.
     pub id: String,
-    /// How far.
+    /// The stage reached.
     pub step: FaultStage,
-    /// Whether the step failed (`fail`, or an `error` beside it).
+    /// Whether the step failed (type `fail`, or an `error` field).
     pub failed: bool,
-    /// To whom; as the nemesis wrote it.
+    /// The targets, as the nemesis wrote them.
     pub targets: Json,
     /// The whole value, for the report.
     pub value: Json,
-    /// Why it failed, where it did.
+    /// The error, if the step failed.
     pub error: Option<Json>,
 }
 
-/// The run enters a phase.
+/// The start of a phase of the run.
 #[derive(Clone, Debug)]
 pub struct Phase {
     /// When.
@@ -137,34 +136,34 @@ pub struct GroupOffsets {
     pub offsets: Vec<(KeyId, Option<i64>)>,
 }
 
-/// What a topic is to be, or is said to be. What is left out is not changed, or not told.
+/// A topic's requested or reported state. An omitted field is unchanged, or not reported.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct TopicState {
     /// Its name.
     pub topic: String,
-    /// Whether it is there.
+    /// Whether the topic exists.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub exists: Option<bool>,
-    /// Settings by Kafka's names, with values as its protocol has them.
+    /// Topic configs, with names and values as in Kafka's protocol.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub settings: BTreeMap<String, String>,
-    /// Which broker says so.
+    /// The broker that reported the state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub asked: Option<i64>,
 }
 
-/// What stands beside an operation's value; most operations have none of it.
+/// An operation's extra fields besides its value. Most operations have none.
 #[derive(Clone, Debug, Default)]
 pub struct Detail {
-    /// Why it did not end ok.
+    /// The error, if it did not complete ok.
     pub error: Option<Json>,
     /// Keys assigned or revoked while it ran.
     pub rebalanced: Vec<KeyId>,
-    /// Those of them of which the log does not say that they were revoked.
+    /// The rebalanced keys that the rebalance log does not mark as revoked.
     pub assigned: Vec<KeyId>,
     /// `seek-to-beginning?` of an assign.
     pub seek_to_beginning: bool,
-    /// `epoch-bumped`: the producer went on under a new epoch.
+    /// `epoch-bumped`: the producer's epoch was bumped.
     pub epoch_bumped: bool,
     /// Consumer group.
     pub group: Option<String>,
@@ -186,13 +185,13 @@ pub struct Detail {
     pub topic: Option<Box<TopicState>>,
     /// The function's name, where it is [`crate::Function::Other`].
     pub function_name: Option<String>,
-    /// Any other field beside the value, as it was written.
+    /// Any other extra field, as it was written.
     pub other: Map<String, Json>,
 }
 
 impl Detail {
-    /// What the operation's transaction commits if it does: of each group and key the offset that
-    /// was sent last.
+    /// The offsets that the operation's transaction would commit: the last one sent for each group
+    /// and key.
     #[must_use]
     pub fn offsets_to_commit(&self) -> Vec<(&str, KeyId, i64)> {
         let mut known = FxHashSet::default();

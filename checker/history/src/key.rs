@@ -23,7 +23,7 @@ pub struct Keys {
 }
 
 impl Keys {
-    /// The key's number, given out at first sight.
+    /// The key's number, assigned on first use.
     #[inline]
     pub fn intern(&mut self, name: &str) -> KeyId {
         let name = digits_of_edn(name).unwrap_or(name);
@@ -50,7 +50,7 @@ impl Keys {
         &self.names[key.at()]
     }
 
-    /// How many keys there are.
+    /// The number of keys.
     #[must_use]
     #[inline]
     pub fn len(&self) -> usize {
@@ -71,8 +71,8 @@ impl Keys {
     }
 }
 
-/// The digits of a key that is a string of digits in EDN: translated, it is marked so that it
-/// comes back as one (`edn/json.rs`), but it is the same key.
+/// The digits of a key that is a string of digits in EDN. The conversion marks such a string so
+/// that it round-trips (`edn/json.rs`), but it is the same key.
 #[inline]
 fn digits_of_edn(name: &str) -> Option<&str> {
     let digits = name.strip_prefix("~#\"")?.strip_suffix('"')?;

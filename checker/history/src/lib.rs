@@ -1,8 +1,8 @@
-//! A history in memory: what happened, in columns.
+//! A history in memory, in columnar form.
 //!
-//! Everything that occurs often is a small fixed-size record in one of three arenas (operations,
-//! runs, records); names are interned; whatever is rare stands in side tables. A history is
-//! immutable once built, and nothing here judges it: that is the analyses' part.
+//! Frequent data is stored as small fixed-size records in three arenas (operations, runs, records),
+//! names are interned, and rare data is in side tables. A history is immutable once built. This
+//! crate does not check it; the analyses do.
 //!
 //! Reading order: [`Op`], [`Run`] and [`Record`], then [`events`].
 
@@ -35,41 +35,41 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value as Json};
 
-/// No [`Detail`] stands beside an operation.
+/// The detail index of an operation without a [`Detail`].
 pub(crate) const NO_DETAIL: u32 = u32::MAX;
 
-/// The last operation with a time is looked for among so many.
+/// The number of final operations that are searched for the last time.
 const TIMES_LOOKED_AT: usize = 10_000;
 
-/// How many events of each `type` clients caused.
+/// The number of client events of each `type`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
     /// Invocations.
     pub invoke: u64,
-    /// Completions that happened.
+    /// Completions that took effect.
     pub ok: u64,
-    /// Completions that certainly did not happen.
+    /// Completions that definitely did not take effect.
     pub fail: u64,
-    /// Completions that may have happened.
+    /// Indeterminate completions.
     pub info: u64,
 }
 
-/// Whose acknowledgement a producer asks for (`acks`).
+/// A producer's `acks` setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acks {
-    /// All in-sync replicas'.
+    /// `acks=all`: every in-sync replica acknowledges.
     All,
-    /// The leader's alone.
+    /// `acks=1`: only the leader acknowledges.
     Leader,
-    /// Nobody's.
+    /// `acks=0`: no acknowledgement.
     Nobody,
 }
 
-/// The setting that says so: see [`History::excerpt_for`].
+/// The config key that marks an excerpt: see [`History::excerpt_for`].
 #[doc(hidden)]
 pub const EXCERPT: &str = "excerpt";
 
-/// Everything that a history file says.
+/// The contents of a history file.
 #[derive(Clone, Debug, Default)]
 pub struct History {
     pub(crate) keys: Keys,
@@ -81,9 +81,9 @@ pub struct History {
     pub records: arena::Arena,
     #[doc(hidden)]
     pub details: Vec<Detail>,
-    /// Answers to `list-offsets`, in the order of their completions.
+    /// The `list-offsets` responses, in order of completion.
     pub samples: Vec<Sample>,
-    /// Complete passes, in the order of their completions.
+    /// The full reads, in order of completion.
     pub drains: Vec<Drain>,
     /// Contents of replicas, in the order of their completions.
     pub audits: Vec<Audit>,
@@ -93,35 +93,35 @@ pub struct History {
     pub phases: Vec<Phase>,
     /// Commits and fetches of group offsets.
     pub group_offsets: Vec<GroupOffsets>,
-    /// Only some of its keys are here.
+    /// The history holds only some of the file's keys.
     #[doc(hidden)]
     pub partial: bool,
-    /// Operations that do not say what their polls returned: see [`Op::untold`].
+    /// The number of operations whose poll results are missing: see [`Op::untold`].
     #[doc(hidden)]
     pub untold: u32,
-    /// The times or the indices of its events do not go up from line to line.
+    /// The events' times or indices do not increase from line to line.
     pub(crate) disordered: bool,
     /// Some operation may be an observation.
     pub(crate) has_observations: bool,
-    /// Every event has an index, and these do.
+    /// Every event has an index, and the indices increase.
     pub(crate) indexed: bool,
-    /// What its reader has to say of it.
+    /// Notes from the parser, for the user.
     #[doc(hidden)]
     pub remarks: Vec<String>,
     /// The first `config` operation's value; empty where there is none.
     pub config: Map<String, Json>,
-    /// By the run's settings, whatever is sent is sent in a transaction.
+    /// By the run's settings, every send is transactional.
     #[doc(hidden)]
     pub in_transactions: bool,
     /// How often each unknown operation occurred.
     pub unknown_functions: BTreeMap<String, u64>,
     /// Number of events (lines) read.
     pub events: u32,
-    /// Those of clients by type: neither the sampler's nor the nemesis's.
+    /// Client events by type, excluding those of the sampler and the nemesis.
     pub totals: Totals,
     /// The last line was half-written: everything before it counts.
     pub truncated: bool,
-    /// Several events had one index, so operations are numbered by their place.
+    /// Several events had the same index, so operations are numbered by position.
     pub renumbered: bool,
 }
 
@@ -171,7 +171,7 @@ impl History {
         &self.runs[start as usize..start as usize + len as usize]
     }
 
-    /// Those of one kind among them.
+    /// An operation's runs of one kind.
     #[inline]
     pub fn runs_of<'h>(
         &'h self,
@@ -188,9 +188,8 @@ impl History {
         self.records.of(run)
     }
 
-    /// By process, the last operation of each: what is known of a process's state may be forgotten
-    /// after it. Clients that time out are replaced, so there may be a process for every few
-    /// operations.
+    /// The last operation of each process, after which its state can be dropped. Clients that time
+    /// out are replaced, so there may be a process for every few operations.
     #[doc(hidden)]
     pub fn last_ops(&self) -> Vec<OpId> {
         let mut last = vec![OpId(0); self.processes.len()];
@@ -200,46 +199,46 @@ impl History {
         last
     }
 
-    /// Whether a walk through it takes longer than to start a thread. The search for a smallest
-    /// witness checks thousands of histories of a few operations.
+    /// Whether scanning the history takes longer than starting a thread. The search for a minimal
+    /// witness checks thousands of tiny histories.
     #[doc(hidden)]
     #[must_use]
     pub fn is_worth_threads(&self) -> bool {
         self.runs.len() > 1_000
     }
 
-    /// Who a process is.
+    /// The process with that id.
     #[must_use]
     pub fn process(&self, id: ProcessId) -> Process {
         self.processes[id.at()]
     }
 
-    /// The number of a process, if it is there.
+    /// The id of a process, if it occurs in the history.
     #[must_use]
     pub fn process_of(&self, process: Process) -> Option<ProcessId> {
         let at = self.processes.iter().position(|&known| known == process)?;
         Some(ProcessId(at as u32))
     }
 
-    /// How many processes there are.
+    /// The number of processes.
     #[must_use]
     pub fn process_count(&self) -> usize {
         self.processes.len()
     }
 
-    /// What stands beside an operation's value, if anything does.
+    /// An operation's extra fields, if it has any.
     #[must_use]
     pub fn detail(&self, op: &Op) -> Option<&Detail> {
         (op.detail != NO_DETAIL).then(|| &self.details[op.detail as usize])
     }
 
-    /// Whether its producer went on under a new epoch while it ran.
+    /// Whether the producer's epoch was bumped during the operation.
     #[must_use]
     pub fn renewed(&self, op: &Op) -> bool {
         self.detail(op).is_some_and(|detail| detail.epoch_bumped)
     }
 
-    /// Whose acknowledgement producers asked for, if the run says so in words that Kafka knows.
+    /// The producers' `acks` setting, if the run records a valid one.
     #[must_use]
     pub fn acks(&self) -> Option<Acks> {
         let text = self.config.get("acks")?.to_string().to_lowercase();
@@ -251,7 +250,7 @@ impl History {
         }
     }
 
-    /// `min.insync.replicas`, if the run says.
+    /// `min.insync.replicas`, if recorded.
     #[must_use]
     pub fn min_isr(&self) -> Option<i64> {
         let min_isr = self.config.get("min-isr")?;
@@ -259,33 +258,33 @@ impl History {
         min_isr.as_i64().or_else(|| text?.ok())
     }
 
-    /// The type of anomaly for which operations were taken out of a longer history, if they were.
-    /// What is not in such an excerpt is not missing.
+    /// If this history is an excerpt of a longer one, the anomaly type that it was made to show.
+    /// Messages absent from an excerpt are not lost.
     #[must_use]
     pub fn excerpt_for(&self) -> Option<&str> {
         self.config.get(EXCERPT)?.as_str()
     }
 
-    /// Whether the run says that a group read beside consumers that took their keys by hand.
+    /// Whether the run had a consumer group alongside manually assigned consumers.
     #[must_use]
     pub fn has_members(&self) -> bool {
         self.config.get("members").and_then(Json::as_u64) > Some(0)
     }
 
-    /// What an operation made of a topic, or was told of one.
+    /// The topic state that an operation requested or observed.
     #[must_use]
     pub fn topic_state(&self, op: &Op) -> Option<&TopicState> {
         self.detail(op)?.topic.as_deref()
     }
 
-    /// Whether consumers commit offsets by themselves, if the run says.
+    /// Whether consumers use auto-commit, if recorded.
     #[must_use]
     pub fn auto_commits(&self) -> Option<bool> {
         self.config.get("auto-commit")?.as_bool()
     }
 
-    /// The stretches in which every broker was restarted: from the phase of that name to the next
-    /// one, if there is one.
+    /// The intervals in which all brokers were restarted: from each restart phase to the next
+    /// phase, if there is one.
     pub fn restarts(&self) -> impl Iterator<Item = (u32, Option<u32>)> {
         let phases = self.phases.iter().enumerate();
         let restarts = phases.filter(|(_, phase)| phase.name.contains("restart"));
@@ -295,7 +294,7 @@ impl History {
         })
     }
 
-    /// A transaction that its own client did not want: nobody refused it.
+    /// Whether the client aborted the transaction deliberately, rather than after an error.
     #[must_use]
     pub fn aborted_on_purpose(&self, op: &Op) -> bool {
         let error = self.detail(op).and_then(|detail| detail.error.as_ref());
@@ -303,8 +302,7 @@ impl History {
         op.outcome == Outcome::Fail && code == Some("_ABORTED")
     }
 
-    /// Whether a record may make way for a later one with its key, by the run's settings. What a
-    /// topic says goes before what brokers say.
+    /// Whether the run's settings enable compaction. Topic configs override broker configs.
     #[must_use]
     pub fn compacts(&self) -> bool {
         let policy = |field: &str, name: &str| self.config.get(field)?.get(name);
@@ -313,7 +311,7 @@ impl History {
         policy.is_some_and(|policy| policy.to_string().contains("compact"))
     }
 
-    /// Whether the run was cut off, so that its last word was not its end.
+    /// Whether the run was cut off before its regular end.
     #[must_use]
     pub fn cut_off(&self) -> bool {
         let entered = |name: &str| self.phases.iter().any(|phase| phase.name.starts_with(name));
@@ -322,8 +320,8 @@ impl History {
         self.truncated || entered("interrupted") || (planned && !drained) || self.is_unfinished()
     }
 
-    /// Whether the history lacks the phase that its writer enters last: the writer was killed, or
-    /// is still running.
+    /// Whether the history lacks its final phase, because its writer was killed or is still
+    /// running.
     #[must_use]
     pub fn is_unfinished(&self) -> bool {
         let entered = |name: &str| self.phases.iter().any(|phase| phase.name == name);
@@ -335,21 +333,21 @@ impl History {
         last.is_some_and(|last| !entered(last))
     }
 
-    /// The number of replicas of each partition, if the run says.
+    /// The replication factor, if recorded.
     #[must_use]
     pub fn replication_factor(&self) -> Option<u64> {
         self.config.get("replication-factor")?.as_u64()
     }
 
-    /// Whether records may be gone that nobody lost: the run deletes or compacts them, or does not
-    /// say how its topics are set.
+    /// Whether records may be gone without being lost: the run deletes or compacts them, or does
+    /// not record its topic configs.
     #[must_use]
     pub fn deletes_records(&self) -> bool {
         !self.config.contains_key("topic-config") || self.compacts() || self.expires_records()
     }
 
-    /// Whether the run is known to delete records: what it retains is less than it wrote, by its
-    /// settings, or a client asked for a deletion. What a topic says goes before what brokers say.
+    /// Whether the run is known to delete records: its retention is shorter than what it wrote, or
+    /// a client requested a deletion. Topic configs override broker configs.
     #[must_use]
     pub fn expires_records(&self) -> bool {
         let of = |field: &str| self.config.get(field).and_then(Json::as_object);
@@ -369,7 +367,7 @@ impl History {
             || self.unknown_functions.contains_key("delete-records")
     }
 
-    /// Whether a setting makes records go before the run is over.
+    /// Whether a setting makes records expire before the run ends.
     fn expires_by(&self, name: &str, value: &Json) -> bool {
         let unit = match name.strip_prefix("log.").unwrap_or(name) {
             "retention.bytes" => 0,
@@ -388,11 +386,11 @@ impl History {
         };
         let times = self.ops.iter().rev().map(|op| op.completed.time);
         let last = times.take(TIMES_LOOKED_AT).find(|&time| time >= 0);
-        // -1 is for ever.
+        // -1 means unlimited.
         number >= 0 && last.is_none_or(|last| number.saturating_mul(unit) < last)
     }
 
-    /// Whether consumers were allowed to see records of transactions that are not committed.
+    /// Whether consumers used read_uncommitted.
     #[must_use]
     pub fn reads_uncommitted(&self) -> bool {
         let isolation = self.config.get("isolation").and_then(Json::as_str);

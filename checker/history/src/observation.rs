@@ -8,7 +8,7 @@ use serde_json::Value as Json;
 
 use crate::{Function, History, Op, OpId};
 
-/// The `f` of an event whose value says what kind of observation it is.
+/// The `f` of an event whose value gives the kind of observation.
 pub const OBSERVATION: &str = "observation";
 /// The `f` and the kind of the result of waiting for the cluster to recover.
 pub const RECOVERED: &str = "recovered";
@@ -25,7 +25,7 @@ pub const SEQUENCE_REFUSED: &str = "sequence-refused";
 pub const LATE_DELIVERY: &str = "late-delivery";
 /// A broker kept running after a failed fsync.
 pub const GOES_ON_AFTER_FAILED_SYNC: &str = "goes-on-after-failed-sync";
-/// The test bed failed, so that the run says nothing about the broker.
+/// The test bed failed, so the run proves nothing about the broker.
 pub const TESTBED_FAILURE: &str = "testbed-failure";
 /// A broker throttled a client; `api` is `Produce` or `Fetch`.
 pub const THROTTLED: &str = "throttled";
@@ -50,7 +50,7 @@ pub struct Observation<'h> {
 }
 
 impl<'h> Observation<'h> {
-    /// What was observed, in words.
+    /// The observation's message.
     #[must_use]
     pub fn message(&self) -> &'h str {
         let text = |field: &str| self.value.get(field)?.as_str();

@@ -1,9 +1,8 @@
-//! Operations: one invocation with its completion, as compact records.
+//! Operations, each an invocation with its completion, as compact records.
 //!
-//! Invariants: operations stand in the order of their completions (those that never completed
-//! come last, in the order of their invocations); `invoked.seq <= completed.seq`; `seq` is the
-//! event's position in the file, which *is* real-time order. `time` is for people and plots,
-//! order is decided by `seq` alone.
+//! Invariants: operations are in order of completion (those that never completed come last, in
+//! order of invocation); `invoked.seq <= completed.seq`; `seq` is the event's position in the file,
+//! which *is* real-time order. `time` is for display and plots; only `seq` decides order.
 
 use std::fmt;
 
@@ -25,14 +24,14 @@ impl OpId {
     }
 }
 
-/// How an operation ended.
+/// An operation's outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Outcome {
     /// It happened.
     Ok,
-    /// It certainly did not happen.
+    /// It definitely did not happen.
     Fail,
-    /// It may have happened, then or later.
+    /// Indeterminate: it may have happened, or may happen later.
     Info,
     /// No completion was recorded: the history was cut off, or holds only the invocation. Like
     /// [`Outcome::Info`], but there is no completion to point at.
@@ -48,7 +47,7 @@ pub enum Function {
     Poll,
     /// Sends and polls as one transaction (of list-append too).
     Txn,
-    /// The consumer takes these keys, by hand.
+    /// The consumer assigns itself these keys manually.
     Assign,
     /// The consumer subscribes to these keys, as a member of its group.
     Subscribe,
@@ -56,25 +55,25 @@ pub enum Function {
     CommitOffsets,
     /// A group's committed offsets were read.
     FetchOffsets,
-    /// A topic is made, deleted, or given other settings.
+    /// A topic is created, deleted or reconfigured.
     ChangeTopic,
-    /// What one broker says of a topic.
+    /// One broker's view of a topic.
     InspectTopic,
     /// The run's settings.
     Config,
     /// The run enters a phase.
     Phase,
-    /// One complete pass over ranges of offsets.
+    /// One full read of ranges of offsets.
     Drain,
-    /// What one replica holds.
+    /// The contents of one replica's log.
     Audit,
-    /// Log start, LSO and high watermark as one broker answered them.
+    /// The log start offset, LSO and high watermark that one broker reported.
     ListOffsets,
-    /// The client was thrown away.
+    /// The client was discarded.
     Crash,
     /// A step of a fault.
     Nemesis,
-    /// Anything else: counted and passed over.
+    /// Anything else: counted and skipped.
     Other,
 }
 
@@ -86,7 +85,7 @@ impl Function {
         matches!(self, Function::Send | Function::Poll | Function::Txn)
     }
 
-    /// The word that a history uses for it.
+    /// The function's name in a history.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -117,7 +116,7 @@ impl Function {
 pub struct Moment {
     /// Position of the event in the history; compare these for real-time order.
     pub seq: u32,
-    /// Nanoseconds since the run began; -1 where the history does not say.
+    /// Nanoseconds since the run began; -1 if not recorded.
     pub time: i64,
 }
 
@@ -129,21 +128,21 @@ impl Moment {
     };
 }
 
-/// Who acted.
+/// The process that executed an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Process {
     /// A logical single-threaded client.
     Client(i64),
-    /// Faults.
+    /// The nemesis, which injects faults.
     Nemesis,
-    /// The sampler of offsets, and what it notes about the run.
+    /// The offset sampler, which also records facts about the run.
     Sampler,
     /// `process` was null, absent, or something else.
     Unknown,
 }
 
 impl Process {
-    /// As events name it.
+    /// The process as it is written in events.
     #[must_use]
     pub fn json(self) -> Json {
         match self {
@@ -155,7 +154,7 @@ impl Process {
     }
 }
 
-/// In sentences.
+/// Formats the process for use in a sentence.
 impl fmt::Display for Process {
     #[inline]
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -191,15 +190,15 @@ pub struct Op {
     pub invoked: Moment,
     /// When it completed; [`Moment::NEVER`] while open.
     pub completed: Moment,
-    /// Who.
+    /// The process that executed it.
     pub process: ProcessId,
-    /// How it ended.
+    /// Its outcome.
     pub outcome: Outcome,
-    /// What it did.
+    /// Its function.
     pub function: Function,
-    /// It happened as a whole or not at all: a `txn`, or a `send` of a transactional producer.
+    /// It is atomic: a `txn`, or a `send` of a transactional producer.
     pub transactional: bool,
-    /// It ended ok, and one of its polls does not say what it returned: be it nothing, or anything.
+    /// It completed ok, but one of its polls does not record its result, which may be anything.
     pub untold: bool,
     pub(crate) runs: (u32, u32),
     #[doc(hidden)]
@@ -207,7 +206,8 @@ pub struct Op {
 }
 
 impl Op {
-    /// Completed before the other was even asked for: the only order that real time proves.
+    /// Whether this operation completed before the other was invoked: the only order that real time
+    /// proves.
     #[must_use]
     #[inline]
     pub fn precedes(&self, other: &Op) -> bool {
@@ -215,7 +215,7 @@ impl Op {
     }
 }
 
-/// What a [`Run`] of records is.
+/// The kind of records in a [`Run`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum RunKind {
     /// Messages sent; each record is a micro-op of its own.
@@ -235,7 +235,7 @@ pub enum RunKind {
 /// Consecutive records of one key and kind within one operation.
 #[derive(Clone, Copy, Debug)]
 pub struct Run {
-    /// What they are.
+    /// Their kind.
     pub kind: RunKind,
     micro_op: [u8; 3],
     /// Their key.
@@ -250,7 +250,7 @@ pub struct Run {
 const _: () = assert!(size_of::<Run>() == 16 && size_of::<Op>() == 56);
 
 impl Run {
-    /// Positions of micro-ops are counted up to here.
+    /// Micro-op positions saturate at this value.
     const MICRO_OP_MAX: u32 = (1 << 24) - 1;
 
     /// `len` records from `start` on.
@@ -265,8 +265,8 @@ impl Run {
         }
     }
 
-    /// Position among the operation's micro-ops (of the first record, for sends), which is told
-    /// exactly below 16,777,215.
+    /// The position among the operation's micro-ops (of the first record, for sends), saturating at
+    /// 16,777,215.
     #[must_use]
     #[inline]
     pub fn micro_op(&self) -> u32 {

@@ -1,6 +1,6 @@
-//! Histories for tests, written as they would be told.
+//! A compact notation for histories in tests.
 //!
-//! One line is one event or one operation:
+//! Each line is one event or one operation:
 //!
 //! ```text
 //! 0 ok send x=1@0 x=2          invocation and completion; key=value@offset
@@ -20,10 +20,10 @@ use serde_json::{Map, Value as Json, json};
 use crate::History;
 use crate::read::read_from;
 
-/// Reads a script.
+/// Parses a script.
 ///
 /// # Panics
-/// Where it is none.
+/// If the script is malformed.
 #[must_use]
 pub fn script(text: &str) -> History {
     let events: Vec<String> = text

@@ -1,23 +1,23 @@
-//! A part of a history that fits into memory: some of its keys, whole.
+//! Selects a part of a history that fits into memory: a subset of its keys, each complete.
 //!
-//! Every key is kept until the history outgrows its bound; then about half of the keys are given
-//! up, and so on. What is given up is for another reading of the same file. Operations that carry
-//! messages of given-up keys alone go with them; everything that is not about keys stays: faults,
-//! phases, counts of events.
+//! Every key is kept until the history exceeds its bound. Then about half of the keys are dropped,
+//! and so on. Dropped keys are left for another read of the same file. Operations whose messages
+//! all belong to dropped keys are dropped too. Everything that is not about keys stays: faults,
+//! phases, event counts.
 
 use rustc_hash::FxHashSet;
 
 use crate::events::Detail;
 use crate::{Function, History, KeyId, OpId, Run};
 
-/// Bytes that the derived facts need beside each record that is stored, about: its message, its
-/// place in the log, numbers.
+/// The approximate bytes of derived facts per stored record: its message, its log position and its
+/// numbers.
 const BESIDE_RECORD: usize = 36;
 
-/// The same beside each operation.
+/// The approximate bytes of derived facts per operation.
 const BESIDE_OPERATION: usize = 24;
 
-/// Bytes that a check of this history needs, about.
+/// The approximate number of bytes that a check of this history needs.
 pub fn bytes(history: &History) -> usize {
     history.ops.len() * (size_of::<crate::Op>() + BESIDE_OPERATION)
         + history.runs.len() * size_of::<Run>()
@@ -25,20 +25,20 @@ pub fn bytes(history: &History) -> usize {
         + history.details.len() * size_of::<Detail>()
 }
 
-/// Which keys are kept.
+/// The set of keys that are kept.
 #[derive(Debug)]
 pub struct Selection {
-    /// Bytes that a check may need.
+    /// The memory limit for a check, in bytes.
     bound: usize,
     /// Names of the keys to keep; none means all.
     wanted: Option<FxHashSet<String>>,
     /// By key. Empty as long as every key is kept.
     kept: Vec<bool>,
-    /// Keys were given up: none that appears from now on is kept.
+    /// Keys were dropped, so no new key is kept.
     narrowed: bool,
-    /// Keys that do not fit, each alone.
+    /// Keys that do not fit even on their own.
     pub too_large: Vec<String>,
-    /// By key, records that the history holds of it.
+    /// The number of records of each key.
     pub weights: Vec<u64>,
 }
 
@@ -66,7 +66,7 @@ impl Selection {
         self.wanted.is_none() && !self.narrowed
     }
 
-    /// Takes notice of the history's keys.
+    /// Registers the history's new keys.
     pub fn learn(&mut self, history: &History) {
         let known = self.weights.len();
         self.weights.resize(history.keys.len(), 0);
@@ -86,7 +86,7 @@ impl Selection {
         self.kept.get(key.at()).copied().unwrap_or(true)
     }
 
-    /// Keys that are for another reading, and how many records each has in the file.
+    /// The keys left for another read of the file, each with its number of records.
     pub fn left(&self, history: &History) -> Vec<(String, u64)> {
         let wanted = |name: &str| self.wanted.as_ref().is_none_or(|w| w.contains(name));
         let given_up = history.keys.iter().filter(|&key| !self.keeps(key));
@@ -99,19 +99,19 @@ impl Selection {
             .collect()
     }
 
-    /// Records that the file has of the keys that are kept.
+    /// The number of records of the kept keys.
     pub fn kept_weight(&self) -> u64 {
         let weights = self.weights.iter().zip(0..);
         let kept = weights.filter(|&(_, key)| self.keeps(KeyId(key)));
         kept.map(|(weight, _)| weight).sum()
     }
 
-    /// Gives up keys where the history has outgrown its bound.
+    /// Drops keys while the history exceeds its bound.
     pub fn fit(&mut self, history: &mut History) {
         while bytes(history) > self.bound && self.narrow(history) {}
     }
 
-    /// Gives up about half of what is kept; `false` if nothing is left to give up.
+    /// Drops about half of the kept records; `false` if nothing is left to drop.
     fn narrow(&mut self, history: &mut History) -> bool {
         if self.whole() {
             self.kept = vec![true; history.keys.len()];
@@ -193,7 +193,7 @@ fn give_up(history: &mut History, kept: &[bool]) {
     }
 }
 
-/// Takes out of a detail what is about keys that are not kept.
+/// Removes the keys that are not kept from a detail.
 pub fn strip(detail: &mut Detail, keeps: impl Fn(KeyId) -> bool) {
     detail.rebalanced.retain(|&key| keeps(key));
     detail.assigned.retain(|&key| keeps(key));
@@ -202,7 +202,7 @@ pub fn strip(detail: &mut Detail, keeps: impl Fn(KeyId) -> bool) {
     }
 }
 
-/// Whether an operation is kept of which so many runs were kept out of so many.
+/// Whether an operation is kept, given that `kept` of its `runs` runs were.
 pub fn keeps_operation(function: Function, runs: usize, kept: usize) -> bool {
     runs == 0 || kept > 0 || !function.is_data()
 }

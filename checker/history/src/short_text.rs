@@ -1,23 +1,23 @@
-//! Short names as numbers, so that a key met before is known again by one comparison.
+//! Packs short names into integers, so that a known key is recognized in one comparison.
 
-/// One byte in each of eight places.
+/// Repeats a byte eight times.
 pub const fn each(byte: u8) -> u64 {
     u64::from_ne_bytes([byte; 8])
 }
 
-/// A text of up to 15 bytes, or a number that stands for itself, as one number: equal texts, and no
-/// others, are equal.
+/// A text of up to 15 bytes, or a number, packed into one integer. Two are equal exactly if their
+/// texts are.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ShortText(u128);
 
 impl ShortText {
-    /// Its length, and sixteen bytes that begin with it and the quote after it.
+    /// Packs the text up to the first quote in sixteen bytes, and also returns its length.
     #[inline]
     pub fn of(bytes: [u8; 16]) -> Option<(ShortText, usize)> {
         let text = u128::from_le_bytes(bytes);
         let quotes = |half: u64| {
             let zero = half ^ each(b'"');
-            // Exact up to the first one, which is all that is asked for.
+            // Exact up to the first match, which is all that is needed.
             zero.wrapping_sub(each(1)) & !zero & each(0x80)
         };
         let length = match (quotes(text as u64), quotes((text >> 64) as u64)) {
@@ -29,14 +29,14 @@ impl ShortText {
         Some((ShortText(text | u128::from(length) << 120), length as usize))
     }
 
-    /// Texts have their length in the highest byte, numbers more than that.
+    /// Packs a number. Its highest byte exceeds any text's length, which is stored there.
     #[inline]
     pub fn number(number: i64) -> ShortText {
         ShortText(number as u128 | 1 << 127)
     }
 
-    /// A place in a table of 2^`bits`. Texts that differ in their last two digits alone have places
-    /// of their own, nearly always.
+    /// A slot in a table of 2^`bits` entries. Texts that differ only in their last two digits
+    /// nearly always get different slots.
     #[inline]
     pub fn slot(self, bits: u32) -> usize {
         let length = (self.0 >> 120) as usize;

@@ -1,5 +1,5 @@
-//! A part of a history: some of its operations, at the places in time that they had, and of these
-//! some of the messages.
+//! Extracts part of a history: some of its operations, at their original moments, and optionally
+//! only some of their messages.
 
 use std::borrow::Cow;
 
@@ -14,7 +14,7 @@ impl History {
         self.excerpt(ops, |_, _| true)
     }
 
-    /// The same as if nobody had ever sent any messages of logs but those that are kept.
+    /// Like [`History::subset`], as if only the log messages that `keeps` selects had been sent.
     #[must_use]
     #[doc(hidden)]
     pub fn excerpt(&self, ops: &[OpId], keeps: impl Fn(KeyId, Value) -> bool) -> History {
@@ -33,7 +33,7 @@ impl History {
             part.untold += u32::from(self.op(id).untold);
             self.copy_op(id, &mut part, &keeps);
         }
-        // Rare as these are, each operation's stand together and in order.
+        // These entries are rare, and each operation's are contiguous and in order.
         let place = |id: OpId| ops.binary_search(&id).ok().map(|at| OpId(at as u32));
         let samples = self.samples.iter();
         part.samples = samples
@@ -66,7 +66,7 @@ impl History {
     fn copy_op(&self, id: OpId, part: &mut History, keeps: &impl Fn(KeyId, Value) -> bool) {
         let mut op = *self.op(id);
         let runs = part.runs.len() as u32;
-        // Which records are damaged is known by their places.
+        // Corrupt records are identified by position, so none may be removed.
         let damaged = self.detail(&op).is_some_and(|of| !of.corrupt.is_empty());
         for run in self.runs(&op) {
             let mut records = Cow::Borrowed(self.records(run));
@@ -94,7 +94,8 @@ impl History {
         part.ops.push(op);
     }
 
-    /// Operations that say how the run was set up and what was done to it, not what clients saw.
+    /// Whether an operation records the run's setup, phases or faults, rather than what clients
+    /// saw.
     #[must_use]
     pub fn is_context(&self, id: OpId) -> bool {
         matches!(

@@ -1,9 +1,9 @@
-//! Message values: any JSON scalar, eight bytes each.
+//! Message values: any JSON scalar, in eight bytes.
 //!
-//! Our own harness writes integers; imported histories may hold strings, floats or booleans.
-//! An integer within 62 bits is stored inline, everything else is interned once per history, so
-//! that equal values have equal codes and comparing, hashing and copying cost one machine word.
-//! Deliberately absent: an order on codes. Sort by [`Values::compare`].
+//! The harness writes integers; imported histories may hold strings, floats or booleans. An integer
+//! within 62 bits is stored inline, and everything else is interned once per history. Equal values
+//! thus have equal codes, and comparing, hashing and copying cost one machine word. Codes are
+//! deliberately unordered: sort with [`Values::compare`].
 
 use std::cmp::Ordering;
 
@@ -18,7 +18,7 @@ const INLINE_MIN: i64 = -(1 << 62);
 const INLINE_MAX: i64 = (1 << 62) - 1;
 
 impl Value {
-    /// No value: a record whose payload could not be read. (A message that is `null` is one.)
+    /// No value: a record whose payload could not be read. (A `null` message is an ordinary value.)
     pub const NULL: Value = Value(u64::MAX);
 
     /// The value of an integer, where it fits inline.
@@ -69,7 +69,7 @@ impl Values {
         Value::inline(integer).unwrap_or_else(|| self.scalar(Json::from(integer)))
     }
 
-    /// The code of any JSON scalar. Arrays and objects are interned whole; the reader refuses
+    /// The code of any JSON scalar. Arrays and objects are interned whole, but the reader rejects
     /// them before they get here.
     pub fn scalar(&mut self, json: Json) -> Value {
         if let Some(value) = json.as_i64().and_then(Value::inline) {
@@ -116,7 +116,7 @@ impl Values {
         }
     }
 
-    /// Integers by size, then everything else by its JSON text, null last.
+    /// Orders integers numerically, then everything else by its JSON text, and null last.
     #[must_use]
     pub fn compare(&self, a: Value, b: Value) -> Ordering {
         match (a.as_integer(), b.as_integer()) {

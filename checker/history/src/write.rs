@@ -1,8 +1,8 @@
-//! Writes a history in memory as JSON lines: what reads the same again.
+//! Writes an in-memory history as JSON lines that read back as the same history.
 //!
-//! An event's `index` and `time` are those that it had; an invocation's index is not kept where
-//! indices are no positions, and is left out then. Operations of which the history keeps only a
-//! count (unknown functions) are not written.
+//! Events keep their `index` and `time`. If indices are not positions, an invocation's index is not
+//! stored, and is omitted. Operations that the history only counts (unknown functions) are not
+//! written.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -14,7 +14,7 @@ use crate::{
 };
 
 impl History {
-    /// Writes it, one event a line.
+    /// Writes the history, one event per line.
     ///
     /// # Errors
     /// Those of the writer.
@@ -138,7 +138,7 @@ impl History {
         }
     }
 
-    /// What stands beside an operation's value.
+    /// An operation's extra fields, as JSON.
     #[doc(hidden)]
     pub fn beside_value(&self, op: &Op) -> Map<String, Json> {
         let mut beside = Map::new();
@@ -191,7 +191,7 @@ impl History {
         }
     }
 
-    /// Micro-ops, or the keys of an assign; of an invocation without what came back.
+    /// The micro-ops, or the keys of an assign. For an invocation, results are omitted.
     fn micro_ops(&self, op: &Op, asked: bool) -> Json {
         let mut ops: Vec<Json> = Vec::new();
         let mut poll = None;

@@ -1,4 +1,4 @@
-//! Producers and consumers, each doing one thing at a time, all at the same time.
+//! Simulated producers and consumers. Each is sequential, and all run concurrently.
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
@@ -10,13 +10,13 @@ use crate::partition::State;
 use crate::record::{Fate, MicroOp, Polled, Recorder};
 use crate::{Injection, Plan, World, tick};
 
-/// What a client is in the middle of.
+/// The state of a client's current operation.
 #[derive(Debug)]
 enum Doing {
     Nothing,
-    /// Invoked; its effect is still to come.
+    /// Invoked, but not yet in effect.
     Invoked(Fate),
-    /// Its effect has come; waits until its messages are committed.
+    /// In effect, and waiting for its messages to be committed.
     Effected(Fate),
     /// A transaction whose records are in the log, not yet decided.
     Undecided(Fate),
@@ -28,7 +28,7 @@ struct Client {
     process: u64,
     consumer: bool,
     doing: Doing,
-    /// What it asked, filled in as far as it got.
+    /// The current operation's micro-ops, with the results so far.
     mops: Vec<MicroOp>,
     transactional: bool,
     assigned: Vec<u32>,
@@ -61,17 +61,18 @@ pub struct Clients {
     plan: Plan,
     clients: Vec<Client>,
     late: VecDeque<Late>,
-    /// By partition: where a consumer that takes it over goes on, as from a group's offsets.
+    /// By partition: where a newly assigned consumer resumes, like a group's committed offsets.
     group: Vec<i64>,
-    /// By partition: the highest offset that anybody has polled.
+    /// By partition: the highest offset polled.
     polled: Vec<i64>,
     next_process: u64,
-    /// Operations begun.
+    /// The number of operations invoked.
     pub started: u64,
 }
 
 impl Clients {
-    /// Two thirds produce, one third consumes; with transactions everybody does both.
+    /// Two thirds of the clients produce and one third consume. In transactions every client does
+    /// both.
     pub fn new(plan: &Plan, world: &mut World) -> Clients {
         let mut clients = Clients {
             plan: plan.clone(),
@@ -105,13 +106,13 @@ impl Clients {
         }
     }
 
-    /// So many process numbers that nobody has; the first of them.
+    /// Reserves `count` unused process numbers, and returns the first.
     pub fn processes(&mut self, count: u64) -> u64 {
         self.next_process += count;
         self.next_process - count
     }
 
-    /// Whether anybody is in the middle of something.
+    /// Whether any client has an operation in progress.
     pub fn busy(&self) -> bool {
         self.clients
             .iter()
@@ -142,7 +143,8 @@ impl Clients {
         }
     }
 
-    /// Messages given up on appear, each with this probability; nobody is told.
+    /// Writes messages that producers gave up on, each with this probability, without an
+    /// acknowledgement.
     pub fn deliver_late(&mut self, world: &mut World, probability: f64) {
         while !self.late.is_empty() && world.chance(probability) {
             // In the order in which they were sent.
@@ -209,7 +211,7 @@ impl Clients {
         world: &mut World,
         recorder: &mut Recorder<impl Write>,
     ) -> io::Result<()> {
-        // The further the logs go, the rarer somebody starts over.
+        // The longer the logs, the more rarely a consumer seeks to the beginning.
         let longest = self.group.iter().max().copied().unwrap_or(0);
         let seek = world.chance(0.2 / (1.0 + longest as f64 / 1000.0));
         let mut partitions: Vec<u32> = Vec::new();
@@ -239,7 +241,7 @@ impl Clients {
         recorder.assign(client.process, "ok", &partitions, seek)
     }
 
-    /// The brokers carry out what was asked.
+    /// Executes the operation on the brokers.
     fn take_effect(&mut self, at: usize, fate: Fate, world: &mut World) {
         let mut mops = std::mem::take(&mut self.clients[at].mops);
         let transactional = self.clients[at].transactional;
@@ -249,7 +251,7 @@ impl Clients {
         {
             *mop = MicroOp::Poll(Some(self.poll(at, world)));
         }
-        // Without an answer: some prefix of the batch is written now, some of the rest later.
+        // Without a response, a prefix of the batch is written now, and the rest perhaps later.
         let sends = mops
             .iter()
             .filter(|mop| matches!(mop, MicroOp::Send(..)))
@@ -294,7 +296,7 @@ impl Clients {
         let mut polled = Vec::new();
         let mut left = self.plan.poll.max(1) as usize;
         let client = &mut self.clients[at];
-        // Nobody is passed over for long: the first in line changes.
+        // Start at a random partition, so that none is starved.
         let first = world.pick(client.assigned.len());
         let (head, tail) = client.assigned.split_at(first);
         for &number in tail.iter().chain(head) {
@@ -313,7 +315,7 @@ impl Clients {
         polled
     }
 
-    /// The transaction ends: a marker in each partition, and its records are readable or never.
+    /// Commits or aborts the transaction, and writes a marker to each of its partitions.
     fn decide(&mut self, at: usize, fate: Fate, world: &mut World) {
         let commits = match fate {
             Fate::Ok => true,
@@ -379,7 +381,7 @@ impl Clients {
         recorder.data(client.process, kind, client.function(), &client.mops)?;
         client.doing = Doing::Nothing;
         if fate == Fate::Fail {
-            // An aborted transaction, or a poll that failed: read again.
+            // After an aborted transaction or a failed poll, rewind.
             client.positions.clone_from(&client.saved);
         } else if fate == Fate::Info {
             let consumer = client.consumer;
@@ -394,7 +396,7 @@ impl Clients {
         Ok(())
     }
 
-    /// Everything that is there is read once more, by fresh consumers, up to the watermark.
+    /// Performs a full read of every partition with fresh consumers, up to the high watermark.
     pub fn drain(
         &mut self,
         world: &mut World,
@@ -414,7 +416,7 @@ impl Clients {
         Ok(())
     }
 
-    /// What nobody has read yet is read.
+    /// Reads the messages that have not been read yet.
     pub fn catch_up(
         &mut self,
         world: &mut World,
@@ -451,7 +453,7 @@ impl Clients {
     }
 }
 
-/// What it has read last, by partition.
+/// Remembers the last record that a client read from each partition.
 fn remember(client: &mut Client) {
     for mop in &client.mops {
         if let MicroOp::Poll(Some(polled)) = mop {
@@ -462,8 +464,8 @@ fn remember(client: &mut Client) {
     }
 }
 
-/// What a client that got no good answer does not know: offsets of messages that are not committed,
-/// and some of the others.
+/// Hides the offsets that a client without a successful response does not know: those of
+/// uncommitted messages, and some of the others.
 fn withhold(client: &mut Client, world: &mut World, fate: Fate) {
     let transactional = client.transactional;
     for mop in &mut client.mops {

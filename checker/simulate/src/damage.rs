@@ -1,13 +1,14 @@
-//! How each kind of fault is put into an operation that ended ok.
+//! Injects each kind of anomaly into an ok operation.
 
 use crate::partition::State;
 use crate::record::{MicroOp, Polled};
 use crate::{Injection, World};
 
-/// No value of a partition is as large.
+/// Larger than any value of a partition.
 const UNWRITTEN: i64 = 1 << 40;
 
-/// Puts in what is due and fits this operation; `last` is what its client read last, by partition.
+/// Injects the due anomalies that fit this operation. `last` is the client's last record from each
+/// partition.
 pub fn damage(
     mops: &mut [MicroOp],
     last: &[Option<(i64, i64)>],
@@ -70,7 +71,7 @@ fn damage_poll(polled: &mut Polled, last: &[Option<(i64, i64)>], world: &mut Wor
     }
 }
 
-/// Two messages of a batch that went to one partition change places.
+/// Swaps two messages of a batch that went to the same partition.
 pub fn swap_two_sends(mops: &mut [MicroOp], world: &mut World) {
     for at in 1..mops.len() {
         let (head, tail) = mops.split_at_mut(at);

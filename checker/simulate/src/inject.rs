@@ -1,7 +1,7 @@
-//! Faults put into a generated history on purpose, each at a given rate: what a checker must find.
+//! Anomalies injected into a generated history, each at a given rate, for a checker to find.
 //!
-//! A fault falls due with its probability at each operation, and is put in at the next operation
-//! that can show it. The rest of the history stays that of a correct cluster.
+//! At each operation an injection becomes due with its probability, and is applied at the next
+//! operation that can show it. The rest of the history remains that of a correct cluster.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::{Plan, World};
 
 macro_rules! injections {
     ($($(#[$doc:meta])* $name:ident = $text:literal,)*) => {
-        /// A kind of fault, by the anomaly that it must be found as.
+        /// A kind of injection, named after the anomaly that it must be reported as.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Injection {
             $($(#[$doc])* $name,)*
@@ -33,37 +33,37 @@ macro_rules! injections {
 }
 
 injections! {
-    /// An acknowledged message is gone before anybody reads it.
+    /// An acknowledged message is lost before it is read.
     LostWrite = "lost-write",
     /// A message is stored a second time.
     Duplicate = "duplicate",
-    /// A poll shows another message at an offset than everybody else sees.
+    /// A poll returns a different message at an offset than all other polls.
     InconsistentOffsets = "inconsistent-offsets",
-    /// What failed was written all the same; for lists, what aborted stays.
+    /// A failed send is written anyway; for lists, an aborted append remains.
     AbortedRead = "G1a",
-    /// A poll shows a message that nobody sent.
+    /// A poll returns a message that was never sent.
     UnwrittenRead = "unwritten-read",
     /// A transaction's poll shows what the transaction itself sends.
     PrecommittedRead = "precommitted-read",
-    /// A poll leaves out its first message.
+    /// A poll omits its first message.
     PollSkip = "poll-skip",
     /// A poll begins with what the consumer has read before.
     NonmonotonicPoll = "nonmonotonic-poll",
-    /// A poll leaves out a message in its middle.
+    /// A poll omits a message in its middle.
     IntPollSkip = "int-poll-skip",
-    /// A poll shows two messages the wrong way round.
+    /// A poll returns two messages in reverse order.
     IntNonmonotonicPoll = "int-nonmonotonic-poll",
-    /// Two messages of one batch stand in the log the wrong way round.
+    /// Two messages of one batch are in the log in reverse order.
     IntNonmonotonicSend = "int-nonmonotonic-send",
-    /// A leader's answer falls back.
+    /// A leader's high watermark goes back.
     WatermarkRegression = "watermark-regression",
-    /// A producer's second message stands before its first.
+    /// A producer's second message precedes its first in the log.
     NonmonotonicSend = "nonmonotonic-send",
     /// An acknowledged message is gone from the end of its log.
     LostTail = "lost-tail",
-    /// A message is gone after everybody could read it.
+    /// A message is lost after it was readable.
     Vanished = "vanished",
-    /// An acknowledged message is read by nobody.
+    /// An acknowledged message is never read.
     Unseen = "unseen",
     /// Two replicas hold different messages.
     ReplicaDivergence = "replica-divergence",
@@ -71,39 +71,39 @@ injections! {
     InvalidOffset = "invalid-offset",
     /// Two brokers claim one epoch.
     DualLeader = "dual-leader",
-    /// A broker speaks of an epoch that is over.
+    /// A broker reports an older leader epoch.
     EpochRegression = "epoch-regression",
-    /// A leader's answer lets the log begin behind what is there.
+    /// A leader reports a log start offset above existing records.
     WrongLogStart = "wrong-log-start",
-    /// A leader's answer does not cover what was acknowledged.
+    /// A leader's high watermark does not cover an acknowledged message.
     StaleWatermark = "stale-watermark",
-    /// A leader's answer does not cover what was read.
+    /// A leader's high watermark does not cover a delivered message.
     VisibleAboveWatermark = "visible-above-watermark",
     /// Half of a committed transaction is gone.
     TornTransaction = "torn-transaction",
-    /// A fenced producer goes on.
+    /// A fenced producer keeps writing.
     ZombieWrite = "zombie-write",
     /// Two members of a group own one partition.
     DoubleOwnership = "double-ownership",
     /// Two transactions of a group consume one record.
     DoubleConsume = "double-consume",
-    /// A group's committed offset falls back.
+    /// A group's committed offset goes back.
     CommittedOffsetRegression = "committed-offset-regression",
-    /// A group's committed offset is ahead of what it was given.
+    /// A group's committed offset is ahead of what it received.
     CommittedOffsetOverrun = "committed-offset-overrun",
     /// The workload sends one value twice.
     NonUniqueWrite = "non-unique-write",
     /// After the last fault nothing is acknowledged any more.
     NotRecovered = "not-recovered",
-    /// Two operations' writes stand before each other.
+    /// Two operations' writes each precede the other's.
     G0 = "G0",
-    /// The same, of one process (lists).
+    /// Lists: `G0` with process order.
     G0Process = "G0-process",
-    /// The same, of operations one after the other.
+    /// `G0` with real-time order.
     G0Realtime = "G0-realtime",
     /// Two transactions read each other.
     G1c = "G1c",
-    /// The same, of one process (lists).
+    /// Lists: `G1c` with process order.
     G1cProcess = "G1c-process",
     /// A message is read before it is sent.
     G1cRealtime = "G1c-realtime",
@@ -111,27 +111,27 @@ injections! {
     ReadSkew = "read-skew",
     /// Lists: a transaction saw one half of another one.
     GSingleItem = "G-single-item",
-    /// Lists: a process does not see what it did.
+    /// Lists: a process does not see its own writes.
     GSingleItemProcess = "G-single-item-process",
     /// Lists: a read misses the last element.
     StaleRead = "G-single-item-realtime",
     /// Two readers saw two writers in different orders.
     GNonadjacentItem = "G-nonadjacent-item",
-    /// Lists: the same, with the order of a process.
+    /// Lists: `G-nonadjacent-item` with process order.
     GNonadjacentItemProcess = "G-nonadjacent-item-process",
-    /// Lists: the same, with the order of time.
+    /// Lists: `G-nonadjacent-item` with real-time order.
     GNonadjacentItemRealtime = "G-nonadjacent-item-realtime",
-    /// Two transactions missed each other.
+    /// Two transactions missed each other's writes.
     G2Item = "G2-item",
-    /// Lists: the same, with the order of a process.
+    /// Lists: `G2-item` with process order.
     G2ItemProcess = "G2-item-process",
-    /// Lists: the same, with the order of time.
+    /// Lists: `G2-item` with real-time order.
     G2ItemRealtime = "G2-item-realtime",
-    /// Lists: a read shows the middle of a transaction.
+    /// Lists: a read shows a transaction's intermediate state.
     G1b = "G1b",
-    /// Lists: a transaction does not see what it did.
+    /// Lists: a transaction does not see its own writes.
     Internal = "internal",
-    /// Lists: a transaction sees what it is about to do.
+    /// Lists: a transaction sees its own later writes.
     FutureRead = "future-read",
     /// Lists: a transaction builds on an aborted one.
     DirtyUpdate = "dirty-update",
@@ -139,12 +139,13 @@ injections! {
     LostUpdate = "lost-update",
     /// Lists: a read shows its last element twice.
     DuplicateElements = "duplicate-elements",
-    /// Lists: a read shows its last two elements the wrong way round.
+    /// Lists: a read shows its last two elements in reverse order.
     IncompatibleOrder = "incompatible-order",
 }
 
 impl Injection {
-    /// What a plan must have for it to be put in, and a check to look for it, beyond the defaults.
+    /// Adjusts a plan so that this anomaly can be injected, and the options so that a check looks
+    /// for it.
     pub fn demand(self, plan: &mut Plan, options: &mut Options) {
         let name = self.name();
         match plan.model {
@@ -154,7 +155,7 @@ impl Injection {
                     self,
                     Injection::ReadSkew | Injection::GNonadjacentItem | Injection::G2Item
                 );
-                // Nothing is read again that nobody was to see.
+                // A full read would deliver the messages that must stay unread.
                 plan.drains &= !matches!(
                     self,
                     Injection::Unseen | Injection::GNonadjacentItem | Injection::G2Item
@@ -163,7 +164,7 @@ impl Injection {
                     plan.transactions = 1.0;
                 }
             }
-            // Where real time counts, the order of a process is a part of it.
+            // Real-time order subsumes process order, so it must not be required.
             Model::ListAppend if name.ends_with("-process") => {
                 options.consistency_models = vec!["strong-session-serializable".to_owned()];
             }
@@ -172,17 +173,17 @@ impl Injection {
     }
 }
 
-/// Which faults are due, and how many were put in.
+/// Tracks which injections are due, and how many were applied.
 #[derive(Debug, Default)]
 pub struct Injector {
     rates: Vec<(Injection, f64)>,
     due: Vec<Injection>,
-    /// How many of each kind were put in.
+    /// The number of injections applied, by kind.
     pub done: BTreeMap<&'static str, u64>,
 }
 
 impl Injector {
-    /// Puts in faults at the plan's rates, as far as its model can show them.
+    /// Uses the plan's rates, for the anomalies that its model can show.
     #[must_use]
     pub fn new(plan: &Plan) -> Injector {
         let rates = plan.inject.iter().copied();
@@ -194,8 +195,8 @@ impl Injector {
         }
     }
 
-    /// An operation begins: a fault may fall due. Draws no chance where none is asked for, so that
-    /// clean histories do not depend on this.
+    /// Called at each invocation, where an injection may become due. Draws no random number if none
+    /// is requested, so that clean histories are unaffected.
     pub(super) fn tick(&mut self, world: &mut World) {
         for &(injection, rate) in &self.rates {
             if world.chance(rate) {
@@ -204,7 +205,7 @@ impl Injector {
         }
     }
 
-    /// Whether to put in that fault here; then it is done.
+    /// Whether to apply that injection here. If so, it is counted as done.
     pub(super) fn take(&mut self, injection: Injection) -> bool {
         let Some(at) = self.due.iter().position(|&due| due == injection) else {
             return false;
@@ -214,12 +215,12 @@ impl Injector {
         true
     }
 
-    /// Whether that fault is due.
+    /// Whether that injection is due.
     pub(super) fn is_due(&self, injection: Injection) -> bool {
         self.due.contains(&injection)
     }
 
-    /// Whether anything is due at all.
+    /// Whether no injection is due.
     pub(super) fn idle(&self) -> bool {
         self.due.is_empty()
     }

@@ -1,16 +1,21 @@
-//! Histories of a correct cluster, out of a seed: what a good checker must never complain about.
-//! (Of a store of lists too: see `lists`.)
+//! Generates histories of a correct cluster from a seed. A checker must never report a violation in
+//! them. (For a list store, see `lists`.)
 //!
-//! A small model of a replicated log with producers, consumers, transactions and a sampler. It does
-//! everything that a correct cluster may do to its clients: operations run at the same time, their
-//! effects come at any moment between invocation and completion, or after it; producers are left
-//! without an answer, and what they sent appears later, or never, or for certain never; leaders
-//! change, the unreplicated end of a log is cut off and its offsets are given out again; deposed
-//! leaders go on answering; transactions abort; control records leave gaps; consumers crash, are
-//! reassigned and start over. It never loses what it has acknowledged or shown.
+//! This is a small model of a replicated log with producers, consumers, transactions and a sampler.
+//! It does everything that a correct cluster may do to its clients:
+//! * Operations run concurrently, and take effect at any time after their invocation, even after
+//!   their completion.
+//! * Producers get no response, and their messages appear later or never; or their sends definitely
+//!   fail.
+//! * Leaders change, the unreplicated tail of a log is truncated, and its offsets are reused.
+//! * Deposed leaders keep responding.
+//! * Transactions abort, and control records leave gaps.
+//! * Consumers crash, are reassigned, and seek to the beginning.
 //!
-//! Used by the checker's own tests and benches, and by `checker generate`. Deterministic: the same
-//! plan gives the same bytes.
+//! It never loses a message that it has acknowledged or delivered.
+//!
+//! The checker's tests and benches use it, as does `checker generate`. It is deterministic: the
+//! same plan gives the same bytes.
 
 mod clients;
 mod damage;
@@ -34,35 +39,35 @@ use record::Recorder;
 
 pub use inject::{Injection, Injector};
 
-/// What to generate.
+/// The parameters of a generated history.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// Where all chance comes from.
+    /// The seed for all random choices.
     pub seed: u64,
-    /// Of logs, or of lists: then partitions are the keys in use at a time, and a batch is a
-    /// transaction.
+    /// Logs or lists. For lists, `partitions` is the number of keys in use at a time, and a batch
+    /// is a transaction.
     pub model: Model,
-    /// Client operations to run, about.
+    /// The approximate number of client operations.
     pub operations: u64,
-    /// Producers and consumers at work at any time.
+    /// The number of concurrent producers and consumers.
     pub clients: u32,
-    /// Partitions.
+    /// The number of partitions.
     pub partitions: u32,
-    /// Messages in a batch, at most.
+    /// The maximum number of messages in a batch.
     pub batch: u32,
-    /// Records that one poll returns, at most.
+    /// The maximum number of records that one poll returns.
     pub poll: u32,
-    /// Share of operations that are transactions.
+    /// The fraction of operations that are transactions.
     pub transactions: f64,
-    /// Share of operations left without an answer, and as many again that fail.
+    /// The fraction of operations that get no response. The same fraction fails.
     pub trouble: f64,
-    /// Chance, at each operation, that some partition changes its leader.
+    /// The probability, per operation, of a leader change in some partition.
     pub failover: f64,
-    /// Chance, at each operation, that the sampler asks a broker.
+    /// The probability, per operation, that the sampler queries a broker.
     pub sampling: f64,
-    /// Two complete passes and the audit of every replica at the end.
+    /// Whether to end with two full reads and an audit of every replica.
     pub drains: bool,
-    /// Faults to put in, each with its chance at each operation.
+    /// The anomalies to inject, each with its probability per operation.
     pub inject: Vec<(Injection, f64)>,
 }
 
@@ -86,7 +91,7 @@ impl Default for Plan {
     }
 }
 
-/// The cluster, as far as clients can tell.
+/// The simulated cluster, as far as clients can observe it.
 struct World {
     random: ChaCha8Rng,
     injector: Injector,
@@ -104,7 +109,7 @@ impl World {
     }
 }
 
-/// Writes a history, one event a line; gives back how many faults of each kind were put in.
+/// Writes a history, one event per line. Returns the number of injections of each kind.
 ///
 /// # Errors
 /// Those of the writer.
@@ -167,16 +172,16 @@ fn logs(plan: &Plan, world: &mut World, out: &mut impl Write) -> io::Result<()> 
     Ok(())
 }
 
-/// An operation begins: a fault may fall due.
+/// Called at each invocation, where an injection may become due.
 fn tick(world: &mut World) {
     let mut injector = std::mem::take(&mut world.injector);
     injector.tick(world);
     world.injector = injector;
 }
 
-/// Replication goes on, and leaders change.
+/// Advances replication, and sometimes changes a leader.
 fn disturb(plan: &Plan, world: &mut World) {
-    // Two bits for each partition: three times of four.
+    // Two random bits per partition: replicate three times out of four.
     for some in world.partitions.chunks_mut(32) {
         let mut bits: u64 = world.random.random();
         for partition in some {
@@ -193,7 +198,7 @@ fn disturb(plan: &Plan, world: &mut World) {
     }
 }
 
-/// One question to one broker; now and then one that does not know that it was deposed.
+/// Sends one ListOffsets request to a broker, which may not know that it was deposed.
 fn sample(world: &mut World, recorder: &mut Recorder<impl Write>) -> io::Result<()> {
     let broker = world.random.random_range(1..=world.brokers);
     recorder.sample_invoked()?;
@@ -216,7 +221,7 @@ fn sample(world: &mut World, recorder: &mut Recorder<impl Write>) -> io::Result<
     recorder.sample(&world.partitions, broker, true)
 }
 
-/// Nothing is in flight any more.
+/// Completes everything that is still in flight.
 fn settle(world: &mut World, clients: &mut Clients) {
     clients.deliver_late(world, 1.0);
     for partition in &mut world.partitions {

@@ -1,8 +1,8 @@
-//! Histories of list-append over a strictly serializable store: each transaction takes effect at
-//! one moment between its invocation and its completion, or after it where nobody was told.
+//! Generates list-append histories of a strictly serializable store. Each transaction takes effect
+//! atomically between its invocation and its completion, or later if it is indeterminate.
 //!
-//! A few keys are in use at a time; after so many appends a key is retired for a fresh one, as
-//! Elle's own generator does, so that lists stay short and a history may be of any length.
+//! A few keys are in use at a time. As in Elle's generator, a key is replaced after a fixed number
+//! of appends, so that lists stay short in a history of any length.
 
 use std::collections::VecDeque;
 use std::fmt::Write as _;
@@ -17,10 +17,10 @@ use crate::{Injection, Injector, Plan, World, scene, tick};
 /// Appends to a key before it is retired.
 const APPENDS_MAX: usize = 32;
 
-/// With so few appends to go a key may not be read any more.
+/// A key with fewer appends left may never be read again.
 const RETIRES_SOON: usize = 16;
 
-/// One micro-op; what a read saw, once it was carried out.
+/// One micro-op. A read holds its result once it has executed.
 #[derive(Clone, Debug)]
 enum MicroOp {
     Append(u64, u64),
@@ -41,26 +41,26 @@ struct Client {
     mops: Vec<MicroOp>,
     /// When its last transaction took effect.
     effect: u64,
-    /// Its transaction is one read, and whoever does not see this place of the list contradicts
-    /// real time, and nothing milder: see [`List::overdue`].
+    /// Set if the transaction is a single read: the list position whose absence violates real-time
+    /// order and nothing weaker. See [`List::overdue`].
     overdue: Option<usize>,
 }
 
-/// One list and its name.
+/// One list and its key.
 #[derive(Debug)]
 struct List {
     key: u64,
     given_out: usize,
     elements: Vec<u64>,
-    /// Places of elements whose appends were acknowledged, and when those took effect.
+    /// The positions of acknowledged elements, and when their appends took effect.
     acknowledged: Vec<(usize, u64)>,
 }
 
 impl List {
-    /// The first place that was acknowledged by now and took effect after that moment. A process
-    /// whose last transaction took effect then depends on nothing that came after the append, so
-    /// not to see it from now on contradicts real time alone. None where the list is soon retired:
-    /// nobody else might read the element, and only a read proves where it stands.
+    /// The first acknowledged position that took effect after the moment `after`. A process whose
+    /// last transaction took effect at that moment depends on nothing after the append, so missing
+    /// the element from now on violates only real-time order. `None` if the list retires soon: no
+    /// other client might read the element, and only a read proves its position.
     fn overdue(&self, after: u64) -> Option<usize> {
         if self.given_out + RETIRES_SOON > APPENDS_MAX {
             return None;
@@ -73,7 +73,7 @@ impl List {
 
 /// The store and its clients.
 struct Store {
-    /// The keys in use, and those retired while somebody may still touch them.
+    /// The keys in use, and retired keys that a transaction may still access.
     lists: VecDeque<List>,
     next_key: u64,
     next_process: u64,
@@ -106,7 +106,7 @@ impl Store {
         self.lists.iter_mut().find(|list| list.key == key)
     }
 
-    /// Remembers when appends took effect that were acknowledged just now.
+    /// Records when the appends that were just acknowledged took effect.
     fn acknowledge(&mut self, mops: &[MicroOp], effect: u64) {
         for mop in mops {
             if let MicroOp::Append(key, element) = mop
@@ -118,7 +118,7 @@ impl Store {
         }
     }
 
-    /// What a client must see that does no more than read one key from now on.
+    /// The position that a client must see, if its transaction is a single read.
     fn overdue(&mut self, client: &Client) -> Option<usize> {
         match client.mops[..] {
             [MicroOp::Read(key, _)] => self.list(key)?.overdue(client.effect),
@@ -126,7 +126,7 @@ impl Store {
         }
     }
 
-    /// Carries out a transaction at this moment. One that aborts reads, and leaves nothing behind.
+    /// Executes a transaction atomically. An aborted one performs its reads, but leaves no writes.
     fn take_effect(&mut self, mops: &mut [MicroOp], commits: bool) {
         let before: Vec<(u64, usize)> = mops
             .iter()
@@ -224,7 +224,7 @@ pub(super) fn generate(plan: &Plan, world: &mut World, out: &mut impl Write) -> 
     Ok(())
 }
 
-/// Plays the scenes that are due, on keys that nobody else uses.
+/// Plays the scenes that are due, on keys of their own.
 fn play_due(
     injector: &mut Injector,
     store: &mut Store,
@@ -244,7 +244,7 @@ fn play_due(
     Ok(())
 }
 
-/// Puts faults into what a transaction read.
+/// Injects anomalies into a transaction's reads.
 fn damage(mops: &mut [MicroOp], overdue: Option<usize>, injector: &mut Injector) {
     if mops.len() > 1 {
         return; // Two reads of one key would contradict each other in other ways too.

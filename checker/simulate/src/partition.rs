@@ -1,22 +1,22 @@
-//! One partition of a correct cluster: a log of which a prefix is committed, and its leaders.
+//! One partition of a correct cluster: a log with a committed prefix, and its leaders.
 //!
-//! Invariants: what is below the high watermark never changes; only what is below it is read or
-//! acknowledged; epochs grow. Records of a transaction are readable once it is committed and no
-//! earlier transaction is open; aborted ones leave a gap.
+//! Invariants: the log below the high watermark never changes; only that part is read or
+//! acknowledged; leader epochs increase. A transaction's records are readable once it has committed
+//! and no earlier transaction is open; aborted records leave a gap.
 
 use std::collections::BTreeSet;
 
 use rand::Rng;
 use rand_chacha::ChaCha8Rng;
 
-/// Where a record stands in its transaction's life.
+/// The state of a record's transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// Not part of a transaction, or of a committed one.
+    /// The record is not transactional, or its transaction has committed.
     Plain,
     /// Its transaction is open.
     Open,
-    /// Its transaction was aborted: nobody ever reads it.
+    /// Its transaction was aborted, so it is never read.
     Aborted,
 }
 
@@ -43,22 +43,22 @@ pub struct Deposed {
 pub struct Partition {
     pub number: u32,
     pub log: Vec<Record>,
-    /// The next offset to give out.
+    /// The log end offset.
     pub end: i64,
-    /// Everything below is committed.
+    /// The high watermark.
     pub watermark: i64,
     pub epoch: i64,
     pub leader: i64,
     pub deposed: Option<Deposed>,
     /// Offsets of records of open transactions.
     open: BTreeSet<i64>,
-    /// Everything below is decided for good: no change of leader takes it away.
+    /// No leader change truncates the log below this offset.
     settled: i64,
     next_value: i64,
 }
 
 impl Partition {
-    /// Empty, led by one of three brokers.
+    /// Creates an empty partition, led by one of three brokers.
     pub fn new(number: u32) -> Partition {
         Partition {
             number,
@@ -97,12 +97,12 @@ impl Partition {
         offset
     }
 
-    /// A control record takes an offset that nobody ever reads.
+    /// Appends a control record, whose offset is never delivered.
     pub fn append_control(&mut self) {
         self.end += 1;
     }
 
-    /// The followers have caught up.
+    /// Lets the followers catch up, which advances the high watermark.
     pub fn replicate(&mut self) {
         self.watermark = self.end;
     }
@@ -123,7 +123,7 @@ impl Partition {
         Some(&self.log[at])
     }
 
-    /// Puts other values at two offsets: each other's.
+    /// Swaps the values at two offsets.
     pub fn swap_values(&mut self, a: i64, b: i64) {
         let place = |offset: i64| {
             self.log
@@ -136,7 +136,7 @@ impl Partition {
         }
     }
 
-    /// Decides the fate of a transaction's record.
+    /// Sets the outcome of a transaction's record.
     pub fn decide(&mut self, offset: i64, state: State) {
         if let Ok(at) = self
             .log
@@ -147,8 +147,7 @@ impl Partition {
         }
     }
 
-    /// What a consumer may read next from a position, up to a number of records, and where it
-    /// stands afterwards.
+    /// Returns up to `limit` readable records from a position on, and the next position.
     pub fn read(&self, position: i64, limit: usize) -> (Vec<(i64, i64)>, i64) {
         let mut records = Vec::new();
         let mut next = position;
@@ -166,15 +165,15 @@ impl Partition {
         (records, next.max(self.stable()))
     }
 
-    /// The last stable offset: the first record of an open transaction, or the watermark.
+    /// The last stable offset: the first record of an open transaction, or the high watermark.
     pub fn stable(&self) -> i64 {
         let open = self.open.first().copied().unwrap_or(i64::MAX);
         open.min(self.watermark)
     }
 
-    /// Another broker takes over. It has everything that is committed, and of the rest as much as
-    /// it happens to have; the offsets after that are given out again. Records of transactions
-    /// stay: their coordinator has seen them replicated.
+    /// Elects another broker as leader. It has all committed records and a random prefix of the
+    /// rest; later offsets are reused. Transactional records survive, because their coordinator has
+    /// seen them replicated.
     pub fn fail_over(&mut self, random: &mut ChaCha8Rng, brokers: i64) {
         self.deposed = Some(Deposed {
             broker: self.leader,
@@ -192,14 +191,14 @@ impl Partition {
         self.end = keep;
     }
 
-    /// Everything from an offset on is gone.
+    /// Truncates the log to an offset.
     pub fn cut(&mut self, offset: i64) {
         self.log.retain(|record| record.offset < offset);
         self.end = offset;
         self.watermark = offset;
     }
 
-    /// Everybody has heard of the last change of leader.
+    /// Lets the deposed leader learn of the last leader change.
     pub fn forget_deposed(&mut self) {
         self.deposed = None;
     }

@@ -1,4 +1,4 @@
-//! Writes events as our recorder does: one line each, in real-time order.
+//! Writes events as the harness's recorder does: one line each, in real-time order.
 
 use std::fmt::{Display, Write as _};
 use std::io::{self, Write};
@@ -6,15 +6,15 @@ use std::io::{self, Write};
 use crate::Plan;
 use crate::partition::{Partition, State};
 
-/// What a poll returned: (offset, value) by partition.
+/// A poll's result: (offset, value) pairs by partition.
 pub type Polled = Vec<(u32, Vec<(i64, i64)>)>;
 
-/// A micro-op, filled in as far as it got.
+/// A micro-op, with its results so far.
 #[derive(Clone, Debug)]
 pub enum MicroOp {
     /// Partition, value, offset.
     Send(u32, i64, Option<i64>),
-    /// `None` before it was carried out.
+    /// `None` until the poll has executed.
     Poll(Option<Polled>),
 }
 
@@ -27,7 +27,7 @@ pub struct Recorder<'w, W: Write> {
 }
 
 impl<'w, W: Write> Recorder<'w, W> {
-    /// Into that writer.
+    /// Creates a recorder that writes to `out`.
     pub fn new(out: &'w mut W) -> Recorder<'w, W> {
         Recorder {
             out,
@@ -37,9 +37,9 @@ impl<'w, W: Write> Recorder<'w, W> {
         }
     }
 
-    /// Begins an event, up to its value; the line to write it to.
+    /// Begins an event, up to its value. Returns the line to append the value to.
     pub fn begin(&mut self, process: impl Display, kind: &str, f: &str) -> &mut String {
-        // Any growing clock will do; this one has no equal steps.
+        // Any increasing clock will do; this one has uneven steps.
         self.time += 1_000 + (self.index * 7919) % 50_000;
         let (index, time) = (self.index, self.time);
         self.index += 1;
@@ -56,14 +56,14 @@ impl<'w, W: Write> Recorder<'w, W> {
             .expect("writing to a string cannot fail");
     }
 
-    /// Ends it, with what stands beside its value.
+    /// Ends the event, appending its extra fields.
     pub fn end(&mut self, beside: &str) -> io::Result<()> {
         self.line.push_str(beside);
         self.line.push_str("}\n");
         self.out.write_all(self.line.as_bytes())
     }
 
-    /// Time passes, in ns.
+    /// Advances the clock by `time` ns.
     pub fn wait(&mut self, time: u64) {
         self.time += time;
     }
@@ -121,7 +121,7 @@ impl<'w, W: Write> Recorder<'w, W> {
         })
     }
 
-    /// One poll; a partition that is there twice has one entry.
+    /// Writes one poll, merging repeated entries for a partition.
     fn polled(&mut self, by_partition: &[(u32, Vec<(i64, i64)>)]) {
         self.line.push_str(r#"["poll",{"#);
         let mut told: Vec<u32> = Vec::new();
@@ -143,7 +143,7 @@ impl<'w, W: Write> Recorder<'w, W> {
         self.line.push_str("}]");
     }
 
-    /// A consumer takes partitions.
+    /// Writes a consumer's assign.
     pub fn assign(
         &mut self,
         process: u64,
@@ -164,14 +164,14 @@ impl<'w, W: Write> Recorder<'w, W> {
         })
     }
 
-    /// A complete pass begins.
+    /// Writes the invocation of a full read.
     pub fn drain_invoked(&mut self, process: u64) -> io::Result<()> {
         self.begin(process, "invoke", "drain");
         self.line.push_str("null");
         self.end("")
     }
 
-    /// A complete pass ends.
+    /// Writes the completion of a full read.
     pub fn drained(&mut self, process: u64, ranges: &[(u32, i64, i64)]) -> io::Result<()> {
         self.begin(process, "ok", "drain");
         let ranges: Vec<String> = ranges
@@ -182,15 +182,15 @@ impl<'w, W: Write> Recorder<'w, W> {
         self.end("")
     }
 
-    /// The sampler asks.
+    /// Writes the invocation of a ListOffsets request.
     pub fn sample_invoked(&mut self) -> io::Result<()> {
         self.begin("\"sampler\"", "invoke", "list-offsets");
         self.line.push_str("null");
         self.end("")
     }
 
-    /// A broker answers for the partitions that it leads; with `deposed`, also for those that it
-    /// believes to lead still.
+    /// Writes a broker's response for the partitions that it leads; with `deposed`, also for those
+    /// that it still believes it leads.
     pub fn sample(
         &mut self,
         partitions: &[Partition],
@@ -228,7 +228,7 @@ impl<'w, W: Write> Recorder<'w, W> {
         self.end("")
     }
 
-    /// What a replica holds.
+    /// Writes the contents of a replica's log.
     pub fn audit(&mut self, partition: &Partition, broker: i64) -> io::Result<()> {
         self.begin("\"sampler\"", "ok", "audit");
         let (number, watermark) = (partition.number, partition.watermark);
@@ -246,7 +246,7 @@ impl<'w, W: Write> Recorder<'w, W> {
     }
 }
 
-/// How an operation will end.
+/// The outcome that an operation will have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
     Ok,

@@ -1,4 +1,5 @@
-//! Plays a script of [`crate::scripts`] into a history, all at once, by processes of its own.
+//! Plays a script from [`crate::scripts`] into a history, without interleaving and with its own
+//! processes.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -9,20 +10,20 @@ use crate::partition::State;
 use crate::record::Recorder;
 use crate::scripts::{CLEAN, ENDS, LOGS};
 
-/// Steps of the model between two scenes of a correct cluster: about a thousand operations.
+/// The number of model steps between two clean scenes: about a thousand operations.
 const STEPS_BETWEEN: u64 = 3000;
 
-/// More processes than a scene has.
+/// An upper bound on the number of processes in a scene.
 pub const PROCESSES: u64 = 8;
 
-/// Scripts are ours, so what is wrong with one is a fault of ours.
+/// Scripts are part of this crate, so a malformed one is a bug.
 const GOOD: &str = "a good script";
 
 /// A scene on logs.
 struct Scene<'s, 'w, W: Write> {
     world: &'s mut World,
     recorder: &'s mut Recorder<'w, W>,
-    /// The first of its processes, and its own number.
+    /// Its first process number, which also identifies the scene.
     base: u64,
     /// By letter.
     partitions: BTreeMap<char, usize>,
@@ -30,7 +31,7 @@ struct Scene<'s, 'w, W: Write> {
     messages: BTreeMap<(char, String), (Option<i64>, i64)>,
 }
 
-/// Plays what is due, and now and then what a correct cluster does.
+/// Plays the scenes that are due, and periodically a clean scene.
 pub fn play_due(
     world: &mut World,
     recorder: &mut Recorder<impl Write>,
@@ -52,7 +53,7 @@ pub fn play_due(
     Ok(())
 }
 
-/// Plays what is due at the end.
+/// Plays the scenes that are due at the end of the history.
 pub fn play_ends(
     world: &mut World,
     recorder: &mut Recorder<impl Write>,
@@ -66,8 +67,7 @@ pub fn play_ends(
     Ok(())
 }
 
-/// Plays a script; `false`, and nothing is changed, where its partitions are in the middle of
-/// something.
+/// Plays a script. Returns `false`, without playing it, if too few partitions are idle.
 fn play(
     world: &mut World,
     recorder: &mut Recorder<impl Write>,
@@ -78,7 +78,7 @@ fn play(
         .into_iter()
         .filter(|&letter| mentions(script, letter))
         .collect();
-    // Behind an open transaction nothing can be read; and there is a leader before this one.
+    // An open transaction would block reads, and some scripts need a previous leader.
     let quiet = (0..world.partitions.len()).filter(|&at| {
         let partition = &mut world.partitions[at];
         partition.replicate();
@@ -162,7 +162,7 @@ impl<W: Write> Scene<'_, '_, W> {
         format!("\"t-{}\"", self.partition(word))
     }
 
-    /// A message; one that stands in no log is given a value.
+    /// Looks up a message. One that is in no log gets a fresh value.
     fn message(&mut self, key: &str, label: &str) -> (Option<i64>, i64) {
         let at = self.partition(key);
         let partition = &mut self.world.partitions[at];
@@ -257,12 +257,12 @@ impl<W: Write> Scene<'_, '_, W> {
         let mut start = 0;
         let brokers = self.world.brokers;
         match words.get(1) {
-            // Another one claims the same epoch.
+            // Another broker claims the same epoch.
             Some(&"other") => {
                 leader = leader % brokers + 1;
                 asked = leader;
             }
-            // The same broker speaks of the leader before.
+            // The same broker reports the previous leader.
             Some(&"before") => {
                 leader = (leader + brokers - 2) % brokers + 1;
                 epoch -= 1;
@@ -293,7 +293,7 @@ impl<W: Write> Scene<'_, '_, W> {
         let mut records = Vec::new();
         for label in &words[2..] {
             let (offset, value) = self.message(words[0], label);
-            // One that stands in no log stands here after the one before it.
+            // A message that is in no log gets the offset after the previous one.
             next = offset.unwrap_or(next + 1);
             records.push(format!("[{next},{epoch},{value}]"));
         }
@@ -322,7 +322,7 @@ fn named(key: &str, label: &str) -> (char, String) {
     (key.chars().next().expect(GOOD), label.to_owned())
 }
 
-/// Plays a script of lists: on keys and by processes of its own, from these numbers on.
+/// Plays a list-append script with its own keys and processes, starting at these numbers.
 pub fn play_lists(
     recorder: &mut Recorder<impl Write>,
     script: &str,
@@ -351,7 +351,7 @@ pub fn play_lists(
     Ok(())
 }
 
-/// Keys that a script of lists may have.
+/// The maximum number of keys in a list-append script.
 pub const KEYS: u64 = 4;
 
 fn list_op(word: &str, kind: &str, first_key: u64) -> String {

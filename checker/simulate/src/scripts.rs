@@ -1,28 +1,28 @@
-//! Scenes that are played into a generated history: what a fault looks like that no single
-//! operation can show, and the same kinds of things done rightly.
+//! Scripted scenes for generated histories: anomalies that span several operations, and correct
+//! counterparts.
 //!
-//! One line is one event, or an operation whole:
+//! Each line is one event, or a whole operation:
 //!
 //! ```text
 //! log x 1 2                    messages 1 and 2 are written to partition x, and committed
-//! hide x 2 | cut x 1           a message is gone from its log | so is all from there on
-//! 1 ok send x=1 x=2            process 1 sends messages 1 and 2 to x, and is told their offsets
+//! hide x 2 | cut x 1           a message is removed from its log | the log is truncated there
+//! 1 ok send x=1 x=2            process 1 sends messages 1 and 2 to x, and gets their offsets
 //! 1> txn x=1 y:3               an invocation alone: sends 1 to x, polls
 //! 1< ok txn x=1 y:3            its completion: the poll returned message 3 of y
-//! 1 ok poll x:1,2 ; "group":"g-$"    fields beside the value; $ is a number of this scene's own
+//! 1 ok poll x:1,2 ; "group":"g-$"    extra fields; $ is a number unique to this scene
 //! 1 ok commit-offsets x>2      the offset after message 2
-//! sample x hw=2                a broker answers: its high watermark is the offset of message 2
+//! sample x hw=2                a response whose high watermark is the offset of message 2
 //! audit x 1 1 2                broker 1 holds messages 1 and 2 of x
 //! wait 40 | nemesis verified   seconds pass | a step of a fault
 //! ```
 //!
-//! For lists: `1 ok x+1 y[1,2] z?`: appends 1 to x, reads 1 and 2 in y, and z to no avail.
+//! For lists, `1 ok x+1 y[1,2] z?` appends 1 to x, reads 1 and 2 from y, and reads null from z.
 
 use checker_base::Model;
 
 use crate::Injection;
 
-/// Faults in histories of logs.
+/// Anomalies in histories of logs.
 pub const LOGS: &[(Injection, &str)] = &[
     (
         Injection::NonmonotonicSend,
@@ -171,7 +171,7 @@ pub const LOGS: &[(Injection, &str)] = &[
     ),
 ];
 
-/// Faults at the end of a history of logs, before its complete passes if it has them.
+/// Anomalies at the end of a history of logs, before its full reads if it has any.
 pub const ENDS: &[(Injection, &str)] = &[
     (
         Injection::LostTail,
@@ -193,7 +193,7 @@ pub const ENDS: &[(Injection, &str)] = &[
          wait 40
          1< info send x=1",
     ),
-    // Nobody reads what comes after these, so that they are not parts of larger tangles.
+    // Later messages are never read, so that these cycles do not join larger components.
     (
         Injection::GNonadjacentItem,
         "log x 1 2
@@ -218,9 +218,9 @@ pub const ENDS: &[(Injection, &str)] = &[
     ),
 ];
 
-/// What a correct cluster does, and a checker must not mistake for any of the above.
+/// Correct behaviour that a checker must not mistake for any of the above.
 pub const CLEAN: &[&str] = &[
-    // A producer is fenced by its successor, and told so.
+    // A producer is fenced by its successor, and its send fails.
     "log x 1 2
      1 ok send x=1 ; \"producer\":[$,3]
      1> send x=3 ; \"producer\":[$,3]
@@ -238,7 +238,7 @@ pub const CLEAN: &[&str] = &[
      1 ok send x=1 x=2
      2 ok txn x:1 y=1 offsets:x>1
      3 ok txn x:2 y=2 offsets:x>2",
-    // Offsets are committed up to what was delivered, and are what was committed.
+    // Offsets are committed up to what was delivered, and fetched back unchanged.
     "log x 1 2
      1 ok send x=1 x=2
      2 ok poll x:1 ; \"group\":\"g-$\"
@@ -249,7 +249,7 @@ pub const CLEAN: &[&str] = &[
      2 ok fetch-offsets x>2",
 ];
 
-/// Faults in histories of lists.
+/// Anomalies in histories of lists.
 pub const LISTS: &[(Injection, &str)] = &[
     (
         Injection::G0,
@@ -369,7 +369,7 @@ pub const LISTS: &[(Injection, &str)] = &[
     (Injection::NonUniqueWrite, "1 ok x+1\n2 ok x+1\n3 ok x[1]"),
 ];
 
-/// Those that the clients, the sampler and the store of lists themselves put in, by model.
+/// The anomalies that the clients, the sampler and the list store inject directly, by model.
 const IN_PLACE: [(Model, &[Injection]); 2] = [
     (
         Model::Kafka,

@@ -1,20 +1,20 @@
 //! `committed-offset-overrun`: a group's committed offset is ahead of what was delivered to it.
 //!
-//! A member commits the position after what it was given, so a committed offset with a message
-//! before it that no poll of the group had returned makes the group pass that message by. Judged
-//! against polls invoked before the commit or the answer was over. A log into which transactions
-//! write has control records, which polls pass over in silence: there, a message must be known to
-//! lie in between. What was deleted before is not passed by. Groups of which the history shows no
-//! poll of the key are not judged, nor what is committed after a poll that nobody knows the result
-//! of.
+//! A member commits the position after the records it received. If a message below the committed
+//! offset was never returned by a poll of the group, the group skips that message. Only polls
+//! invoked before the commit or offset fetch completed count. Transactional logs contain control
+//! records, which polls skip silently, so there a message must be known to lie in the gap. Deleted
+//! records do not count as skipped. Groups with no recorded poll of the key are not checked, nor
+//! are commits that follow an indeterminate poll.
 //!
-//! Where a group began is its own affair (at the end, or where it was before the history began).
-//! From its first known offset on it has to go on where it stopped, whoever its members are: then
-//! a message that others were given and it was not is passed by, even if it was given later ones.
+//! A group may start anywhere (at the log end, or where it was before the history began). From its
+//! first known offset on, it must resume where it stopped, across membership changes. A message
+//! that other consumers received and the group did not is then skipped, even if the group received
+//! later ones.
 //!
-//! An offset that is answered although the only attempt to commit it certainly failed is ahead,
-//! too: what that client was given is to be given to somebody again. So is one above everything
-//! that anybody tried to commit, where clients commit by hand.
+//! A fetched offset is also an overrun if the only attempt to commit it definitely failed, because
+//! those records must be redelivered. With manual commits, so is an offset above every attempted
+//! commit.
 
 use std::collections::BTreeMap;
 
@@ -72,7 +72,7 @@ const IN_LOGS: InLogs = InLogs {
     recheck,
 };
 
-/// Finds committed offsets that are ahead.
+/// Finds committed offsets that are ahead of delivery.
 fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
     let (facts, watermarks) = (context.facts, context.watermarks);
     if facts.history.group_offsets.is_empty() && offsets.iter().next().is_none() {
@@ -137,29 +137,28 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
     }
 }
 
-/// How far a group has come with a key.
+/// A group's progress on one key.
 struct Progress<'a, 'h> {
     facts: &'a Facts<'h>,
     key: KeyId,
     answers: &'a KeyAnswers,
     transactional: bool,
-    /// Not looked at yet.
+    /// Polls not yet processed.
     polls: std::iter::Peekable<std::slice::Iter<'a, Given>>,
-    /// Ranges of offsets that polls went over: first, and the one after the last.
+    /// The offset ranges that polls covered, from first offset to exclusive end.
     given: BTreeMap<i64, i64>,
-    /// By process, the offset after the last that it was given.
+    /// By process, the offset after the last record it received.
     of_process: FxHashMap<ProcessId, i64>,
     /// The lowest offset that was known to be committed so far.
     committed: Option<i64>,
     /// The highest such offset.
     latest: Option<i64>,
-    /// Nothing below was passed by, or it was told.
+    /// Below this offset nothing was skipped, or the skip has been reported.
     looked_through: i64,
 }
 
 impl Progress<'_, '_> {
-    /// `None` if the offset is not ahead; else the first message that is passed by, if one is
-    /// known.
+    /// Returns `None` if the offset is not ahead; otherwise the first skipped message, if known.
     fn judge(&mut self, entry: &Entry) -> Option<Option<i64>> {
         let before = |poll: &&Given| poll.invoked < entry.over;
         while let Some(poll) = self.polls.next_if(before) {
@@ -173,24 +172,23 @@ impl Progress<'_, '_> {
         }
         let deleted = self.answers.deleted_below(entry.over).unwrap_or(0);
         if self.latest.is_some_and(|latest| latest < deleted) {
-            // What was committed is gone from the log: the group begins anew.
+            // The committed offset was deleted from the log, so the group's position resets.
             (self.committed, self.latest) = (None, None);
         }
-        // Without a committed offset a consumer begins where it likes.
+        // Without a committed offset, a consumer may start anywhere.
         if entry.source == Source::Resumed && self.committed.is_none() {
             return None;
         }
         let process = self.facts.history.op(entry.op).process;
         let own = self.of_process.get(&process).copied();
-        // Whose position was deleted goes on where its settings say.
+        // A consumer whose position was deleted follows `auto.offset.reset`.
         let own = own.filter(|&own| entry.source != Source::Answer && own >= deleted);
         let (from, reached) = match self.committed {
             Some(committed) => {
                 let highest = self.given.last_key_value().map_or(0, |(_, &next)| next);
                 (committed.max(self.looked_through), highest.max(committed))
             }
-            // Nobody but who commits knows yet where the group begins; others may have gone
-            // further.
+            // So far only the committer knows where the group starts; others may have read further.
             None => {
                 let highest = self.given.last_key_value().map(|(_, &next)| next);
                 let from = own.unwrap_or(entry.offset);
@@ -225,8 +223,7 @@ impl Progress<'_, '_> {
         self.given.insert(first, next);
     }
 
-    /// The first offset from `from` on and below `to` at which others were given a message, and
-    /// the group was given none.
+    /// The first offset in `from..to` whose message was delivered, but not to this group.
     fn first_missed(&self, from: i64, to: i64) -> Option<i64> {
         let mut at = from;
         while at < to {
@@ -245,7 +242,7 @@ impl Progress<'_, '_> {
         None
     }
 
-    /// The first offset from `from` on and below `to` at which others were given a message.
+    /// The first offset in `from..to` whose message was delivered to any consumer.
     fn next_read(&self, from: i64, to: i64) -> Option<i64> {
         let facts = self.facts.key(self.key);
         let mut at = from;
@@ -260,8 +257,8 @@ impl Progress<'_, '_> {
         }
     }
 
-    /// Whether a consumer read on where it was, over what nobody is given, and so had asked nobody
-    /// where to go on.
+    /// Whether a consumer continued from its own position, skipping only offsets that are never
+    /// delivered, and so need not have fetched the committed offset.
     fn reads_on(&self, entry: &Entry) -> bool {
         let over_nothing = |reached: i64| {
             reached <= entry.offset && self.next_read(reached, entry.offset).is_none()
@@ -269,15 +266,15 @@ impl Progress<'_, '_> {
         entry.reached.is_some_and(over_nothing)
     }
 
-    /// The highest offset below `limit` that the group was given; -1 if none.
+    /// The highest offset below `limit` delivered to the group; -1 if none.
     fn given_below(&self, limit: i64) -> i64 {
         let given = self.given.range(..limit).next_back();
         given.map_or(-1, |(_, &next)| next.min(limit) - 1)
     }
 }
 
-/// Attempts to commit an offset that may have succeeded: when each was invoked, in order, and the
-/// highest offset until then.
+/// Commit attempts that may have succeeded, in order: each invocation with the highest offset so
+/// far.
 struct Attempts(Vec<(u32, i64)>);
 
 impl Attempts {
@@ -293,19 +290,19 @@ impl Attempts {
         Self(all)
     }
 
-    /// The highest offset that anybody had tried to commit by then; -1 if none.
+    /// The highest offset that any client had tried to commit before `moment`; -1 if none.
     fn highest_before(&self, moment: u32) -> i64 {
         let until = self.0.partition_point(|&(invoked, _)| invoked < moment);
         until.checked_sub(1).map_or(-1, |last| self.0[last].1)
     }
 }
 
-/// What is known to have been committed so far.
+/// The offsets known to be committed so far.
 #[derive(Default)]
 struct Answered {
-    /// The highest offset, and when the last that proves one was asked for.
+    /// The highest offset, and the latest invocation that proves a committed offset.
     highest: Option<(i64, u32)>,
-    /// When the last answer came that there is none.
+    /// The completion of the last response that reported no committed offset.
     none: u32,
 }
 
@@ -323,8 +320,7 @@ impl Answered {
     }
 }
 
-/// Where an entry is above everything that was committed, the highest of that and the first message
-/// behind it.
+/// If an entry is above every commit, returns the highest commit and the first message after it.
 fn above_all_commits(
     entry: &Entry,
     (answered, attempts): (&Answered, &Attempts),
@@ -332,7 +328,7 @@ fn above_all_commits(
     progress: &Progress<'_, '_>,
 ) -> Option<(i64, i64)> {
     let told = matches!(entry.source, Source::Answer | Source::Resumed);
-    // Without a committed offset a group begins where it likes.
+    // Without a committed offset, a group may start anywhere.
     let (most, since) = answered.highest?;
     if !told || answered.none >= since || offsets.unknown_between(0, entry.over) {
         return None;
@@ -349,7 +345,7 @@ fn above_all_commits(
     Some((committed, first))
 }
 
-/// The attempt that certainly failed and was the only one to commit what is answered there.
+/// The only attempt to commit the offset of entry `at`, if that attempt definitely failed.
 fn refused<'h>(
     (entries, refusals): (&[Entry], &FxHashSet<i64>),
     at: usize,
@@ -363,7 +359,7 @@ fn refused<'h>(
     }
     let known = match answer.source {
         Source::Answer => true,
-        // Without a committed offset a consumer begins where it likes.
+        // Without a committed offset, a consumer may start anywhere.
         Source::Resumed => entries[..at].iter().any(|entry| entry.proven),
         Source::Attempt | Source::Refused | Source::Continued => false,
     };
@@ -373,13 +369,13 @@ fn refused<'h>(
     if progress.reads_on(&answer) {
         return None;
     }
-    // What had been committed was deleted, and the consumer began anew where the log begins.
+    // The committed offset was deleted, and the consumer reset to the log start offset.
     let deleted = progress.answers.deleted_below(answer.over);
     if answer.source == Source::Resumed && deleted.is_some_and(|start| start >= answer.offset) {
         return None;
     }
     let same = |entry: &&Entry| entry.offset == answer.offset && entry.invoked < answer.over;
-    // A consumer that goes on behind a committed offset passes over what nobody is given.
+    // A consumer that resumes from a committed offset skips offsets that are never delivered.
     let leads_there = |entry: &&Entry| {
         let behind = answer.source == Source::Resumed && (0..answer.offset).contains(&entry.offset);
         let next = || progress.next_read(entry.offset, answer.offset);
@@ -393,7 +389,7 @@ fn refused<'h>(
     let mut refused = entries[..at].iter().filter(same);
     let refused = refused.find(|entry| entry.source == Source::Refused)?;
     let since = (refused.over, answer.over);
-    // Who does commit by itself does so wherever it stands, whenever it came there.
+    // Auto-commit commits the current position, however long ago the consumer reached it.
     let stood = |poll: &Given| poll.invoked < answer.over && poll.next == answer.offset;
     let (group, key) = of;
     let by_itself = offsets.may_auto_commit(of, since, |next| next == answer.offset)
@@ -401,7 +397,7 @@ fn refused<'h>(
     (!explained && !by_itself).then_some(refused.op)
 }
 
-/// The committed offset is above everything that the group was given before.
+/// Confirms that the committed offset is above everything delivered to the group before.
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     let op = raw.op(finding, "op").ok_or("somebody committed it")?;
     let offset = integer(finding, "offset");

@@ -1,11 +1,11 @@
-//! `committed-offset-regression`: a group's committed offset went back, though nobody reset it.
+//! `committed-offset-regression`: a group's committed offset went back, though no client reset it.
 //!
-//! An answer to `fetch-offsets`, or the offset at which a subscribed consumer went on, is lower
-//! than an offset that is known to have been in force before it was asked for, and no attempt to
-//! commit the lower one can have come in between: none that was still under way, or undecided,
-//! after the higher one was asked for. (A client that seeks back and commits is such an attempt.)
-//! Nor may a consumer have committed it by itself: unless the run says that none does
-//! (`auto-commit`), one that was given records up to there in between, or nobody knows what.
+//! A `fetch-offsets` response, or the offset at which a subscribed consumer resumed, is lower than
+//! an offset known to be committed before the request. No attempt to commit the lower offset can
+//! have come in between: none was in flight or indeterminate after the operation that proves the
+//! higher offset was invoked. (A client that seeks back and commits is such an attempt.)
+//! Auto-commit must be ruled out too: either the run disables it (`auto-commit`), or no poll in
+//! between ended at that offset or was indeterminate.
 
 use checker_history::{Function, KeyId, Outcome};
 use serde_json::Value as Json;
@@ -65,7 +65,7 @@ const IN_LOGS: InLogs = InLogs {
     recheck,
 };
 
-/// How many proofs back are compared: an offset that went back does so between neighbours.
+/// The number of earlier proven offsets to compare with: a regression shows between neighbours.
 const REACH: usize = 64;
 
 /// Finds committed offsets that went back.
@@ -102,7 +102,7 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
 
 fn explained(entries: &[Entry], proof: &Entry, answer: &Entry) -> bool {
     entries.iter().any(|attempt| {
-        // A consumer goes on at the first record behind what was committed.
+        // A consumer resumes at the first record at or after the committed offset.
         let that = match answer.source {
             Source::Answer => attempt.offset == answer.offset,
             Source::Attempt | Source::Refused | Source::Resumed | Source::Continued => {
@@ -113,8 +113,8 @@ fn explained(entries: &[Entry], proof: &Entry, answer: &Entry) -> bool {
     })
 }
 
-/// Whether a consumer that was given older records again, or nobody knows what, may have committed
-/// the lower offset without an operation of its own.
+/// Whether a consumer may have auto-committed the lower offset, after it received older records
+/// again or after an indeterminate poll.
 fn by_itself<'h>(
     offsets: &GroupOffsets<'h>,
     of: (&'h str, KeyId),
@@ -130,8 +130,8 @@ fn by_itself<'h>(
     })
 }
 
-/// A committed offset was known, and a lower one was answered to who asked after that, or a
-/// consumer went on at a lower one.
+/// Confirms that an offset was known to be committed, and that a later offset fetch returned a
+/// lower one or a consumer resumed at a lower one.
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     let [earlier, later] = raw.ops(finding, "ops")[..] else {
         return Err("it names two operations");

@@ -1,6 +1,6 @@
-//! `*-cycle-exists`: a cycle of whatever class that one consistency model rules out.
+//! `*-cycle-exists`: a cycle of any class that a given consistency model rules out.
 //!
-//! Elle's names for what is left where no class of cycles shows it:
+//! Elle uses these names when no specific cycle class shows the violation: see
 //! [`crate::cycles::elle::exists`].
 
 use crate::definition::{Anomaly, InLists, ListSearch};

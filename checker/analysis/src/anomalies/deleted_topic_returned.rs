@@ -1,6 +1,7 @@
-//! `deleted-topic-returned`: a topic is there although its deletion was acknowledged.
+//! `deleted-topic-returned`: a topic exists although its deletion was acknowledged.
 //!
-//! When a change is settled, and how long a broker must deny it: [`crate::evidence::topics`].
+//! [`crate::evidence::topics`] defines when a change is final, and how long a broker must
+//! contradict it.
 
 use serde_json::Value as Json;
 
@@ -42,7 +43,7 @@ const IN_LOGS: InLogs = InLogs {
     recheck,
 };
 
-/// One finding for each change, by the first broker that shows it.
+/// Reports one finding per change, for the first broker that contradicts it.
 fn find(context: &Context, findings: &mut Findings) {
     let history = context.facts.history;
     for (name, topic) in topics::collect(history).unwrap_or_default() {

@@ -1,9 +1,8 @@
 //! `dirty-update`: a committed transaction builds on what an aborted one appended.
 //!
-//! In the version order of a key an element of a failed transaction stands before one of a
-//! transaction that ended ok. Elements between them whose transactions may have aborted as well
-//! change nothing. Here alone, what a failed transaction read tells the order too, if it read more
-//! than all others: so does Elle.
+//! In a key's version order, an element of a failed transaction precedes one of an ok transaction.
+//! Indeterminate elements between them make no difference. As in Elle, and only for this anomaly, a
+//! failed transaction's read also determines the order if it is longer than all other reads.
 
 use std::borrow::Cow;
 
@@ -49,7 +48,7 @@ fn find(context: &ListContext, findings: &mut Findings) {
 }
 
 fn find_in(lists: &Lists, key: &KeyLists, findings: &mut Findings) {
-    // The transaction whose fate counts, and the elements since then.
+    // The last transaction whose outcome matters, and the elements since then.
     let mut last: Option<(OpId, Outcome)> = None;
     let mut since: Vec<u32> = Vec::new();
     let order = match key.longest_failed {
@@ -131,7 +130,7 @@ mod tests {
             ok [["r",2,[1]]]
         "#;
         assert_eq!(names(text), ["dirty-update"]);
-        // Of two that are equally long Clojure lists the failed one last.
+        // Of two equally long reads, Clojure lists the failed one last.
         let text = r#"
             fail [["append",0,1],["append",0,2],["r",0,[1,2]]]
             ok [["append",0,6]]

@@ -1,10 +1,10 @@
 //! `double-consume`: two committed transactions of one group consumed the same record.
 //!
-//! A transaction that sends offsets of its group commits them with its writes, so a record below
-//! them is consumed once (KIP-98, consume-transform-produce). A transaction consumed what its
-//! polls returned below the offset that it sent; it committed if it ended ok, or if one of its own
-//! messages was read. Where somebody may have set the group's offset back in between, it was to be
-//! consumed again.
+//! A transaction commits its group's offsets atomically with its writes, so a record below them is
+//! consumed once (KIP-98, consume-transform-produce). A transaction consumed the records that its
+//! polls returned below the offset it sent. It committed if it completed ok, or if one of its own
+//! messages was read. If a client may have rewound the group's offset in between, consuming the
+//! record again is legal.
 
 use checker_history::{Function, KeyId, Op, OpId, RunKind};
 use rustc_hash::FxHashMap;
@@ -65,7 +65,7 @@ const IN_LOGS: InLogs = InLogs {
     recheck,
 };
 
-/// Finds records that were consumed twice; once for each record.
+/// Reports each record that was consumed twice, once.
 fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
     let facts = context.facts;
     let history = facts.history;
@@ -95,7 +95,7 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
         .into_iter()
         .filter(|(_, by)| by.len() > 1)
         .map(|(record, mut by)| {
-            // A transaction whose answer was lost may be over long after it committed.
+            // A transaction whose response was lost may complete long after it committed.
             by.sort_by_key(invoked);
             (record, by)
         })

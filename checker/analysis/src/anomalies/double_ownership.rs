@@ -1,8 +1,8 @@
 //! `double-ownership`: in one generation of a group, a key has two owners.
 //!
-//! An assignment gives each partition to one member (KIP-62, KIP-848). Who was given records of a
-//! key, or had offsets of it committed, as a member in a generation, owned it then; so does who
-//! says so in an `assign` that carries group, member and generation.
+//! An assignment gives each partition to one member (KIP-62, KIP-848). A member owned a key in a
+//! generation if it received records or committed offsets of the key in that generation, or if it
+//! lists the key in an `assign` that carries group, member and generation.
 
 use checker_history::{Function, KeyId, Op, OpId, Outcome, ProcessId, RunKind};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -49,7 +49,7 @@ const IN_LOGS: InLogs = InLogs {
     recheck,
 };
 
-/// Who first owned a key in a generation of a group, and by which operation.
+/// By group, generation and key: each owner, with the first operation that shows its ownership.
 type Owners<'h> = FxHashMap<(&'h str, i64, KeyId), Vec<(&'h str, OpId)>>;
 
 /// Finds keys with two owners.
@@ -64,8 +64,8 @@ fn find(context: &Context, findings: &mut Findings) {
         let Some(detail) = history.detail(op) else {
             continue;
         };
-        // Given before or after a rebalance, and nobody knows in which generation: unless it is the
-        // first of that consumer, which can but have given it the key.
+        // Records may come from before or after a rebalance, so their generation is unknown. The
+        // exception is the consumer's first rebalance, which can only have assigned the key.
         let mut unclear: Vec<KeyId> = Vec::new();
         for (at, &key) in detail.rebalanced.iter().enumerate() {
             let again = detail.rebalanced[at + 1..].contains(&key);
@@ -80,7 +80,7 @@ fn find(context: &Context, findings: &mut Findings) {
         else {
             continue;
         };
-        // Who is in no generation says -1.
+        // A client outside any generation reports -1.
         if generation < 0 {
             continue;
         }
@@ -133,7 +133,7 @@ fn shows_ownership(op: &Op, kind: RunKind, len: u32) -> bool {
     }
 }
 
-/// Two members were given a key, or committed offsets of it, in one generation.
+/// Confirms that two members received or committed the same key in one generation.
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     let members = finding.details.get("members").and_then(Json::as_array);
     let members = members.ok_or("it has members")?;

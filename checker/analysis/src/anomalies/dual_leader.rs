@@ -1,8 +1,8 @@
-//! `dual-leader`: two brokers claim to lead one partition in one epoch.
+//! `dual-leader`: two brokers claim to lead one partition in one leader epoch.
 //!
-//! An epoch belongs to one leader for ever, so the answers need not be near each other in time.
-//! Who answers as a leader claims it; an answer that names another broker claims it for that one,
-//! one that names none (-1) claims nothing.
+//! An epoch has one leader forever, so the responses need not be close in time. A broker that
+//! responds as the leader claims the epoch for itself. A response that names another broker claims
+//! it for that broker, and one that names no leader (-1) claims nothing.
 
 use std::collections::BTreeMap;
 
@@ -77,7 +77,7 @@ fn find(context: &Context, findings: &mut Findings) {
     }
 }
 
-/// Two answers name different leaders for one epoch.
+/// Confirms that two responses name different leaders for one epoch.
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     let epoch = integer(finding, "epoch").ok_or("it has an epoch")?;
     let leaders = finding.details.get("leaders").and_then(Json::as_array);

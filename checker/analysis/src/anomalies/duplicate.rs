@@ -1,10 +1,9 @@
-//! `duplicate`: one message stands at two or more offsets of its key.
+//! `duplicate`: one message appears at two or more offsets of its key.
 //!
-//! An offset counts wherever it comes from: seen by any poll, or told to the producer. So an
-//! acknowledgement with one offset and a read with another is a duplicate too. In our own dialect
-//! a message that the workload sent twice may stand twice (`non-unique-write`), and so may one
-//! whose producer went on under a new epoch (`epoch-bumped`): what it sends again then is new to a
-//! broker.
+//! Offsets from polls and from acknowledgements both count, so a message acknowledged at one offset
+//! and read at another is a duplicate too. In the checker's own dialect, a message may appear twice
+//! if the workload sent it twice (`non-unique-write`), or if its producer's epoch was bumped
+//! (`epoch-bumped`): a broker cannot deduplicate a retry under a new epoch.
 
 use serde_json::Value as Json;
 
@@ -69,7 +68,7 @@ const IN_LOGS: InLogs = InLogs {
 fn find(context: &Context, findings: &mut Findings) {
     let facts = context.facts;
     for key in &facts.keys {
-        // Nearly no message is one, so the log is searched only for those that are.
+        // Duplicates are rare, so the log is scanned only if there are any.
         let mut twice: Vec<u32> = (0..key.messages.len() as u32)
             .filter(|&number| {
                 let message = &key.messages[number as usize];

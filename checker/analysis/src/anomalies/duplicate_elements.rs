@@ -1,6 +1,6 @@
 //! `duplicate-elements`: a read shows an element twice.
 //!
-//! An element is appended once. Reads of transactions that may have happened count.
+//! Each element is appended once. Reads of ok and indeterminate transactions count.
 
 use checker_history::RunKind;
 use rustc_hash::FxHashSet;

@@ -1,6 +1,6 @@
 //! `empty-transaction-graph`: no operation depends on another one.
 //!
-//! The search for cycles reports it where its graph has no edge: [`crate::cycles`].
+//! The cycle search reports this when its graph has no edges: see [`crate::cycles`].
 
 use checker_history::{KeyId, OpId, Outcome, RunKind, Value};
 use rustc_hash::FxHashMap;
@@ -57,7 +57,7 @@ fn recheck_in_lists(raw: &Lookup, _: &Finding) -> Claim {
     no_flow(raw, RunKind::Append, RunKind::Read)
 }
 
-/// No ok operation was given what another ok operation wrote, as far as one alone wrote it.
+/// Confirms that no ok operation read a value whose only ok writer is another operation.
 fn no_flow(raw: &Lookup, write: RunKind, read: RunKind) -> Claim {
     let history = raw.history;
     let ok = || history.iter().filter(|(_, op)| op.outcome == Outcome::Ok);

@@ -1,9 +1,8 @@
 //! `epoch-regression`: one broker's leader epoch for a partition went back.
 //!
-//! Judged for each broker asked and within one incarnation of it: answers on both sides of a fault
-//! that may take that broker down are not compared (any broker, unless the fault is a kill of some
-//! by their ids), nor any from within a phase named `restart`: it begins before the first broker
-//! is stopped.
+//! Checked per broker, within one incarnation. Responses are not compared across a fault that may
+//! restart that broker (any broker, unless the fault kills brokers by id). Responses during a
+//! `restart` phase are ignored too, because the phase begins before the first broker stops.
 
 use checker_history::{FaultStage, History, NemesisStep};
 use rustc_hash::FxHashMap;
@@ -86,12 +85,12 @@ fn find(context: &Context, findings: &mut Findings) {
     }
 }
 
-/// How many answers back are looked at, and how many of one broker are compared: an epoch that went
-/// back does so between neighbours.
+/// How many earlier responses are scanned, and how many from the same broker are compared: a
+/// regression shows between neighbours.
 const REACH: usize = 4096;
 const OWN_REACH: usize = 64;
 
-/// Faults during which every broker stays the process that it was.
+/// Whether a fault leaves every broker process running.
 fn leaves_brokers_up(fault: &str) -> bool {
     const SLOW: [&str; 12] = [
         "delay-watermark",
@@ -118,22 +117,23 @@ fn leaves_brokers_up(fault: &str) -> bool {
     SLOW.contains(&fault) || words.iter().any(|word| fault.contains(word))
 }
 
-/// When a broker may have become another incarnation.
+/// The times at which a broker may have restarted.
 struct Restarts {
-    /// Steps of faults, ascending.
+    /// Fault steps, in ascending order.
     moments: Vec<(u32, Aim)>,
-    /// Phases, and faults until they are known to have taken effect: several brokers may have been
-    /// restarted by then.
+    /// Restart phases, and faults until they are known to have taken effect. Several brokers may
+    /// restart in such an interval.
     stretches: Vec<(u32, u32, Aim)>,
 }
 
-/// The brokers that were meant; all of them, where nobody says.
+/// The brokers that a fault targets; all of them if unspecified.
 #[derive(Clone)]
 struct Aim(Option<Vec<i64>>);
 
 impl Aim {
     fn of(step: &NemesisStep) -> Aim {
-        // Others may hit more than they were aimed at: a chase goes on to the next leaders.
+        // Other faults may hit more than their targets: a leader chase moves on to the next
+        // leaders.
         let precise = ["kill", "pause"].contains(&step.fault.as_str());
         let targets = step.targets.as_array();
         let targets = targets.filter(|all| precise && !all.is_empty());

@@ -1,6 +1,6 @@
 //! `future-read`: a read shows an element that its own transaction appends only later.
 //!
-//! Judged for transactions that ended ok; the first such read of each is reported.
+//! Checked for ok transactions. The first such read of each is reported.
 
 use checker_history::{Op, Run, RunKind};
 use serde_json::Value as Json;

@@ -1,7 +1,7 @@
 //! `G0`, write cycle (Adya, 1999): a cycle of ww edges.
 //!
-//! With `-process` the cycle takes the order of one process, too, with `-realtime` that of real
-//! time. All classes of cycles are found by one search, in one graph: [`crate::cycles`].
+//! The `-process` variant also uses process order, and `-realtime` real-time order. One search over
+//! one graph finds all cycle classes: see [`crate::cycles`].
 
 use crate::definition::{Anomaly, Counted, InLists, InLogs, ListSearch, Picture, Search, Tag};
 use crate::lookup::cycles::{of_lists, of_logs};

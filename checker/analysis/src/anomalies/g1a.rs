@@ -1,10 +1,10 @@
-//! `G1a`, aborted read: an ok poll returned a message whose send certainly failed.
+//! `G1a`, aborted read (Adya, 2000): an ok poll returned a message whose send definitely failed.
 //!
-//! (Adya, 2000.) A send that failed did not happen. In our own dialect a value that was sent twice
-//! proves nothing: the other send may have happened (`non-unique-write`). One finding for each
-//! message, of its first read.
+//! A failed send did not happen. In the checker's own dialect, a value that was sent twice proves
+//! nothing, because the other send may have succeeded (`non-unique-write`). There is one finding
+//! per message, for its first read.
 //!
-//! Of lists: an ok transaction read an element that a failed one appended.
+//! For list-append: an ok transaction read an element that a failed one appended.
 
 use checker_history::{History, OpId, Outcome, RunKind};
 use rustc_hash::FxHashSet;
@@ -86,7 +86,7 @@ fn find(context: &Context, findings: &mut Findings) {
         for run in facts.history.runs_of(op, RunKind::Poll) {
             for (_, number) in facts.messages_of(run).filter(|&(_, number)| number != NONE) {
                 let message = &facts.key(run.key).messages[number as usize];
-                // jepsen.tests.kafka reports each read of it.
+                // jepsen.tests.kafka reports every read of the message.
                 if aborted(message)
                     && (facts.dialect == Dialect::Jepsen || reported.insert((run.key, number)))
                 {
@@ -109,7 +109,7 @@ fn find(context: &Context, findings: &mut Findings) {
 fn find_in_lists(context: &ListContext, findings: &mut Findings) {
     let lists = context.lists;
     let first_failed = context.first_failed;
-    // Every read begins the version order then, and no aborted element is in that.
+    // Every read is then a prefix of the version order, which contains no aborted element.
     if !context.contradicted.contains(&true) && first_failed.iter().all(|&at| at == NONE) {
         return;
     }
@@ -117,8 +117,7 @@ fn find_in_lists(context: &ListContext, findings: &mut Findings) {
     for (id, op) in lists.committed() {
         for run in lists.history.runs_of(op, RunKind::Read) {
             let aborted = &aborted[run.key.at()];
-            // What shows only the beginning of the version order, before any aborted element, need
-            // not be looked through.
+            // A prefix of the version order that ends before any aborted element needs no scan.
             let clean =
                 aborted.is_empty() || run.len <= first_failed[run.key.at()] && lists.is_prefix(run);
             for &number in lists.numbers(run).iter().filter(|_| !clean) {
@@ -135,8 +134,8 @@ fn find_in_lists(context: &ListContext, findings: &mut Findings) {
     }
 }
 
-/// By key and element: the failed transaction that appended it, or [`NONE`]; empty where there is
-/// none.
+/// By key and element: the failed transaction that appended it, or [`NONE`]. Empty for a key
+/// without failed appends.
 fn aborted(lists: &Lists) -> Vec<Vec<u32>> {
     let mut aborted: Vec<Vec<u32>> = vec![Vec::new(); lists.keys.len()];
     for (id, op) in lists.txns().filter(|(_, op)| op.outcome == Outcome::Fail) {
@@ -196,8 +195,8 @@ fn describe(witness: &Json) -> String {
     )
 }
 
-/// Parts of errors, by their letters alone, after which nobody knows whether a message was stored:
-/// no answer came, or one that brokers give for what they have stored, too.
+/// Substrings (letters only) of indefinite errors, after which a message may or may not be stored:
+/// no response arrived, or brokers also return the error for records they have stored.
 const LEAVE_OPEN: [&str; 12] = [
     "timedout",
     "timeout",
@@ -213,7 +212,7 @@ const LEAVE_OPEN: [&str; 12] = [
     "destroybroker",
 ];
 
-/// A send that is said to have failed, by an error that does not prove it.
+/// Points out a send recorded as `fail` although its error is indefinite.
 fn hint(history: &History, details: &[&Map<String, Json>]) -> Option<String> {
     let writers = details.iter().filter_map(|one| one.get("writer")?.as_i64());
     let writers: FxHashSet<i64> = writers.collect();

@@ -1,7 +1,7 @@
 //! `G1b`, intermediate read (Adya, 1999).
 //!
-//! An ok transaction read a list whose last element was appended by another transaction which went
-//! on to append to the same list: a state that existed only in the middle of that transaction.
+//! An ok transaction read a list whose last element came from another transaction, which then
+//! appended more to the same list. That state existed only in the middle of the other transaction.
 
 use checker_history::RunKind;
 use serde_json::Value as Json;

@@ -1,8 +1,8 @@
-//! `G-single-item` (Adya, 1999): a cycle with exactly one rw edge. Of polls it is called
+//! `G-single-item` (Adya, 1999): a cycle with exactly one rw edge. For polls it is called
 //! `read-skew`.
 //!
-//! With `-process` the cycle takes the order of one process, too, with `-realtime` that of real
-//! time. All classes of cycles are found by one search, in one graph: [`crate::cycles`].
+//! The `-process` variant also uses process order, and `-realtime` real-time order. One search over
+//! one graph finds all cycle classes: see [`crate::cycles`].
 
 use crate::definition::{Anomaly, InLists, ListSearch};
 use crate::lookup::cycles::of_lists;

@@ -1,7 +1,7 @@
 //! `incompatible-order`: reads that no single list explains.
 //!
-//! Lists only grow at their end, so of two reads of a key the shorter is a prefix of the longer; if
-//! not, no order of appends explains both. Reads of transactions that may have happened count.
+//! Lists are append-only, so of two reads of a key the shorter must be a prefix of the longer.
+//! Reads of ok and indeterminate transactions count.
 
 use checker_history::{Op, OpId, Run, RunKind};
 use serde_json::Value as Json;
@@ -58,7 +58,7 @@ fn find(context: &ListContext, findings: &mut Findings) {
     }
 }
 
-/// Of all reads of a key, by length, the first that is no prefix of the next.
+/// Sorts a key's reads by length, and returns the first pair where one is not a prefix of the next.
 fn first_contradiction(lists: &Lists, key: &KeyLists) -> Option<((OpId, Run), (OpId, Run))> {
     let mut reads: Vec<(OpId, Run)> = Vec::new();
     for (id, op) in lists.possible() {
@@ -74,7 +74,7 @@ fn first_contradiction(lists: &Lists, key: &KeyLists) -> Option<((OpId, Run), (O
     pair.map(|pair| (pair[0], pair[1]))
 }
 
-/// Two reads, neither of which begins the other.
+/// Confirms that neither of the two reads is a prefix of the other.
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     let values = finding.details.get("values").and_then(Json::as_array);
     let lists = values.and_then(|all| Some((all.first()?.as_array()?, all.get(1)?.as_array()?)));

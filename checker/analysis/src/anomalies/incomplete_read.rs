@@ -1,8 +1,8 @@
 //! `incomplete-read`: messages that were read before could not be read again.
 //!
-//! A `drain` gave up with an error before it reached them. That does not prove that they are gone,
-//! but a recovered cluster has to serve them. Messages that nobody ever read are `unseen`. One
-//! finding for each key, about the first such message.
+//! A `drain` gave up with an error before it reached them. That does not prove that they are lost,
+//! but a recovered cluster must serve them. Messages that were never read are `unseen`. There is
+//! one finding per key, for the first such message.
 
 use serde_json::Value as Json;
 
@@ -60,7 +60,7 @@ fn find(context: &Context, passes: &Passes, claims: &mut Claims, findings: &mut 
     for key in &facts.keys {
         let answers = context.watermarks.of(key.key);
         let first_unreached = |pass: &Pass| {
-            // Only a log start that was reported excuses a consumer that got nothing.
+            // Only a reported log start offset excuses a consumer that received nothing.
             let deleted = answers.deleted_below(pass.completed).min(answers.log_start);
             let deleted = deleted.filter(|_| answers.deletes);
             let from = pass.drain.to.max(deleted.unwrap_or(0));

@@ -1,7 +1,7 @@
 //! `inconsistent-offsets`: one offset of a key holds two or more different messages.
 //!
-//! Polls of any outcome count: a consumer must never be handed unsafe data, whether or not its own
-//! transaction commits. Two acknowledgements with one offset count before anything is read.
+//! Polls of any outcome count: a consumer must never receive unsafe data, whether or not its own
+//! transaction commits. Two acknowledgements with the same offset count even if nothing is read.
 
 use checker_history::History;
 use serde_json::{Map, Value as Json};
@@ -81,8 +81,8 @@ fn find(context: &Context, findings: &mut Findings) {
             let messages = numbers.map(|number| &key.messages[number as usize]);
             let mut values: Vec<_> = messages.clone().map(|message| message.value).collect();
             values.sort_by(|&a, &b| table.compare(a, b));
-            // What was delivered had been replicated: no new leader gives its place to another.
-            // (One that was sent again may have been delivered from another place.)
+            // A delivered message was replicated, so no new leader may reuse its offset. (A message
+            // that was retried may have been delivered from another offset.)
             let here =
                 |message: &&Message| message.read() && key.first(message) == key.last(message);
             let delivered = messages.clone().filter(here).count();
@@ -130,7 +130,7 @@ fn describe(witness: &Json) -> String {
     )
 }
 
-/// Two logs, one after the other, under one key.
+/// Points out that a recreated topic puts two successive logs under one key.
 fn hint(history: &History, details: &[&Map<String, Json>]) -> Option<String> {
     let mut functions = history.unknown_functions.keys();
     let told = functions.any(|name| name.contains("topic"));

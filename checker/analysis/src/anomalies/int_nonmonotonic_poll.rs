@@ -1,7 +1,7 @@
 //! `int-nonmonotonic-poll`: one operation's polls went back.
 //!
-//! As `int-poll-skip`, but the later message stands at or before the earlier one; reading one
-//! message twice is a step of zero.
+//! Like `int-poll-skip`, but the later message is at or before the earlier one in the log. Reading
+//! a message twice is a step of zero.
 
 use super::nonmonotonic_poll::{describe, recheck};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
@@ -49,7 +49,7 @@ const IN_LOGS: InLogs = InLogs {
     recheck,
 };
 
-/// Finds them among the jumps.
+/// Reports backward jumps within one operation's polls.
 fn find(context: &Context, jumps: &Jumps, _: &Rebalances, findings: &mut Findings) {
     let facts = context.facts;
     for jump in jumps.within_polls.iter().filter(|jump| jump.delta() < 1) {

@@ -1,7 +1,7 @@
-//! `int-nonmonotonic-send`: one operation's sends stand in the log in another order.
+//! `int-nonmonotonic-send`: one operation's sends appear in the log out of order.
 //!
-//! Within one completion of any type, two consecutive sends to a key stand in the log the other
-//! way round (or at one offset).
+//! Within one completion of any type, two consecutive sends to a key appear in reverse order (or at
+//! the same offset).
 
 use super::nonmonotonic_send::{describe, recheck};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
@@ -63,7 +63,7 @@ const IN_LOGS: InLogs = InLogs {
     recheck,
 };
 
-/// Finds them among the jumps.
+/// Reports backward jumps within one operation's sends.
 fn find(context: &Context, jumps: &Jumps, _: &Rebalances, findings: &mut Findings) {
     let facts = context.facts;
     for jump in jumps.within_sends.iter().filter(|jump| jump.delta() < 1) {

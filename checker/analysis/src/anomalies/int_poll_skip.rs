@@ -1,7 +1,7 @@
-//! `int-poll-skip`: one operation's polls passed over messages.
+//! `int-poll-skip`: one operation's polls skipped messages.
 //!
-//! Within one operation of any type, two consecutive messages of a key, over all its polls, stand
-//! more than one index apart. Not judged for keys that were rebalanced meanwhile.
+//! Within one operation of any type, across all its polls, two consecutive messages of a key are
+//! more than one index apart. Keys that were rebalanced during the operation are not checked.
 
 use super::poll_skip::{describe, recheck};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
@@ -49,7 +49,7 @@ const IN_LOGS: InLogs = InLogs {
     recheck,
 };
 
-/// Finds them among the jumps.
+/// Reports forward jumps within one operation's polls.
 fn find(context: &Context, jumps: &Jumps, _: &Rebalances, findings: &mut Findings) {
     let facts = context.facts;
     for jump in jumps.within_polls.iter().filter(|jump| jump.delta() > 1) {

@@ -1,8 +1,8 @@
-//! `int-send-skip`: others' messages stand between one operation's sends.
+//! `int-send-skip`: other messages appear between one operation's sends.
 //!
-//! Within one completion of any type, two consecutive sends to a key stand more than one index
-//! apart. Kafka does not isolate writes, so every profile allows it; it is reported because it
-//! shows how much the producers interleaved.
+//! Within one completion of any type, two consecutive sends to a key are more than one index apart.
+//! Kafka does not isolate writes, so every profile allows this. It is reported because it shows how
+//! much the producers interleaved.
 
 use checker_history::RunKind;
 use serde_json::Value as Json;
@@ -50,7 +50,7 @@ const IN_LOGS: InLogs = InLogs {
     recheck,
 };
 
-/// Finds them among the jumps.
+/// Reports forward jumps within one operation's sends.
 fn find(context: &Context, jumps: &Jumps, _: &Rebalances, findings: &mut Findings) {
     let facts = context.facts;
     for jump in jumps.within_sends.iter().filter(|jump| jump.delta() > 1) {

@@ -1,8 +1,8 @@
 //! `internal`: a transaction contradicts itself (Cerone, Bernardi and Gotsman, 2015, axiom INT).
 //!
-//! A read does not show what the transaction's own earlier reads of and appends to that key demand.
-//! After an append to a list that was not read before, only the end of the list is known. Judged
-//! for transactions that ended ok; the first contradiction of each is reported.
+//! A read disagrees with the transaction's own earlier reads of and appends to that key. After an
+//! append to a list that was not read before, only the list's suffix is known. Checked for ok
+//! transactions. The first contradiction of each is reported.
 
 use checker_history::{KeyId, Op, Run, RunKind};
 use serde_json::{Value as Json, json};
@@ -33,14 +33,14 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     }),
 };
 
-/// What a transaction must see in a key.
+/// The state that a transaction must see for a key.
 struct Expected<'l> {
     key: KeyId,
-    /// What it read last; none where it did not: then only the end of the list counts.
+    /// Its last read. If there is none, only the list's suffix is known.
     read: Option<&'l [u32]>,
     /// The last read showed null, the state before any append.
     null: bool,
-    /// What it appended since.
+    /// Its appends since that read.
     appended: Vec<u32>,
 }
 
@@ -130,7 +130,7 @@ fn describe(witness: &Json) -> String {
     )
 }
 
-/// What a transaction should have read: of a list whose beginning it could not know, the end.
+/// Describes the expected read: only the suffix, if the transaction could not know the prefix.
 fn expected(witness: &Json) -> String {
     let list = witness.get("expected").and_then(Json::as_array);
     match list.map(Vec::as_slice) {

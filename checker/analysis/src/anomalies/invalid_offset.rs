@@ -1,12 +1,11 @@
-//! `invalid-offset`: an acknowledgement or a record carries an offset that cannot be.
+//! `invalid-offset`: an acknowledgement or a record carries an impossible offset.
 //!
-//! Negative, or absurd: further than 2^32 from every other offset of its key below it (four
-//! thousand million records that nobody saw), in a log that counts its records. Some count other
-//! things, such as nanoseconds: their offsets lie far apart everywhere, or begin at or beyond 2^53,
-//! where no count of records gets (one each nanosecond for a hundred days). Negative offsets stand
-//! in no log, so no other analysis sees them. With `acks=0` the Java client reports -1 for every
-//! message. (The spurious zero offsets of Bufstream 0.1.0 are `duplicate` and
-//! `inconsistent-offsets`.)
+//! The offset is negative, or absurd: more than 2^32 above every lower offset of its key (four
+//! billion unseen records), in a log whose offsets count records. Some systems count other things,
+//! such as nanoseconds. Their offsets are far apart everywhere, or start at or above 2^53, which no
+//! record count reaches (one record per nanosecond for a hundred days). Negative offsets are in no
+//! log, so no other analysis sees them. With `acks=0` the Java client reports -1 for every message.
+//! (The spurious zero offsets of Bufstream 0.1.0 are `duplicate` and `inconsistent-offsets`.)
 
 use checker_history::{Acks, KeyId, Op, Outcome, Run, RunKind};
 use serde_json::Value as Json;
@@ -49,14 +48,14 @@ const IN_LOGS: InLogs = InLogs {
     recheck,
 };
 
-/// The highest that a count of records gets.
+/// The upper bound of a plausible record count.
 const COUNT_MAX: i64 = 1 << 53;
 const GAP_MAX: i64 = 1 << 32;
 
-/// Where most records lie so far apart, they are not what is counted.
+/// If most offsets are at least this far apart, they do not count records.
 const APART: i64 = 1000;
 
-/// Finds offsets that cannot be.
+/// Finds impossible offsets.
 fn find(context: &Context, findings: &mut Findings) {
     let facts = context.facts;
     let limits: Vec<Option<i64>> = facts
@@ -101,8 +100,7 @@ fn find(context: &Context, findings: &mut Findings) {
     }
 }
 
-/// The lowest offset that is absurd, given the offsets seen (ascending); none is where they count
-/// something else than records.
+/// The lowest absurd offset among those seen; `None` if the offsets do not count records.
 fn limit(offsets: &Offsets) -> Option<i64> {
     offsets.iter().next().filter(|&first| first < COUNT_MAX)?;
     let pairs = || offsets.iter().zip(offsets.iter().skip(1));
@@ -113,7 +111,8 @@ fn limit(offsets: &Offsets) -> Option<i64> {
     (apart <= close).then_some(behind)
 }
 
-/// The offset stands in the operation, and is negative, absurd, or behind a gap that no log has.
+/// Confirms that the operation has the offset, and that it is negative, absurd, or follows an
+/// impossible gap.
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     const ABSURD: i64 = 1 << 53;
     const GAP: i64 = 1 << 32;
@@ -126,7 +125,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     if !(0..ABSURD).contains(&offset) {
         return Ok(());
     }
-    // With what is only said to be in the log, or without.
+    // Try both with and without the offsets of operations that did not complete ok.
     let gap = |counts: fn(&&Op) -> bool| {
         let ops = raw.history.ops().iter().filter(counts);
         let told = ops.flat_map(|op| offsets(raw, op, finding));
@@ -139,7 +138,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     claim(there, "there is a gap before it")
 }
 
-/// The offsets of a finding's key that an operation was told.
+/// The offsets that an operation's sends and polls returned for the finding's key.
 fn offsets<'r>(raw: &'r Lookup, op: &'r Op, finding: &Finding) -> impl Iterator<Item = i64> + 'r {
     let key = finding.key;
     let of_key =
@@ -185,7 +184,7 @@ mod tests {
     fn a_log_may_count_something_else() {
         let second: i64 = 1_000_000_000;
         for begin in [1_798_000_000 * second, 5 * second] {
-            // Nanoseconds: sent within some, then after a minute.
+            // Nanosecond offsets: some records are microseconds apart, others a minute.
             let offsets = [0, 60 * second, 60 * second + 40_000, 70 * second].map(|at| begin + at);
             let sent = offsets.map(|at| format!("x={at}@{at}")).join(" ");
             let read = offsets.map(|at| format!("{at}@{at}")).join(",");

@@ -1,9 +1,9 @@
 //! `lost-partition`: a partition with acknowledged messages no longer exists.
 //!
-//! All brokers were up, and for the whole recovery limit their Metadata responses said that the
-//! topic or the partition does not exist (`unknown-partitions` of a failed `recovered`). Nobody had
-//! asked to delete it. One finding for each message that was acknowledged or read before, unless a
-//! consumer got it afterwards.
+//! All brokers were up, and for the whole recovery limit their Metadata responses reported the
+//! topic or partition as unknown (`unknown-partitions` of a failed `recovered`). No client had
+//! requested its deletion. There is one finding per message that was acknowledged or read before,
+//! unless a consumer received it afterwards.
 
 use checker_history::{Function, OpId, Outcome};
 use serde_json::Value as Json;

@@ -1,19 +1,18 @@
-//! `lost-tail`: the log ends at or before a message that was acknowledged or read, and readers do
-//! not get it any more.
+//! `lost-tail`: the log ends at or before a message that was acknowledged or read, and consumers no
+//! longer receive it.
 //!
-//! What nobody asked for is not lost, and what somebody was given since the last complete pass
-//! began is there, whatever an end says. Where the ends that brokers name lag
-//! ([`crate::evidence::named_ends`]), a reader must have gone on behind the last record and got
+//! A message that no consumer tried to fetch is not lost. Nor is one that was delivered since the
+//! last full read began, whatever the high watermark. If reported high watermarks lag
+//! ([`crate::evidence::named_ends`]), a consumer must have polled past the last record and received
 //! nothing.
 //!
-//! The end is asked of the leader with the highest epoch seen, after the last complete pass over
-//! the key, when nothing is being written any more; of several such answers the highest counts. A
-//! history without a complete pass over the key was cut short, and proves nothing. Where every
-//! broker was started again, and that epoch was never heard of since, the answers after that are
-//! not those of deposed leaders: the logs have forgotten it, and their highest epoch counts. It
-//! does not matter who has read the message before: that is what tells a lost tail from a slow one.
-//! Where an acknowledgement does not wait for the watermark, this may lag behind what was written
-//! during that pass and after it.
+//! The end of the log is the high watermark that the leader with the highest epoch reports after
+//! the key's last full read, when writes have stopped. Of several such responses the highest
+//! counts. A history without a full read of the key was cut short, and proves nothing. If all
+//! brokers restarted and that epoch was never seen again, later responses do not come from deposed
+//! leaders: the logs have lost the epoch, and their highest epoch counts. Earlier reads of the
+//! message do not matter, which distinguishes a lost tail from a slow one. If acknowledgements do
+//! not wait for the high watermark, it may lag behind writes made during and after that full read.
 
 use checker_history::{Acks, KeyId, OpId, Outcome};
 use serde_json::Value as Json;
@@ -70,7 +69,7 @@ const IN_LOGS: InLogs = InLogs {
     recheck,
 };
 
-/// Finds messages behind the end of their log.
+/// Finds messages beyond the end of their log.
 fn find(context: &Context, passes: &Passes, claims: &mut Claims, findings: &mut Findings) {
     let (facts, watermarks, ends) = (context.facts, context.watermarks, context.ends);
     for key in &facts.keys {
@@ -118,7 +117,7 @@ fn last_pass(key: KeyId, passes: &Passes) -> Option<&Pass> {
     passes.of(key).iter().max_by_key(|pass| pass.completed)
 }
 
-/// The log's end after the last pass, and the answer that says so.
+/// The high watermark after the last full read, and the response that reports it.
 pub fn final_end<'w>(
     key: KeyId,
     passes: &Passes,
@@ -253,7 +252,7 @@ mod tests {
 
     #[test]
     fn slow_is_not_lost() {
-        // No pass was completed; then the end is asked of a deposed leader; then of the right one.
+        // No full read completed; then a deposed leader responds; then the current one.
         for samples in [
             "",
             "sample x hw=1 epoch=6 asked=1\n            sample x hw=3 epoch=7 asked=2",

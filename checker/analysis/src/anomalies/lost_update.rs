@@ -1,9 +1,9 @@
-//! `lost-update`: two committed transactions read one state of a list, and both appended to it.
+//! `lost-update`: two committed transactions read the same state of a list, and both appended to
+//! it.
 //!
-//! Whichever came second did not see the first one's update. (Bailis et al., 2013; a special case
-//! of write skew.) What a transaction read is its first read of the key before it appends to it; a
-//! transaction that appended without reading first, and read then, is taken by that read, as Elle
-//! does.
+//! The second did not see the first one's update (Bailis et al., 2013; a special case of write
+//! skew). The read that counts is the transaction's first read of the key before it appends. As in
+//! Elle, if a transaction appends first and reads afterwards, that read counts.
 
 use checker_history::{KeyId, Op, OpId, Outcome, Run, RunKind};
 use serde_json::Value as Json;
@@ -34,8 +34,8 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     }),
 };
 
-/// A state of a list, told by its last element; `None` for null, and an empty list is a state of
-/// its own.
+/// A list's state, identified by its last element. `None` is null, which differs from an empty
+/// list.
 type State = Option<Option<u32>>;
 
 /// Finds lost updates.
@@ -68,7 +68,7 @@ fn find(context: &ListContext, findings: &mut Findings) {
     for case in cases {
         let key = case[0].0;
         let txns: Vec<_> = case.iter().map(|&(.., id, run)| (id, run)).collect();
-        // States of one length with one end may still differ where reads contradict each other.
+        // If reads are incompatible, states with the same length and last element may still differ.
         for group in groups(lists, &txns)
             .into_iter()
             .filter(|group| group.len() > 1)
@@ -107,7 +107,7 @@ fn groups(lists: &Lists, txns: &[(OpId, Run)]) -> Vec<Vec<(OpId, Run)>> {
     groups
 }
 
-/// Several committed transactions read one state, and each appended to it.
+/// Confirms that several committed transactions read one state, and that each appended to it.
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     let (ops, key) = (raw.ops(finding, "txns"), text(finding, "key"));
     claim(ops.len() > 1, "several transactions collided")?;

@@ -1,15 +1,15 @@
 //! `lost-write`: an acknowledged message that should have been read was not.
 //!
-//! For each key: the bound is the highest of the *first* indices of the messages that ok polls
-//! returned: whoever read that far should have read everything before. All messages whose *last*
-//! index is at or below the bound must have been read. Lost are those that were not, if their
-//! write is known to have happened: nobody missed a message that was never written.
+//! For each key, the bound is the highest *first* index of any message that an ok poll returned: a
+//! consumer that read that far should have read everything before it. Every message whose *last*
+//! index is at or below the bound must have been read. An unread one is lost if its write is known
+//! to have happened.
 //!
-//! First and last, so that a message seen at two offsets is judged by the kinder one. In our own
-//! dialect a message that any poll returned was not lost by then (a later loss is `vanished`), and
-//! one that may have been deleted before the reader came by was not lost either
-//! ([`crate::evidence::watermarks::KeyAnswers::deleted_below`]). Messages behind the bound are
-//! `lost-tail` or `unseen`, not lost-write.
+//! Using first and last indices gives a message seen at two offsets the benefit of the doubt. In
+//! the checker's own dialect, a message that any poll returned is not a lost write (a later loss is
+//! `vanished`), nor is one that may have been deleted before the consumer reached it
+//! ([`crate::evidence::watermarks::KeyAnswers::deleted_below`]). Messages beyond the bound are
+//! `lost-tail` or `unseen`.
 
 use std::cmp::Ordering;
 
@@ -61,7 +61,7 @@ const IN_LOGS: InLogs = InLogs {
     recheck,
 };
 
-/// What excuses a loss, however it is proven.
+/// The profiles that allow a loss, whichever anomaly proves it.
 pub(super) const EXCEPTIONS: &[(ProfileId, Rule)] = &[
     rule(
         Allowed::LeaderChangedUnread,
@@ -142,7 +142,7 @@ fn is_lost(facts: &Facts, key: &KeyFacts, message: &Message, start: Option<i64>)
     }
 }
 
-/// The first operation that read the message which has its last place at that index.
+/// The first operation that read the message whose last index is `index`.
 fn reader_at(facts: &Facts, key: &KeyFacts, index: u32) -> Option<OpId> {
     let ordered = key.log.order[index as usize];
     let from = key.log.conflicts.partition_point(|&(at, _)| at < index);
@@ -163,10 +163,10 @@ fn reader_at(facts: &Facts, key: &KeyFacts, index: u32) -> Option<OpId> {
     }
 }
 
-/// Of several messages jepsen.tests.kafka takes the first of what it put together by walking a map
-/// from messages to their last indices: a hash set, but a list (the last one first) where the walk
-/// met a higher index before. Maps of up to eight entries are walked in the order of the log,
-/// larger ones by hash.
+/// Picks among several messages as jepsen.tests.kafka does. It iterates over a map from messages to
+/// their last indices, and takes the first of the collected messages. That collection is a hash
+/// set, or a list in reverse order if a higher index came earlier. Maps of up to eight entries
+/// iterate in log order, larger ones in hash order.
 fn pick_as_clojure<'k>(
     facts: &Facts,
     key: &'k KeyFacts,
@@ -208,7 +208,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     let writer = raw.op(finding, "writer").ok_or("somebody sent it")?;
     let sent = |&(id, _): &(OpId, _)| raw.history.op(id).index == writer.index;
     claim(seen.sends.iter().any(sent), "its writer sent it")?;
-    // Where two messages stand at that place, nobody may have read the one that is listed.
+    // If two messages share that index, the listed one may never have been read.
     let max_read = raw.op(finding, "max-read");
     claim(
         max_read.is_none_or(|op| raw.touches(op, RunKind::Poll, finding.key)),

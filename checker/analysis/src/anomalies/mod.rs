@@ -1,5 +1,5 @@
-//! One file an anomaly: its [`Anomaly`], its analysis, its second look and its wording. `list.rs`
-//! registers them; `docs/dev/add-an-anomaly.md` says how to add one.
+//! One file per anomaly, with its [`Anomaly`] definition, analysis, recheck and description.
+//! `list.rs` registers them; `docs/dev/add-an-anomaly.md` explains how to add one.
 
 use serde_json::Value as Json;
 
@@ -26,59 +26,60 @@ every_anomaly!(definitions);
 pub use lost_tail::final_end;
 
 impl Kind {
-    /// Types of cycles that polls can show beside [`Kind::ReadSkew`].
+    /// The rw cycle types that polls can show, besides [`Kind::ReadSkew`].
     pub const RW_OF_POLLS: [Kind; 2] = [Kind::GNonadjacentItem, Kind::G2Item];
 
-    /// All that is known of it.
+    /// The type's definition.
     #[must_use]
     pub const fn definition(self) -> &'static Anomaly {
         &BY_KIND[self as usize]
     }
 
-    /// Its name.
+    /// The type's name.
     #[must_use]
     pub const fn name(self) -> &'static str {
         self.definition().name
     }
 
-    /// The type of that name.
+    /// Looks up a type by name.
     #[must_use]
     pub fn named(name: &str) -> Option<Kind> {
         Kind::ALL.iter().copied().find(|kind| kind.name() == name)
     }
 
-    /// Types that a history of Kafka-like logs can show: those of which profiles speak.
+    /// The types that a history of Kafka-like logs can show. Profiles cover exactly these.
     pub fn of_logs() -> impl Iterator<Item = Kind> {
         let all = Kind::ALL.iter().copied();
         all.filter(|kind| kind.definition().logs.is_some())
     }
 
-    /// Types that a history of lists can show.
+    /// The types that a list-append history can show.
     pub fn of_lists() -> impl Iterator<Item = Kind> {
         let all = Kind::ALL.iter().copied();
         all.filter(|kind| kind.definition().lists.is_some())
     }
 
-    /// Types with that tag.
+    /// The types with the given tag.
     pub fn tagged(tag: Tag) -> impl Iterator<Item = Kind> {
         Kind::of_logs().filter(move |kind| kind.is(tag))
     }
 
-    /// Whether it has that tag.
+    /// Whether the type has the given tag.
     #[must_use]
     pub fn is(self, tag: Tag) -> bool {
         let logs = self.definition().logs.as_ref();
         logs.is_some_and(|logs| logs.tags.contains(&tag))
     }
 
-    /// Whether jepsen.tests.kafka does not know it.
+    /// Whether this is an anomaly of logs that jepsen.tests.kafka does not check.
     #[must_use]
     pub fn is_ours(self) -> bool {
         self.definition().logs.is_some() && !self.is(Tag::Jepsen)
     }
 }
 
-/// One witness in one sentence; field by field where its type has no wording, or is unknown.
+/// Describes a witness in one sentence, or field by field if its type is unknown or has no
+/// `describe`.
 #[must_use]
 pub fn sentence(name: &str, witness: &Json) -> String {
     match Kind::named(name).and_then(|kind| kind.definition().describe) {

@@ -1,7 +1,7 @@
-//! `non-unique-write`: the workload sent one value to one key twice.
+//! `non-unique-write`: the workload sent the same value to one key twice.
 //!
-//! Every analysis tells messages apart by their value, so such a history proves nothing about the
-//! values concerned: the verdict is `unknown`, unless the rest of the history holds an anomaly.
+//! Every analysis identifies messages by value, so such a history proves nothing about those
+//! values. The verdict is `unknown`, unless the rest of the history contains an anomaly.
 
 use checker_history::{KeyId, RunKind};
 use serde_json::Value as Json;
@@ -69,7 +69,7 @@ fn find(context: &Context, findings: &mut Findings) {
     }
 }
 
-/// How often a message was sent. Facts count to 255.
+/// The number of sends of a message. `Message::sends` saturates at 255.
 fn times(facts: &Facts, key: KeyId, message: &Message) -> usize {
     if message.sends < u8::MAX {
         return usize::from(message.sends);
@@ -106,7 +106,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     )
 }
 
-/// An element was appended more than once.
+/// Confirms that an element was appended more than once.
 fn recheck_in_lists(raw: &Lookup, finding: &Finding) -> Claim {
     let (key, value) = (text(finding, "key"), &finding.details["value"]);
     let runs = raw.history.ops().iter().flat_map(|op| raw.history.runs(op));

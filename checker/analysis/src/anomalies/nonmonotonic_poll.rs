@@ -1,7 +1,8 @@
 //! `nonmonotonic-poll`: a consumer went back, or read a message again.
 //!
-//! As `poll-skip`, but the later message stands at or before the earlier one. Polls that did not
-//! end ok are judged and move nothing: the consumer of an aborted transaction rewinds.
+//! Like `poll-skip`, but the later message is at or before the earlier one in the log. Polls that
+//! did not complete ok are checked but do not advance the position: the consumer of an aborted
+//! transaction rewinds.
 
 use checker_history::RunKind;
 use serde_json::Value as Json;
@@ -62,7 +63,7 @@ const IN_LOGS: InLogs = InLogs {
     recheck,
 };
 
-/// Finds them among the jumps.
+/// Reports backward jumps between consecutive polls.
 fn find<'h>(
     context: &Context<'h>,
     jumps: &Jumps,

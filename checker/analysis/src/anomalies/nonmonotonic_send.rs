@@ -1,7 +1,7 @@
-//! `nonmonotonic-send`: a producer's later send stands before its earlier one.
+//! `nonmonotonic-send`: a producer's later send precedes its earlier one in the log.
 //!
-//! For each process and key: the last message of its last ok or info operation that sent to the
-//! key, against the first of its next, stand in the log the other way round.
+//! For each process and key, compares the last message of its last ok or info send with the first
+//! message of its next one.
 
 use checker_history::RunKind;
 use serde_json::Value as Json;
@@ -68,7 +68,7 @@ const IN_LOGS: InLogs = InLogs {
     recheck,
 };
 
-/// Finds them among the jumps.
+/// Reports backward jumps between consecutive sends.
 fn find(context: &Context, jumps: &Jumps, _: &Rebalances, findings: &mut Findings) {
     let facts = context.facts;
     for jump in jumps.across_sends.iter().filter(|jump| jump.delta() < 1) {

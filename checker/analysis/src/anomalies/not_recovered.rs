@@ -1,11 +1,11 @@
 //! `not-recovered`: the cluster made no progress after the last fault was healed.
 //!
-//! From the moment at which the last fault was verified as healed, or the first attempt to send to
-//! a key that was not over by then if that began later, an acknowledgement for that key must
-//! complete within the limit: the one that is asked for, or that the run itself was held to. Judged
-//! only where somebody was still trying when that was over, or began again later in vain: a run
-//! that ended earlier, and a key that was left alone, may have been about to recover. What a client
-//! aborted on purpose is no attempt.
+//! A send to each key must be acknowledged within the recovery limit, which comes from the options
+//! or else from the run's configuration. The clock starts when the last fault is verified as
+//! healed, or at the first send to the key that had not completed by then, whichever is later. A
+//! key is checked only if a producer was still trying at the deadline, or tried again later without
+//! success: a run that ended earlier, or an idle key, may have been about to recover. A deliberate
+//! abort is not an attempt.
 
 use std::time::Duration;
 
@@ -54,27 +54,27 @@ const IN_LOGS: InLogs = InLogs {
     recheck,
 };
 
-/// What the run was held to where nobody says.
+/// The recovery limit if neither the options nor the run specify one.
 const USUAL: Duration = Duration::from_secs(30);
 
-/// An attempt to send to a key that was not over when the last fault was healed.
+/// A send to a key that had not completed when the last fault was healed.
 struct Attempt {
     key: KeyId,
-    /// When it began and when it was over, in nanoseconds since the run began.
+    /// Its start and end, in nanoseconds since the run began.
     began: i64,
     over: i64,
-    /// Whether anything of it was acknowledged.
+    /// Whether any of its messages was acknowledged.
     acknowledged: bool,
 }
 
-/// What became of a key after the healing.
+/// A key's progress after the last fault was healed.
 #[derive(Clone, Copy, Default)]
 struct Key {
-    /// Since when somebody tried to send to it.
+    /// The start of the first attempt.
     first: Option<i64>,
-    /// When the first message was acknowledged, of whatever attempt.
+    /// The time of the first acknowledgement, of any attempt.
     recovered: Option<i64>,
-    /// Until when somebody tried in vain beyond the limit.
+    /// The end of the last attempt that missed the deadline.
     in_vain: Option<i64>,
 }
 
@@ -111,7 +111,7 @@ fn find(context: &Context, findings: &mut Findings) {
     }
     each_attempt(facts, healed, |attempt| {
         let key = &mut keys[attempt.key.at()];
-        // Whoever begins after the deadline and is heard says nothing of the time before.
+        // An acknowledged send that began after the deadline proves nothing about the time before.
         let in_vain = key.deadline(limit).is_some_and(|deadline| {
             attempt.over > deadline && !(attempt.acknowledged && attempt.began > deadline)
         });
@@ -164,7 +164,7 @@ fn each_attempt(facts: &Facts, healed: i64, mut tell: impl FnMut(&Attempt)) {
     }
 }
 
-/// When the last fault was verified as healed; `None` while one is not, or where there was none.
+/// When the last fault was verified as healed; `None` if one was not, or if there were no faults.
 fn last_verified(history: &History) -> Option<i64> {
     let skipped: Vec<_> = history
         .nemesis
@@ -195,7 +195,7 @@ fn last_verified(history: &History) -> Option<i64> {
         .max()
 }
 
-/// Nothing was acknowledged between the first attempt and the limit after it.
+/// Confirms that nothing was acknowledged within the limit after the first attempt.
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     let field = |name: &str| integer(finding, name);
     let first = field("first-attempt").ok_or("somebody tried")?;

@@ -1,7 +1,7 @@
 //! `not-whole`: the cluster had not fully recovered at the end of the recovery limit.
 //!
-//! A `recovered` event of type `fail` says what was missing: a leader, a replica in the ISR, an
-//! acknowledgement, or a response of the group coordinator. A partition that is gone with its
+//! A `recovered` event of type `fail` records what was missing: a leader, a replica in the ISR, an
+//! acknowledgement, or a response from the group coordinator. A partition that is gone with its
 //! messages is `lost-partition` instead.
 
 use checker_history::{Acks, KeyId};

@@ -1,10 +1,10 @@
-//! `poll-skip`: a consumer passed over messages between two polls.
+//! `poll-skip`: a consumer skipped messages between two polls.
 //!
-//! For each process and key: the last message of the last ok operation that read the key, against
-//! the first of the next operation of any type that reads it, stand more than one index apart. The
-//! messages between them are known to exist (somebody read them, or was told their offsets).
-//! Control records and other gaps leave no index, so they skip nothing. See
-//! [`crate::evidence::jumps`] for what an assign forgets, and [`crate::evidence::rebalances`] for
+//! For each process and key, the last message of the last ok operation that read the key, and the
+//! first message of the next operation of any type that reads it, are more than one index apart.
+//! The messages between them are known to exist: they were read, or acknowledged with an offset.
+//! Control records and other gaps have no index, so they cause no skip. See
+//! [`crate::evidence::jumps`] for what an assign resets, and [`crate::evidence::rebalances`] for
 //! what a subscription excuses.
 
 use checker_history::RunKind;
@@ -66,7 +66,7 @@ const IN_LOGS: InLogs = InLogs {
     recheck,
 };
 
-/// Finds them among the jumps.
+/// Reports forward jumps between consecutive polls.
 fn find<'h>(
     context: &Context<'h>,
     jumps: &Jumps,

@@ -1,7 +1,7 @@
-//! `precommitted-read`: an operation polled a message that it itself sent.
+//! `precommitted-read`: an operation polled a message that it sent itself.
 //!
-//! Consumers see committed records only, and a transaction commits after its last poll. Any type
-//! of completion counts; at most one finding for each operation.
+//! Consumers see only committed records, and a transaction commits after its last poll. Completions
+//! of any type count. There is at most one finding per operation.
 
 use checker_history::{KeyId, Op, RunKind, Value};
 use serde_json::Value as Json;
@@ -99,8 +99,8 @@ fn own_read(facts: &Facts, op: &Op) -> Option<(KeyId, Value)> {
     }
     let polled =
         |key: KeyId, sent: u32| of(RunKind::Poll, Some(key)).any(|(_, _, number)| number == sent);
-    // Keys in the order of their first sends, whichever of their messages was polled; of several
-    // messages the one that jepsen.tests.kafka names.
+    // Keys are tried in the order of their first send, whichever message was polled. Of several
+    // messages, pick the one that jepsen.tests.kafka reports.
     let own = |key: KeyId| of(RunKind::Send, Some(key)).any(|(_, _, number)| polled(key, number));
     let (key, _, _) = of(RunKind::Send, None).find(|&(key, ..)| own(key))?;
     of(RunKind::Send, Some(key))

@@ -62,7 +62,7 @@ const IN_LOGS: InLogs = InLogs {
     recheck,
 };
 
-/// One finding for each poll and key, by the first response that shows it.
+/// Reports one finding per poll and key, for the first response that shows it.
 fn find(context: &Context, reached: &Reached, findings: &mut Findings) {
     let history = context.facts.history;
     if history.reads_uncommitted() {

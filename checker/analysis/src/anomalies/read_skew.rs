@@ -1,7 +1,7 @@
-//! `read-skew`: polls saw one part of what an operation did, and not the other.
+//! `read-skew`: polls saw only part of an operation's writes.
 //!
 //! A cycle of wr edges and exactly one rw edge (Adya's G-single). One search finds all rw cycles on
-//! polls: [`crate::cycles::read_skew`].
+//! polls: see [`crate::cycles::read_skew`].
 
 use crate::definition::{Anomaly, Counted, InLogs, Picture, Search};
 use crate::lookup::cycles::of_logs;

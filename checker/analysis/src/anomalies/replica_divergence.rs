@@ -1,10 +1,11 @@
-//! `replica-divergence`: two replicas hold different records for one offset below both watermarks.
+//! `replica-divergence`: two replicas hold different records at an offset below both their high
+//! watermarks.
 //!
-//! Below its high watermark a replica's log is committed and never changes, so the audits need not
-//! be of one moment. Different: another value, another epoch, or a hole in one log where the other
-//! holds a record. A log speaks for what lies between its own beginning and end: its start may have
-//! been deleted, its end may lag. An audit that does not tell them speaks for what lies between its
-//! first and its last record; one without a high watermark proves nothing.
+//! Below its high watermark a replica's log is committed and immutable, so the audits need not be
+//! simultaneous. Records differ if their values or epochs differ, or if one log has a hole where
+//! the other has a record. An audit covers the range from its log start offset to its log end
+//! offset, since the start may have been deleted and the end may lag. If it omits them, it covers
+//! the range from its first record to its last. An audit without a high watermark proves nothing.
 
 use std::collections::BTreeMap;
 
@@ -97,7 +98,7 @@ fn compare(facts: &Facts, a: &Audit, b: &Audit, findings: &mut Findings) {
         let y = y.filter(|record| record.offset == offset);
         i += usize::from(x.is_some());
         j += usize::from(y.is_some());
-        // Each replica compacts its log when it likes.
+        // Replicas compact their logs independently.
         let compacted = (x.is_none() || y.is_none()) && facts.history.compacts();
         if differ(x, y) && !compacted {
             findings.add(Kind::ReplicaDivergence, a.key, || {
@@ -123,7 +124,7 @@ fn compare(facts: &Facts, a: &Audit, b: &Audit, findings: &mut Findings) {
     }
 }
 
-/// Another value, another epoch (where both are known), or a record beside a hole.
+/// Whether the values differ, the epochs differ (if both are known), or only one log has a record.
 fn differ(x: Option<&AuditRecord>, y: Option<&AuditRecord>) -> bool {
     let (Some(x), Some(y)) = (x, y) else {
         return x.is_some() != y.is_some();
@@ -132,7 +133,7 @@ fn differ(x: Option<&AuditRecord>, y: Option<&AuditRecord>) -> bool {
     x.value != y.value || known && x.epoch != y.epoch
 }
 
-/// Offsets that both logs speak for: below both watermarks, within both logs.
+/// The offset range that both audits cover, below both high watermarks.
 fn common_range(a: &Audit, b: &Audit) -> Option<(i64, i64)> {
     let bounds = |audit: &Audit| {
         let first = audit.records.first().map(|record| record.offset);
@@ -150,7 +151,7 @@ fn committed(audit: &Audit, from: i64, to: i64) -> &[AuditRecord] {
     &audit.records[start..end.max(start)]
 }
 
-/// Two replicas hold different things at one offset, below the watermarks of both.
+/// Confirms that two replicas differ at an offset below both high watermarks.
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     let offset = integer(finding, "offset").ok_or("it has an offset")?;
     let ops = raw.ops(finding, "ops");

@@ -1,6 +1,7 @@
-//! `setting-forgotten`: a topic's setting has another value than the one acknowledged last.
+//! `setting-forgotten`: a topic config differs from the last acknowledged value.
 //!
-//! When a change is settled, and how long a broker must deny it: [`crate::evidence::topics`].
+//! [`crate::evidence::topics`] defines when a change is final, and how long a broker must
+//! contradict it.
 
 use std::collections::BTreeSet;
 
@@ -49,7 +50,7 @@ const IN_LOGS: InLogs = InLogs {
     recheck,
 };
 
-/// One finding for each change, by the first broker that shows it.
+/// Reports one finding per change, for the first broker that contradicts it.
 fn find(context: &Context, findings: &mut Findings) {
     let history = context.facts.history;
     for (name, topic) in topics::collect(history).unwrap_or_default() {

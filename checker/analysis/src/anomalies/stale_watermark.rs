@@ -1,11 +1,10 @@
-//! `stale-watermark`: a high watermark does not cover a message acknowledged before it was asked.
+//! `stale-watermark`: a high watermark does not cover a message acknowledged before the request.
 //!
-//! With `acks=all` a leader acknowledges offset `o` only when its high watermark is above `o`;
-//! every later leader knows at least that much before it answers. So an acknowledgement of `o` that
-//! completed before the invocation of a `list-offsets` whose answer is at most `o` proves that the
-//! broker answered with an old watermark, or acknowledged too early. Excused: an answer that may
-//! come from a deposed leader (see [`crate::evidence::watermarks`]). No threshold of time is
-//! involved.
+//! With `acks=all` a leader acknowledges offset `o` only once its high watermark is above `o`, and
+//! every later leader knows at least that much before it responds. So if `o` was acknowledged
+//! before a `list-offsets` was invoked, and the response is at most `o`, the broker returned a
+//! stale high watermark or acknowledged too early. A response that may come from a deposed leader
+//! is excused (see [`crate::evidence::watermarks`]). No time threshold is involved.
 
 use checker_history::{Acks, RunKind};
 use serde_json::Value as Json;
@@ -77,7 +76,7 @@ const IN_LOGS: InLogs = InLogs {
     recheck,
 };
 
-/// Finds stale watermarks; nothing where producers did not ask for all acknowledgements.
+/// Finds stale high watermarks. Applies only with `acks=all`.
 fn find(context: &Context, reached: &Reached, findings: &mut Findings) {
     if context.facts.acks != Acks::All {
         return;

@@ -1,11 +1,11 @@
-//! `torn-transaction`: some, but not all, of a transaction's messages are there.
+//! `torn-transaction`: some, but not all, of a transaction's messages are visible.
 //!
-//! A transaction whose message was read has committed, and a committed transaction's messages are
-//! all visible. Torn is one of which a message was read while another one was returned by nobody,
-//! although a complete pass at read_committed went over its place: its offset, or where that is not
-//! known the whole log, up to every watermark that was ever answered, if any was. The pass may have
-//! begun before the transaction ended: without a marker there it would have been held back below
-//! that place. Messages that were read before and are missing now are `vanished`.
+//! If a transaction's message was read, the transaction committed, and all its messages must be
+//! visible. It is torn if one message was read and another was never returned, although a full read
+//! at read_committed covered its position. That is its offset or, if the offset is unknown, the
+//! whole log up to every reported high watermark. The full read may have begun before the
+//! transaction ended: without a marker, the last stable offset would have stopped it below that
+//! position. Messages that were read before and are missing now are `vanished`.
 
 use checker_base::text::{clip, in_words};
 use checker_history::{KeyId, Op, OpId, Outcome, RunKind};
@@ -102,8 +102,8 @@ fn find(context: &Context, passes: &Passes, _: &mut Claims, findings: &mut Findi
         let Some(first_read) = first_read.filter(|_| visible.len() < sent.len()) else {
             continue;
         };
-        // It was read, so its client asked for it to be committed, and all its messages were stored
-        // before that: whatever its client was told, if it was told anything.
+        // A message was read, so the client requested the commit, and all messages were stored
+        // before that, whatever response the client got.
         let committed = op.completed.seq.min(first_read);
         let missing = sent
             .iter()
@@ -121,7 +121,7 @@ fn find(context: &Context, passes: &Passes, _: &mut Claims, findings: &mut Findi
     }
 }
 
-/// By key and message: when an ok poll first returned it.
+/// By key and message: when an ok poll first returned the message.
 fn first_reads(facts: &Facts) -> Vec<Vec<u32>> {
     let mut first: Vec<Vec<u32>> = facts
         .keys
@@ -157,14 +157,15 @@ fn sent(facts: &Facts, op: &Op) -> Vec<Sent> {
         .collect()
 }
 
-/// By key, messages with the moments at which their sends began, the latest first, and the lowest
-/// offset of each and those before it.
+/// By key: the invocation of each message's send, latest first, with the running minimum of the
+/// offsets.
 #[derive(Default)]
 struct Later(FxHashMap<KeyId, Vec<(u32, i64)>>);
 
 impl Later {
-    /// The offset of something that stands behind everything that a transaction sent to a key: what
-    /// was sent after it was over, or, where its own messages were read, the marker behind them.
+    /// An offset that proves a consumer got past everything a transaction sent to a key: that of a
+    /// message sent after it completed, or of one of its own visible messages, which implies its
+    /// marker.
     fn behind(&mut self, facts: &Facts, op: &Op, key: KeyId, visible: &[Sent]) -> Option<i64> {
         let of_key = facts.key(key);
         let place = |number: usize| {
@@ -194,7 +195,7 @@ impl Later {
     }
 }
 
-/// The first pass that went over the message's place and did not return it.
+/// The first full read that covered the message's position and did not return it.
 fn missed_by(
     passes: &Passes,
     (watermarks, ends): (&Watermarks, &NamedEnds),
@@ -207,8 +208,8 @@ fn missed_by(
         !pass.returned(sent.number)
             && match sent.offset {
                 Some(offset) => in_range(pass, offset, answers),
-                // Where nobody asked for the log's end, what stands behind the message must tell
-                // that the pass was not held back.
+                // Without any ListOffsets response, a later record must prove that the last stable
+                // offset did not stop the full read.
                 None if answers.answers.is_empty() => {
                     let behind = behind.is_some_and(|behind| behind < pass.drain.to);
                     pass.drain.from == 0 && pass.invoked > committed && behind
@@ -285,7 +286,7 @@ fn describe(witness: &Json) -> String {
     )
 }
 
-/// Pairs of partition and message.
+/// Formats pairs of partition and message.
 fn messages(witness: &Json, name: &str) -> String {
     let pairs = witness.get(name).and_then(Json::as_array);
     let pairs = pairs.into_iter().flatten().take(6);
@@ -309,7 +310,7 @@ mod tests {
 
     #[test]
     fn one_half_is_there_and_the_other_is_nowhere() {
-        // Known by its offset; and known by nothing, of a transaction whose end nobody learned.
+        // The message has a known offset; or none, in an indeterminate transaction.
         for (txn, more) in [
             ("0 ok txn x=1@0 y=1@3", ""),
             ("0 info txn x=1 y=1", "sample y hw=2 epoch=0 asked=1"),

@@ -1,16 +1,17 @@
-//! `unseen`: acknowledged, and never read.
+//! `unseen`: a message was acknowledged and never read.
 //!
-//! In our own dialect what is left when nothing else can be proven: the message was acknowledged,
-//! no poll of any outcome returned it, it is neither lost-write nor lost-tail nor vanished, and it
-//! was not deleted. Slow, not lost: alone it makes a run `stalled`.
-//! jepsen.tests.kafka counts, at the last ok operation, what ok operations sent and no ok operation
-//! polled.
+//! In the checker's own dialect this is the fallback when no loss can be proven: the message was
+//! acknowledged, no poll of any outcome returned it, it is not `lost-write`, `lost-tail` or
+//! `vanished`, and it was not deleted. It may be merely slow, so by itself it makes a run
+//! `stalled`. jepsen.tests.kafka counts, at the last ok operation, what ok operations sent and no
+//! ok operation polled.
 //!
-//! Where a poll that ended ok does not say what it returned, nobody knows what was not read:
-//! neither this nor any other type that rests on it is found then.
+//! If an ok poll does not record its result, it is unknown which messages went unread. Neither this
+//! type nor any other that depends on that is reported then.
 //!
-//! (That checker's sets are merged in a way that counts all messages of a key whose first ok poll
-//! is the very last ok operation, and which no ok operation sent. The dialect keeps the quirk.)
+//! (jepsen.tests.kafka merges its sets so that it counts all messages of a key whose first ok poll
+//! is the very last ok operation, and to which no ok operation sent. The Jepsen dialect keeps this
+//! quirk.)
 
 use std::collections::BTreeMap;
 
@@ -72,7 +73,7 @@ const IN_LOGS: InLogs = InLogs {
     recheck,
 };
 
-/// Types that rest on it that nobody was given a message.
+/// The types that depend on knowing that a message was not delivered.
 const NOT_GIVEN: [Kind; 10] = [
     Kind::LostWrite,
     Kind::LostTail,
@@ -86,7 +87,7 @@ const NOT_GIVEN: [Kind; 10] = [
     Kind::Unseen,
 ];
 
-/// Finds unseen messages; one finding for all of them.
+/// Finds unseen messages, and reports them all in one finding.
 fn find(context: &Context, _: &Passes, claims: &mut Claims, findings: &mut Findings) {
     let (facts, watermarks) = (context.facts, context.watermarks);
     let limit = context.options.limit;
@@ -166,7 +167,7 @@ fn detail(
     (counts, messages)
 }
 
-/// Keys that the last ok operation polled, and no ok operation sent or polled before.
+/// Adds the keys that the last ok operation polled, and that no ok operation sent or polled before.
 fn quirk(facts: &Facts, last: OpId, unseen: &mut BTreeMap<KeyId, Vec<Value>>) {
     let mut touched = vec![false; facts.keys.len()];
     for (id, op) in facts.data_ops().filter(|(_, op)| op.outcome == Outcome::Ok) {
@@ -188,8 +189,8 @@ fn quirk(facts: &Facts, last: OpId, unseen: &mut BTreeMap<KeyId, Vec<Value>>) {
     unseen.retain(|_, values| !values.is_empty());
 }
 
-/// Each message listed was sent, and no ok poll returned it. (jepsen.tests.kafka counts what the
-/// last operation was the first to read: that one is left out.)
+/// Confirms that each listed message was sent, and that no ok poll returned it. The last operation
+/// is excluded, because jepsen.tests.kafka counts messages that it was the first to read.
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     let ok = |id: OpId| raw.history.op(id).outcome == Outcome::Ok;
     let data = raw

@@ -1,9 +1,8 @@
-//! `unwritten-read`: a poll returned a message that nobody sent, or one that is damaged.
+//! `unwritten-read`: a poll returned a message that was never sent, or a corrupt one.
 //!
-//! A send that failed, or that never completed, is still somebody's send: reading it is another
-//! matter (`G1a`, or nothing at all). A record whose checksum does not match its content counts
-//! whoever may have sent it; its value is null and the reason stands beside it.
-//! (jepsen.tests.kafka stops with an exception here: section 7.)
+//! A send that failed or never completed is still a send, so reading its message is `G1a` or legal.
+//! A record with a bad checksum counts whether or not it was sent; its value is null, and the
+//! reason is recorded with it. (jepsen.tests.kafka throws an exception here: section 7.)
 
 use checker_history::{Op, OpId, Record, RunKind, Value};
 use serde_json::Value as Json;
@@ -57,7 +56,7 @@ const IN_LOGS: InLogs = InLogs {
     recheck,
 };
 
-/// Finds reads of what nobody wrote.
+/// Finds reads of messages that were never sent.
 fn find(context: &Context, findings: &mut Findings) {
     let facts = context.facts;
     for key in &facts.keys {
@@ -113,7 +112,7 @@ fn damaged(
     });
 }
 
-/// Finds elements that were read, and that nobody appended. Elle has no verdict on those.
+/// Finds elements that were read but never appended. Elle has no verdict on those.
 fn find_in_lists(context: &ListContext, findings: &mut Findings) {
     report_elements(
         context.lists,
@@ -135,7 +134,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     )
 }
 
-/// An element was read, and nobody appended it.
+/// Confirms that an element was read and never appended.
 fn recheck_in_lists(raw: &Lookup, finding: &Finding) -> Claim {
     let ops = raw.history.ops().iter();
     let (key, value) = (text(finding, "key"), &finding.details["value"]);

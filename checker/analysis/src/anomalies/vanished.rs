@@ -1,17 +1,18 @@
-//! `vanished`: a message that was there is missing from a later complete pass.
+//! `vanished`: a message that was in the log is missing from a later full read.
 //!
-//! It was acknowledged, or an ok poll returned it, before the pass was invoked; its offset lies in
-//! the range of the pass, and at or above the log's start of that time where records may be
-//! deleted; and the pass did not return it. lost-write and unseen subtract whatever was ever read,
-//! so a loss after everything was read once (a restart, a truncation) shows here alone. One finding
-//! for each message, of the first pass that missed it.
+//! The message was acknowledged, or returned by an ok poll, before the full read was invoked. Its
+//! offset is in the range of the full read and, if records may be deleted, at or above the log
+//! start offset at that time. The full read did not return it. `lost-write` and `unseen` ignore
+//! every message that was ever read, so a loss after everything was read once (a restart, a
+//! truncation) shows only here. There is one finding per message, for the first full read that
+//! missed it.
 //!
-//! What replicas hold proves it as well: see [`super::vanished::on_no_replica`].
+//! The replicas' logs can prove the loss too: see [`super::vanished::on_no_replica`].
 //!
-//! A message that was acknowledged without an offset is missing too, where a pass went over the
-//! whole log: from its start to at least every watermark that was ever answered, one of them by the
-//! leader with the highest epoch after the acknowledgement. Where the ends that brokers name lag
-//! ([`crate::evidence::named_ends`]), its reader must have asked for more than that, and got
+//! A message acknowledged without an offset has also vanished if a full read covered the whole log:
+//! from its start to at least every reported high watermark, including one that the leader with the
+//! highest epoch reported after the acknowledgement. If reported high watermarks lag
+//! ([`crate::evidence::named_ends`]), the consumer must have polled beyond that and received
 //! nothing.
 
 mod on_no_replica;
@@ -127,10 +128,10 @@ pub(super) fn over_everything(
             let newest = answer.term == answers.highest_term;
             let watermark = answer.sample.high_watermark;
             let newest = newest && answer.invoked > proven;
-            // Of a run that was cut off, the last to answer may have been deposed.
+            // In a run that was cut off, the last broker to respond may have been deposed.
             newest && watermark.is_some_and(|next| answers.speaks_for_leader(position, next))
         });
-    // A log of which nothing was deleted starts at 0.
+    // A log starts at 0 if nothing was deleted.
     asked_since
         && answers.log_start.is_none_or(|start| start == 0)
         && pass.drain.from == 0
@@ -190,7 +191,7 @@ fn describe(witness: &Json) -> String {
     format!("{} was there, and {}.", message(witness), gone(witness))
 }
 
-/// What shows that a message is not there any more.
+/// Describes the evidence that a message is gone.
 fn gone(witness: &Json) -> String {
     let is = |name: &str| field(witness, name);
     if has(witness, "brokers") {

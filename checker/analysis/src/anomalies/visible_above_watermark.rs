@@ -1,11 +1,10 @@
-//! `visible-above-watermark`: a consumer was given a record that the watermark does not cover.
+//! `visible-above-watermark`: a consumer received a record at or above the high watermark.
 //!
-//! Consumers see only what lies below the high watermark, at every level of acknowledgement. So a
-//! record delivered at an offset at or above a high watermark which was *asked for after* that
-//! delivery was shown before it was safe, or has been lost since. Excused as in
-//! [`super::stale_watermark`]: an answer that may come from a deposed leader. And where the ends
-//! that brokers name lag ([`crate::evidence::named_ends`]), that is what is wrong, and not what
-//! readers were shown.
+//! Consumers see only records below the high watermark, at every `acks` level. So a record
+//! delivered at or above a high watermark that was *requested after* the delivery was exposed
+//! before it was safe, or has since been lost. As in [`super::stale_watermark`], a response that
+//! may come from a deposed leader is excused. If reported high watermarks lag
+//! ([`crate::evidence::named_ends`]), the responses are at fault, not the deliveries.
 
 use checker_history::RunKind;
 use serde_json::Value as Json;
@@ -58,7 +57,7 @@ const IN_LOGS: InLogs = InLogs {
     recheck,
 };
 
-/// Finds records shown above the watermark.
+/// Finds records delivered above the high watermark.
 fn find(context: &Context, reached: &Reached, findings: &mut Findings) {
     let answers = uncovered(context.watermarks, &reached.delivered);
     for answer in answers.filter(|answer| !context.ends.lag(answer.sample.key)) {

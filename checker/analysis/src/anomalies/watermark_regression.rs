@@ -1,10 +1,9 @@
-//! `watermark-regression`: a watermark went back.
+//! `watermark-regression`: a high watermark or last stable offset went back.
 //!
-//! An answer (high watermark or last stable offset) that is lower than one which arrived before it
-//! was asked for, although its epoch is at least as high. A leader's watermark never goes back
-//! within its epoch, and a new leader answers nothing until its own has passed the start of its
-//! epoch. A follower's watermark lags. For responses without an epoch, see
-//! [`crate::evidence::terms`].
+//! A response is lower than one that arrived before its request, although its leader epoch is at
+//! least as high. A leader's high watermark never decreases within its epoch, and a new leader does
+//! not respond until its own has reached the start of its epoch. A follower's high watermark lags.
+//! For responses without an epoch, see [`crate::evidence::terms`].
 
 use checker_history::{KeyId, Sample};
 use serde_json::Value as Json;
@@ -83,8 +82,8 @@ fn find(context: &Context, findings: &mut Findings) {
     }
 }
 
-/// The highest answers so far by epoch: only those that are above every answer of an earlier epoch,
-/// so that they grow with their epochs and the last one up to an epoch is the highest.
+/// The highest response so far per epoch. Only responses above those of all earlier epochs are
+/// kept, so offsets grow with epochs, and the last entry up to an epoch is the highest.
 #[derive(Default)]
 struct Highest<'a> {
     seen: usize,
@@ -92,7 +91,8 @@ struct Highest<'a> {
 }
 
 impl<'a> Highest<'a> {
-    /// How many stand for this epoch or an earlier one. Most answers are of the latest epoch.
+    /// The number of entries for this epoch or an earlier one. Most responses have the latest
+    /// epoch.
     fn up_to(&self, epoch: i64) -> usize {
         match self.by_epoch.last() {
             Some(&(latest, ..)) if latest > epoch => {
@@ -123,7 +123,7 @@ impl<'a> Highest<'a> {
         self.seen = settled.len();
     }
 
-    /// The highest answer of the same or an earlier epoch, if it is above this one.
+    /// The highest response of the same or an earlier epoch, if it is above this one.
     fn above(&self, answer: &Answer, (_, field): Field) -> Option<&'a Answer> {
         let (epoch, offset) = (answer.term?, field(&answer.sample)?);
         let &(_, highest, earlier) = self.by_epoch[..self.up_to(epoch)].last()?;

@@ -1,13 +1,13 @@
-//! `wrong-log-start`: a broker says that the log begins behind a message that nothing was to
-//! delete.
+//! `wrong-log-start`: a broker reports a log start offset above a message that should not have been
+//! deleted.
 //!
-//! The message was acknowledged, or an ok poll returned it, before somebody asked where the log
-//! begins. Readers who begin there pass it over. Whether it is still to be had, no answer tells:
-//! only what readers ask for and do not get is lost, and of that [`super::vanished`] and its like
-//! speak. Retention explains a message that was old enough, or a log that may have been full
-//! ([`crate::evidence::retention`]). Without `topic-config` retention is unknown, and a
-//! log that begins later proves nothing. One finding for each key, about the first message before
-//! that start.
+//! The message was acknowledged, or returned by an ok poll, before the log start offset was
+//! requested. Consumers that start there skip it. The response does not show whether the message
+//! can still be fetched. It is lost only if consumers request it and do not receive it, which
+//! [`super::vanished`] and related anomalies cover. Retention excuses a message that was old
+//! enough, or a log that may have been full ([`crate::evidence::retention`]). Without
+//! `topic-config` retention is unknown, and a higher log start offset proves nothing. There is one
+//! finding per key, for the first message below that offset.
 
 use checker_base::text::duration;
 use checker_history::{OpId, Outcome, Sample};
@@ -66,7 +66,7 @@ const IN_LOGS: InLogs = InLogs {
     recheck,
 };
 
-/// Finds logs that are said to begin too late, as far as what lies before is not lost for certain.
+/// Finds log start offsets that are too high, ignoring messages already proven lost.
 fn find(context: &Context, _: &Passes, claims: &mut Claims, findings: &mut Findings) {
     let (facts, watermarks) = (context.facts, context.watermarks);
     let history = facts.history;
@@ -84,7 +84,7 @@ fn find(context: &Context, _: &Passes, claims: &mut Claims, findings: &mut Findi
             continue;
         }
         let times = |message: &Message, answer: &Answer| {
-            // Without an invocation nothing says how old the record is.
+            // Without an invocation, the record's age is unknown.
             let writer = message.writer().map(|writer| history.op(writer));
             let writer = writer.filter(|op| op.invoked.seq > 0);
             let now = history.op(answer.sample.op).completed.time;
@@ -122,13 +122,13 @@ fn find(context: &Context, _: &Passes, claims: &mut Claims, findings: &mut Findi
     }
 }
 
-/// Somebody knew the message before the answer that the log begins behind it.
+/// Confirms that the message was known before a response put the log start offset above it.
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     let seen = raw.message(finding)?;
     let offset = integer(finding, "offset").ok_or("it had an offset")?;
     let op = raw.op(finding, "op").ok_or("somebody was asked")?;
     let all = || seen.sends.iter().chain(&seen.polls);
-    // Whoever acknowledged it may have told no offset.
+    // The acknowledgement may have had no offset.
     let known = |&(id, at): &(OpId, Option<i64>)| {
         let by = raw.history.op(id);
         by.precedes(op) && (at == Some(offset) || at.is_none() && by.outcome == Outcome::Ok)
@@ -183,7 +183,8 @@ mod tests {
     #[test]
     fn a_log_that_deletes_nothing_is_said_to_begin_later() {
         let settings = r#"{"topic-config":{}}"#;
-        // Who begins there does not ask for what lies before; who does may well get it.
+        // A consumer that starts there never fetches the earlier records; one that does may get
+        // them.
         for pass in [
             "2 ok poll x:2@1\n2< ok drain x=1..2",
             "2 ok poll x:1@0,2@1\n2< ok drain x=0..2",

@@ -1,11 +1,11 @@
-//! `zombie-commit`: a member's commit was accepted after its partition had gone to another.
+//! `zombie-commit`: a member's commit was accepted after its partition had moved to another member.
 //!
-//! A coordinator refuses commits of a generation that is over, so that a member which stood still
-//! cannot move what its successor has committed. That it was over is proven by an accepted commit
-//! of the same key by another member in a higher generation, completed before this one was invoked.
-//! (A higher generation alone proves nothing: with KIP-848 each member has an epoch of its own.)
-//! A group that is deleted counts its generations anew, so the zombie must have been seen in its
-//! generation before that commit.
+//! The coordinator rejects commits from a stale generation, so that a stalled member cannot
+//! overwrite its successor's offsets. A generation is proven stale by an accepted commit of the
+//! same key, by another member in a higher generation, that completed before this commit was
+//! invoked. (A higher generation alone proves nothing: with KIP-848 each member has its own epoch.)
+//! A deleted group restarts its generations, so the zombie must have been seen in its generation
+//! before that commit.
 
 use checker_history::{Function, History, KeyId, Op, OpId, Outcome};
 use rustc_hash::FxHashMap;
@@ -114,7 +114,7 @@ struct Owner<'h> {
     op: OpId,
 }
 
-/// Member and generation; who is in no generation says -1.
+/// An operation's member id and generation. A client outside any generation reports -1.
 fn membership<'h>(history: &'h History, op: &Op) -> Option<(&'h str, i64)> {
     let detail = history.detail(op)?;
     detail
@@ -123,7 +123,7 @@ fn membership<'h>(history: &'h History, op: &Op) -> Option<(&'h str, i64)> {
         .zip(detail.generation.filter(|&number| number >= 0))
 }
 
-/// A commit was accepted after another member's of a higher generation.
+/// Confirms that a commit was accepted after another member's commit in a higher generation.
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     let [seen, successor, zombie] = raw.ops(finding, "ops")[..] else {
         return Err("it names three operations");
@@ -170,7 +170,7 @@ mod tests {
     use super::*;
     use crate::testing::own;
 
-    /// Of commits one after the other: member, generation, key.
+    /// Counts the findings in a sequence of commits, each given as (member, generation, key).
     fn found(commits: &[(&str, i64, &str)]) -> u64 {
         let lines = commits.iter().flat_map(|(member, generation, key)| {
             ["invoke", "ok"].map(|kind| format!(

@@ -1,9 +1,9 @@
-//! `zombie-write`: a message of a fenced producer is visible.
+//! `zombie-write`: a message from a fenced producer is visible.
 //!
-//! Once a higher epoch of a producer id has been granted, brokers refuse what is sent with a lower
-//! one (KIP-98). That it had been granted is proven by an operation that was *invoked* with it, or
-//! that had completed, where only the completion names it; a message of a lower epoch that was sent
-//! by an operation invoked after that, and which an ok poll returned, was let through.
+//! Once a producer id has been granted a higher epoch, brokers reject writes with a lower one
+//! (KIP-98). The grant is proven by the *invocation* of an operation with that epoch, or by its
+//! completion if only the completion names the epoch. A message with a lower epoch escaped fencing
+//! if its send was invoked after that and an ok poll returned it.
 
 use checker_history::{History, Op, OpId, RunKind};
 use rustc_hash::FxHashMap;
@@ -50,7 +50,7 @@ const IN_LOGS: InLogs = InLogs {
     recheck,
 };
 
-/// Moments at which epochs of one producer id were first in use: (moment, epoch, by whom).
+/// The first use of each epoch of one producer id: (moment, epoch, operation).
 type Grants = Vec<(u32, i64, OpId)>;
 
 /// Finds messages of fenced producers.

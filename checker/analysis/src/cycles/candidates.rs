@@ -1,16 +1,16 @@
-//! Which operations a cycle could run through: hardly any, and the others need no second look.
+//! Narrows down the operations that a cycle could pass through. Usually there are very few.
 //!
-//! An operation that only sends depends on nobody, so what was read of it closes a cycle only if it
-//! was sent after somebody had read it; and whoever read a message first would show it. What is
-//! left are those that read from operations which themselves read: transactions.
+//! An operation that only sends has no data dependencies. A read of its message closes a cycle only
+//! if the message was read before it was sent, which its first reader would show. That leaves the
+//! operations that read from operations which themselves read: transactions.
 
 use checker_base::marks::Marks;
 use checker_history::{KeyId, Op, OpId, RunKind};
 
 use crate::facts::{Facts, NONE};
 
-/// The operations from which every cycle of reads and real time can be found; `None` where all have
-/// to be looked at.
+/// The operations from which every cycle of wr and real-time edges can be found; `None` if all
+/// operations must be examined.
 pub fn candidates(facts: &Facts) -> Option<Vec<u32>> {
     let ops = facts.history.ops();
     let mut reads_and_sends = Marks::none(ops.len());
@@ -52,7 +52,7 @@ fn does_both(facts: &Facts, op: &Op) -> bool {
     does(RunKind::Send) && does(RunKind::Poll)
 }
 
-/// Where those messages of a key lie among the records that were read of it.
+/// The positions of the given messages among a key's polled records.
 fn places(facts: &Facts, key: KeyId, messages: &Marks) -> Marks {
     let (_, numbers) = facts.read_of(key);
     let mut places = Marks::none(numbers.len());

@@ -1,14 +1,14 @@
-//! Classes of cycles, from the most to the least severe, as data.
+//! Cycle classes as data, from the most to the least severe.
 //!
-//! A class says which edges its cycles are made of, which of them must occur, and how often they
-//! may turn backwards (rw). Classes and the order between them are Elle's (Kingsbury and Alvaro,
-//! 2020, after Adya, 1999): finding one makes looking for those that it implies pointless
-//! ([`crate::list_append::models`]).
+//! A class defines which edges its cycles may contain, which they must contain, and how many rw
+//! edges (anti-dependencies) they have. The classes and their order are Elle's (Kingsbury and
+//! Alvaro, 2020, after Adya, 1999). Once a class is found, the classes that it implies need no
+//! search ([`crate::list_append::models`]).
 
 use super::graph::Rels;
 use crate::kind::Kind;
 
-/// How often a cycle takes rw edges.
+/// The number of rw edges in a cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Turns {
     /// Never.
@@ -26,11 +26,11 @@ pub enum Turns {
 pub struct Class {
     /// Its name.
     pub kind: Kind,
-    /// Edges that it may take at any time; rw edges only as `turns` says.
+    /// The edges that are always allowed. `turns` governs rw edges.
     pub rels: Rels,
-    /// At least one edge of each of these.
+    /// A cycle needs at least one edge of each of these.
     pub required: &'static [Rels],
-    /// How often it takes rw edges.
+    /// The number of rw edges.
     pub turns: Turns,
 }
 
@@ -55,5 +55,5 @@ pub const FORWARD: &[Class] = &[
     EARLY,
 ];
 
-/// The mildest of them. In two steps: a message was read before it was sent.
+/// The least severe class without rw edges. With two steps, a message was read before it was sent.
 pub const EARLY: Class = class(Kind::G1cRealtime, DATA.and(REALTIME), &[Rels::WR, REALTIME]);

@@ -1,16 +1,16 @@
-//! Cycles as Elle finds and names them, to the letter.
+//! Finds and names cycles exactly as Elle does.
 //!
-//! In each component Elle searches for a cycle of each class in turn, takes the first that it comes
-//! across (`walk`), and then *names it by its explanation*: of several relations between two
-//! operations the strongest explains an edge, however the search took it. So a search for
-//! `G1c-realtime` may find, and report, a `G0-realtime`, and stands for both; and a class whose
-//! first cycle turns out to be another is not looked for again. Which classes are named therefore
-//! depends on the order of the search. This follows it, so that the names agree, and then shows the
-//! shortest cycle of each name ([`super::search`]).
+//! In each component Elle searches for each class in turn, takes the first cycle it finds (`walk`),
+//! and then *names it by its explanation*: of several relations between two operations, the
+//! strongest explains the edge, whichever one the search followed. So a search for `G1c-realtime`
+//! may find and report a `G0-realtime`, which covers both. A class whose first cycle turns out to
+//! belong to another class is not searched again. The reported names therefore depend on the search
+//! order. This module follows that order so that the names agree, and then shows the shortest cycle
+//! for each name ([`super::search`]).
 //!
-//! The search looks at every path. `PATHS_MAX` of them for a component and `PATHS_ALL` for a
-//! history are looked at; from there on each class is looked for by itself, by [`super::search`].
-//! (Elle gives up after a second: `cycle-search-timeout`.)
+//! The search enumerates paths, up to `PATHS_MAX` per component and `PATHS_ALL` per history. Beyond
+//! that, [`super::search`] handles each class separately. (Elle gives up after a second:
+//! `cycle-search-timeout`.)
 
 pub mod exists;
 mod path;
@@ -29,24 +29,24 @@ use crate::list_append::models;
 use path::Rules;
 use tangle::Tangle;
 
-/// Paths looked at in one component.
+/// The maximum number of paths examined per component.
 const PATHS_MAX: usize = 2_000_000;
-/// Paths looked at in one history.
+/// The maximum number of paths examined per history.
 const PATHS_ALL: usize = 20_000_000;
-/// Edges of a component whose paths are looked at.
+/// The paths of a component with more edges than this are not enumerated.
 const EDGES_MAX: usize = 2_000_000;
 
-/// What was found.
+/// The cycles that a search found.
 #[derive(Debug, Default)]
 pub struct Cycles {
-    /// One of each class in each component, under the name that Elle gives it.
+    /// One cycle per class and component, under the name that Elle gives it.
     pub named: Vec<Cycle>,
-    /// For each component, one for each model that it contradicts (`*-cycle-exists`).
+    /// One cycle per component and violated model (`*-cycle-exists`).
     pub exist: Vec<Cycle>,
 }
 
-/// Finds cycles of these classes, which stand in Elle's order. `timed` are the operations that take
-/// part in the order of real time, if the graph has it.
+/// Finds cycles of the given classes, which must be in Elle's order. `timed` lists the operations
+/// that take part in real-time order, if the graph includes it.
 #[must_use]
 pub fn search<'h>(
     ops: &[Op],
@@ -102,8 +102,8 @@ pub fn search<'h>(
     cycles
 }
 
-/// The first cycle that Elle's search for a class comes across, under the name that its explanation
-/// gives it; none if that is a name that the class does not admit.
+/// The first cycle that Elle's search for a class finds, named by its explanation; `None` if the
+/// class does not admit that name.
 fn first(tangle: &Tangle, class: &Class, budget: &mut usize) -> Result<Option<Cycle>, walk::Spent> {
     let rules = Rules::of(class);
     if !possible(tangle, class, rules.rels) {
@@ -130,8 +130,8 @@ fn first(tangle: &Tangle, class: &Class, budget: &mut usize) -> Result<Option<Cy
     Ok(cycle)
 }
 
-/// Whether any component of the class's edges has what its cycles require: else there is nothing to
-/// be found, and no need to look at every path.
+/// Whether any component over the class's edges has the relations that the class requires. If not,
+/// there is no need to enumerate paths.
 fn possible(tangle: &Tangle, class: &Class, rels: Rels) -> bool {
     let mut builder = super::graph::GraphBuilder::new(tangle.nodes.len() as u32);
     for (from, row) in (0..).zip(&tangle.out) {

@@ -1,4 +1,4 @@
-//! Names as Elle gives them.
+//! Tests that cycles get the names that Elle gives them.
 
 use checker_history::script::script;
 
@@ -7,7 +7,7 @@ use crate::cycles::class::FORWARD;
 use crate::cycles::graph::GraphBuilder;
 use crate::list_append::ALL_CLASSES;
 
-/// Operations that all overlap, so that time says nothing.
+/// Operations that are all concurrent, so that there are no real-time edges.
 fn concurrent(count: u32) -> checker_history::History {
     let begin = (0..count).map(|process| format!("{process}> poll\n"));
     let end = (0..count).map(|process| format!("{process}< ok poll\n"));
@@ -30,8 +30,8 @@ fn names(cycles: &[Cycle]) -> Vec<&'static str> {
 
 #[test]
 fn a_search_may_find_a_cycle_of_another_name() {
-    // The way back is real time as well as wr: the search for G0-realtime takes it as time, and it
-    // is explained as wr.
+    // The closing edge is both real-time and wr: the search for G0-realtime follows it as
+    // real-time, but it is explained as wr.
     let edges = [
         (0, 1, Rels::WW),
         (1, 2, Rels::WR.and(Rels::REALTIME)),
@@ -74,8 +74,8 @@ fn rw_edges_next_to_each_other_are_g2_item() {
 
 #[test]
 fn where_there_are_too_many_paths_each_class_is_searched_for_by_itself() {
-    // Every operation wrote before every other: more paths than anybody can look at, none of which
-    // is a G1c-realtime.
+    // Every operation wrote before every other: too many paths to enumerate, and none is a
+    // G1c-realtime.
     let count = 40;
     let mut edges = Vec::new();
     for from in 0..count {

@@ -1,12 +1,12 @@
-//! The dependency graph: operations as nodes, dependencies as labelled edges, in petgraph's
-//! compressed rows ([`Csr`]).
+//! The dependency graph: operations as nodes and dependencies as labelled edges, in petgraph's
+//! compressed sparse rows ([`Csr`]).
 //!
-//! Histories have millions of operations and tens of millions of edges, so the whole graph is a few
-//! flat arrays. Real-time order is not drawn edge by edge (with c clients it takes about c/2 edges
-//! for each operation): a chain of *barriers* runs along the history, an operation that completed
-//! leads to the next barrier, and the last barrier before an invocation leads to its operation.
-//! Reachability is the same, with at most three edges for each operation. Barriers are nodes
-//! numbered behind the operations; they never stand in an explanation.
+//! Histories have millions of operations and tens of millions of edges, so the graph is a few flat
+//! arrays. Explicit real-time edges would take about c/2 edges per operation with c clients.
+//! Instead a chain of *barriers* runs along the history: a completed operation leads to the next
+//! barrier, and the last barrier before an invocation leads to that operation. Reachability is the
+//! same, with at most three edges per operation. Barriers are nodes numbered after the operations,
+//! and never appear in an explanation.
 
 use checker_history::{Op, Outcome};
 use petgraph::csr::Csr;
@@ -16,58 +16,57 @@ use petgraph::csr::Csr;
 pub struct Rels(pub u8);
 
 impl Rels {
-    /// None.
+    /// The empty set.
     pub const NONE: Rels = Rels(0);
-    /// The second overwrote, or stands after, what the first wrote.
+    /// The second operation overwrote, or follows in the log, what the first wrote.
     pub const WW: Rels = Rels(1);
     /// The second read what the first wrote.
     pub const WR: Rels = Rels(2);
     /// The second overwrote what the first read.
     pub const RW: Rels = Rels(4);
-    /// One process did one after the other.
+    /// One process executed the first before the second.
     pub const PROCESS: Rels = Rels(8);
     /// The first completed before the second was invoked.
     pub const REALTIME: Rels = Rels(16);
 
-    /// Both sets together.
+    /// The union.
     #[must_use]
     pub const fn and(self, other: Rels) -> Rels {
         Rels(self.0 | other.0)
     }
 
-    /// What both sets have.
+    /// The intersection.
     #[must_use]
     pub const fn common(self, other: Rels) -> Rels {
         Rels(self.0 & other.0)
     }
 
-    /// What the other set has not.
+    /// The set difference.
     #[must_use]
     pub const fn without(self, other: Rels) -> Rels {
         Rels(self.0 & !other.0)
     }
 
-    /// Each relation by itself, the strongest first.
+    /// Iterates over the single relations, strongest first.
     pub fn each(self) -> impl Iterator<Item = Rels> {
         let bits = (0..u8::BITS).map(|bit| Rels(1 << bit));
         bits.filter(move |rel| rel.meets(self))
     }
 
-    /// The relation that explains an edge best: what was written before what was read, data before
-    /// time.
+    /// The relation that best explains an edge: ww before wr before rw, and data before time.
     #[must_use]
     pub const fn strongest(self) -> Rels {
         Rels(self.0 & self.0.wrapping_neg())
     }
 
-    /// Whether they have anything in common.
+    /// Whether the sets intersect.
     #[must_use]
     pub const fn meets(self, other: Rels) -> bool {
         self.0 & other.0 != 0
     }
 }
 
-/// From a node, to a node, by what.
+/// Source node, target node and relations.
 type Edge = (u32, u32, Rels);
 
 /// Collects edges.
@@ -79,7 +78,7 @@ pub struct GraphBuilder {
 }
 
 impl GraphBuilder {
-    /// For that many operations.
+    /// Creates a builder for `ops` operations.
     #[must_use]
     pub fn new(ops: u32) -> GraphBuilder {
         GraphBuilder {
@@ -89,7 +88,7 @@ impl GraphBuilder {
         }
     }
 
-    /// Draws an edge; none from a node to itself. Edges may be drawn more than once.
+    /// Adds an edge, ignoring self-loops. An edge may be added more than once.
     #[inline]
     pub fn link(&mut self, from: u32, to: u32, rels: Rels) {
         if from != to && self.edges.last() != Some(&(from, to, rels)) {
@@ -97,12 +96,12 @@ impl GraphBuilder {
         }
     }
 
-    /// Draws real-time order over operations (given as node and operation, any order): who ended
-    /// ok precedes whoever was invoked later. An operation without a completion has no node in the
-    /// reference's graph, and takes no part.
+    /// Adds real-time order over (node, operation) pairs in any order: an ok operation precedes
+    /// every operation invoked after its completion. An operation without a completion takes no
+    /// part, as it has no node in the reference checker's graph.
     pub fn link_realtime<'h>(&mut self, ops: impl Iterator<Item = (u32, &'h Op)>) {
-        // (moment, is a completion, node): what began at the moment of a completion did not begin
-        // after it.
+        // (moment, is a completion, node): an invocation at the same moment as a completion does
+        // not follow it.
         let mut events: Vec<(u32, bool, u32)> = Vec::new();
         for (node, op) in ops.filter(|(_, op)| op.outcome != Outcome::Open) {
             events.push((op.invoked.seq, false, node));
@@ -135,7 +134,7 @@ impl GraphBuilder {
         }
     }
 
-    /// Draws each process's order over operations that ended ok, given in order.
+    /// Adds process order over the ok operations, which must be given in order.
     pub fn link_processes<'h>(&mut self, ops: impl Iterator<Item = (u32, &'h Op)>) {
         let mut last = rustc_hash::FxHashMap::default();
         for (node, op) in ops.filter(|(_, op)| op.outcome == Outcome::Ok) {
@@ -145,7 +144,7 @@ impl GraphBuilder {
         }
     }
 
-    /// The graph. Edges between the same two nodes become one with all their relations.
+    /// Builds the graph. Parallel edges are merged into one with all their relations.
     #[must_use]
     pub fn finish(self) -> Graph {
         let nodes = (self.ops + self.barriers) as usize;
@@ -162,7 +161,7 @@ impl GraphBuilder {
             same
         });
         let mut rows = Csr::from_sorted_edges(&edges).expect("sorted, and no edge twice");
-        // Behind the last node with an edge there may be others.
+        // Nodes without edges may follow the last node that has one.
         for _ in rows.node_count()..nodes {
             rows.add_node(());
         }
@@ -173,8 +172,8 @@ impl GraphBuilder {
     }
 }
 
-/// Brings the edges that leave one node together, in the order of the nodes. To count first takes
-/// half the time of sorting.
+/// Groups the edges by source node, in node order. A counting sort takes half the time of a
+/// comparison sort.
 fn by_source(edges: &[Edge], nodes: usize) -> Vec<Edge> {
     let mut next = vec![0usize; nodes + 1];
     for &(from, _, _) in edges {
@@ -192,7 +191,7 @@ fn by_source(edges: &[Edge], nodes: usize) -> Vec<Edge> {
     sorted
 }
 
-/// The graph.
+/// The dependency graph.
 #[derive(Debug)]
 pub struct Graph {
     rows: Csr<(), Rels>,
@@ -200,13 +199,13 @@ pub struct Graph {
 }
 
 impl Graph {
-    /// Nodes, barriers included.
+    /// The number of nodes, including barriers.
     #[must_use]
     pub fn nodes(&self) -> u32 {
         self.rows.node_count() as u32
     }
 
-    /// Edges, as drawn.
+    /// The number of stored edges.
     #[must_use]
     pub fn edges(&self) -> usize {
         self.rows.edge_count()
@@ -273,7 +272,7 @@ mod tests {
             ",
         );
         exactly(&history);
-        // Completions without an invocation began at an unknown time: nothing precedes them.
+        // Completions without an invocation began at an unknown time, so nothing precedes them.
         exactly(&script("0< ok poll\n1< ok poll\n2 ok poll"));
     }
 

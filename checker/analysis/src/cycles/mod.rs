@@ -1,25 +1,25 @@
-//! Cycles: orders that contradict each other.
+//! Finds dependency cycles.
 //!
-//! Edges of a Kafka history, between completions of sends, polls and transactions:
-//! * ww, only where `--ww-deps` asks for it: the writer of a message to the writer of the next one
-//!   in the version order;
-//! * wr: the writer of a message to every other operation that polled it;
-//! * real time: an operation that ended ok to those invoked after its completion.
+//! A Kafka history has these edges between completed sends, polls and transactions:
+//! * ww, only with `--ww-deps`: from the writer of a message to the writer of the next one in the
+//!   version order;
+//! * wr: from the writer of a message to every other operation that polled it;
+//! * real time: from an ok operation to those invoked after its completion.
 //!
-//! A cycle of ww edges is `G0`, one with wr edges `G1c`; `-realtime` if it needs an edge of real
-//! time. A history without any edge has no data flow: `empty-transaction-graph`. Polls are no
+//! A cycle of ww edges is `G0`, and one with wr edges is `G1c`; `-realtime` is appended if it needs
+//! a real-time edge. A history without any edge is `empty-transaction-graph`. Polls are not
 //! snapshots, so there are no rw edges.
 //!
-//! Kafka does not isolate writes, so a cycle that takes a ww edge is no fault of the log, and may
-//! well be all that is found beside one that is: cycles without ww edges are looked for by
-//! themselves, and nothing excuses them.
+//! Kafka does not isolate writes, so a cycle with a ww edge is not a violation, and it may hide a
+//! cycle that is. Cycles without ww edges are therefore searched for separately, and nothing
+//! excuses them.
 //!
-//! Under `--profile jepsen` cycles are named as Elle names them ([`elle`]); elsewhere each class of
-//! which there is a cycle is named ([`search`]).
+//! With `--profile jepsen` cycles get Elle's names ([`elle`]). Otherwise every class that has a
+//! cycle is reported ([`search`]).
 //!
-//! No graph is built where there is no cycle: `candidates` says which operations could lie on one,
-//! and [`points`] whether any does. Only a history that has something to show pays for its
-//! [`graph`], some five bytes an edge.
+//! No graph is built for an acyclic history: `candidates` selects the operations that could be on a
+//! cycle, and [`points`] decides whether any is. Only a history with a cycle pays for its
+//! [`graph`], about five bytes per edge.
 
 mod candidates;
 pub mod class;
@@ -39,7 +39,7 @@ use crate::kind::Kind;
 use graph::{Graph, GraphBuilder, Rels};
 use search::Cycle;
 
-/// Finds cycles, and the want of any edge.
+/// Finds cycles, or reports that the graph has no edges.
 pub(super) fn find(facts: &Facts, ww_deps: bool, findings: &mut Findings) {
     if !contradict(facts, ww_deps) && points::any_precedes(facts.history.ops()) {
         return;
@@ -72,20 +72,21 @@ pub(super) fn find(facts: &Facts, ww_deps: bool, findings: &mut Findings) {
     }
 }
 
-/// Adds the cycles of a graph without ww edges. Who reads uncommitted records may well be given
-/// those of an operation that has not read yet itself; but nobody those that are not yet sent.
+/// Adds the cycles of a graph without ww edges. A read_uncommitted consumer may receive records
+/// from an operation that has not done its own reads yet, but no consumer may receive a record
+/// before it is sent.
 fn add_reads(facts: &Facts, graph: &Graph, findings: &mut Findings) {
     let mut cycles = search::search(graph, class::FORWARD);
     let uncommitted = facts.history.reads_uncommitted();
     let too_early = |cycle: &Cycle| cycle.kind == class::EARLY.kind && cycle.steps.len() == 2;
     if uncommitted {
-        // The graver classes, which are excused here, may stand before it.
+        // More severe classes, which are excused here, may hide a read before the send.
         cycles.retain(|cycle| !too_early(cycle));
         let early = search::search(graph, &[class::EARLY]).into_iter();
         cycles.extend(early.filter(too_early));
     }
     for cycle in cycles {
-        // There is one: real time alone does not go round.
+        // There always is one: real-time order alone is acyclic.
         let Some(key) = first_key(facts, &cycle) else {
             continue;
         };
@@ -95,7 +96,7 @@ fn add_reads(facts: &Facts, graph: &Graph, findings: &mut Findings) {
     }
 }
 
-/// The key of the first message by which one operation of a cycle follows another.
+/// The key of a cycle's first wr edge.
 fn first_key(facts: &Facts, cycle: &Cycle) -> Option<KeyId> {
     let steps = cycle.steps.iter();
     let next = cycle.steps.iter().cycle().skip(1);
@@ -113,7 +114,7 @@ fn contradict(facts: &Facts, ww_deps: bool) -> bool {
     contradict_from(facts, ww_deps, candidates.unwrap_or_else(all))
 }
 
-/// Whether there is any cycle to which the dependencies of these operations lead.
+/// Whether any cycle is reachable through the dependencies of these operations.
 fn contradict_from(facts: &Facts, ww_deps: bool, nodes: Vec<u32>) -> bool {
     let history = facts.history;
     points::contradict(history.ops(), true, nodes.into_iter(), |node, cursor| {
@@ -199,7 +200,7 @@ fn detail(facts: &Facts, cycle: &Cycle) -> crate::findings::Finding {
     })
 }
 
-/// The records of one kind in an operation, with their keys, micro-ops and messages.
+/// An operation's records of one kind, each as (run, micro-op, message number).
 fn records(facts: &Facts, op: OpId, kind: RunKind) -> impl Iterator<Item = (Run, u32, u32)> {
     let runs = facts.history.runs(facts.history.op(op)).iter();
     runs.filter(move |run| run.kind == kind)
@@ -245,8 +246,8 @@ pub(super) fn wr_step(facts: &Facts, a: OpId, b: OpId) -> Option<Json> {
     }))
 }
 
-/// The first message that one operation sent and the other polled: where the other did, in which
-/// of its micro-ops, and the message's number.
+/// The first message that `a` sent and `b` polled: the run and micro-op in `b`, and the message's
+/// number.
 fn passed_on(facts: &Facts, a: OpId, b: OpId) -> Option<(Run, u32, u32)> {
     records(facts, b, RunKind::Poll)
         .filter(|&(_, _, number)| number != NONE)
@@ -316,7 +317,7 @@ mod tests {
         );
     }
 
-    /// What is forbidden with write dependencies, and what without them.
+    /// The forbidden types, with and without write dependencies.
     fn forbidden(text: &str) -> [Vec<&'static str>; 2] {
         [true, false].map(|ww_deps| {
             let options = Options {
@@ -332,7 +333,8 @@ mod tests {
 
     #[test]
     fn writes_are_not_isolated_and_hide_nothing() {
-        // A batch for two partitions is read in part, and another's message comes in between.
+        // A batch for two partitions is partly read, and another producer's message comes in
+        // between.
         let batch = "
             0> send
             1 ok poll y:1@0
@@ -350,7 +352,7 @@ mod tests {
             2 ok poll x:1@0,2@1,3@2
         ";
         assert_eq!(forbidden(each_other), [["G1c"]; 2]);
-        // Consumers that read what is not committed may do so, but not before it is sent.
+        // That is legal at read_uncommitted, but reading a message before it is sent is not.
         let config = r#"{"process":"sampler","type":"ok","f":"config","value":{"isolation":"read_uncommitted"}}"#;
         assert_eq!(forbidden(&format!("{config}{each_other}")), [[""; 0]; 2]);
         let too_early = format!("{config}\n1 ok poll x:1@0\n0 ok send x=1@0");

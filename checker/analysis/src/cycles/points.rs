@@ -1,21 +1,20 @@
-//! Whether there is any cycle at all, without drawing the graph.
+//! Decides whether there is any cycle, without building the graph.
 //!
-//! An operation that ended ok took effect at some point between its invocation and its completion.
-//! Give each operation the earliest point that its data dependencies allow: its invocation, or the
-//! latest point of those it depends on. If every ok operation's point lies before its completion,
-//! the points are an order that agrees with all dependencies and with real time, so there is no
-//! cycle. And the other way round: a point after the completion was handed down, dependency by
-//! dependency, from an operation that was invoked after it, which closes a cycle. So the answer is
-//! exact, takes one word for each operation, and the graph is drawn for those histories only that
-//! have something to show.
+//! An ok operation took effect at some point between its invocation and its completion. Give each
+//! operation the earliest point that its data dependencies allow: its invocation, or the latest
+//! point of its dependencies. If every ok operation's point precedes its completion, the points
+//! form an order consistent with all dependencies and with real time, so there is no cycle.
+//! Conversely, a point after the completion was inherited, through a chain of dependencies, from an
+//! operation invoked after that completion, which closes a cycle. The result is exact and takes one
+//! word per operation, so the graph is built only for histories that have a cycle.
 
 use checker_history::{Op, Outcome};
 
-/// Where one operation stands among another's dependencies: opaque to the walk.
+/// A position in an operation's list of dependencies, opaque to the traversal.
 pub type Cursor = (u32, u32);
 
 const UNSEEN: u32 = 0;
-/// Its dependencies are being looked at.
+/// The operation's dependencies are being visited.
 const ENTERED: u32 = u32::MAX;
 
 struct Frame {
@@ -24,9 +23,10 @@ struct Frame {
     point: u32,
 }
 
-/// Whether the operations' dependencies, and real time if `realtime`, contradict each other.
+/// Whether the operations' dependencies, plus real-time order if `realtime`, form a cycle.
 ///
-/// `next` names an operation's dependencies one by one, never itself, and `None` at the end.
+/// `next` yields an operation's dependencies one by one, never the operation itself, and then
+/// `None`.
 pub fn contradict(
     ops: &[Op],
     realtime: bool,
@@ -76,7 +76,7 @@ pub fn contradict(
     false
 }
 
-/// Whether real time relates any two operations that carry messages; nearly always.
+/// Whether real time orders any two data operations, which is nearly always so.
 pub fn any_precedes(ops: &[Op]) -> bool {
     let data = || ops.iter().filter(|op| op.function.is_data());
     let completed = data().filter(|op| op.outcome == Outcome::Ok);
@@ -94,7 +94,7 @@ mod tests {
     use crate::cycles::scc::Components;
     use checker_history::script::script;
 
-    /// Operations of random length, one after the other or at the same time.
+    /// Sequential or concurrent operations of random duration.
     fn operations(events: &[(u8, u8)]) -> Vec<Op> {
         let mut text = String::new();
         let mut busy = [false; 8];

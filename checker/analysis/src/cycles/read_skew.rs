@@ -1,11 +1,10 @@
-//! `read-skew` and other rw cycles on polls: polls that saw one part of what an operation did, and
-//! not the other.
+//! `read-skew` and other rw cycles on polls: polls that saw only part of an operation's writes.
 //!
-//! An rw edge leads from an operation that polled a key to the writer of the message after the
-//! last one that it was given. A cycle with exactly one of them is `read-skew` (Adya's G-single),
-//! with several, never two in a row, `G-nonadjacent-item`, with several `G2-item`; the other edges
-//! are wr. Kafka's polls are no snapshots, so every profile allows it; `--strict-reads` forbids
-//! it. Write dependencies take no part: writes are not isolated either.
+//! An rw edge leads from an operation that polled a key to the writer of the message after the last
+//! one it received. A cycle with exactly one rw edge is `read-skew` (Adya's G-single). With several
+//! it is `G-nonadjacent-item` if no two are adjacent, and otherwise `G2-item`. All other edges are
+//! wr. Kafka's polls are not snapshots, so every profile allows these cycles; `--strict-reads`
+//! forbids them. Write dependencies take no part, because writes are not isolated either.
 
 use checker_history::{KeyId, OpId, Outcome, RunKind};
 
@@ -16,12 +15,11 @@ use crate::facts::{Facts, NONE};
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 
-/// Beyond so many operations rw cycles are looked for only where they are forbidden.
+/// In larger histories, rw cycles are searched for only if they are forbidden.
 pub const OPERATIONS_MAX: usize = 200_000;
 
-/// Where they are allowed they are told for information, and the shortest of all is not worth more
-/// than the rest of the check: so few edges are looked at for each operation, and so many in any
-/// case.
+/// Allowed rw cycles are only informational, so their search must not cost more than the rest of
+/// the check. It examines this many edges per operation, and at least `STEPS_ALLOWED`.
 const STEPS_PER_OPERATION: usize = 3;
 const STEPS_ALLOWED: usize = 100_000;
 
@@ -40,14 +38,14 @@ const fn class(kind: Kind, turns: Turns) -> Class {
     }
 }
 
-/// How far rw cycles on polls were looked for.
+/// The extent of the search for rw cycles on polls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Looked {
-    /// As far as it takes.
+    /// The search was complete.
     Throughout,
-    /// Until the bound on what allowed ones may cost.
+    /// The search stopped at the budget for allowed cycles.
     Within,
-    /// Not at all: [`OPERATIONS_MAX`].
+    /// The search was skipped: see [`OPERATIONS_MAX`].
     Not,
 }
 
@@ -98,13 +96,13 @@ fn happened(facts: &Facts, op: OpId) -> bool {
     facts.history.op(op).outcome != Outcome::Open
 }
 
-/// For each key that an operation polled: the index of the last message that it was given, and of
-/// the next one. To be given a part of one batch is no matter of snapshots.
+/// For each key that an operation polled: the index of the last message it received, and of the
+/// next one. Receiving only part of one batch is not a snapshot violation.
 fn missed(facts: &Facts, id: OpId) -> Vec<(KeyId, u32, u32)> {
     let mut last: Vec<(KeyId, u32)> = Vec::new();
     let op = facts.history.op(id);
     for run in facts.history.runs_of(op, RunKind::Poll) {
-        // Where another message stands in the order, nothing says what comes next.
+        // If another message holds this index in the version order, the successor is unknown.
         let order = &facts.key(run.key).log.order;
         let places = facts.messages_of(run).filter_map(|(record, number)| {
             let index = facts.index_of(run.key, record, number)?;
@@ -130,7 +128,7 @@ fn missed(facts: &Facts, id: OpId) -> Vec<(KeyId, u32, u32)> {
         .collect()
 }
 
-/// Whether an operation polled a message, wherever it stood.
+/// Whether an operation polled a message, at any offset.
 fn was_given(facts: &Facts, id: OpId, key: KeyId, message: u32) -> bool {
     let runs = facts.history.runs(facts.history.op(id)).iter();
     let mut polls = runs.filter(|run| run.kind == RunKind::Poll && run.key == key);

@@ -1,10 +1,10 @@
 //! Strongly connected components (Tarjan, 1972), without recursion: a chain of a million operations
-//! must not overflow the stack, as it does petgraph's `tarjan_scc`. (Its `kosaraju_scc` does not
-//! recurse, but needs every edge a second time, turned round.)
+//! overflows the stack in petgraph's `tarjan_scc`. (Its `kosaraju_scc` does not recurse, but needs
+//! a reversed copy of every edge.)
 
 use super::graph::{Graph, Rels};
 
-/// Finds components of one graph, again and again, without new tables each time.
+/// Finds components of one graph, reusing its tables across searches.
 pub struct Components<'g> {
     graph: &'g Graph,
     rels: Rels,
@@ -19,7 +19,7 @@ pub struct Components<'g> {
 }
 
 impl<'g> Components<'g> {
-    /// For that graph.
+    /// Creates a finder for `graph`.
     #[must_use]
     pub fn of(graph: &'g Graph) -> Components<'g> {
         let nodes = graph.nodes() as usize;
@@ -35,13 +35,13 @@ impl<'g> Components<'g> {
         }
     }
 
-    /// The components with more than one node over all nodes, by edges that meet `rels`.
+    /// The components with more than one node, over all nodes and the edges that intersect `rels`.
     pub fn whole(&mut self, rels: Rels) -> Vec<Vec<u32>> {
         self.number.fill(UNSEEN);
         self.search(rels, 0..self.graph.nodes())
     }
 
-    /// The same over some nodes only, each named once.
+    /// Like [`Components::whole`], but only over the given distinct nodes.
     pub fn among(&mut self, rels: Rels, nodes: &[u32]) -> Vec<Vec<u32>> {
         for &node in nodes {
             self.number[node as usize] = UNSEEN;
@@ -58,7 +58,7 @@ impl<'g> Components<'g> {
 }
 
 const UNSEEN: u32 = 0;
-/// Its component is complete, or it takes no part.
+/// The node's component is complete, or the node is excluded from the search.
 const OUTSIDE: u32 = u32::MAX;
 
 impl Components<'_> {
@@ -140,7 +140,7 @@ mod tests {
     }
 
     proptest! {
-        /// petgraph's own components are the judge.
+        /// Uses petgraph as the oracle.
         #[test]
         fn finds_what_petgraph_finds(
             edges in proptest::collection::vec((0..30u32, 0..30u32), 0..90)

@@ -1,13 +1,13 @@
-//! The search for cycles: in each component of the whole graph, the shortest cycle of each class.
+//! The cycle search: finds the shortest cycle of each class in each component of the graph.
 //!
-//! For each class the component is narrowed to those edges that its cycles are made of, and split
-//! again: a cycle lies within one of the parts. From every edge that the class requires, a
-//! breadth-first search looks for the shortest way back, over states of (node, what is still
-//! required, how it may turn). A step to a barrier counts as one and the steps on from it as
-//! nothing, so that a real-time edge is one step however far it reaches.
+//! For each class, the component is restricted to the class's edges and split into components
+//! again; a cycle lies within one of these parts. From every edge that the class requires, a
+//! breadth-first search finds the shortest path back, over states of (node, outstanding
+//! requirements, rw rule). An edge to a barrier costs one and edges from a barrier cost nothing, so
+//! a real-time edge is one step however far it reaches.
 //!
-//! The search tries starting edges until it has spent `STEPS_MAX`; it never gives up before it
-//! has found a cycle where the parts say that there is one, unless it was asked for examples only
+//! The search tries starting edges until it has spent `STEPS_MAX`. It never gives up before it
+//! finds a cycle in a part that must contain one, unless the caller only wants examples
 //! ([`search_within`]).
 
 use std::collections::{BTreeSet, VecDeque};
@@ -23,7 +23,7 @@ use crate::findings::{Details, Finding};
 use crate::kind::Kind;
 use crate::list_append::models;
 
-/// Edges looked at for one class in one part, beyond which the best cycle so far is good enough.
+/// The number of edges examined per class and part, after which the best cycle so far is accepted.
 const STEPS_MAX: usize = 20_000_000;
 
 /// A cycle: operations with the relation that leads from each to the next, the last back to the
@@ -32,12 +32,12 @@ const STEPS_MAX: usize = 20_000_000;
 pub struct Cycle {
     /// Its class.
     pub kind: Kind,
-    /// Operation, and the relation that leads on from it.
+    /// Each operation, with the relation that leads to the next.
     pub steps: Vec<(u32, Rels)>,
 }
 
 impl Cycle {
-    /// As a finding, with each edge as `explain` tells it.
+    /// Converts the cycle to a finding; `explain` describes each edge.
     pub(crate) fn finding(
         &self,
         history: &History,
@@ -55,7 +55,7 @@ impl Cycle {
 }
 
 impl Cycle {
-    /// A cycle has no beginning: it is told from its earliest operation on.
+    /// Rotates the cycle so that it starts at its earliest operation.
     pub(super) fn turn_to_earliest(&mut self) {
         let steps = &mut self.steps;
         let earliest = (0..steps.len()).min_by_key(|&at| steps[at].0).unwrap_or(0);
@@ -63,14 +63,14 @@ impl Cycle {
     }
 }
 
-/// Finds one cycle of each class in each component, as short as it can be.
+/// Finds the shortest cycle of each class in each component.
 #[must_use]
 pub fn search(graph: &Graph, classes: &[Class]) -> Vec<Cycle> {
     search_within(graph, classes, usize::MAX).0
 }
 
-/// As [`search`], where after so many edges looked at, of all classes and parts together, each is
-/// tried once and what has been found is enough; and whether all of them were spent.
+/// Like [`search`], with a budget of `steps` edges over all classes and parts. Once it is spent,
+/// each remaining part is tried once. Also returns whether the budget was exhausted.
 #[must_use]
 pub fn search_within(graph: &Graph, classes: &[Class], mut steps: usize) -> (Vec<Cycle>, bool) {
     let every = Rels(u8::MAX);
@@ -121,12 +121,12 @@ fn within(
         .min_by_key(|cycle| cycle.steps.len())
 }
 
-/// What a path still lacks, and how it may turn.
+/// A path's outstanding requirements, and its rule for rw edges.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct State {
     /// One bit for each required relation not yet met.
     wanted: u8,
-    /// rw edges still wanted.
+    /// The number of rw edges still required.
     turns: u8,
     /// The last edge was rw.
     turned: bool,
@@ -177,7 +177,7 @@ impl<'a> Part<'a> {
         edges.filter_map(|(to, rels)| self.local.get(&to).map(|&to| (to, rels)))
     }
 
-    /// The relation with which every cycle of the class may be thought to begin.
+    /// A relation that every cycle of the class contains, and so can start with.
     fn first_rel(&self) -> Rels {
         match self.class.turns {
             Turns::None => self.class.required[0],
@@ -185,7 +185,7 @@ impl<'a> Part<'a> {
         }
     }
 
-    /// Takes what it spends from `steps`.
+    /// Finds the shortest cycle, and subtracts the cost from `steps`.
     fn shortest(&self, steps: &mut usize) -> Option<Cycle> {
         let first = self.first_rel();
         let mut best: Option<Cycle> = None;
@@ -210,7 +210,7 @@ impl<'a> Part<'a> {
         best
     }
 
-    /// The state after an edge of one relation, where the class may take it.
+    /// The state after an edge of one relation, if the class allows that edge.
     fn after(&self, state: State, rel: Rels) -> Option<State> {
         let required = self.class.required.iter().enumerate();
         let met = required
@@ -234,8 +234,8 @@ impl<'a> Part<'a> {
         Some(next)
     }
 
-    /// The state that an edge leads to. Of several relations between two operations the strongest
-    /// explains it, so that no cycle looks milder, or graver, than it is.
+    /// The state that an edge leads to. The strongest of its relations explains it, so that no
+    /// cycle looks more or less severe than it is.
     fn step(&self, state: State, rels: Rels) -> Option<(State, Rels)> {
         let rel = rels.strongest();
         self.after(state, rel).map(|after| (after, rel))
@@ -262,7 +262,7 @@ impl<'a> Part<'a> {
         state.wanted == 0 && state.turns == 0 && !state.turned
     }
 
-    /// The shortest way from `to` back to `node` after the edge between them, if it makes a cycle
+    /// The shortest path from `to` back to `node` after the edge between them, if it makes a cycle
     /// of fewer than `bound` operations.
     fn way_back(
         &self,
@@ -344,8 +344,8 @@ impl<'a> Part<'a> {
             at = from;
         }
         path.reverse();
-        // The last node is where the first edge began: the relation *to* a node leads on from the
-        // one before it.
+        // The last node is where the first edge began. The relation *to* a node is the outgoing
+        // relation of its predecessor.
         let first = path.last().expect("a path has an end").0;
         let mut steps: Vec<(u32, Rels)> = Vec::new();
         let mut from = first;
@@ -415,7 +415,7 @@ mod tests {
         let (found, spent) = search_within(&graph, FORWARD, 1000);
         assert_eq!((found.len(), spent), (2, false));
         let (found, spent) = search_within(&graph, FORWARD, 1);
-        // Each part is tried once in any case: that is cheap, and often enough.
+        // Each part is tried once regardless, which is cheap and often sufficient.
         assert_eq!((found.len(), spent), (2, true));
     }
 

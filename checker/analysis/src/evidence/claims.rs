@@ -1,31 +1,31 @@
-//! Which messages are already accounted for: a message whose loss is proven is not `unseen` too.
+//! The messages already proven lost, which must not also be reported as `unseen`.
 
 use checker_history::KeyId;
 use rustc_hash::FxHashSet;
 
-/// Messages named by an analysis, as (key, number).
+/// The messages that an analysis has proven lost, as (key, message number).
 #[derive(Debug, Default)]
 pub struct Claims(FxHashSet<(KeyId, u32)>);
 
 impl Claims {
-    /// The message's loss is proven.
+    /// Records that a message is proven lost.
     pub fn add(&mut self, key: KeyId, number: u32) {
         self.0.insert((key, number));
     }
 
-    /// Whether its loss is proven.
+    /// Whether a message is proven lost.
     #[must_use]
     pub fn holds(&self, key: KeyId, number: u32) -> bool {
         self.0.contains(&(key, number))
     }
 
-    /// How many messages are lost for certain.
+    /// The number of messages proven lost.
     #[must_use]
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there is none.
+    /// Whether no message is proven lost.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()

@@ -1,13 +1,13 @@
-//! Offsets of consumer groups: what was attempted, and what is known to have been in force.
+//! Consumer group offsets: commit attempts, and the offsets known to have been committed.
 //!
-//! Shared by `committed-offset-regression` and `committed-offset-overrun`. A commit that ended ok,
-//! a transaction that ended ok and had sent offsets, and an answer to `fetch-offsets` each prove
-//! an offset; a commit that ended info may take effect at any later time, or never; one that failed
-//! does not. Consumers that may see uncommitted records may be told an offset from before a
-//! transaction, so there transactions prove nothing.
+//! Shared by `committed-offset-regression` and `committed-offset-overrun`. An ok commit, an ok
+//! transaction that sent offsets, and a `fetch-offsets` response each prove an offset. An info
+//! commit may take effect at any later time, or never; a failed one never does. A read_uncommitted
+//! consumer may fetch an offset from before a transaction, so transactions prove nothing at that
+//! isolation level.
 //!
-//! Where a subscribed consumer went on after it joined its group, or was given a key by a
-//! rebalance, tells as well: at the committed offset, or at the first record behind it.
+//! The position at which a subscribed consumer resumes, after joining its group or being assigned a
+//! key, is evidence too: it is the committed offset, or the first record after it.
 
 use std::collections::BTreeMap;
 
@@ -18,48 +18,50 @@ use rustc_hash::FxHashMap;
 
 use crate::facts::Facts;
 
-/// One attempt to commit an offset, or one answer.
+/// One commit attempt, fetched offset or resume position.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Entry {
-    /// By which operation.
+    /// The operation.
     pub op: OpId,
-    /// The offset; -1 for an answer that there is none.
+    /// The offset; -1 for a response that reports no committed offset.
     pub offset: i64,
     /// When the operation was invoked.
     pub invoked: u32,
-    /// When it was over; never, for an attempt that may take effect later.
+    /// When the operation completed; `u32::MAX` for an attempt that may still take effect.
     pub over: u32,
-    /// What it is.
+    /// The kind of evidence.
     pub source: Source,
-    /// The offset is known to have been in force between `invoked` and `over`.
+    /// The offset is known to have been the committed one at some time between `invoked` and
+    /// `over`.
     pub proven: bool,
-    /// For a consumer that went on: the offset after the last record that it had been given.
+    /// For a consumer that resumed: the offset after the last record it had received before.
     pub reached: Option<i64>,
 }
 
 /// Where an [`Entry`] comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Source {
-    /// Somebody tried to commit the offset, and may have.
+    /// A commit that succeeded or may have succeeded.
     Attempt,
-    /// Somebody tried, and certainly did not.
+    /// A commit that definitely failed.
     Refused,
-    /// An answer to `fetch-offsets`.
+    /// A `fetch-offsets` response.
     Answer,
-    /// The first record that a consumer was given after it was given the key.
+    /// The first record that a consumer received after it was assigned the key.
     Resumed,
-    /// The same, where that consumer had stopped just there: it may never have asked.
+    /// Like `Resumed`, but the consumer had stopped exactly there, so it may not have fetched the
+    /// committed offset.
     Continued,
 }
 
 impl Entry {
-    /// Whether the offset may have been committed by this, between two moments.
+    /// Whether this entry may have committed its offset between the two moments.
     pub fn may_commit(&self, from: u32, to: u32) -> bool {
         self.source == Source::Attempt && self.over > from && self.invoked < to
     }
 }
 
-/// A poll of a group that returned records of a key.
+/// A poll by a group member that returned records of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Given {
     /// When it was invoked.
@@ -68,13 +70,13 @@ pub(crate) struct Given {
     pub first: i64,
     /// The offset after the last.
     pub next: i64,
-    /// To whom.
+    /// The consumer.
     pub process: ProcessId,
 }
 
 impl Given {
-    /// No records: a rebalance gave the key to that consumer, or took it, and where it was before
-    /// is forgotten.
+    /// A marker without records: a rebalance assigned or revoked the key, which resets the
+    /// consumer's position.
     fn anew(op: &Op) -> Given {
         let known = Some(op.invoked.seq).filter(|&invoked| invoked > 0);
         Given {
@@ -85,7 +87,7 @@ impl Given {
         }
     }
 
-    /// Whether it is a rebalance.
+    /// Whether this is a rebalance marker.
     pub fn begins_anew(&self) -> bool {
         self.next < 0
     }
@@ -95,22 +97,22 @@ impl Given {
 #[derive(Default)]
 pub(crate) struct GroupOffsets<'h> {
     by_group: BTreeMap<(&'h str, KeyId), Vec<Entry>>,
-    /// What each group was given, in the order of the polls' invocations.
+    /// The deliveries to each group, in the order of the polls' invocations.
     given: FxHashMap<(&'h str, KeyId), Vec<Given>>,
-    /// When polls of each group were invoked of which nobody knows what they returned, ascending.
+    /// By group, the invocations of polls with an unknown result, ascending.
     doubt: FxHashMap<&'h str, Vec<u32>>,
-    /// Attempts of which the history does not say what they committed: (invoked, over).
+    /// Commit attempts whose offsets are not recorded, as (invocation, completion).
     unknown: Vec<(u32, u32)>,
-    /// The run says that its clients commit by hand.
+    /// The run's configuration disables auto-commit.
     by_hand: bool,
-    /// The run says that they commit by themselves.
+    /// The run's configuration enables auto-commit.
     by_itself: bool,
-    /// By process, the group for which it acts.
+    /// The group of each process.
     groups: Vec<Option<&'h str>>,
 }
 
 impl<'h> GroupOffsets<'h> {
-    /// Collects them.
+    /// Collects the entries and deliveries of all groups.
     pub fn collect(history: &'h History) -> GroupOffsets<'h> {
         let mut all = GroupOffsets {
             by_hand: history.auto_commits() == Some(false),
@@ -157,17 +159,17 @@ impl<'h> GroupOffsets<'h> {
         all
     }
 
-    /// What an operation committed, or was told that was.
+    /// Records the offsets that an operation committed or fetched.
     fn note_told(&mut self, history: &History, (id, op): (OpId, &Op), told: Option<&'h Told>) {
         let source = source(op);
         let attempt = source == Source::Attempt;
         let Some(told) = told.filter(|told| !attempt || !told.offsets.is_empty()) else {
-            // Nobody knows what it committed.
+            // The committed offsets are unknown.
             self.unknown
                 .extend(attempt.then_some((op.invoked.seq, over(op))));
             return;
         };
-        // Of a part of a history, what is not there may be in another one.
+        // In a partial history, the missing offsets may be in another part.
         if told.offsets.is_empty() && source == Source::Answer && !history.partial {
             self.nothing(&told.group, entry(id, op, -1, source));
         }
@@ -177,7 +179,7 @@ impl<'h> GroupOffsets<'h> {
         }
     }
 
-    /// What a transaction commits with its messages.
+    /// Records the offsets that a transaction commits with its messages.
     fn note_sent(&mut self, history: &'h History, (id, op): (OpId, &Op)) {
         let source = source(op);
         let Some(detail) = history.detail(op) else {
@@ -226,12 +228,12 @@ impl<'h> GroupOffsets<'h> {
         }
     }
 
-    /// What a group was given of a key.
+    /// The deliveries of a key to a group.
     pub fn given(&self, group: &'h str, key: KeyId) -> &[Given] {
         self.given.get(&(group, key)).map_or(&[], Vec::as_slice)
     }
 
-    /// From which event on it is not known what a group was given.
+    /// The first event from which the deliveries to a group are unknown.
     pub fn doubt(&self, group: &str) -> u32 {
         let polls = self.doubt.get(group);
         polls
@@ -239,8 +241,8 @@ impl<'h> GroupOffsets<'h> {
             .unwrap_or(u32::MAX)
     }
 
-    /// Whether a consumer may have committed an offset by itself (`enable.auto.commit`) after one
-    /// moment and before another: it had come that far, or nobody knows how far.
+    /// Whether a consumer may have auto-committed an offset (`enable.auto.commit`) between two
+    /// moments: it had reached that offset, or its position is unknown.
     pub fn may_auto_commit(
         &self,
         (group, key): (&'h str, KeyId),
@@ -258,24 +260,24 @@ impl<'h> GroupOffsets<'h> {
             || polls.any(|poll| poll.invoked > from && poll.invoked < to && offset(poll.next))
     }
 
-    /// Whether consumers are known to commit by themselves.
+    /// Whether auto-commit is known to be enabled.
     pub fn commits_by_itself(&self) -> bool {
         self.by_itself
     }
 
-    /// Whether consumers may commit by themselves, as far as is known.
+    /// Whether auto-commit may be enabled.
     pub fn may_commit_by_itself(&self) -> bool {
         !self.by_hand
     }
 
     fn add(&mut self, of: (&'h str, KeyId), entry: Entry) {
-        // What was not answered says nothing.
+        // An offset fetch without a response proves nothing.
         if entry.proven || entry.source != Source::Answer {
             self.by_group.entry(of).or_default().push(entry);
         }
     }
 
-    /// An answer that a group has no offsets at all.
+    /// Records a response that a group has no committed offsets at all.
     fn nothing(&mut self, group: &str, entry: Entry) {
         let of_group = self.by_group.iter_mut().filter(|((of, _), _)| *of == group);
         for (_, entries) in of_group.filter(|_| entry.proven) {
@@ -294,9 +296,9 @@ impl<'h> GroupOffsets<'h> {
         self.by_group.get(&(group, key)).map_or(&[], Vec::as_slice)
     }
 
-    /// Whether a consumer that was given a key anew cannot have been led to `first`: its group is
-    /// known to have committed before the rebalance began, and whatever may have been committed
-    /// until the consumer went on leads elsewhere. `between`: those two moments.
+    /// Whether a consumer that was assigned a key cannot legally have resumed at `first`. Its group
+    /// is known to have committed before the rebalance began, and every offset that may have been
+    /// committed before the consumer resumed leads elsewhere. `between` holds those two moments.
     pub fn lead_elsewhere(
         &self,
         facts: &Facts,
@@ -319,11 +321,11 @@ impl<'h> GroupOffsets<'h> {
         {
             return false;
         }
-        // A consumer goes on at the first record behind what was committed.
+        // A consumer resumes at the first record at or after the committed offset.
         let offsets = &facts.key(key).log.offsets;
         let leads = |at: i64| at <= first && offsets.after(at - 1) == Some(first);
         let mut told = told.filter(|entry| entry.invoked < between.1);
-        // Who commits by itself does so in the middle of what it was given, too.
+        // Auto-commit may also commit a position in the middle of a poll's records.
         let within = |poll: &Given| {
             let last = offsets.before(first).map_or(0, |last| last + 1);
             poll.invoked < between.1 && poll.first < first && poll.next >= last
@@ -333,7 +335,7 @@ impl<'h> GroupOffsets<'h> {
         !by_itself && !told.any(|entry| leads(entry.offset))
     }
 
-    /// Whether something unknown may have been committed after one moment and before another.
+    /// Whether an unknown offset may have been committed between two moments.
     pub fn unknown_between(&self, from: u32, to: u32) -> bool {
         self.unknown
             .iter()
@@ -368,20 +370,22 @@ fn entry(id: OpId, op: &Op, offset: i64, source: Source) -> Entry {
     }
 }
 
-/// Where subscribed consumers went on.
+/// Tracks where subscribed consumers resumed.
 #[derive(Default)]
 struct Resumed {
     /// By process, when it subscribed.
     subscribed: FxHashMap<ProcessId, u32>,
-    /// When a rebalance gave it a key, or took it.
+    /// When a rebalance last assigned or revoked a key of a process.
     moved: FxHashMap<(ProcessId, KeyId), u32>,
-    /// The last of those moments after which it was given records, and the offset after the last.
+    /// The last such moment after which the process received records, and the offset after the last
+    /// record.
     known: FxHashMap<(ProcessId, KeyId), (u32, i64)>,
 }
 
 impl Resumed {
-    /// Calls `tell` with what it was and how far the consumer had come, the key, the first offset
-    /// and since when the consumer may have asked where to go on.
+    /// Calls `tell` for each resume position, with its source and the consumer's previous position,
+    /// the key, the first offset, and the earliest moment at which the consumer may have fetched
+    /// the committed offset.
     fn look(
         &mut self,
         history: &History,
@@ -389,7 +393,7 @@ impl Resumed {
         mut tell: impl FnMut((Source, Option<i64>), KeyId, i64, u32),
     ) {
         let (process, detail) = (op.process, history.detail(op));
-        // Whoever seeks, or takes keys by hand, goes on where it likes.
+        // A consumer that seeks or assigns keys manually may resume anywhere.
         let seeks = detail.is_some_and(|detail| detail.seek_to_beginning);
         match op.function {
             Function::Subscribe if op.outcome != Outcome::Fail && !seeks => {
@@ -405,7 +409,7 @@ impl Resumed {
             return;
         }
         let rebalanced = detail.map_or(&[][..], |detail| &detail.rebalanced);
-        // Its records may be from before, unless this is how it was given the key at first.
+        // The records may predate the rebalance, unless it is the key's first assignment.
         let mut given_now = Vec::new();
         for &key in rebalanced {
             if self.moved.insert((process, key), op.invoked.seq).is_none() {
@@ -426,7 +430,8 @@ impl Resumed {
                 .last()
                 .map_or(0, |last| last.offset + 1);
             let before = self.known.get(&of).copied();
-            // Whoever had the key before may have been given these records before it was moved.
+            // A consumer that already had the key may have received these records before the
+            // rebalance.
             let doubtful = now && before.is_some();
             let known = if doubtful { 0 } else { since };
             self.known.insert(of, (known, next));
@@ -448,7 +453,7 @@ impl Resumed {
     }
 }
 
-/// The group that an operation acts for: its own, or the one its process acted for otherwise.
+/// By process, the group that applies to operations that do not name their own.
 fn groups_of_processes(history: &History) -> Vec<Option<&str>> {
     let mut groups = vec![None; history.process_count()];
     for (_, op) in history.iter() {
@@ -466,7 +471,7 @@ fn groups_of_processes(history: &History) -> Vec<Option<&str>> {
     groups
 }
 
-/// Processes that acted for more than one group: which of them when is hard to say.
+/// The processes that acted for more than one group, whose group at a given time is unclear.
 fn several(history: &History, groups: &[Option<&str>]) -> Vec<ProcessId> {
     let ops = history.iter().filter(|(_, op)| {
         let detail = history.detail(op);

@@ -1,22 +1,26 @@
-//! Consecutive reads and sends, and how far apart they stand in the log.
+//! Consecutive reads and sends, and their distance in the log.
 //!
-//! One walk over the history serves the four analyses of polls and the three of sends: nearly
-//! every step goes to the next index, so only those that do not are kept. Where either index is
-//! not known the step counts as one.
+//! One scan of the history serves the four poll analyses and the three send analyses. Nearly every
+//! step goes to the next index, so only the other steps are kept. If either index is unknown, the
+//! step counts as one.
 //!
-//! Rules of the walk across operations, by process: the last value of a key in the last ok
-//! operation that read it, against the first in the next operation of any type that reads it; an
-//! operation that did not end ok is judged but moves nothing (an aborted transaction rewinds). An
-//! assign or subscribe that completed ok or info keeps only the keys that it names. An operation
-//! that does not say what it polled is no step, and nothing is known of its process after it.
+//! Across operations, the scan compares, per process and key, the last value of the last ok
+//! operation that read the key with the first value of the next operation of any type that reads
+//! it. An operation that did not complete ok is checked but does not advance the position (an
+//! aborted transaction rewinds). An ok or info assign or subscribe keeps only the keys that it
+//! names. An operation that does not record what it polled yields no step, and resets its process's
+//! state.
 //!
-//! In our own dialect `seek-to-beginning?`, a crash and the beginning of a complete pass forget
-//! them too; who acted must be known; messages that were sent twice cannot be told apart, so no
-//! step is made of them; what was deleted before a poll was not skipped by it; nor was, where
-//! producers did not wait for all replicas, what was lost with its leader and made way for a
-//! control record, nor, where they waited for none, what nobody was ever given, nor what the
-//! protocol itself may have aborted, where a profile excuses that. An acknowledged send is not
-//! forgotten at an assign, a subscribe or a pass.
+//! The checker's own dialect adds these rules:
+//! * `seek-to-beginning?`, a crash and the start of a full read also reset positions.
+//! * The process must be known.
+//! * Messages that were sent twice are ambiguous, and yield no step.
+//! * A poll does not skip records that were deleted before it.
+//! * Without `acks=all`, it does not skip a message that was lost with its leader and replaced by a
+//!   control record; with `acks=0`, any message that was never delivered.
+//! * It does not skip a message that the protocol itself may have aborted, if the profile allows
+//!   that.
+//! * An acknowledged send is remembered across an assign, a subscribe or a full read.
 
 use checker_base::marks::Marks;
 use checker_history::{
@@ -28,10 +32,10 @@ use super::watermarks::Watermarks;
 use crate::facts::{Dialect, Facts, NONE};
 use crate::findings::{Details, Finding};
 
-/// Longer lists of messages passed over are cut.
+/// Longer lists of skipped messages are truncated.
 const SKIPPED_MAX: usize = 256;
 
-/// Two consecutive records of one key that are no neighbours in its log.
+/// Two consecutive records of one key that are not adjacent in its log.
 #[derive(Clone, Copy, Debug)]
 pub struct Jump {
     /// Their key.
@@ -47,26 +51,26 @@ pub struct Jump {
 }
 
 impl Jump {
-    /// Difference of their indices: 1 for neighbours.
+    /// The difference of their indices: 1 for adjacent records.
     #[must_use]
     pub fn delta(&self) -> i64 {
         i64::from(self.to.1) - i64::from(self.from.1)
     }
 
-    /// Whether nobody was ever given a message that it passes over: those are lost, if anything,
-    /// and were not skipped.
+    /// Whether none of the skipped messages was ever delivered. They are then lost, if anything,
+    /// rather than skipped.
     fn passes_losses_alone(&self, facts: &Facts) -> bool {
         let facts = facts.key(self.key);
         let mut between = self.from.1 + 1..self.to.1;
         between.all(|index| !facts.at_index(index).read())
     }
 
-    /// As a finding within one operation.
+    /// The finding for a jump within one operation.
     pub fn within(&self, facts: &Facts) -> Finding {
         self.details(facts).op("op", Some(self.to_op)).finish()
     }
 
-    /// As a finding from one operation to the next.
+    /// The finding for a jump between two operations.
     pub fn across(&self, facts: &Facts) -> Finding {
         self.details(facts)
             .ops("ops", &[self.from_op, self.to_op])
@@ -84,7 +88,7 @@ impl Jump {
         }
     }
 
-    /// The messages passed over, in order; at most [`SKIPPED_MAX`] of them (`delta` counts all).
+    /// The skipped messages, in order; at most [`SKIPPED_MAX`] of them (`delta` counts all).
     pub fn skipped<'f>(&self, facts: &'f Facts) -> impl Iterator<Item = Value> + use<'f> {
         let facts = facts.key(self.key);
         (self.from.1 + 1..self.to.1)
@@ -102,7 +106,7 @@ pub struct Jumps {
     pub across_polls: Vec<Jump>,
     /// Between sends of one operation.
     pub within_sends: Vec<Jump>,
-    /// Between sends of one process's consecutive operations, where they do not go forward.
+    /// Between sends of one process's consecutive operations, if they do not go forward.
     pub across_sends: Vec<Jump>,
 }
 
@@ -112,20 +116,20 @@ struct Cursor {
     op: OpId,
     record: Record,
     index: Option<u32>,
-    /// Where it is stored.
+    /// The record's position in storage.
     at: u32,
 }
 
-/// What a process read last of one key.
+/// The last record that a process read of one key.
 struct Polled {
     key: KeyId,
     last: Cursor,
-    /// Only the operation, and where the record is stored, are true of the last one.
+    /// Only `op` and `at` of `last` are current; the rest must be looked up.
     moved: bool,
 }
 
 impl Polled {
-    /// The record that is stored there.
+    /// Refers to the record stored at position `at`.
     fn at(key: KeyId, op: OpId, at: u32) -> Polled {
         let record = Record {
             offset: Record::NO_OFFSET,
@@ -172,7 +176,7 @@ struct Ends {
     last: Cursor,
 }
 
-/// What one process did last to each key.
+/// One process's last poll and last send for each key.
 #[derive(Default)]
 struct Last {
     polled: Vec<Polled>,
@@ -186,15 +190,15 @@ struct Walk<'f, 'h> {
     polled: Vec<Ends>,
     sent: Vec<Ends>,
     empty: Vec<KeyId>,
-    /// By key, which of the records that were read, as they are stored, stand right behind the one
-    /// before them; nothing in the dialect of others.
+    /// By key, marks each stored polled record that directly follows the previously stored one in
+    /// the log. Empty in the Jepsen dialect.
     follows: Vec<Marks>,
-    /// The keys that an operation reads, and which of its process's each of them is.
+    /// The keys that an operation reads, each with its index in the process's `polled` list.
     goes_on: Vec<(KeyId, Option<usize>)>,
 }
 
 impl Jumps {
-    /// Walks the history.
+    /// Scans the history.
     #[must_use]
     pub fn walk(facts: &Facts, watermarks: &Watermarks) -> Jumps {
         let own = facts.dialect == Dialect::Own;
@@ -221,7 +225,7 @@ impl Jumps {
             match op.function {
                 Function::Crash if own => _ = walk.by_process.remove(&op.process),
                 Function::Assign | Function::Subscribe => walk.assigned(op),
-                // Wherever it was before, it may be anywhere now.
+                // The consumer's position is now unknown.
                 _ if op.untold => _ = walk.by_process.remove(&op.process),
                 Function::Send | Function::Poll | Function::Txn => walk.data(id, op),
                 _ => {}
@@ -266,7 +270,7 @@ impl Jumps {
                 let deleted = watermarks.of(step.key).deleted_below(polled);
                 let skipped = (step.delta() > 1).then(|| step.to.1 - 1);
                 let skipped = skipped.map(|last| facts.key(step.key).log.offsets.at(last));
-                // Whose own position was deleted goes on where its settings say.
+                // A consumer whose position was deleted follows `auto.offset.reset`.
                 let position = Some(step.from.0.offset + 1);
                 let stands = |start| skipped >= Some(start) && position >= Some(start);
                 let there = skipped.is_none() || deleted.is_none_or(stands);
@@ -278,7 +282,7 @@ impl Jumps {
     }
 }
 
-/// When complete passes began, and whose: they read from the beginning.
+/// The invocation and process of each full read. A full read starts from the beginning.
 fn passes_begun(facts: &Facts) -> Vec<(u32, ProcessId)> {
     let drains = facts
         .history
@@ -289,8 +293,8 @@ fn passes_begun(facts: &Facts) -> Vec<(u32, ProcessId)> {
     begun
 }
 
-/// Whether later sends must stand behind this one whatever its process goes on to read. One without
-/// an answer may arrive late; jepsen.tests.kafka forgets all.
+/// Whether later sends must follow this one in the log, whatever its process reads next. An
+/// unacknowledged send may arrive late; jepsen.tests.kafka forgets all sends.
 fn outlasts_reading(facts: &Facts, sent: &Cursor) -> bool {
     facts.dialect == Dialect::Own && facts.history.op(sent.op).outcome == Outcome::Ok
 }
@@ -335,9 +339,9 @@ impl Walk<'_, '_> {
         }
     }
 
-    /// Whether the operation only polls, each key from where its process was, if it read it before,
-    /// and without a gap. Most do, and there is no step to keep: so records need not be looked at
-    /// one by one.
+    /// The fast path: whether the operation only polls, and continues each key from its process's
+    /// position (if any) without a gap. Most operations do and yield no step, so their records need
+    /// not be examined one by one.
     fn reads_on(&mut self, id: OpId, op: &Op) -> bool {
         let runs = self.facts.history.runs(op);
         let polls = runs.iter().all(|run| run.kind == RunKind::Poll);
@@ -381,7 +385,7 @@ impl Walk<'_, '_> {
         true
     }
 
-    /// Steps within the operation; leaves its first and last records by key.
+    /// Collects the steps within an operation, and its first and last record for each key.
     fn within(&mut self, id: OpId, op: &Op) {
         self.polled.clear();
         self.sent.clear();
@@ -434,8 +438,8 @@ impl Walk<'_, '_> {
         }
     }
 
-    /// jepsen.tests.kafka takes an ok poll that names a key without records for a position of
-    /// which it knows nothing; for us it moves nothing.
+    /// jepsen.tests.kafka treats the position as unknown after an ok poll that names a key without
+    /// records. In the checker's own dialect such a poll changes nothing.
     fn polled_nothing(&mut self, id: OpId, op: &Op) {
         if self.facts.dialect != Dialect::Jepsen || op.outcome != Outcome::Ok {
             return;
@@ -456,7 +460,7 @@ impl Walk<'_, '_> {
         for ends in &self.sent {
             match last.iter_mut().find(|(key, _)| *key == ends.key) {
                 Some((_, place)) => {
-                    // Others send in between: only a step back is worth keeping.
+                    // Other producers interleave, so only a step back matters.
                     let step = step(ends.key, *place, ends.first);
                     let back = step.filter(|step| step.delta() < 1);
                     self.steps.across_sends.extend(back);
@@ -468,8 +472,8 @@ impl Walk<'_, '_> {
     }
 }
 
-/// Walks over one run's records: keeps the steps between them (where they are judged), and the
-/// first and last of its key in this operation.
+/// Scans one run's records. Keeps the steps between them if they are checked, and the first and
+/// last record of the key in this operation.
 fn extend(
     facts: &Facts,
     op: OpId,
@@ -515,7 +519,8 @@ fn extend(
     }
 }
 
-/// Which of the records that were read of a key stand right behind the one that is stored before.
+/// Marks each of a key's polled records that directly follows, in the log, the record stored before
+/// it.
 fn follows(facts: &Facts, key: KeyId) -> Marks {
     let (records, numbers) = facts.read_of(key);
     let log = &facts.key(key).log;
@@ -533,7 +538,7 @@ fn follows(facts: &Facts, key: KeyId) -> Marks {
     follows
 }
 
-/// The step between two places, where it is known and does not go to the next index.
+/// The step between two records, if it is known and does not go to the next index.
 fn step(key: KeyId, from: Cursor, to: Cursor) -> Option<Jump> {
     let (from_index, to_index) = (from.index?, to.index?);
     (to_index != from_index.wrapping_add(1)).then_some(Jump {

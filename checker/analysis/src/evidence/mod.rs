@@ -1,4 +1,5 @@
-//! What several analyses need beside the facts, collected once. Nothing here reports a finding.
+//! Evidence that several analyses need besides the facts, collected once. Nothing here reports a
+//! finding.
 
 pub mod claims;
 pub mod group_offsets;

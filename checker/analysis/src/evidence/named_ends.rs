@@ -1,10 +1,10 @@
-//! What readers say of the ends that brokers name.
+//! Compares the high watermarks that brokers report with what consumers received.
 //!
-//! An end that lags names less than can be read: a message was acknowledged, with acks=all, before
-//! a leader was asked for the log's end, the answer did not cover it, and a consumer was given it
-//! after that. So it was there all the time, and of such a key no end tells that anything is gone
-//! or was shown too early. (The answer itself is [`crate::anomalies::stale_watermark`].) Looked up
-//! only where something is held against an end, and then once for all keys.
+//! A reported high watermark lags if it is below what can be read: a message was acknowledged with
+//! acks=all before a ListOffsets request to the leader, the response did not cover it, and a
+//! consumer received it afterwards. The message was there all along, so for that key no high
+//! watermark proves a loss or a premature delivery. (The response itself is a
+//! [`crate::anomalies::stale_watermark`].) This is computed lazily, once for all keys.
 
 use std::sync::OnceLock;
 
@@ -14,7 +14,7 @@ use super::presence::known_since;
 use super::watermarks::{KeyAnswers, Watermarks};
 use crate::facts::{Facts, KeyFacts, Message, NONE};
 
-/// Ends held against reads.
+/// Reported high watermarks, compared with reads.
 #[derive(Debug)]
 pub struct NamedEnds<'f> {
     facts: &'f Facts<'f>,
@@ -24,13 +24,13 @@ pub struct NamedEnds<'f> {
 
 #[derive(Debug)]
 struct Key {
-    /// By message: when the last ok poll began that returned it; 0 where none did.
+    /// By message: the invocation of the last ok poll that returned it; 0 if none did.
     given: Vec<u32>,
     lag: bool,
 }
 
 impl<'f> NamedEnds<'f> {
-    /// Looks at nothing yet.
+    /// Creates the comparison without computing anything yet.
     #[must_use]
     pub fn new(facts: &'f Facts<'f>, watermarks: &'f Watermarks) -> NamedEnds<'f> {
         NamedEnds {
@@ -40,7 +40,7 @@ impl<'f> NamedEnds<'f> {
         }
     }
 
-    /// Whether brokers name ends of this key that lag.
+    /// Whether the high watermarks reported for this key lag.
     #[must_use]
     pub fn lag(&self, key: KeyId) -> bool {
         self.key(key).lag
@@ -101,7 +101,7 @@ fn lags(facts: &Facts, key: &KeyFacts, given: &[u32], answers: &KeyAnswers) -> b
         });
     let mut known: Vec<(u32, i64, u32)> = known.collect();
     known.sort_unstable();
-    // Of what was known at a moment, the last in the log stands for the others.
+    // Of the messages known at a moment, only the one with the highest offset matters.
     let mut highest = (i64::MIN, 0);
     for (_, offset, number) in &mut known {
         highest = highest.max((*offset, *number));

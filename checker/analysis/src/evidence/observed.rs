@@ -1,4 +1,4 @@
-//! Shared code of the anomalies that each rest on one observation of the test bed
+//! Shared code for the anomalies that are each based on one observation by the test bed
 //! ([`checker_history::observation`]).
 
 use checker_history::observation::{Observation, RECOVERED};
@@ -9,14 +9,14 @@ use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim, text};
 
-/// One finding for each observation that has the anomaly's name as its kind.
+/// Reports one finding for each observation whose kind is the anomaly's name.
 pub fn report(history: &History, kind: Kind, findings: &mut Findings) {
     for observation in history.observed(kind.name()) {
         findings.add_whole(kind, 1, || finding(history, &observation));
     }
 }
 
-/// An observation as a finding.
+/// Converts an observation to a finding.
 pub fn finding(history: &History, observation: &Observation) -> Finding {
     let mut details = Details::new(history)
         .op("op", Some(observation.id))
@@ -37,32 +37,32 @@ pub fn named<'h>(raw: &Lookup<'h>, finding: &Finding) -> Result<Observation<'h>,
     found.ok_or("the operation is an observation")
 }
 
-/// The finding repeats what was observed.
+/// Confirms that the finding matches the observation.
 pub fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     let observed = named(raw, finding)?.message();
     claim(observed == text(finding, "message"), "that was observed")
 }
 
-/// The observation's own words.
+/// Returns the observation's message as a sentence.
 pub fn describe(witness: &Json) -> String {
     let message = witness.get("message").and_then(Json::as_str);
     format!("{}.", message.unwrap_or("?").trim_end_matches('.'))
 }
 
-/// The waits for recovery that ran into their limit.
+/// The waits for recovery that timed out.
 pub fn failed_recoveries(history: &History) -> impl Iterator<Item = Observation<'_>> {
     let all = history.observed(RECOVERED);
     all.filter(|one| one.op.outcome == Outcome::Fail)
 }
 
-/// The partitions that, for the whole of a failed recovery, the cluster said do not exist.
+/// The partitions that the cluster reported as unknown throughout a failed recovery.
 pub fn unknown_partitions(history: &History, recovery: &Observation) -> Vec<KeyId> {
     let keys = history.keys();
     if let Some(names) = recovery.value.get("unknown-partitions") {
         let names = names.as_array().into_iter().flatten();
         return names.filter_map(|name| keys.find(name.as_str()?)).collect();
     }
-    // Earlier versions of the harness said it in words only.
+    // Histories from earlier versions of the harness have this only in the message text.
     let known = recovery.message().strip_prefix("only partitions [");
     let known = known.and_then(|rest| rest.strip_suffix("] are known"));
     let limit = history.config.get("recovery-limit-seconds");

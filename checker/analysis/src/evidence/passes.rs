@@ -1,26 +1,26 @@
-//! Complete passes (`drain`): which messages each of them returned, and since when each message is
-//! known to have existed.
+//! Full reads (`drain`): the messages that each one returned, and since when each message is known
+//! to have existed.
 //!
-//! A pass speaks for a range of offsets: every record that existed in it was returned by polls of
-//! the pass's own process between its invocation and its completion. A pass that was cut short has
-//! no completion that ended ok, and proves nothing. Where its reader went on to ask after the last
-//! record, and got nothing, it speaks for the log's end as well, whatever brokers name as that.
+//! A full read covers a range of offsets: its process's polls returned every record in that range
+//! between its invocation and its completion. A full read that was cut short has no ok completion,
+//! and proves nothing. If its consumer polled past the last record and received nothing, it also
+//! proves where the log ends, whatever the brokers report.
 
 use checker_history::{Drain, Function, KeyId, Op, Outcome, ProcessId, RunKind};
 use rustc_hash::FxHashMap;
 
 use crate::facts::{Facts, NONE, acknowledged};
 
-/// One pass over one key.
+/// One full read of one key.
 #[derive(Debug)]
 pub struct Pass {
-    /// What the history says of it.
+    /// Its entry in the history.
     pub drain: Drain,
     /// When it was invoked.
     pub invoked: u32,
-    /// When it was complete.
+    /// When it completed.
     pub completed: u32,
-    /// Its reader asked for more than the last record that it got, and there was none.
+    /// Its consumer polled past the last record it received, and got nothing.
     pub asked_on: bool,
     returned: Vec<bool>,
 }
@@ -33,20 +33,20 @@ impl Pass {
     }
 }
 
-/// All passes, and the evidence that they are held against.
+/// All full reads, and the evidence to compare them with.
 #[derive(Debug, Default)]
 pub struct Passes {
     /// By key, in the order of their completions.
     by_key: FxHashMap<KeyId, Vec<Pass>>,
-    /// By key: the moment from which on each message is known to have existed.
+    /// By key: the moment from which each message is known to have existed.
     proven: FxHashMap<KeyId, Vec<u32>>,
 }
 
-/// A message of whose existence there is no proof.
+/// Marks a message that is not proven to have existed.
 pub const UNPROVEN: u32 = u32::MAX;
 
 impl Passes {
-    /// Collects them. Costs nothing where the history has none.
+    /// Collects the full reads. Costs nothing if the history has none.
     #[must_use]
     pub fn collect(facts: &Facts) -> Passes {
         let mut passes = Passes::default();
@@ -89,7 +89,8 @@ impl Passes {
         passes
     }
 
-    /// What this operation proves to exist: what it acknowledged, and what an ok poll returned.
+    /// Records the messages that this operation proves to exist: acknowledged, or returned by an ok
+    /// poll.
     fn prove(&mut self, facts: &Facts, op: &Op) {
         for run in facts.history.runs(op) {
             let Some(proven) = self.proven.get_mut(&run.key) else {
@@ -115,8 +116,8 @@ impl Passes {
 
     fn fill(&mut self, facts: &Facts, op: &Op, slots: &[(u32, u32, KeyId, usize)]) {
         for &(invoked, completed, key, at) in slots {
-            // A poll without an invocation began at an unknown time: in the pass, for its process
-            // does one thing after the other.
+            // A poll without an invocation began at an unknown time, but within the full read,
+            // because a process is sequential.
             let began = match op.invoked.seq {
                 0 => op.completed.seq,
                 known => known,
@@ -126,7 +127,7 @@ impl Passes {
             }
             let pass = &mut self.by_key.get_mut(&key).expect("slots are made of passes")[at];
             let runs = facts.history.runs(op).iter();
-            // What came of another key does not tell that this one was asked.
+            // Records of another key do not prove that this key was fetched.
             let nothing_came = runs
                 .clone()
                 .all(|run| facts.history.records(run).is_empty());
@@ -141,13 +142,13 @@ impl Passes {
         }
     }
 
-    /// The passes over a key, in the order of their completions.
+    /// The full reads of a key, in order of completion.
     #[must_use]
     pub fn of(&self, key: KeyId) -> &[Pass] {
         self.by_key.get(&key).map_or(&[], Vec::as_slice)
     }
 
-    /// The moment from which on a message is known to have existed; `UNPROVEN` if there is none.
+    /// The moment from which a message is known to have existed; `UNPROVEN` if there is none.
     #[must_use]
     pub fn proven_at(&self, key: KeyId, number: u32) -> u32 {
         self.proven
@@ -156,8 +157,8 @@ impl Passes {
     }
 }
 
-/// A read proves that the message was committed, except where consumers were allowed to see
-/// uncommitted records of transactions, or saw an aborted one (`G1a`).
+/// Whether a read proves that the message was committed. It does not if consumers may see
+/// uncommitted transactional records, or if the message was aborted (`G1a`).
 #[must_use]
 pub fn read_is_proof(facts: &Facts, key: KeyId, number: u32) -> bool {
     let message = &facts.key(key).messages[number as usize];

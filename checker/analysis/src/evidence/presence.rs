@@ -6,17 +6,17 @@ use super::passes::read_is_proof;
 use crate::facts::{Facts, KeyFacts, Message, NONE};
 use crate::findings::About;
 
-/// Whether a transaction sent it.
+/// Whether a transaction sent the message.
 pub(crate) fn by_transaction(facts: &Facts, message: &Message) -> bool {
     let writer = message.writer().map(|writer| facts.history.op(writer));
     writer.is_some_and(|writer| writer.transactional)
 }
 
-/// What a profile needs to know of a message that is missing.
+/// The properties of a missing message that a profile needs.
 ///
-/// Where producers do not wait for all replicas, what only a leader had is cut off with all that
-/// came after it, and the next leader fills the place. So an election explains no hole: an offset
-/// at which nothing is read, before others at which something is.
+/// Without `acks=all`, records that only the leader had are truncated along with everything after
+/// them, and the next leader reuses the offsets. So an election does not explain a hole: an offset
+/// at which nothing is read, below offsets at which something is.
 pub(crate) fn about(facts: &Facts, key: KeyId, message: &Message) -> About {
     let log = &facts.key(key).log;
     let alone = |index: u32| {
@@ -36,7 +36,7 @@ pub(crate) fn about(facts: &Facts, key: KeyId, message: &Message) -> About {
         .inexcusable(is_hole)
 }
 
-/// The one offset of a message that is known to have been in the log.
+/// The unique offset of a message that is known to have been in the log.
 pub(crate) fn proven_at(
     facts: &Facts,
     key: &KeyFacts,
@@ -48,7 +48,7 @@ pub(crate) fn proven_at(
     (known && first == key.last(message)).then(|| key.log.offsets.at(first))
 }
 
-/// Since when it is known to have been there.
+/// The moment from which a message is known to have been in the log.
 pub(crate) fn known_since(facts: &Facts, message: &Message) -> u32 {
     let writer = message.writer().filter(|_| message.acknowledged());
     let op = writer.or(message.first_reader());

@@ -1,9 +1,9 @@
-//! How far into its log each run of records reaches: one walk through the history for all that ask.
+//! Computes the highest offset of each run of records, in one scan of the history.
 //!
-//! Three analyses want the highest offset of every run: what was acknowledged and what was
-//! delivered before a broker was asked for its watermark (`stale-watermark`,
-//! `visible-above-watermark`), and what was known to exist when a consumer polled
-//! ([`crate::realtime_lag`]). Records are most of a history, so they are walked over once.
+//! Three analyses need it: `stale-watermark` and `visible-above-watermark`, for what was
+//! acknowledged and delivered before a ListOffsets request, and [`crate::realtime_lag`], for what
+//! was known to exist when a consumer polled. Records make up most of a history, so they are
+//! scanned only once.
 
 use checker_history::{Function, History, Op, OpId, Outcome, Record, RunKind, Sample};
 
@@ -26,7 +26,7 @@ pub(crate) fn walk(
             for run in history.runs(op) {
                 let sent = run.kind == RunKind::Send;
                 if sent || run.kind == RunKind::Poll {
-                    // The offset that stands for "not known" is the lowest of all.
+                    // `NO_OFFSET` is lower than every other offset.
                     let offsets = history.records(run).iter().map(|record| record.offset);
                     reached.push(Reach {
                         key: run.key,
@@ -50,15 +50,15 @@ pub(crate) fn walk(
     }
 }
 
-/// The highest offsets that were known when brokers were asked.
+/// The highest offsets known at the time of each ListOffsets request.
 pub(crate) struct Reached {
-    /// To producers.
+    /// Acknowledged to producers.
     pub acknowledged: Frontiers,
-    /// To consumers.
+    /// Delivered to consumers.
     pub delivered: Frontiers,
 }
 
-/// Walks the history; says also how far behind a consumer was at worst.
+/// Scans the history. Also returns the worst realtime lag.
 pub(crate) fn collect(facts: &Facts, watermarks: &Watermarks) -> (Reached, Option<RealtimeLag>) {
     let history = facts.history;
     let mut reached = Reached {
@@ -83,8 +83,8 @@ pub(crate) fn collect(facts: &Facts, watermarks: &Watermarks) -> (Reached, Optio
 
 impl Reached {
     fn note(&mut self, id: OpId, op: &Op, runs: &[Reach]) {
-        // A message with an offset was acknowledged, whatever became of its neighbours; one of a
-        // transaction only with all of it.
+        // A message with an offset was acknowledged, whatever happened to the rest of its batch. A
+        // transactional message is acknowledged only with its whole transaction.
         let alone = op.function == Function::Send && !op.transactional;
         let acknowledged = alone || op.function != Function::Poll && op.outcome == Outcome::Ok;
         for run in runs {
@@ -100,14 +100,14 @@ impl Reached {
     }
 }
 
-/// A leader's high watermark that does not cover an offset known before it was asked for.
+/// A leader's high watermark that does not cover an offset known before the request.
 pub(crate) struct Uncovered<'w> {
     pub sample: &'w Sample,
     offset: i64,
     known_by: OpId,
 }
 
-/// All of them, key by key.
+/// Finds all such high watermarks, key by key.
 pub(crate) fn uncovered<'w>(
     watermarks: &'w Watermarks,
     known: &Frontiers,
@@ -129,7 +129,7 @@ pub(crate) fn uncovered<'w>(
 }
 
 impl Uncovered<'_> {
-    /// As a finding; `role` names the field of the operation that knew the offset.
+    /// Converts it to a finding; `role` is the field name for the operation that knew the offset.
     pub fn finding(&self, history: &History, role: &str) -> Finding {
         Details::new(history)
             .key(self.sample.key)

@@ -1,12 +1,13 @@
-//! When a consumer's position may have moved: rebalances, and what else disturbs it.
+//! Tracks when a consumer's position may have moved: rebalances and other disturbances.
 //!
-//! Where a client records its rebalances, a subscription excuses a skip or a step back only across
-//! one of them. A client is known to record them for a key once an operation of its process has
-//! named the key in its rebalance log: being given a key is a rebalance too. The log has an entry
-//! for each time that keys were given or taken. Who took its keys by hand is moved by none.
+//! If a client records its rebalances, a subscription excuses a skip or a step back only across a
+//! rebalance. A client is known to record them for a key once an operation of its process lists the
+//! key in its rebalance log. The log has an entry for every assignment and revocation, including
+//! the first. A consumer with a manual assignment is never rebalanced.
 //!
-//! After a rebalance a consumer goes on where its group had committed, so one that goes on anywhere
-//! else has no excuse, where it is known that something was committed, and what may have been.
+//! After a rebalance a consumer resumes at its group's committed offset. Resuming anywhere else is
+//! not excused, provided that the group is known to have committed and all possible commits are
+//! known.
 
 use std::cell::OnceCell;
 
@@ -18,22 +19,22 @@ use super::jumps::Jump;
 use super::watermarks::Watermarks;
 use crate::facts::Facts;
 
-/// What moved positions, by process and in order of completion.
+/// The events that moved positions, by process and in order of completion.
 #[derive(Default)]
 pub(crate) struct Rebalances<'h> {
     logged: FxHashMap<(ProcessId, KeyId), Vec<u32>>,
-    /// When the operations in which they lie began, by their completion.
+    /// Maps the completion of each operation with a rebalance to its invocation.
     began: FxHashMap<u32, u32>,
     disturbed: FxHashMap<ProcessId, Vec<u32>>,
-    /// When a process last said what it wants to read, and whether it took keys by hand.
+    /// By process, each assign or subscribe, and whether it was a manual assignment.
     attached: FxHashMap<ProcessId, Vec<(u32, bool)>>,
-    /// Who ever began at the beginning on purpose: each rebalance may lead there again.
+    /// The processes that ever sought to the beginning. Any rebalance may take them there again.
     seeks: FxHashSet<ProcessId>,
     offsets: OnceCell<GroupOffsets<'h>>,
 }
 
 impl<'h> Rebalances<'h> {
-    /// Collects them; costs next to nothing where no consumer subscribed.
+    /// Collects the rebalances. Costs almost nothing if no consumer subscribed.
     pub fn collect(facts: &Facts<'h>) -> Rebalances<'h> {
         let mut all = Rebalances::default();
         let subscribes = |op: &Op| op.function == Function::Subscribe;
@@ -60,7 +61,7 @@ impl<'h> Rebalances<'h> {
                 let attached = all.attached.entry(op.process).or_default();
                 attached.push((op.completed.seq, op.function == Function::Assign));
             }
-            // A poll or transaction that did not end ok may rewind its consumer, or not.
+            // A poll or transaction that did not complete ok may or may not rewind its consumer.
             let undone = op.function.is_data() && op.outcome != Outcome::Ok;
             if reattached || undone || op.function == Function::Crash {
                 all.disturbed
@@ -72,25 +73,24 @@ impl<'h> Rebalances<'h> {
         all
     }
 
-    /// Whether a step is to be excused by nothing that is known: no rebalance lies there, or none
-    /// that can have led to where the consumer went on.
+    /// Whether a step is known to have no excuse: there was no rebalance, or none that can have led
+    /// to where the consumer resumed.
     pub fn excuse_nothing(&self, facts: &Facts<'h>, watermarks: &Watermarks, step: &Jump) -> bool {
         let to = facts.history.op(step.to_op);
-        // A group beside them excuses nothing of those who are not in it.
+        // A group in the same run does not excuse consumers outside it.
         let outside = |attached: &Vec<(u32, bool)>| attached.iter().all(|&(_, by_hand)| by_hand);
         if facts.history.has_members() && self.attached.get(&to.process).is_some_and(outside) {
             return true;
         }
         let polled = to.completed.seq;
-        // What was committed may be gone: then consumers begin where their settings say.
+        // The committed offset may have been deleted; consumers then follow `auto.offset.reset`.
         let gone = watermarks.of(step.key).deleted_below(polled) > Some(0);
         let gone = gone || facts.history.compacts();
         self.contiguous(facts, step) || !gone && self.led_elsewhere(facts, step)
     }
 
-    /// Whether a rebalance lies between two polls, or within the later, before which the group had
-    /// committed, and neither that nor anything else that may have been committed leads to where
-    /// the later poll begins.
+    /// Whether a rebalance occurred between two polls or during the later one, the group had
+    /// committed before it, and no possibly committed offset leads to where the later poll starts.
     fn led_elsewhere(&self, facts: &Facts<'h>, step: &Jump) -> bool {
         let (from, to) = (facts.history.op(step.from_op), facts.history.op(step.to_op));
         let between = from.completed.seq + 1..=to.completed.seq;
@@ -113,8 +113,8 @@ impl<'h> Rebalances<'h> {
     }
 
     /// Whether nothing can have moved the consumer between two polls: its rebalances are recorded,
-    /// and none lies between. One within the earlier poll may have come after its records, unless
-    /// it is the first since the consumer subscribed: by that it was given the key.
+    /// and none lies in between. A rebalance during the earlier poll may have followed its records,
+    /// unless it is the first since the consumer subscribed, which assigned the key.
     pub fn contiguous(&self, facts: &Facts, step: &Jump) -> bool {
         let (from, to) = (facts.history.op(step.from_op), facts.history.op(step.to_op));
         let within = |seq: &u32| (from.completed.seq..=to.completed.seq).contains(seq);

@@ -1,5 +1,5 @@
-//! What retention can explain: Kafka deletes a record only when it is older than `retention.ms`,
-//! or when its log has grown beyond `retention.bytes`.
+//! The deletions that retention can explain. Kafka deletes a record only when it is older than
+//! `retention.ms`, or when its log has grown beyond `retention.bytes`.
 
 use checker_history::History;
 use serde_json::Value as Json;
@@ -12,12 +12,12 @@ pub const UNKNOWN: &str = "unknown";
 /// How far a broker's clock may be ahead of the producer's, in ns: a quarter of `retention.ms`, but
 /// within these bounds.
 const CLOCK_SKEW: (i64, i64) = (1_000_000_000, 60_000_000_000);
-/// Bytes that a record takes beyond its payload at most, in a batch of its own.
+/// The maximum overhead of a record in bytes, when it is alone in its batch.
 const RECORD_OVERHEAD: i64 = 200;
 /// Kafka's default of `max.message.bytes`.
 const MAX_MESSAGE_BYTES: i64 = 1_048_588;
 
-/// The limits of a run that states them all.
+/// The retention limits of a run that records all of them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Retention {
     /// `retention.ms` in ns; `None` is unlimited.
@@ -29,7 +29,7 @@ pub(crate) struct Retention {
     clock_rate: f64,
 }
 
-/// Whether the run asked the cluster for its retention, and was not told.
+/// Whether the run queried the cluster's retention settings and did not get them.
 #[must_use]
 pub fn is_unknown(history: &History) -> bool {
     let settings = history.config.get("topic-config").and_then(Json::as_object);
@@ -37,7 +37,7 @@ pub fn is_unknown(history: &History) -> bool {
 }
 
 impl Retention {
-    /// `None` where anything may have been deleted at any time.
+    /// Returns `None` if any record may have been deleted at any time.
     pub fn of(history: &History) -> Option<Self> {
         let topic = history.config.get("topic-config")?;
         let broker = history.config.get("broker-config").unwrap_or(&Json::Null);
@@ -88,8 +88,8 @@ impl Retention {
         records.saturating_mul(self.payload.saturating_add(RECORD_OVERHEAD)) >= bytes
     }
 
-    /// Whether a record may have expired by `now` whose send began at `sent`; both in ns, and
-    /// negative where the history has no times.
+    /// Whether a record whose send began at `sent` may have expired by `now`. Both are in ns, and
+    /// negative if the history has no times.
     pub fn may_have_expired(&self, sent: i64, now: i64) -> bool {
         self.time.is_some_and(|limit| {
             // A fast clock gains on the producer's from the start of the run.

@@ -1,23 +1,24 @@
-//! The order of a partition's leaders, where ListOffsets responses carry no leader epoch.
+//! Infers the order of a partition's leaders when ListOffsets responses carry no leader epoch.
 //!
-//! A response is only evidence if it comes from the current leader, and not from a deposed one that
-//! has not yet heard of its successor. Without epochs, a broker that takes over from another starts
-//! a new term only if both hold:
+//! A response is evidence only if it comes from the current leader, not from a deposed one that has
+//! not yet learned of its successor. Without epochs, a broker that takes over from another starts a
+//! new term only if both hold:
 //!
-//! * It cannot be in a term that was seen before. It has never responded as leader, or has since
-//!   responded as a follower or been killed, or it reports a higher watermark than anyone before.
-//! * It is confirmed as leader. Before another broker responds it passes the highest watermark so
-//!   far; or it reaches that watermark, and the earlier leader does not go on to pass it; or no
-//!   other broker responds for the rest of a complete history.
+//! * It cannot be in a term that was seen before: it has never responded as leader, or has since
+//!   responded as a follower or been killed, or it reports a higher high watermark than any before.
+//! * It is confirmed as leader: before another broker responds, it exceeds the highest high
+//!   watermark so far; or it reaches that offset, and the earlier leader does not later exceed it;
+//!   or no other broker responds for the rest of a complete history.
 //!
 //! Any other response has no term, and proves nothing. Nor does the only response of a history.
 
 use checker_history::{FaultStage, Function, History, Outcome};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-/// When brokers were seen to give up whatever they did not then claim to lead.
+/// The moments at which brokers are known to have lost leadership of every partition that they did
+/// not claim then.
 pub(super) struct Resignations {
-    /// By broker, ascending: its kills, and its responses that refused a partition.
+    /// By broker, ascending: its kills, and its responses with an error for a partition.
     by_broker: FxHashMap<i64, Vec<u32>>,
     /// The starts of restarts of all brokers.
     restarts: Vec<u32>,
@@ -29,7 +30,7 @@ impl Resignations {
         let with_offsets: FxHashSet<_> = history.samples.iter().map(|one| one.op).collect();
         for (id, op) in history.iter() {
             let field = |name: &str| history.detail(op)?.other.get(name);
-            // One with offsets and no refusal may be of a request for other partitions.
+            // A response with offsets and no error may belong to a request for other partitions.
             if op.function == Function::ListOffsets
                 && op.outcome == Outcome::Ok
                 && (field("refused").is_some() || !with_offsets.contains(&id))

@@ -1,9 +1,10 @@
-//! Changes of topics that were acknowledged, and brokers that deny them.
+//! Acknowledged topic changes, and brokers that contradict them.
 //!
-//! The change is the last of its matter (whether the topic is there, or one setting): every other
-//! one failed, or was acknowledged before it was invoked. Brokers learn of changes one by one, and
-//! one that is cut off not at all, so a single answer proves nothing. A broker's last answers must
-//! all contradict the change, for [`SETTLED`] or longer, after the last fault is over.
+//! The change must be the last one on its subject (the topic's existence, or one config): every
+//! other one failed, or was acknowledged before this one was invoked. Brokers learn of changes at
+//! different times, and a partitioned broker not at all, so a single response proves nothing. A
+//! broker's last responses must all contradict the change, for at least [`SETTLED`], after the last
+//! fault has ended.
 
 use std::collections::BTreeMap;
 
@@ -11,21 +12,22 @@ use checker_history::{FaultStage, Function, History, OpId, Outcome, TopicState};
 
 use crate::findings::Details;
 
-/// Nanoseconds within which a broker that is well has heard of a change.
+/// The time in nanoseconds within which a healthy broker learns of a change.
 pub(crate) const SETTLED: i64 = 10_000_000_000;
 
 type Observed<'h> = (OpId, &'h TopicState);
 
-/// What a history has of one topic, in the order of completion.
+/// One topic's changes and responses, in order of completion.
 #[derive(Default)]
 pub(crate) struct Topic<'h> {
-    /// Those that may have happened.
+    /// The changes that may have taken effect.
     pub(crate) changes: Vec<Observed<'h>>,
     /// By broker, since the last fault.
     answers: BTreeMap<Option<i64>, Vec<Observed<'h>>>,
 }
 
-/// `None` where nothing can be judged: a fault goes on, or nobody knows of a change what it was.
+/// Returns `None` if nothing can be checked: a fault is still active, or a change's content is
+/// unknown.
 pub(crate) fn collect(history: &History) -> Option<BTreeMap<&str, Topic<'_>>> {
     if history.details.iter().all(|detail| detail.topic.is_none()) {
         return None;
@@ -58,7 +60,7 @@ pub(crate) fn collect(history: &History) -> Option<BTreeMap<&str, Topic<'_>>> {
 }
 
 impl<'h> Topic<'h> {
-    /// The change that certainly came after all others of its matter.
+    /// The change that definitely came after all others on its subject.
     pub(crate) fn last(
         &self,
         history: &History,
@@ -72,7 +74,8 @@ impl<'h> Topic<'h> {
         (alone && op.outcome == Outcome::Ok).then_some(last)
     }
 
-    /// A broker that keeps contradicting a change; the change, its first and its last such answer.
+    /// A broker that keeps contradicting a change, with the change and its first and last such
+    /// response.
     pub(crate) fn denial(
         &self,
         history: &History,
@@ -111,14 +114,14 @@ mod tests {
     use crate::testing::forbidden;
     use checker_history::read::read_from;
 
-    /// Outcome, operation, and what it says of the topic.
+    /// The outcome, the operation, and the topic's state.
     type Event = (&'static str, &'static str, &'static str);
 
     const DELETE: Event = ("ok", "change", r#""exists":false"#);
     const THERE: Event = ("ok", "inspect", r#""exists":true,"settings":{"a":"1"}"#);
     const SET: Event = ("ok", "change", r#""settings":{"a":"2"}"#);
 
-    /// Of operations six seconds apart, after what `before` has.
+    /// The findings for operations six seconds apart, preceded by `before`.
     fn found(before: &str, steps: &[Event]) -> Vec<&'static str> {
         let mut text = before.to_owned();
         for (at, (outcome, f, state)) in (1_i64..).zip(steps) {

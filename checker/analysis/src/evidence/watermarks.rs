@@ -1,8 +1,8 @@
-//! Answers to `list-offsets` by key, in real-time order, and when one of them may be excused.
+//! ListOffsets responses by key, in real-time order, and the rules for excusing one.
 //!
-//! What an answer proves is decided by order alone, never by a threshold of time: something
-//! *completed* before the answer was *asked for*. And an answer may come from a deposed leader that
-//! has not heard of its successor yet: see [`KeyAnswers::speaks_for_leader`].
+//! Only order decides what a response proves, never a time threshold: something *completed* before
+//! the request was *invoked*. A response may also come from a deposed leader that has not yet
+//! learned of its successor: see [`KeyAnswers::speaks_for_leader`].
 
 use std::cell::LazyCell;
 
@@ -10,22 +10,23 @@ use checker_history::{History, KeyId, OpId, Sample};
 
 use super::terms::{self, Resignations};
 
-/// One answer with its place in real time.
+/// One ListOffsets response for a key, with its position in real time.
 #[derive(Clone, Copy, Debug)]
 pub struct Answer {
-    /// What was answered.
+    /// The response's content.
     pub sample: Sample,
-    /// When it was asked for.
+    /// When the request was invoked.
     pub invoked: u32,
-    /// When it arrived.
+    /// When the response arrived.
     pub completed: u32,
-    /// Its place in the order of leaders: the leader epoch, or, where no response for the key has
-    /// one, what can be inferred from which broker responded when.
+    /// Its position in the sequence of leaders: the leader epoch or, if no response for the key has
+    /// one, a term inferred from which broker responded when.
     pub term: Option<i64>,
 }
 
 impl Answer {
-    /// Whether a broker answered that names another one as the leader: its watermark lags.
+    /// Whether the responding broker names another broker as the leader, so that its high watermark
+    /// lags.
     #[must_use]
     pub fn is_of_follower(&self) -> bool {
         let both = self.sample.asked.zip(self.sample.leader);
@@ -33,46 +34,47 @@ impl Answer {
     }
 }
 
-/// The answers for one key, in the order in which they arrived.
+/// The ListOffsets responses for one key, in order of arrival.
 #[derive(Debug, Default)]
 pub struct KeyAnswers {
-    /// All of them.
+    /// All responses.
     pub answers: Vec<Answer>,
-    /// The highest log start in any of them.
+    /// The highest log start offset in any response.
     pub log_start: Option<i64>,
-    /// Records may be deleted, by the run's settings or because nobody knows them.
+    /// Records may be deleted: the run's settings allow it, or are unknown.
     pub deletes: bool,
-    /// Records are deleted, by the run's settings or by a client.
+    /// Records are known to be deleted, by the run's settings or by a client.
     expires: bool,
-    /// When every broker was killed and started again, for the last time.
+    /// The last restart of all brokers.
     pub restarted: Option<u32>,
-    /// The run was cut off: a successor may have had no time to answer.
+    /// The run was cut off, so a new leader may have had no time to respond.
     cut_off: bool,
-    /// The highest epoch in any of them.
+    /// The highest leader epoch in any response.
     pub highest_epoch: Option<i64>,
-    /// The highest [`Answer::term`] in any of them.
+    /// The highest [`Answer::term`] in any response.
     pub highest_term: Option<i64>,
-    /// The highest high watermark in any of them.
+    /// The highest high watermark in any response.
     pub highest_watermark: Option<i64>,
-    /// Whether a higher epoch arrived before each answer.
+    /// For each response, whether one with a higher epoch arrived before it.
     outdated: Vec<bool>,
-    /// The next answer of a higher epoch after each; the number of answers where none follows.
+    /// For each response, the next one with a higher epoch; the number of responses if none
+    /// follows.
     next_higher: Vec<u32>,
-    /// The highest log start up to each answer.
+    /// The highest log start offset up to each response.
     start_until: Vec<Option<i64>>,
-    /// Each answer of the highest epoch: when it or one before it was asked for at the latest, and
-    /// its position.
+    /// For each response with the highest epoch: the latest invocation among those so far, and its
+    /// position.
     last_leader: Vec<(u32, u32)>,
 }
 
-/// The answers by key.
+/// The ListOffsets responses by key.
 #[derive(Debug, Default)]
 pub struct Watermarks {
     keys: Vec<KeyAnswers>,
 }
 
 impl Watermarks {
-    /// Sorts a history's samples by key.
+    /// Groups a history's samples by key.
     #[must_use]
     pub fn collect(history: &History) -> Watermarks {
         let mut keys: Vec<KeyAnswers> = Vec::new();
@@ -111,13 +113,13 @@ impl Watermarks {
         Watermarks { keys }
     }
 
-    /// The answers for one key.
+    /// The responses for one key.
     #[must_use]
     pub fn of(&self, key: KeyId) -> &KeyAnswers {
         &self.keys[key.at()]
     }
 
-    /// Every key that was asked for.
+    /// Every key that has a response.
     pub fn iter(&self) -> impl Iterator<Item = (KeyId, &KeyAnswers)> {
         let keys = self
             .keys
@@ -129,11 +131,11 @@ impl Watermarks {
 }
 
 impl KeyAnswers {
-    /// Below which offset records may have been deleted by the event `moment`: the highest log
-    /// start in any answer before it. Where records may be deleted after a while the deletion may
-    /// be younger than those, and is bounded by the next answer of the last leader; without one, in
-    /// a run that is known to delete records, anything may be gone. Where the run's settings delete
-    /// nothing, a log start that rises later explains nothing: it may be the loss itself.
+    /// The offset below which records may have been deleted by the event `moment`: the highest log
+    /// start offset in any earlier response. If retention may delete records, a deletion may be
+    /// more recent, so the bound is the last leader's next response. Without one, in a run known to
+    /// delete records, anything may be gone. If the run's settings delete nothing, a later rise of
+    /// the log start offset excuses nothing: it may be the loss itself.
     #[must_use]
     pub fn deleted_below(&self, moment: u32) -> Option<i64> {
         let after = self.last_leader.partition_point(|&(at, _)| at <= moment);
@@ -149,8 +151,8 @@ impl KeyAnswers {
         self.start_until[..until].last().copied().flatten()
     }
 
-    /// An answer that the log begins above an offset, asked for after a moment: the first that said
-    /// so, or the last of all.
+    /// A response, requested after `moment`, whose log start offset is above `offset`: the first
+    /// one above it, or else the last response.
     #[must_use]
     pub fn begins_above(&self, offset: i64, moment: u32) -> Option<&Answer> {
         let first = self
@@ -161,8 +163,8 @@ impl KeyAnswers {
         two.find(|answer| answer.sample.log_start > Some(offset) && answer.invoked > moment)
     }
 
-    /// How often an answer, completed before the event `until`, named a higher leader epoch than
-    /// all before it.
+    /// The number of responses completed before the event `until` that had a higher leader epoch
+    /// than all earlier ones.
     #[must_use]
     pub fn epochs_begun(&self, until: u32) -> u64 {
         let mut known = None;
@@ -175,20 +177,23 @@ impl KeyAnswers {
         begun
     }
 
-    /// Whether the answer at that position, whose watermark does not cover `offset`, speaks for the
-    /// leader of its time. It does not if it has no term or is a follower's; if a higher epoch was
-    /// seen before it; or if one is seen after it before the same epoch's leader shows that it does
-    /// cover the offset.
-    /// (A deposed leader may go on answering for as long as nobody tells it, and its successor may
-    /// be slow to answer: so not the very next answer counts, but the next one that decides. A
-    /// leader that covers the offset later, in its own epoch, was its leader all along. Where the
-    /// run was cut off, the lack of a successor decides nothing.)
+    /// Whether the response at `position`, whose high watermark does not cover `offset`, is known
+    /// to come from the leader at that time.
+    ///
+    /// It is not if it has no term, comes from a follower, or follows a higher epoch. Nor is it if
+    /// a higher epoch is seen later, before the same epoch's leader has covered the offset.
+    ///
+    /// A deposed leader may respond until it learns of the election, and its successor may be slow
+    /// to respond, so the next decisive response counts, not simply the next one. A leader that
+    /// later covers the offset in its own epoch was the leader all along. If the run was cut off,
+    /// the absence of a successor proves nothing.
     #[must_use]
     pub fn speaks_for_leader(&self, position: usize, offset: i64) -> bool {
         self.speaks_for_leader_by(position, offset, |sample| sample.high_watermark)
     }
 
-    /// The same, where it is this `end` of a response that has to cover the offset.
+    /// Like [`Self::speaks_for_leader`], but `end` selects the offset in a response that must cover
+    /// `offset`.
     pub(crate) fn speaks_for_leader_by(
         &self,
         position: usize,
@@ -229,8 +234,8 @@ impl KeyAnswers {
         }
     }
 
-    /// What [`KeyAnswers::deleted_below`] looks up: once, for there may be as many who ask as
-    /// answers.
+    /// Precomputes the tables for [`KeyAnswers::deleted_below`], which may be called as often as
+    /// there are responses.
     fn note_starts(&mut self) {
         let (mut start, mut asked) = (None, 0);
         for (position, answer) in (0..).zip(&self.answers) {
@@ -243,7 +248,7 @@ impl KeyAnswers {
         }
     }
 
-    /// Who was outdated when, and by whom: once, so that no answer is compared with all others.
+    /// Precomputes `outdated` and `next_higher`, to avoid comparing each response with all others.
     fn compare_epochs(&mut self) {
         let mut highest = None;
         let mut waiting: Vec<u32> = Vec::new(); // Their epochs do not grow.
@@ -262,7 +267,7 @@ impl KeyAnswers {
         }
     }
 
-    /// Calls `judge` for each answer, with all answers that arrived before it was asked for.
+    /// Calls `judge` for each response, with all responses that arrived before its request.
     pub fn after_settled<'a>(&'a self, mut judge: impl FnMut(&'a Answer, &[&'a Answer])) {
         let mut by_invocation: Vec<&Answer> = self.answers.iter().collect();
         if !by_invocation.is_sorted_by_key(|answer| answer.invoked) {
@@ -279,19 +284,19 @@ impl KeyAnswers {
     }
 }
 
-/// The highest offset of each key known at each moment, as far as answers can tell moments apart.
+/// The highest known offset of each key over time, at the resolution of ListOffsets requests.
 #[derive(Debug)]
 pub struct Frontiers {
-    /// When answers were asked for, ascending.
+    /// The invocations of the requests, ascending.
     asked: Vec<u32>,
-    /// How many of them were asked for up to now.
+    /// The number of requests invoked so far.
     passed: usize,
-    /// By key: steps (moment, offset, by which operation).
+    /// By key: steps of (moment, offset, operation).
     steps: Vec<Vec<(u32, i64, OpId)>>,
 }
 
 impl Frontiers {
-    /// Nothing is known yet.
+    /// Creates frontiers with no known offsets.
     #[must_use]
     pub fn new(watermarks: &Watermarks) -> Frontiers {
         let answers = watermarks.keys.iter().flat_map(|key| &key.answers);
@@ -305,7 +310,7 @@ impl Frontiers {
         }
     }
 
-    /// From `moment` on (moments must not go back), `offset` is known to be in the log.
+    /// Records that `offset` is known to be in the log from `moment` on. Moments must not decrease.
     pub fn advance(&mut self, key: KeyId, moment: u32, offset: i64, op: OpId) {
         let known = self.steps[key.at()].last();
         if known.is_some_and(|&(_, highest, _)| highest >= offset) {
@@ -321,7 +326,7 @@ impl Frontiers {
         let asked_last = self.passed.checked_sub(1).map(|at| self.asked[at]);
         let steps = &mut self.steps[key.at()];
         match steps.last_mut() {
-            // Whoever can see the step before can see this one.
+            // No request was invoked since the previous step, so this step replaces it.
             Some(last) if asked_last.is_none_or(|asked| asked <= last.0) => {
                 *last = (moment, offset, op);
             }
@@ -329,8 +334,8 @@ impl Frontiers {
         }
     }
 
-    /// The highest offset of a key known strictly before a moment at which an answer was asked
-    /// for, and by which operation.
+    /// The highest offset of a key known strictly before a request's invocation, and the operation
+    /// that proves it.
     #[must_use]
     pub fn before(&self, key: KeyId, moment: u32) -> Option<(i64, OpId)> {
         let steps = &self.steps[key.at()];
@@ -346,7 +351,7 @@ mod tests {
     use super::*;
     use checker_history::script::script;
 
-    /// What [`KeyAnswers::deleted_below`] says, answer by answer.
+    /// A naive implementation of [`KeyAnswers::deleted_below`].
     fn by_definition(key: &KeyAnswers, moment: u32) -> Option<i64> {
         let after = |answer: &Answer| answer.invoked > moment && answer.term == key.highest_term;
         if key.expires && !key.answers.iter().any(after) {

@@ -1,16 +1,16 @@
-//! The order in which Clojure lists a set of integers, or of lists of integers.
+//! Clojure's iteration order for a set of integers, or of lists of integers.
 //!
-//! Where an offset holds several messages, jepsen.tests.kafka goes on with "the first" of a hash
-//! set; of several longest reads Elle goes on with the last. To agree with them to the letter, we
-//! pick the same one: Clojure hashes a long by Murmur3, a vector by folding its elements, and walks
-//! its trie five bits at a time, the lowest first.
+//! If an offset holds several messages, jepsen.tests.kafka continues with the first element of a
+//! hash set; of several longest reads, Elle continues with the last. To match them exactly, this
+//! module picks the same one. Clojure hashes a long with Murmur3 and a vector by folding its
+//! elements, and walks its trie five bits at a time, lowest first.
 
 use std::cmp::Ordering;
 
 use checker_history::{Value, Values};
 
-/// Compares two values by their place in a Clojure set. Values that are not integers stand behind
-/// integers, in an order of our own.
+/// Compares two values by their order in a Clojure set. Non-integers sort after integers, in the
+/// checker's own order.
 pub(crate) fn compare(values: &Values, a: Value, b: Value) -> Ordering {
     let place = |value: Value| value.as_integer().map(place);
     match (place(a), place(b)) {
@@ -19,7 +19,7 @@ pub(crate) fn compare(values: &Values, a: Value, b: Value) -> Ordering {
     }
 }
 
-/// The place of a vector of integers in a Clojure set; 0 where an element is none.
+/// The sort key of a vector of integers in a Clojure set; 0 if an element is not an integer.
 pub(crate) fn list_place(list: impl ExactSizeIterator<Item = Value>) -> u64 {
     let count = list.len() as u32;
     let folded = list
@@ -61,7 +61,7 @@ fn mix(hash: u32, word: u32) -> u32 {
         .wrapping_add(0xe654_6b64)
 }
 
-/// The end of Murmur3 over so many bytes (Clojure takes a collection's count for them).
+/// Murmur3's finalizer for `length` bytes (for a collection, Clojure passes the element count).
 fn finish(hash: u32, length: u32) -> u32 {
     let hash = hash ^ length;
     let hash = (hash ^ hash >> 16).wrapping_mul(0x85eb_ca6b);

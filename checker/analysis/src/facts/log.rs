@@ -1,9 +1,9 @@
-//! The log of one key as the history shows it: which messages stand at which offsets.
+//! The log of one key as the history shows it: which messages are at which offsets.
 //!
-//! Offsets have gaps (control records, aborted or unseen messages), so positions are counted
-//! densely: index `i` is the i-th offset at which anything was seen. One offset with several
-//! messages is a conflict: one of them stands in the order, the others beside it. Memory is
-//! bounded by the number of entries, however large the offsets are.
+//! Offsets have gaps (control records, aborted or unseen messages), so positions are numbered
+//! densely: index `i` is the i-th offset at which anything was seen. An offset with several
+//! messages is a conflict: one message is in the version order, and the others are listed
+//! separately. Memory is bounded by the number of entries, however large the offsets are.
 
 use checker_history::Record;
 
@@ -19,15 +19,15 @@ pub enum LogBuilder {
         base: i64,
         /// Message, or [`NONE`].
         messages: Vec<u32>,
-        /// Further messages.
+        /// Further messages at offsets that already have one.
         conflicts: Vec<(i64, u32)>,
     },
-    /// Every entry; offsets too far apart for a table.
+    /// A list of all entries, for offsets too sparse for a table.
     List(Vec<(i64, u32)>),
 }
 
 impl LogBuilder {
-    /// For offsets of that span.
+    /// Creates a builder for offsets in the given span.
     #[must_use]
     pub fn new(offsets: &Span) -> LogBuilder {
         match offsets.table() {
@@ -40,7 +40,7 @@ impl LogBuilder {
         }
     }
 
-    /// The message stands at the offset.
+    /// Records that a message is at an offset.
     #[inline]
     pub fn add(&mut self, offset: i64, message: u32) {
         match self {
@@ -60,7 +60,7 @@ impl LogBuilder {
         }
     }
 
-    /// The log.
+    /// Builds the log.
     #[must_use]
     pub fn finish(self) -> Log {
         let mut log = Log::default();
@@ -113,7 +113,7 @@ pub struct Log {
     pub offsets: Offsets,
     /// Message by index.
     pub order: Vec<u32>,
-    /// Further messages by index, sorted.
+    /// Further messages at indices that already have one, sorted.
     pub conflicts: Vec<(u32, u32)>,
 }
 
@@ -125,8 +125,8 @@ impl Log {
         self.offsets.index_of(offset)
     }
 
-    /// How many of these records, each with its message beside it, stand one after the other from
-    /// an index on.
+    /// The number of leading records, with their message numbers, that match consecutive log
+    /// entries starting at index `from`.
     #[must_use]
     #[inline]
     pub fn in_a_row(&self, from: u32, records: &[Record], messages: &[u32]) -> usize {

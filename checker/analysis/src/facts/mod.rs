@@ -1,10 +1,10 @@
-//! Facts derived from a history once, which the analyses share: messages, writers, readers,
+//! Facts derived once from a history and shared by the analyses: messages, writers, readers,
 //! acknowledgements, and the log of every key.
 //!
-//! Two dialects differ in what counts as written. [`Dialect::Jepsen`] judges whole operations, as
-//! jepsen.tests.kafka does. [`Dialect::Own`] judges micro-ops: in a non-transactional send, a
-//! message with an offset was acknowledged whatever became of its neighbours, so that one message
-//! that timed out cannot hide a lost batch (section 8).
+//! The two dialects differ in what counts as written. [`Dialect::Jepsen`] considers whole
+//! operations, as jepsen.tests.kafka does. [`Dialect::Own`] considers micro-ops: in a
+//! non-transactional send, a message with an offset was acknowledged whatever happened to the rest
+//! of the batch, so one timed-out message cannot hide a lost batch (section 8).
 
 pub(crate) mod clojure;
 mod log;
@@ -30,27 +30,27 @@ use rustc_hash::FxHashMap;
 use log::LogBuilder;
 use numbering::Span;
 
-/// Whose definitions hold where they differ.
+/// The set of definitions that applies where this checker and jepsen.tests.kafka differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dialect {
-    /// jepsen.tests.kafka, to the letter.
+    /// Exactly those of jepsen.tests.kafka.
     Jepsen,
-    /// Ours: section 8.
+    /// The checker's own: section 8.
     Own,
 }
 
-/// What is known of one message: one value of one key.
+/// The facts about one message, which is one value of one key.
 #[derive(Clone, Copy, Debug)]
 pub struct Message {
     /// Its value.
     pub value: Value,
-    /// The last operation that sent it, completed if any is; [`NONE`] if nobody did.
+    /// The last operation that sent it, preferring completed ones; [`NONE`] if it was never sent.
     pub writer: u32,
     /// The first completion of any type that polled it; [`NONE`] if none did.
     pub first_reader: u32,
-    /// Its last index in the order; [`NONE`] if it has none.
+    /// Its last index in the version order; [`NONE`] if it has none.
     pub index: u32,
-    /// How many micro-ops sent it, counted up to 255.
+    /// The number of micro-ops that sent it, saturating at 255.
     pub sends: u8,
     flags: u8,
 }
@@ -63,7 +63,7 @@ const FAILED: u8 = 2;
 const READ_OK: u8 = 4;
 const READ: u8 = 8;
 const SENT_OK: u8 = 16;
-/// It was seen at several indices, or beside another one: [`KeyFacts::first`] knows.
+/// The message was seen at several indices, or in a conflict: see [`KeyFacts::first`].
 const SPREAD: u8 = 32;
 
 impl Message {
@@ -79,14 +79,14 @@ impl Message {
         }
     }
 
-    /// Its producer was told that it is safe.
+    /// Whether its producer received an acknowledgement.
     #[must_use]
     #[inline]
     pub fn acknowledged(&self) -> bool {
         self.flags & ACKNOWLEDGED != 0
     }
 
-    /// A send of it certainly failed.
+    /// Whether a send of it definitely failed.
     #[must_use]
     #[inline]
     pub fn failed(&self) -> bool {
@@ -129,7 +129,7 @@ impl Message {
     }
 }
 
-/// One key.
+/// The facts about one key.
 #[derive(Debug)]
 pub struct KeyFacts {
     /// The key.
@@ -139,7 +139,8 @@ pub struct KeyFacts {
     /// Its log.
     pub log: Log,
     numbering: Numbering,
-    /// First and last index of messages that have more than one, or none in the order.
+    /// The first and last index of messages that have several indices, or are not in the version
+    /// order.
     spread: FxHashMap<Value, (u32, u32)>,
 }
 
@@ -173,7 +174,7 @@ impl KeyFacts {
         self.numbering.find(value)
     }
 
-    /// The message at an index of the order.
+    /// The message at an index of the version order.
     #[must_use]
     #[inline]
     pub fn at_index(&self, index: u32) -> &Message {
@@ -181,14 +182,14 @@ impl KeyFacts {
     }
 }
 
-/// Everything derived.
+/// All facts derived from a history.
 #[derive(Debug)]
 pub struct Facts<'h> {
-    /// What it is derived from.
+    /// The source history.
     pub history: &'h History,
-    /// By whose definitions.
+    /// The definitions in use.
     pub dialect: Dialect,
-    /// Whose acknowledgement producers asked for; all replicas' where nobody says.
+    /// The producers' `acks` setting; `all` if unspecified.
     pub acks: Acks,
     /// The profile excuses transactions that the protocol itself aborts (KAFKA-17754).
     pub excuses_aborts: bool,
@@ -203,7 +204,7 @@ pub struct Facts<'h> {
 }
 
 impl<'h> Facts<'h> {
-    /// Derives them: four passes over the records, by key on all cores.
+    /// Derives the facts in four scans of the records, in parallel by key.
     #[must_use]
     pub fn derive(history: &'h History, dialect: Dialect) -> Facts<'h> {
         let shards = Shards::of(history);
@@ -262,8 +263,8 @@ impl<'h> Facts<'h> {
         keys[key.at()]
     }
 
-    /// The last index of a key at which a message was read; `None` if none was. Of one that
-    /// stands at several places nobody knows here at which.
+    /// The last index of a key at which a message was read; `None` if none was. Duplicated messages
+    /// are ignored, because the index at which they were read is not known here.
     #[must_use]
     pub fn last_read(&self, key: KeyId) -> Option<u32> {
         let last = |key: &KeyFacts| {
@@ -293,14 +294,14 @@ impl<'h> Facts<'h> {
         self.history.records(run).iter().copied().zip(numbers)
     }
 
-    /// The records of a run, and the numbers of their messages beside them.
+    /// The records of a run and their message numbers, as parallel slices.
     #[must_use]
     #[inline]
     pub fn columns_of(&self, run: &Run) -> (&[Record], &[u32]) {
         (self.history.records(run), self.message_of.of(run))
     }
 
-    /// Every record that was read of a key, as they are stored, and the numbers of their messages.
+    /// All polled records of a key in storage order, and their message numbers.
     #[must_use]
     #[inline]
     pub fn read_of(&self, key: KeyId) -> (&[Record], &[u32]) {
@@ -311,23 +312,24 @@ impl<'h> Facts<'h> {
         (records, numbers)
     }
 
-    /// The number of the message at a place of a run; `None` behind its end.
+    /// The number of the message at a position in a run; `None` past its end.
     #[must_use]
     #[inline]
     pub fn message_at(&self, run: &Run, place: u32) -> Option<u32> {
         self.message_of.of(run).get(place as usize).copied()
     }
 
-    /// It ended ok; or nobody knows, but something that it sent was read by an ok poll (which, in
-    /// our own dialect, was not allowed to see uncommitted records of transactions).
+    /// Whether the operation completed ok, or is indeterminate but an ok poll read one of its
+    /// messages. In the checker's own dialect, a read_uncommitted poll proves nothing about a
+    /// transaction.
     #[must_use]
     #[inline]
     pub fn must_have_committed(&self, op: OpId) -> bool {
         self.committed[op.at()]
     }
 
-    /// Whether this operation's send of that record counts as written: it may take its place in
-    /// the log, and may be missed.
+    /// Whether this operation's send of the record counts as written, so that it has a position in
+    /// the log and can be reported as missing.
     #[must_use]
     #[inline]
     pub fn counts_as_written(&self, id: OpId, op: &Op, record: Record) -> bool {
@@ -339,7 +341,7 @@ impl<'h> Facts<'h> {
         }
     }
 
-    /// Where a polled or sent record stands in the order of its key, if that is known.
+    /// The index of a polled or sent record in its key's version order, if known.
     #[must_use]
     #[inline]
     pub fn index_of(&self, key: KeyId, record: Record, number: u32) -> Option<u32> {
@@ -352,7 +354,7 @@ impl<'h> Facts<'h> {
         if self.dialect == Dialect::Jepsen || record.offset < 0 {
             return by_value;
         }
-        // By offset: a duplicate elsewhere does not move this one.
+        // Look up by offset, so that a duplicate elsewhere does not move this record.
         match by_value {
             Some(index) if facts.log.offsets.at(index) == record.offset => Some(index),
             _ => facts.log.index_of(record.offset),
@@ -374,7 +376,7 @@ impl<'h> Facts<'h> {
 
     #[inline]
     fn judge_committed(&self, op: &Op) -> bool {
-        // Who may see uncommitted records proves nothing by seeing one.
+        // A read at read_uncommitted does not prove a commit.
         let seen_early = self.dialect == Dialect::Own && op.transactional;
         match op.outcome {
             Outcome::Ok => true,
@@ -413,7 +415,7 @@ impl<'h> Facts<'h> {
         });
     }
 
-    /// The logs of one hand's keys.
+    /// Builds the logs of one shard's keys.
     fn logs(&self, shards: Shards, shard: usize, keys: &[KeyId], offsets: &[Span]) -> Vec<Log> {
         let mut builders: Vec<_> = keys
             .iter()
@@ -446,7 +448,8 @@ impl<'h> Facts<'h> {
     }
 }
 
-/// Where an offset holds several messages, the first by [`clojure`]'s order stands for it.
+/// If an offset holds several messages, puts the first in [`clojure`]'s order into the version
+/// order.
 #[inline]
 fn pick_as_clojure(facts: &mut KeyFacts, history: &History) {
     let KeyFacts { messages, log, .. } = facts;
@@ -459,7 +462,7 @@ fn pick_as_clojure(facts: &mut KeyFacts, history: &History) {
     }
 }
 
-/// The log's positions, message by message.
+/// Sets each message's indices from the log.
 fn place_messages(facts: &mut KeyFacts) {
     let KeyFacts {
         messages,
@@ -486,7 +489,7 @@ fn place_messages(facts: &mut KeyFacts) {
     }
 }
 
-/// Whether the producer was told that this message is safe.
+/// Whether the producer received an acknowledgement for this message.
 #[must_use]
 #[inline]
 pub fn acknowledged(op: &Op, record: Record) -> bool {
@@ -515,11 +518,11 @@ fn sent_flags(dialect: Dialect, op: &Op, record: Record) -> u8 {
 /// A key whose messages are being numbered.
 struct KeyRecords {
     facts: KeyFacts,
-    /// The numbers of its records' messages, as [`arena::Arena::of_key`] gives the records.
+    /// The message numbers of its records, parallel to [`arena::Arena::of_key`].
     numbers: [Vec<u32>; 2],
-    /// What its offsets look like.
+    /// The span of its offsets.
     offsets: Span,
-    /// Which of the records that were read, as they are stored, an ok poll has returned already.
+    /// Marks the stored polled records that an ok poll has already returned.
     read_ok: Marks,
 }
 
@@ -562,7 +565,7 @@ impl KeyRecords {
             if record.value.is_null() {
                 continue;
             }
-            // Others may have read the same records.
+            // Other consumers may have read the same records.
             if *number == NONE {
                 let next = facts.messages.len() as u32;
                 *number = facts.numbering.number(record.value, next);
@@ -575,7 +578,7 @@ impl KeyRecords {
     }
 }
 
-/// Numbers the messages of one hand's keys, in the order of the history.
+/// Numbers the messages of one shard's keys, in history order.
 fn number_messages(history: &History, dialect: Dialect, shards: Shards, keys: &mut [KeyRecords]) {
     let Some(shard) = keys.first().map(|key| shards.shard(key.facts.key)) else {
         return;
@@ -595,7 +598,7 @@ fn number_messages(history: &History, dialect: Dialect, shards: Shards, keys: &m
                     }
                     message.flags |= sent_flags(dialect, op, record);
                 }),
-                // Whoever reads what was read before adds nothing to what is known of it.
+                // Rereading records that an ok poll has returned adds no information.
                 RunKind::Poll if key.read_ok.has_all(run.start, run.len) => {}
                 RunKind::Poll => {
                     let ok = op.outcome == Outcome::Ok;

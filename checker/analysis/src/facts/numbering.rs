@@ -1,8 +1,8 @@
-//! Numbers the distinct values of one key, so that every table by message is a vector.
+//! Numbers the distinct values of one key, so that every per-message table is a vector.
 //!
-//! Workloads number their values from 1 upwards, so a table by value is small; where they do not
-//! (strings, random integers) a hash map does it. Memory is bounded by the number of records,
-//! whatever the values are.
+//! Workloads number their values from 1 upwards, so a table indexed by value is small. Other values
+//! (strings, random integers) use a hash map. Memory is bounded by the number of records, whatever
+//! the values are.
 
 use checker_history::Value;
 use rustc_hash::FxHashMap;
@@ -10,7 +10,7 @@ use rustc_hash::FxHashMap;
 /// No message.
 pub const NONE: u32 = u32::MAX;
 
-/// What the values of a key look like before any is numbered.
+/// The count and range of a key's values, gathered before they are numbered.
 #[derive(Clone, Copy, Debug)]
 pub struct Span {
     count: u64,
@@ -31,7 +31,7 @@ impl Default for Span {
 }
 
 impl Span {
-    /// Takes one value into account.
+    /// Adds one value.
     #[inline]
     pub fn add(&mut self, integer: Option<i64>) {
         self.count += 1;
@@ -44,13 +44,13 @@ impl Span {
         }
     }
 
-    /// How many were taken into account.
+    /// The number of values added.
     #[must_use]
     pub fn count(&self) -> usize {
         usize::try_from(self.count).unwrap_or(usize::MAX)
     }
 
-    /// First and length of a table over the span, where that is worth its memory.
+    /// The base and length of a table over the span, if the values are dense enough for one.
     #[must_use]
     pub fn table(&self) -> Option<(i64, usize)> {
         if self.count == 0 || !self.integers_only {
@@ -64,7 +64,7 @@ impl Span {
     }
 }
 
-/// From values to numbers.
+/// Maps values to numbers.
 #[derive(Debug)]
 pub enum Numbering {
     /// Number by `value - base`.
@@ -79,7 +79,7 @@ pub enum Numbering {
 }
 
 impl Numbering {
-    /// For values of that span.
+    /// Creates a numbering for values in the given span.
     #[must_use]
     pub fn new(span: &Span) -> Numbering {
         match span.table() {
@@ -91,7 +91,7 @@ impl Numbering {
         }
     }
 
-    /// At most so many values will be numbered, where that is known.
+    /// An upper bound on the number of values; 0 if unknown.
     #[must_use]
     pub fn bound(&self) -> usize {
         match self {

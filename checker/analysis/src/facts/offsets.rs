@@ -1,16 +1,16 @@
-//! The offsets of one log, by index, in half the memory where they lie close to each other.
+//! The offsets of one log by index, stored in half the memory if they are close together.
 
 /// Ascending offsets.
 #[derive(Debug)]
 pub enum Offsets {
-    /// Each by its distance from the first.
+    /// Offsets stored as deltas from the first.
     Near {
-        /// The first.
+        /// The first offset.
         base: i64,
-        /// How far the others, and itself, lie behind it.
+        /// Each offset's delta from `base`, including the first.
         distances: Vec<u32>,
     },
-    /// Too far apart for that.
+    /// Offsets too far apart for 32-bit deltas.
     Far(Vec<i64>),
 }
 
@@ -22,7 +22,7 @@ impl Default for Offsets {
 }
 
 impl Offsets {
-    /// Room for `count` offsets, all of them from `base` on and less than `width` behind it.
+    /// Reserves room for `count` offsets in `base..base + width`.
     #[must_use]
     #[inline]
     pub fn from_base(base: i64, width: usize, count: usize) -> Offsets {
@@ -35,7 +35,7 @@ impl Offsets {
         }
     }
 
-    /// One more, behind all others.
+    /// Appends an offset that is higher than all others.
     #[inline]
     pub fn push(&mut self, offset: i64) {
         match self {
@@ -44,7 +44,7 @@ impl Offsets {
         }
     }
 
-    /// How many there are.
+    /// The number of offsets.
     pub(super) fn len(&self) -> usize {
         match self {
             Offsets::Near { distances, .. } => distances.len(),
@@ -52,7 +52,7 @@ impl Offsets {
         }
     }
 
-    /// The offset at an index that the log has.
+    /// The offset at an index, which must exist.
     #[must_use]
     #[inline]
     pub fn at(&self, index: u32) -> i64 {
@@ -62,7 +62,7 @@ impl Offsets {
         }
     }
 
-    /// The last.
+    /// The last offset.
     #[must_use]
     #[inline]
     pub fn last(&self) -> Option<i64> {
@@ -70,13 +70,13 @@ impl Offsets {
         Some(self.at(last as u32))
     }
 
-    /// All, ascending.
+    /// All offsets, ascending.
     #[inline]
     pub fn iter(&self) -> impl Iterator<Item = i64> + '_ {
         (0..self.len() as u32).map(|index| self.at(index))
     }
 
-    /// The first offset behind one.
+    /// The first offset above `offset`.
     #[must_use]
     #[inline]
     pub fn after(&self, offset: i64) -> Option<i64> {
@@ -84,7 +84,7 @@ impl Offsets {
         (index < self.len()).then(|| self.at(index as u32))
     }
 
-    /// The last offset before one.
+    /// The last offset below `offset`.
     #[must_use]
     #[inline]
     pub fn before(&self, offset: i64) -> Option<i64> {

@@ -1,22 +1,22 @@
-//! Keys dealt out to threads: each of them walks the whole history and looks at its own keys only.
+//! Shards keys across threads. Each thread scans the whole history and handles only its own keys.
 //!
-//! What is derived of one key does not depend on others, so the result is the same however many
-//! shards there are.
+//! The facts about one key do not depend on other keys, so the result does not depend on the number
+//! of shards.
 
 use checker_base::parallel;
 use checker_history::{History, KeyId};
 
-/// Below so many operations threads are not worth their start.
+/// Smaller histories are not worth starting threads for.
 const OPERATIONS_MIN: usize = 1 << 14;
 
-/// How many shards there are: a power of two, so that finding a key's costs next to nothing.
+/// The number of shards: a power of two, so that finding a key's shard is cheap.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Shards {
     log2: u32,
 }
 
 impl Shards {
-    /// As many as there are cores and keys for.
+    /// Chooses as many shards as the cores and keys allow.
     pub fn of(history: &History) -> Shards {
         let most = parallel::cores().min(history.keys().len()).max(1);
         match history.ops().len() < OPERATIONS_MIN {
@@ -25,29 +25,29 @@ impl Shards {
         }
     }
 
-    /// How many.
+    /// The number of shards.
     pub fn count(self) -> usize {
         1 << self.log2
     }
 
-    /// Which of them a key belongs to.
+    /// The shard of a key.
     #[inline]
     pub fn shard(self, key: KeyId) -> usize {
         key.at() & (self.count() - 1)
     }
 
-    /// The key's place among those of its shard.
+    /// The key's position within its shard.
     #[inline]
     pub fn place(self, key: KeyId) -> usize {
         key.at() >> self.log2
     }
 
-    /// Deals out one thing for each key, in the order of the keys.
+    /// Distributes one item per key, given in key order, to the shards.
     pub fn deal<T>(self, of_keys: impl IntoIterator<Item = T>) -> Vec<Vec<T>> {
         parallel::dealt(of_keys, self.count())
     }
 
-    /// Puts what was dealt out in the order of the keys again.
+    /// Merges the shards' items back into key order.
     pub fn gather<T>(self, dealt: Vec<Vec<T>>) -> impl Iterator<Item = T> {
         let mut dealt: Vec<_> = dealt.into_iter().map(Vec::into_iter).collect();
         let mut turn = 0;

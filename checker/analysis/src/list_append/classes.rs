@@ -1,5 +1,5 @@
-//! Elle's classes of cycles for list-append, each in three variants: by data alone, with the order
-//! of each process, with real-time order.
+//! Elle's cycle classes for list-append, each in three variants: data dependencies only, with
+//! process order, and with real-time order.
 
 use crate::cycles::class::{Class, Turns};
 use crate::cycles::graph::Rels;
@@ -19,7 +19,7 @@ const fn class(kind: Kind, rels: Rels, required: &'static [Rels], turns: Turns) 
     }
 }
 
-/// All classes, in the order in which Elle looks for them: none is implied by one behind it.
+/// All classes, in Elle's search order: no class is implied by a later one.
 pub const ALL: &[Class] = &[
     class(Kind::GSingleItem, DATA, &[], Turns::Single),
     class(Kind::G0, WW, &[WW], Turns::None),

@@ -1,4 +1,4 @@
-//! Elements and micro-ops, as the detail of a finding shows them.
+//! Formats elements and micro-ops for the details of a finding.
 
 use checker_history::{KeyId, OpId, Run, RunKind};
 use serde_json::{Value as Json, json};
@@ -7,7 +7,7 @@ use super::index::{Element, Lists};
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 
-/// An element as the history writes it.
+/// An element as it appears in the history.
 pub(crate) fn element(lists: &Lists, key: KeyId, number: u32) -> Json {
     lists
         .history
@@ -15,7 +15,7 @@ pub(crate) fn element(lists: &Lists, key: KeyId, number: u32) -> Json {
         .json(lists.key(key).elements[number as usize].value)
 }
 
-/// A micro-op of an operation, as details show it.
+/// Starts the details of a finding with an operation and one of its micro-ops.
 pub(crate) fn detail<'h>(lists: &Lists<'h>, id: OpId, run: &Run) -> Details<'h> {
     let key = lists.history.keys().name(run.key);
     let list = || -> Json {

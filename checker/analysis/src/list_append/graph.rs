@@ -1,13 +1,13 @@
-//! The dependency graph of a list-append history, and its explanation edge by edge.
+//! The dependency graph of a list-append history, and the explanation of each edge.
 //!
-//! Between transactions that may have happened:
-//! * ww: who appended an element to who appended the next one in the version order;
-//! * wr: who appended the last element of a read to the reader;
-//! * rw: who read a list to who appended the next element to it.
+//! The edges connect ok and indeterminate transactions:
+//! * ww: from the writer of an element to the writer of the next one in the version order;
+//! * wr: from the writer of a read's last element to the reader;
+//! * rw: from the reader of a list to the writer of its next element.
 //!
-//! An element that nobody read came after everything that was read, so it depends on the last known
-//! element and on the readers of that state. Process or real-time order is added where the
-//! consistency models demand it; real time implies the order of each process.
+//! An element that was never read came after everything that was read, so it depends on the last
+//! known element and on the readers of that state. Process or real-time order is added if the
+//! consistency models require it; real-time order implies process order.
 
 use std::cell::Cell;
 
@@ -21,19 +21,18 @@ use crate::cycles::points;
 use crate::cycles::search::Cycle;
 use crate::findings::Finding;
 
-/// Which order of time counts.
+/// The temporal order that the graph includes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Clock {
     /// None.
     None,
-    /// That of each process.
+    /// Process order.
     Process,
-    /// Real time.
+    /// Real-time order.
     Realtime,
 }
 
-/// Builds the graph, where there is a cycle to be found in it; `None` where there is none.
-/// An empty graph is built too.
+/// Builds the graph if it may have a cycle or is empty; otherwise returns `None`.
 #[must_use]
 pub fn build_if_cyclic(lists: &Lists, clock: Clock) -> Option<Graph> {
     let ops = lists.history.ops();
@@ -61,7 +60,7 @@ fn build(lists: &Lists, clock: Clock) -> Graph {
     match clock {
         Clock::None => {}
         Clock::Process => {
-            // Who has no name may be several.
+            // An unnamed process may be several processes.
             let process = |op: &Op| lists.history.process(op.process);
             let known = ops().filter(|(_, op)| process(op) != Process::Unknown);
             builder.link_processes(known);
@@ -113,13 +112,13 @@ fn dependency(lists: &Lists, node: u32, cursor: &mut points::Cursor) -> Option<(
     None
 }
 
-/// Who appended an element, if that may have happened.
+/// The writer of an element, if its transaction may have committed.
 fn writer(lists: &Lists, key: KeyId, number: u32) -> Option<OpId> {
     let element = &lists.key(key).elements[number as usize];
     element.writer().filter(|_| element.possible)
 }
 
-/// A cycle as details show it.
+/// Converts a cycle to a finding.
 #[must_use]
 pub fn detail(lists: &Lists, cycle: &Cycle) -> Finding {
     cycle.finding(lists.history, |rel, a, b| {

@@ -1,9 +1,8 @@
-//! Facts about lists: which elements were appended to each key, by whom, and in which order they
-//! stand.
+//! Facts about lists: the elements appended to each key, their writers, and their order.
 //!
-//! The version order of a key is its longest read, without repetitions: every other read must be a
-//! prefix of it (`orders`). Where no read shows anything and a single element was appended, that
-//! element is the order.
+//! A key's version order is its longest read, without repetitions; every other read must be a
+//! prefix of it (`orders`). If all reads are empty and a single element was appended, that element
+//! is the order.
 
 use checker_base::parallel;
 use checker_history::arena::{self, Column};
@@ -15,18 +14,18 @@ use crate::facts::{NONE, Numbering, Shards, ValueSpan, clojure};
 /// One element of one key.
 #[derive(Clone, Copy, Debug)]
 pub struct Element {
-    /// Itself.
+    /// The element's value.
     pub value: Value,
-    /// The last operation that appended it, one that may have happened if any is, or else a
-    /// completed one; [`NONE`] if nobody did.
+    /// The last operation that appended it, preferring one that may have committed, and then a
+    /// completed one; [`NONE`] if it was never appended.
     pub writer: u32,
     /// How many micro-ops of distinct operations appended it.
     pub appends: u32,
     /// Its writer appended something after it to the same key, in the same transaction.
     pub intermediate: bool,
-    /// Its writer may have happened: it ended ok, or nobody knows.
+    /// Its writer may have committed: it is ok or indeterminate.
     pub possible: bool,
-    /// Its place in the version order; [`NONE`] if it was not read.
+    /// Its index in the version order; [`NONE`] if it was not read.
     pub index: u32,
 }
 
@@ -38,7 +37,7 @@ impl Element {
     }
 }
 
-/// One key.
+/// The facts about one key.
 #[derive(Debug)]
 pub struct KeyLists {
     /// The key.
@@ -49,9 +48,9 @@ pub struct KeyLists {
     pub order: Vec<u32>,
     /// The longest read, as a run and its operation.
     pub longest: Option<(OpId, Run)>,
-    /// What a transaction that failed read, if that is longer than all others did.
+    /// A failed transaction's read, if it is longer than all other reads.
     pub longest_failed: Option<Run>,
-    /// Who read each of its states.
+    /// The readers of each of its states.
     pub readers: Readers,
     numbering: Numbering,
 }
@@ -59,7 +58,7 @@ pub struct KeyLists {
 /// Facts about all keys.
 #[derive(Debug)]
 pub struct Lists<'h> {
-    /// What they are derived from.
+    /// The source history.
     pub history: &'h History,
     /// By key.
     pub keys: Vec<KeyLists>,
@@ -67,7 +66,7 @@ pub struct Lists<'h> {
 }
 
 impl<'h> Lists<'h> {
-    /// Derives them, by key on all cores.
+    /// Derives the facts, in parallel by key.
     #[must_use]
     pub fn derive(history: &'h History) -> Lists<'h> {
         let shards = Shards::of(history);
@@ -78,7 +77,7 @@ impl<'h> Lists<'h> {
             for (id, op) in history.iter().filter(|(_, op)| op.function.is_data()) {
                 let runs = history.runs(op);
                 for (at, run) in runs.iter().enumerate() {
-                    // Messages sent and polled are elements of no list.
+                    // Sent and polled messages are not list elements.
                     let of_lists = matches!(
                         run.kind,
                         RunKind::Append | RunKind::Read | RunKind::ReadUnknown
@@ -109,7 +108,7 @@ impl<'h> Lists<'h> {
         self.history.iter().filter(|(_, op)| op.function.is_data())
     }
 
-    /// Those that may have happened and have a completion: ok and info.
+    /// The completed transactions that may have committed: ok and info.
     pub fn possible(&self) -> impl Iterator<Item = (OpId, &'h Op)> + use<'h> {
         self.txns()
             .filter(|(_, op)| matches!(op.outcome, Outcome::Ok | Outcome::Info))
@@ -120,7 +119,7 @@ impl<'h> Lists<'h> {
         self.txns().filter(|(_, op)| op.outcome == Outcome::Ok)
     }
 
-    /// Those of them that come back to a key: no others can contradict themselves.
+    /// The ok transactions that access a key more than once. No others can contradict themselves.
     pub(crate) fn revisiting(&self) -> Vec<OpId> {
         let revisits = |(_, op): &(OpId, &Op)| {
             let runs = self.history.runs(op);
@@ -132,7 +131,7 @@ impl<'h> Lists<'h> {
             .collect()
     }
 
-    /// By key: whether a read that may have happened is no prefix of the longest.
+    /// By key: whether an ok or info read is not a prefix of the longest read.
     pub(crate) fn contradicted(&self) -> Vec<bool> {
         let mut contradicted = vec![false; self.keys.len()];
         for (_, op) in self.possible() {
@@ -155,19 +154,19 @@ impl<'h> Lists<'h> {
         self.number_of.of(run)
     }
 
-    /// Whether a read shows the beginning of what the key's longest read shows.
+    /// Whether a read is a prefix of the key's longest read.
     #[must_use]
     pub fn is_prefix(&self, run: &Run) -> bool {
         let longest = self.key(run.key).longest;
         let longest = longest.map_or(&[][..], |(_, longest)| self.numbers(&longest));
         let seen = self.numbers(run);
-        // Reads that repeat each other are kept once, so most need not be compared.
+        // Repeated reads share storage, so most need no comparison.
         let same_place = seen.as_ptr() == longest.as_ptr() && seen.len() <= longest.len();
         same_place || longest.starts_with(seen)
     }
 
-    /// By key: the first place in the version order of an element that a failed transaction
-    /// appended; [`NONE`] where there is none.
+    /// By key: the first index in the version order of an element that a failed transaction
+    /// appended; [`NONE`] if there is none.
     #[must_use]
     pub fn first_failed(&self) -> Vec<u32> {
         let mut first = vec![NONE; self.keys.len()];
@@ -192,9 +191,9 @@ impl<'h> Lists<'h> {
 /// A key whose elements are being numbered.
 struct KeyRecords {
     lists: KeyLists,
-    /// The numbers of its records' elements, as [`arena::Arena::of_key`] gives the records.
+    /// The element numbers of its records, parallel to [`arena::Arena::of_key`].
     numbers: [Vec<u32>; 2],
-    /// How many of those that were read are known to have numbers: all up to there.
+    /// The length of the prefix of stored read records that is known to be numbered.
     numbered: u32,
     reads: Reads,
 }
@@ -221,12 +220,12 @@ impl KeyRecords {
         }
     }
 
-    /// Takes in one of the operation's runs, by its place.
+    /// Processes the operation's run at position `at`.
     fn take_in(&mut self, history: &History, id: OpId, op: &Op, at: usize) {
         let (runs, key) = (history.runs(op), &mut self.lists);
         let run = &runs[at];
         let numbers = arena::beside_run(&mut self.numbers, run);
-        // Others may have read the same elements: then all but the last, as a rule.
+        // Earlier reads usually share all elements but the last.
         let (end, mut known) = (run.start + run.len, 0);
         if run.kind == RunKind::Read && run.start <= self.numbered {
             known = run.len.min(self.numbered - run.start) as usize;
@@ -253,7 +252,7 @@ impl KeyRecords {
                 let element = &mut key.elements[numbers[0] as usize];
                 element.appends += 1;
                 let possible = matches!(op.outcome, Outcome::Ok | Outcome::Info);
-                // What certainly did not happen wrote nothing that others see.
+                // A failed transaction wrote nothing that others can see.
                 let tells = op.outcome != Outcome::Open && (possible || !element.possible);
                 if tells || element.writer == NONE {
                     element.writer = id.0;
@@ -295,7 +294,7 @@ impl KeyRecords {
     }
 }
 
-/// Whether a read shows more than another one, if there is any.
+/// Whether a read is longer than `other`, if there is one.
 fn is_longer(history: &History, read: &Run, other: Option<Run>) -> bool {
     match other {
         Some(other) if read.len == other.len => listed_later(history, read, &other),
@@ -303,8 +302,8 @@ fn is_longer(history: &History, read: &Run, other: Option<Run>) -> bool {
     }
 }
 
-/// Whether Clojure lists a read after another one of its length: of several longest reads, which
-/// contradict each other, Elle believes the last.
+/// Whether Clojure lists a read after another of the same length. Of several incompatible longest
+/// reads, Elle uses the last.
 fn listed_later(history: &History, read: &Run, other: &Run) -> bool {
     let (read, other) = (history.records(read), history.records(other));
     let place = |list: &[Record]| clojure::list_place(list.iter().map(|record| record.value));
@@ -312,7 +311,7 @@ fn listed_later(history: &History, read: &Run, other: &Run) -> bool {
 }
 
 impl KeyLists {
-    /// Elements that may be in the list although nobody has read it.
+    /// The elements that may be in the list although it was never read.
     fn possible_appends(&self) -> Vec<u32> {
         let numbers = 0..self.elements.len() as u32;
         numbers
@@ -330,8 +329,8 @@ impl KeyLists {
         }
     }
 
-    /// What stands before an element appended to this key: `Ok(None)` for the empty list. An
-    /// element that nobody read came after everything that was read.
+    /// The element before an appended one; `None` for the empty list. An element that was never
+    /// read came after everything that was read.
     #[must_use]
     pub fn before(&self, number: u32) -> Option<u32> {
         match self.elements[number as usize].index {

@@ -1,9 +1,9 @@
-//! list-append: transactions over named lists, each a sequence of appends and reads (Kingsbury and
-//! Alvaro, "Elle", 2020). `--model list-append`.
+//! The list-append model (`--model list-append`): transactions of appends and reads over named
+//! lists (Kingsbury and Alvaro, "Elle", 2020).
 //!
-//! Every element is appended once, and a read returns the whole list, so the longest read of a key
-//! tells the order of its appends, and with it who depends on whom. Anomalies have Elle's names;
-//! which of them are forbidden follows from the consistency models that must hold ([`models`]).
+//! Every element is appended once and a read returns the whole list, so a key's longest read gives
+//! the order of its appends, and thus the dependencies between transactions. Anomalies have Elle's
+//! names. The required consistency models determine which are forbidden ([`models`]).
 
 mod classes;
 pub use classes::ALL as ALL_CLASSES;
@@ -27,19 +27,19 @@ use crate::kind::Kind;
 use graph::Clock;
 use index::Lists;
 
-/// What must hold, and what follows from that.
+/// The required consistency models, and the anomalies that they prohibit.
 #[derive(Debug)]
 pub struct Demand {
     prohibited: BTreeSet<&'static str>,
-    /// The models, under their proper names. None where only anomalies were named.
+    /// The models, by canonical name. Empty if only anomalies were specified.
     pub models: Vec<&'static str>,
-    /// Anomalies that were named.
+    /// The anomalies that were specified.
     anomalies: Vec<&'static str>,
 }
 
 impl Demand {
-    /// What the options demand: the models and the anomalies that they name, and strict
-    /// serializability where they name neither.
+    /// Takes the models and anomalies from the options, or strict serializability if they specify
+    /// neither.
     ///
     /// # Errors
     /// [`CheckError::Usage`] for a model or an anomaly that does not exist.
@@ -66,7 +66,7 @@ impl Demand {
         })
     }
 
-    /// What was demanded, in words: the models, or the anomalies where no model was named.
+    /// Describes the requirement: the models, or the anomalies if no model was specified.
     #[must_use]
     pub fn named(&self, between: &str) -> String {
         match self.models.is_empty() {
@@ -75,8 +75,8 @@ impl Demand {
         }
     }
 
-    /// The strongest models that nothing found contradicts, of those that were put to the test:
-    /// what takes an order that nobody asked to be kept was not looked for.
+    /// The strongest tested models that no finding contradicts. Anomalies that need an order which
+    /// was not required were not searched for.
     #[must_use]
     pub fn standing(&self, found: &Findings) -> Vec<String> {
         let all = || found.forbidden().chain(found.allowed());
@@ -84,7 +84,7 @@ impl Demand {
         let untested: &[&str] = match self.clock() {
             Clock::None => &["-process", "-realtime"],
             Clock::Process => &["-realtime"],
-            // Nothing tells which of these the order of a process alone would show.
+            // It is unknown which of these would also show with process order alone.
             Clock::Realtime if names().any(|name| name.ends_with("-realtime")) => &["-process"],
             Clock::Realtime => &[],
         };
@@ -120,7 +120,7 @@ pub fn run<'d>(history: &History, demand: &'d Demand, options: &Options) -> Find
     find(&Lists::derive(history), demand, options)
 }
 
-/// Runs every analysis on facts that are known.
+/// Runs every analysis on facts that are already derived.
 #[must_use]
 pub fn find<'d>(lists: &Lists, demand: &'d Demand, options: &Options) -> Findings<'d> {
     let none = || Findings::new(demand, options.limit);

@@ -1,10 +1,9 @@
-//! Consistency models and the anomalies that they rule out, as data: three graphs and four
-//! questions.
+//! Consistency models and the anomalies that they rule out, as three graphs with queries over them.
 //!
 //! Sources: Adya, "Weak Consistency" (1999); Bailis et al., "Highly Available Transactions" (2013);
 //! Cerone, Bernardi and Gotsman, "A Framework for Transactional Consistency Models" (2015); Daudjee
-//! and Salem (2004, 2006); Zuikeviciute and Pedone (2005); Liu et al., "ROLA" (2018); gathered in
-//! Elle (elle.consistency-model), whose names and edges these are.
+//! and Salem (2004, 2006); Zuikeviciute and Pedone (2005); Liu et al., "ROLA" (2018). The names and
+//! edges are those collected in Elle (elle.consistency-model).
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -15,7 +14,7 @@ use crate::kind::Kind;
 
 type Edges = &'static [(&'static str, &'static [&'static str])];
 
-/// Whoever satisfies the first satisfies the others.
+/// Each model, with the models that it implies.
 const MODELS: Edges = &[
     ("causal-cerone", &["read-atomic"]),
     ("consistent-view", &["cursor-stability", "monotonic-view"]),
@@ -102,7 +101,7 @@ const MODELS: Edges = &[
     ),
 ];
 
-/// Models that stand nowhere as the first of an edge.
+/// The models that imply no others.
 const LEAVES: &[&str] = &[
     "1SR",
     "view-serializable",
@@ -113,7 +112,7 @@ const LEAVES: &[&str] = &[
     "read-your-writes",
 ];
 
-/// Other names.
+/// Aliases, each with its canonical name.
 const SYNONYMS: &[(&str, &str)] = &[
     ("PL-1", "read-uncommitted"),
     ("PL-2", "read-committed"),
@@ -135,7 +134,7 @@ const SYNONYMS: &[(&str, &str)] = &[
     ("strong-PL-2", "strong-read-committed"),
 ];
 
-/// Wherever the first is found, the others are there too.
+/// Each anomaly, with the anomalies that it implies.
 const IMPLIED: Edges = &[
     ("G0", &["G1c", "G0-process"]),
     ("G0-process", &["G1c-process", "G0-realtime"]),
@@ -341,7 +340,7 @@ fn reaching(edges: Edges, to: &Names) -> Names {
     }
 }
 
-/// Every name of a model.
+/// All model names, including aliases.
 #[must_use]
 pub fn names() -> Vec<&'static str> {
     let models = MODELS.iter().map(|(name, _)| *name);
@@ -351,7 +350,7 @@ pub fn names() -> Vec<&'static str> {
         .collect()
 }
 
-/// The model of that name, under its proper name.
+/// Resolves a model's name or alias to its canonical name.
 #[must_use]
 pub fn model(name: &str) -> Option<&'static str> {
     if let Some((_, proper)) = SYNONYMS.iter().find(|(synonym, _)| *synonym == name) {
@@ -372,10 +371,10 @@ pub fn prohibited(models: &[&'static str]) -> Names {
     reaching(IMPLIED, &direct)
 }
 
-/// The anomaly of that name: one that is found, or one of Elle's for several of them (`G1`).
+/// Looks up an anomaly by name: a reported type, or one of Elle's umbrella names (`G1`).
 ///
 /// # Errors
-/// [`CheckError::Usage`] where there is none.
+/// [`CheckError::Usage`] if there is none.
 pub fn anomaly(name: &str) -> Result<&'static str, CheckError> {
     let found = Kind::ALL.iter().map(|kind| kind.name());
     let broader = IMPLIED
@@ -434,18 +433,18 @@ pub fn ruled_out(anomalies: impl IntoIterator<Item = &'static str>) -> (Names, N
     (weakest, others)
 }
 
-/// The strongest models that are left where these are ruled out; without those that no anomaly
-/// speaks against.
+/// The strongest models that remain when these are ruled out, omitting models that prohibit no
+/// anomaly.
 #[must_use]
 pub fn standing(ruled_out: &Names) -> Vec<String> {
     standing_of(ruled_out, |_| true)
 }
 
-/// The same of those models all of whose anomalies were `tested` for.
+/// Like [`standing`], but only for models whose anomalies were all `tested`.
 #[must_use]
 pub fn standing_of(ruled_out: &Names, tested: impl Fn(&str) -> bool) -> Vec<String> {
-    // Each model with what it prohibits and those that are stronger: to work that out takes longer
-    // than the check of a small history.
+    // Caches each model's prohibited anomalies and stronger models, which take longer to compute
+    // than checking a small history.
     static CLOSURES: LazyLock<Vec<(&str, Names, Names)>> = LazyLock::new(|| {
         let models = MODELS.iter().map(|(name, _)| *name);
         let all = models.chain(LEAVES.iter().copied());

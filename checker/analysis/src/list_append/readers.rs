@@ -1,20 +1,20 @@
-//! Who read each state of a list.
+//! The readers of each state of a list.
 //!
-//! A state is told by its last element; none: nothing was there. What an undecided transaction did
-//! not read is not known, so its null says nothing.
+//! A state is identified by its last element, or `None` for the empty list. A null read in an
+//! indeterminate transaction means that the result is unknown, so it is ignored.
 
 use checker_history::{Op, OpId, Outcome, Run, RunKind};
 
-/// The reads of one key, as they are met.
+/// Collects the reads of one key.
 #[derive(Debug, Default)]
 pub(super) struct Reads {
-    /// The row of the state, and who read it.
+    /// Pairs of the state's row and its reader.
     seen: Vec<(u32, u32)>,
 }
 
 impl Reads {
-    /// Notes one of an operation's runs, if it read a state; `last` is the number of the last
-    /// element that it shows.
+    /// Records one of an operation's runs, if it read a state; `last` is the number of its last
+    /// element.
     pub fn note(&mut self, id: OpId, op: &Op, run: &Run, last: Option<u32>) {
         let known = match run.kind {
             RunKind::Read => matches!(op.outcome, Outcome::Ok | Outcome::Info),
@@ -29,7 +29,7 @@ impl Reads {
         }
     }
 
-    /// By state, of a key with so many elements.
+    /// Groups the readers by state, for a key with that many elements.
     pub fn settle(self, elements: usize) -> Readers {
         let mut starts = vec![0; elements + 2];
         for &(row, _) in &self.seen {
@@ -50,7 +50,7 @@ impl Reads {
     }
 }
 
-/// Who read each state of one key, in rows: that of the empty state, then those of its elements.
+/// The readers of each state of one key, in rows: first the empty state, then one per element.
 #[derive(Debug, Default)]
 pub struct Readers {
     starts: Vec<u32>,

@@ -1,5 +1,5 @@
-//! list-append histories for tests: one transaction a line, `TYPE [micro-ops]`, one after the other
-//! and each by the same process.
+//! list-append histories for tests: one transaction per line, as `TYPE [micro-ops]`, executed
+//! sequentially by one process.
 
 use std::collections::BTreeMap;
 use std::io::Cursor;
@@ -22,7 +22,7 @@ fn script(text: &str) -> History {
     read_from(Cursor::new(events.collect::<String>()), "script").expect("a good script")
 }
 
-/// What is found where a model must hold, by name.
+/// The number of findings under a model, by anomaly name.
 pub(crate) fn found_as(text: &str, model: &str) -> BTreeMap<String, u64> {
     let options = Options {
         consistency_models: vec![model.to_owned()],
@@ -36,12 +36,12 @@ pub(crate) fn found_as(text: &str, model: &str) -> BTreeMap<String, u64> {
         .collect()
 }
 
-/// What is found under strict serializability.
+/// The findings under strict serializability.
 pub(crate) fn found(text: &str) -> BTreeMap<String, u64> {
     found_as(text, "strict-serializable")
 }
 
-/// The names of what is found under strict serializability.
+/// The names of the anomalies found under strict serializability.
 pub(crate) fn names(text: &str) -> Vec<String> {
     found(text).into_keys().collect()
 }

@@ -1,4 +1,4 @@
-//! A cycle: closed, and each step read off its two operations.
+//! Rechecks a cycle: it must be closed, and each edge must follow from its two operations.
 
 use checker_history::{Op, Outcome, RunKind};
 use serde_json::Value as Json;
@@ -6,7 +6,7 @@ use serde_json::Value as Json;
 use super::{Claim, Lookup, claim, integers};
 use crate::findings::Finding;
 
-/// What the steps of a model's cycles are made of: who wrote, who read.
+/// The run kinds that are writes and reads in a model.
 struct Accesses {
     write: RunKind,
     read: RunKind,

@@ -1,12 +1,12 @@
-//! What an operation says of a group's offsets.
+//! Looks up the group offsets of an operation, for rechecks.
 
 use checker_history::{Op, RunKind};
 
 use super::{Lookup, text};
 use crate::findings::Finding;
 
-/// The offsets that an operation committed for the key and group, or was told; a `None` for an
-/// answer that there is none.
+/// The offsets that an operation committed or fetched for the finding's key and group. `None` is a
+/// response without a committed offset.
 pub fn offsets_told(raw: &Lookup, op: &Op, finding: &Finding) -> Vec<Option<i64>> {
     let group = text(finding, "group");
     let mut all = Vec::new();
@@ -28,7 +28,7 @@ pub fn offsets_told(raw: &Lookup, op: &Op, finding: &Finding) -> Vec<Option<i64>
     all
 }
 
-/// Where a consumer's poll of the key began.
+/// The first offset that an operation polled from the finding's key.
 pub fn began_at(raw: &Lookup, op: &Op, finding: &Finding) -> Option<i64> {
     let runs = raw.history.runs(op).iter();
     let polled = runs.filter(|run| run.kind == RunKind::Poll && Some(run.key) == finding.key);

@@ -1,4 +1,4 @@
-//! What the second looks at several anomalies of lists have in common.
+//! Helpers shared by the rechecks of list-append anomalies.
 
 use checker_history::{Op, Run, RunKind};
 use serde_json::Value as Json;
@@ -11,7 +11,7 @@ pub fn appends(raw: &Lookup, run: &Run, key: &str) -> bool {
     run.kind == RunKind::Append && raw.history.keys().name(run.key) == key
 }
 
-/// What an operation read of a key; nothing is an empty list.
+/// An operation's reads of a key. A null read is an empty list.
 pub fn reads<'r>(raw: &'r Lookup, op: &Op, key: &'r str) -> impl Iterator<Item = Json> + 'r {
     let runs = raw.history.runs(op).to_vec();
     let of_key = runs.into_iter().filter(move |run| {
@@ -34,7 +34,7 @@ pub struct NamedRead<'f> {
     element: &'f Json,
 }
 
-/// Looks it up in its operation.
+/// Looks up a finding's read in its operation.
 pub fn named_read<'f>(
     raw: &'f Lookup,
     finding: &'f Finding,

@@ -1,4 +1,4 @@
-//! What the second looks at several anomalies of logs have in common.
+//! Helpers shared by the rechecks of log anomalies.
 
 use checker_history::{Op, OpId, Outcome, RunKind, Sample, TopicState};
 use serde_json::Value as Json;
@@ -7,7 +7,7 @@ use super::{Claim, Lookup, Seen, claim, integer, text};
 use crate::evidence::topics::SETTLED;
 use crate::findings::Finding;
 
-/// What an operation was answered about the key of a finding.
+/// An operation's ListOffsets samples for the finding's key.
 pub fn samples<'r>(
     raw: &'r Lookup,
     op: &'r Op,
@@ -33,7 +33,7 @@ pub fn among(raw: &Lookup, op: Option<&Op>, all: &[(OpId, Option<i64>)]) -> bool
     })
 }
 
-/// One process went from one record to the next by a distance that is `wrong`.
+/// Confirms that one process stepped from one record to the next by a `wrong` distance.
 pub fn jump_holds(raw: &Lookup, finding: &Finding, run: RunKind, wrong: fn(i64) -> bool) -> Claim {
     let delta = integer(finding, "delta").ok_or("it has a delta")?;
     claim(wrong(delta), "its delta is of its type")?;
@@ -70,7 +70,8 @@ pub fn jump_holds(raw: &Lookup, finding: &Finding, run: RunKind, wrong: fn(i64) 
     )
 }
 
-/// The operation in the field `by` knew an offset that a later watermark does not cover.
+/// Confirms that the operation in field `by` knew an offset that a later high watermark does not
+/// cover.
 pub fn uncovered_holds(raw: &Lookup, finding: &Finding, by: &str, run: RunKind) -> Claim {
     let known = raw.op(finding, by).ok_or("somebody knew the offset")?;
     let asked = raw.op(finding, "op").ok_or("somebody was asked")?;
@@ -100,7 +101,8 @@ pub fn uncovered_holds(raw: &Lookup, finding: &Finding, by: &str, run: RunKind) 
     claim(says, "that is what was answered")
 }
 
-/// What two answers `said` went back; where the finding names one broker, that one gave both.
+/// Confirms that the value that `said` selects decreased between two responses. If the finding
+/// names one broker, both must come from it.
 pub fn regression_holds(
     raw: &Lookup,
     finding: &Finding,
@@ -129,7 +131,8 @@ pub fn regression_holds(
     )
 }
 
-/// A change of a topic was acknowledged, and one broker denied it twice, long apart.
+/// Confirms that a topic change was acknowledged, and that one broker contradicted it twice, far
+/// enough apart.
 pub fn denial_holds(
     raw: &Lookup,
     finding: &Finding,

@@ -1,5 +1,5 @@
-//! What a second look ([`crate::recheck`]) has to go by: the operations and messages that findings
-//! name, looked up in the raw history.
+//! The input of a recheck ([`crate::recheck`]): the operations and messages that findings name,
+//! looked up in the raw history.
 
 pub mod cycles;
 pub mod groups;
@@ -13,7 +13,7 @@ use serde_json::Value as Json;
 
 use crate::findings::{Finding, Findings, OPERATIONS};
 
-/// Whether a claim holds, and if not, which one.
+/// The result of a recheck: `Err` names the claim that does not hold.
 pub type Claim = Result<(), &'static str>;
 
 pub fn claim(holds: bool, what: &'static str) -> Claim {
@@ -27,11 +27,11 @@ pub struct Seen {
     pub polls: Vec<(OpId, Option<i64>)>,
 }
 
-/// Turns away nearly everything that is not looked for, before it is looked up.
+/// A bit filter that rejects nearly all unwanted items before the hash lookup.
 struct Sieve(Vec<u64>);
 
 impl Sieve {
-    /// Bits.
+    /// The filter's size in bits.
     const BITS: u64 = 1 << 16;
 
     fn of(wanted: impl Iterator<Item = u64>) -> Sieve {
@@ -58,7 +58,7 @@ pub struct Lookup<'h> {
 }
 
 impl<'h> Lookup<'h> {
-    /// One pass over the history, for what is named alone.
+    /// Scans the history once, and indexes only what the findings name.
     pub fn new(history: &'h History, findings: &Findings) -> Lookup<'h> {
         let mut raw = Lookup {
             history,
@@ -138,7 +138,7 @@ impl<'h> Lookup<'h> {
         self.by_index.get(&index).map(|&id| self.history.op(id))
     }
 
-    /// The operations that a field lists; fewer than it lists where some are not there.
+    /// The operations that a field lists, omitting any that are not in the history.
     pub fn ops(&self, finding: &Finding, field: &str) -> Vec<&'h Op> {
         let listed = finding.details.get(field).into_iter().flat_map(integers);
         listed.filter_map(|index| self.by_index(index)).collect()
@@ -152,7 +152,7 @@ impl<'h> Lookup<'h> {
             .ok_or("it is about a message")
     }
 
-    /// Whether an operation has a record with that value, as JSON, of a key's name.
+    /// Whether an operation has a record of that kind with the given key name and JSON value.
     pub fn has(&self, op: &Op, kind: RunKind, key: &str, value: &Json) -> bool {
         self.history.runs(op).iter().any(|run| {
             run.kind == kind
@@ -172,7 +172,7 @@ impl<'h> Lookup<'h> {
     }
 }
 
-/// Some of the messages that `unseen` lists, two of each key.
+/// A sample of the messages that `unseen` lists, two per key.
 pub fn unseen_messages(
     history: &History,
     finding: &Finding,

@@ -1,9 +1,9 @@
-//! The worst lag where time never goes back, in one walk, whoever walks
-//! ([`crate::evidence::reach`]).
+//! Computes the worst lag during one shared scan ([`crate::evidence::reach`]), for histories with
+//! monotonic time.
 //!
-//! What becomes known after a poll does not make it stale, and the offset after a position became
-//! known no sooner than the one after an earlier position. So when it did is looked up only where
-//! that earliest moment would make a poll the worst: hardly ever.
+//! Offsets that become known after a poll do not make it stale, and a higher offset becomes known
+//! no earlier than a lower one. So the exact time is looked up only if that lower bound would make
+//! a poll the worst, which is rare.
 
 use checker_history::{Function, History, KeyId, Op, OpId, Outcome, ProcessId};
 use rustc_hash::FxHashMap;
@@ -24,7 +24,7 @@ fn is_in_time(history: &History) -> bool {
     })
 }
 
-/// The worst so far.
+/// Tracks the worst lag so far.
 #[derive(Default)]
 pub(crate) struct WorstInTime {
     known: Vec<Known>,
@@ -33,19 +33,19 @@ pub(crate) struct WorstInTime {
 }
 
 impl WorstInTime {
-    /// For a history of which that is true.
+    /// Returns `None` unless the history's time is monotonic.
     pub fn new(history: &History) -> Option<WorstInTime> {
         let mut lag = WorstInTime::default();
         lag.known.resize_with(history.keys().len(), Known::default);
         is_in_time(history).then_some(lag)
     }
 
-    /// What is known so far; operations must come in order.
+    /// The worst lag so far. Operations must be processed in order.
     pub fn worst(&self) -> Option<RealtimeLag> {
         self.worst
     }
 
-    /// Takes an operation that carries no messages.
+    /// Processes an assign or subscribe.
     pub fn assigned(&mut self, history: &History, op: &Op) {
         if op.outcome != Outcome::Ok {
             return;
@@ -66,14 +66,14 @@ impl WorstInTime {
         }
     }
 
-    /// Takes one that does, and how far it reached. (Of our own dialect: that of
-    /// jepsen.tests.kafka says it by another rule.)
+    /// Processes a data operation with the highest offset of each run. This is for the checker's
+    /// own dialect; jepsen.tests.kafka uses another rule.
     pub fn reached(&mut self, history: &History, (id, op): (OpId, &Op), runs: &[Reach]) {
         let ok = op.outcome == Outcome::Ok;
         if !ok && op.outcome != Outcome::Info {
             return;
         }
-        // A poll that returned nothing leaves its process before the beginning.
+        // An empty poll leaves the position before the start of the log.
         let runs = || {
             let lowest = |run: &Reach| if run.sent { 0 } else { -1 };
             let told = runs.iter().filter(|run| !run.sent || run.offset.is_some());
@@ -101,28 +101,28 @@ impl WorstInTime {
         }
     }
 
-    /// Forgets a process that does nothing more.
+    /// Drops the state of a process that has no further operations.
     pub fn ended(&mut self, process: ProcessId) {
         self.positions.remove(&process);
     }
 }
 
-/// What a process reads.
+/// The positions of one process.
 #[derive(Default)]
 struct Tracked {
     positions: Vec<Earliest>,
-    /// No position's next offset was known before.
+    /// A lower bound on `next_since` over all positions.
     earliest: i64,
 }
 
-/// Up to where a process has read a key, and the earliest moment at which the offset after it may
-/// have been known to exist.
+/// A process's position in a key, and the earliest time at which the next offset may have been
+/// known to exist.
 #[derive(Clone, Copy)]
 struct Earliest {
     key: KeyId,
     offset: i64,
     next_since: i64,
-    /// It was known then, and not before.
+    /// `next_since` is exact, not just a lower bound.
     exact: bool,
 }
 
@@ -136,7 +136,7 @@ impl Earliest {
         }
     }
 
-    /// How stale a poll was at this position, if it was the worst so far.
+    /// The lag of a poll at this position, if it is the worst so far.
     fn worse(
         &mut self,
         history: &History,
@@ -153,7 +153,7 @@ impl Earliest {
         if !self.exact {
             let since = known[self.key.at()].since(history, self.offset.saturating_add(1));
             self.exact = since.is_some();
-            // What is not known yet will not have been known before.
+            // An offset that is still unknown can only become known later.
             self.next_since = since.unwrap_or(op.completed.time);
         }
         let lag = lag(self.next_since);
@@ -166,7 +166,7 @@ impl Earliest {
     }
 }
 
-/// What a poll returned moves its process's positions forward.
+/// Advances a process's positions to the offsets that a poll returned.
 fn advance(positions: &mut Vec<Earliest>, offsets: impl Iterator<Item = (KeyId, i64)>) {
     for (key, offset) in offsets {
         match positions.iter_mut().find(|position| position.key == key) {
@@ -182,11 +182,11 @@ fn advance(positions: &mut Vec<Earliest>, offsets: impl Iterator<Item = (KeyId, 
 
 /// The highest offset of one run.
 pub(crate) struct Reach {
-    /// Of which key.
+    /// The key.
     pub key: KeyId,
-    /// Sent, or polled.
+    /// Whether the run was sent rather than polled.
     pub sent: bool,
-    /// None where no offset is known, or there is no record.
+    /// `None` if the run is empty or has no known offset.
     pub offset: Option<i64>,
 }
 

@@ -1,4 +1,4 @@
-//! Witnesses that do not hold are found out.
+//! Tests that the recheck rejects false witnesses.
 
 use checker_base::{CheckError, Options};
 use checker_history::script::script;
@@ -39,7 +39,7 @@ fn an_invented_finding_is_loud() {
     let history = script(TEXT);
     let value = |value: i64| Value::inline(value).expect("small");
     let claims = [
-        // 1 was read; 4 was read by nobody; 2 stands at one offset; no cycle leads back.
+        // 1 was read; 4 was never read; 2 is at one offset; there is no cycle.
         (
             Kind::LostWrite,
             Details::new(&history).key(KeyId(0)).value(value(1)),
@@ -100,7 +100,7 @@ fn looked_up(model: &str, history: &History, kind: Kind, finding: &Finding) -> b
     }
 }
 
-/// Another value of the same sort.
+/// A different value of the same JSON type.
 fn other(value: &Json) -> Json {
     match value {
         Json::Array(all) => all.iter().map(other).collect(),

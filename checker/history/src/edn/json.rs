@@ -1,23 +1,23 @@
-//! Operation maps of Jepsen as events of history.md, and back, without loss.
+//! Converts losslessly between Jepsen's operation maps and the events of history.md.
 //!
-//! What history.md knows is translated by its meaning: names of fields, types, functions and
-//! micro-ops are keywords in EDN and strings in JSON; maps by Kafka key have integers or strings
-//! for keys. Everything else is kept as it is, and what JSON cannot hold is written as a string
-//! that says so: `~:name` for a keyword, `~#` before the EDN text of any other form. A string that
+//! Fields that history.md defines are translated by meaning: names of fields, types, functions and
+//! micro-ops are keywords in EDN and strings in JSON, and maps by Kafka key have integer or string
+//! keys. Everything else is kept as it is. Forms that JSON cannot represent become marked strings:
+//! `~:name` for a keyword, and `~#` followed by the EDN text for any other form. A string that
 //! itself looks like one of these is written as `~#"..."`.
 //!
-//! Jepsen's clients write lists and vectors as it comes (`:rebalance-log` is a list, `:value` may
-//! be one), and to Clojure they are equal. So wherever history.md has a list, either is one.
+//! Jepsen's clients use lists and vectors interchangeably (`:rebalance-log` is a list, `:value` may
+//! be one), and Clojure considers them equal. So either is accepted wherever history.md has a list.
 
 use serde_json::{Map, Number, Value as Json};
 
 use super::Edn;
 use super::parse::Parser;
 
-/// Fields that stand first when an event is written as EDN.
+/// The fields that come first when an event is written as EDN.
 const FIRST: [&str; 6] = ["index", "time", "type", "process", "f", "value"];
 
-/// An operation map as an event; `None` where it is no map.
+/// Converts an operation map to an event; `None` if it is not a map.
 #[must_use]
 pub fn event(op: &Edn) -> Option<Json> {
     let entries = match op {
@@ -54,8 +54,8 @@ pub fn event(op: &Edn) -> Option<Json> {
     Some(Json::Object(event))
 }
 
-/// Whether a value is a list of appends to lists and reads of them; or of registers, which are
-/// refused for what they are.
+/// Whether a value is a list of list-append micro-ops, or of register micro-ops, which are rejected
+/// later with a specific error.
 fn is_over_lists(value: &Edn) -> bool {
     let (Edn::Vector(ops) | Edn::List(ops)) = value else {
         return false;
@@ -70,7 +70,7 @@ fn is_over_lists(value: &Edn) -> bool {
     !ops.is_empty() && ops.iter().all(of_lists)
 }
 
-/// An event as an operation map; `None` where it is no object.
+/// Converts an event to an operation map; `None` if it is not an object.
 #[must_use]
 pub fn op(event: &Json) -> Option<Edn> {
     let event = event.as_object()?;
@@ -90,7 +90,7 @@ pub fn op(event: &Json) -> Option<Edn> {
     Some(Edn::Map(entries.collect()))
 }
 
-/// A function's value: where it holds micro-ops, or is a map by Kafka key.
+/// Converts a function's value, with special handling for micro-ops and maps by Kafka key.
 fn value_to_json(function: &str, value: &Edn) -> Json {
     match (function, value) {
         ("send" | "poll" | "txn", Edn::Vector(ops) | Edn::List(ops)) => {
@@ -181,8 +181,8 @@ fn key_to_json(key: &Edn) -> Json {
     }
 }
 
-/// Key 7 and key "7" are one key (history.md), but two to Jepsen. Where a map has it, it is a
-/// number, so it is one everywhere.
+/// Key 7 and key "7" are one key in history.md, but two in Jepsen. Map keys convert to numbers, so
+/// keys elsewhere must too.
 fn key_to_edn(key: &Json) -> Edn {
     let Json::String(text) = key else {
         return to_edn(key);
@@ -234,7 +234,7 @@ fn by_key_to_edn(map: &Json) -> Edn {
     )
 }
 
-/// Where a string stands decides what it stands for.
+/// The position of a string, which determines its meaning.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum StringRole {
     /// Names of types, functions, processes and micro-ops: keywords.
@@ -247,7 +247,7 @@ enum StringRole {
     Value,
 }
 
-/// The string that JSON has for a form in that place; `None` where JSON has something better.
+/// The JSON string for a form in that role; `None` if JSON has a native representation.
 fn spell(place: StringRole, form: &Edn) -> Option<String> {
     match (place, form) {
         (StringRole::Name | StringRole::Field, Edn::Keyword(name)) if is_name(name) => {
@@ -263,7 +263,8 @@ fn spell(place: StringRole, form: &Edn) -> Option<String> {
     }
 }
 
-/// What a string stands for in that place. What only looks like a mark is a string.
+/// The form that a string represents in that role. A string that only resembles a marked form stays
+/// a string.
 fn read(place: StringRole, text: &str) -> Edn {
     let candidate = match place {
         StringRole::Name | StringRole::Field if is_name(text) => Some(Edn::keyword(text)),
@@ -276,7 +277,7 @@ fn read(place: StringRole, text: &str) -> Edn {
             }
         }
     };
-    // Only what we would write the same way: else the string would not come back as it was.
+    // Accept only forms that are written back the same way, so that the string round-trips.
     candidate
         .filter(|form| spell(place, form).as_deref() == Some(text))
         .unwrap_or_else(|| Edn::Text(text.to_owned()))
@@ -297,19 +298,19 @@ fn name_to_edn(name: &Json) -> Edn {
     }
 }
 
-/// An integer in its one spelling.
+/// Parses an integer in its canonical spelling.
 fn integer(text: &str) -> Option<i64> {
     let integer = text.parse::<i64>().ok();
     integer.filter(|integer| integer.to_string() == text)
 }
 
-/// Whether it can be a keyword as it stands.
+/// Whether the text is a valid keyword name.
 fn is_name(text: &str) -> bool {
     let fits = |letter: char| letter.is_ascii_alphanumeric() || "*+!_?<>=.-/'$%&|".contains(letter);
     !text.is_empty() && text.chars().all(fits)
 }
 
-/// Whether JSON can hold it without a mark.
+/// Whether JSON can represent the form without a mark.
 fn is_plain(form: &Edn) -> bool {
     match form {
         Edn::Nil | Edn::Bool(_) | Edn::Int(_) | Edn::Vector(_) | Edn::Map(_) => true,
@@ -319,7 +320,7 @@ fn is_plain(form: &Edn) -> bool {
     }
 }
 
-/// A float that JSON can hold: neither infinite nor no number.
+/// A float that JSON can represent: neither infinite nor NaN.
 fn whole(float: f64) -> Option<Number> {
     Number::from_f64(float)
 }
@@ -352,7 +353,7 @@ fn to_json(form: &Edn) -> Json {
     }
 }
 
-/// The same where history.md has lists: a list is as good as a vector, however deep.
+/// Like [`to_json`], for places where history.md has lists: lists count as vectors, at any depth.
 fn listed_to_json(form: &Edn) -> Json {
     match form {
         Edn::Vector(forms) | Edn::List(forms) => forms.iter().map(listed_to_json).collect(),

@@ -1,5 +1,5 @@
-//! Where in the text of an operation a part of its event stands: for errors, which are found in the
-//! event.
+//! Maps a position in a JSON event back to the EDN text of its operation, to locate errors that are
+//! detected in the event.
 
 use super::Edn;
 use super::parse::Parser;
@@ -14,10 +14,10 @@ pub(crate) enum PathSegment {
     Item(usize),
 }
 
-/// The way to what stands at a byte of an event.
+/// The path to the value at a byte of an event.
 pub(crate) fn way_to(event: &[u8], at: usize) -> Vec<PathSegment> {
     let mut way = Vec::new();
-    // As far as it is well formed.
+    // Follow it as far as it is well-formed.
     let _ = walk(&mut Scanner::new(event), at, &mut way);
     way
 }
@@ -54,7 +54,7 @@ fn walk(scanner: &mut Scanner, at: usize, way: &mut Vec<PathSegment>) -> Scan<()
     Ok(())
 }
 
-/// Where in the text of a form that way ends, as far as the form goes along with it.
+/// The position in a form's text at which a path ends, as far as the form matches the path.
 pub(crate) fn place(text: &[u8], way: &[PathSegment]) -> usize {
     let mut at = 0;
     let mut left = way.iter();
@@ -79,7 +79,7 @@ pub(crate) fn place(text: &[u8], way: &[PathSegment]) -> usize {
     }
 }
 
-/// Where the item, or the member's value, begins behind an opening bracket.
+/// The start of the item, or of the member's value, after an opening bracket.
 fn within(text: &[u8], step: &PathSegment) -> Option<usize> {
     let mut parser = Parser::new(text);
     match step {
@@ -121,7 +121,7 @@ mod tests {
         assert!(found("true").starts_with("true]]}"), "{}", found("true"));
         assert!(found("[0,").starts_with("[0 true]"));
         assert!(found("\"txn").starts_with(":txn"));
-        // Where it does not go along, the last that does.
+        // If the form does not match the path, the last matching position is used.
         assert!(found("2,2").starts_with("([:w 2 2])"), "{}", found("2,2"));
         assert_eq!(way_to(event, 0), []);
     }

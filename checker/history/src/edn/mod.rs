@@ -1,8 +1,8 @@
-//! EDN, as Jepsen writes histories: read, written, and translated to and from our JSON without
-//! loss.
+//! EDN, the format of Jepsen's histories: parsing, printing, and lossless conversion to and from
+//! JSON.
 //!
-//! [`parse`] reads forms one at a time and says where it stopped; [`mod@print`] writes them;
-//! [`json`] translates an operation map into an event of history.md and back.
+//! [`parse`] reads forms one at a time and reports where it stopped; [`mod@print`] writes them;
+//! [`json`] converts between an operation map and an event of history.md.
 
 pub mod json;
 pub(crate) mod locate;
@@ -24,7 +24,7 @@ pub enum Edn {
     Text(String),
     /// A keyword, without its colon.
     Keyword(String),
-    /// A symbol; and whatever else is one word: big integers, ratios, characters, `##NaN`.
+    /// A symbol, or any other single token: a big integer, a ratio, a character, `##NaN`.
     Word(String),
     /// `(...)`
     List(Vec<Edn>),

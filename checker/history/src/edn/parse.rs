@@ -1,22 +1,22 @@
-//! Reads EDN forms one after the other.
+//! Parses a sequence of EDN forms.
 //!
-//! Invariants: no input panics; nesting is bounded by [`DEPTH_MAX`]; what is allocated is bounded
-//! by the input. A fault at the end of the input is told apart from any other, so that a file
-//! which was cut off counts up to there.
+//! Invariants: no input panics; nesting is bounded by [`DEPTH_MAX`]; allocation is bounded by the
+//! input size. An error at the end of the input is distinguished from other errors, so that a
+//! truncated file can be used up to that point.
 
 use super::Edn;
 
-/// Nesting deeper than this is refused: no history needs it, and recursion must be bounded.
+/// Deeper nesting is rejected: no history needs it, and recursion must be bounded.
 pub const DEPTH_MAX: usize = 64;
-/// Discarded forms (`#_`) within each other, at most.
+/// The maximum nesting of discarded forms (`#_`).
 const DISCARDS_MAX: usize = 8;
 
-/// What was wrong, and where.
+/// A syntax error and its position.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
     /// Byte at which reading stopped, from 0.
     pub at: usize,
-    /// What should have been there.
+    /// The expected input.
     pub expected: &'static str,
 }
 
@@ -31,7 +31,7 @@ pub struct Parser<'a> {
 type Parse<T> = Result<T, Fault>;
 
 impl<'a> Parser<'a> {
-    /// At the start.
+    /// Creates a parser at the start of `text`.
     #[must_use]
     pub fn new(text: &'a [u8]) -> Parser<'a> {
         Parser {
@@ -41,7 +41,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Where it is, in bytes.
+    /// The current position, in bytes.
     #[must_use]
     pub fn at(&self) -> usize {
         self.at
@@ -59,7 +59,7 @@ impl<'a> Parser<'a> {
         (line, before.len() - start + 1)
     }
 
-    /// Whether a fault lies at the end of the input: the file was cut off there.
+    /// Whether an error is at the end of the input, which means that the file was truncated.
     #[must_use]
     pub fn is_cut_off(&self, fault: &Fault) -> bool {
         fault.at >= self.text.trim_ascii_end().len()
@@ -72,9 +72,9 @@ impl<'a> Parser<'a> {
         })
     }
 
-    /// The next byte that is neither white space nor part of a comment or a discarded form.
+    /// The next byte that is not white space, a comment or a discarded form.
     ///
-    /// A discarded form that is none.
+    /// Fails on a malformed discarded form.
     pub fn peek(&mut self) -> Parse<Option<u8>> {
         loop {
             match self.text.get(self.at) {
@@ -85,7 +85,7 @@ impl<'a> Parser<'a> {
                     }
                 }
                 Some(b'#') if self.text.get(self.at + 1) == Some(&b'_') => {
-                    // Where it stands is not known here, so those within each other are counted.
+                    // The current depth is unknown here, so nested discards are counted separately.
                     if self.discarding == DISCARDS_MAX {
                         return self.fault("fewer discarded forms within each other");
                     }
@@ -99,18 +99,16 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Takes the byte if it is the next one.
-    ///
-    /// As [`Parser::peek`].
+    /// Consumes the byte if it is the next one. Fails like [`Parser::peek`].
     pub fn eat(&mut self, byte: u8) -> Parse<bool> {
         let found = self.peek()? == Some(byte);
         self.at += usize::from(found);
         Ok(found)
     }
 
-    /// The next form.
+    /// Parses the next form.
     ///
-    /// Where what stands there is none, or the input ends within it.
+    /// Fails if the input is not a form, or ends within it.
     pub fn form(&mut self) -> Parse<Edn> {
         self.form_within(DEPTH_MAX)
     }
@@ -135,7 +133,7 @@ impl<'a> Parser<'a> {
             Some(b'[') => self.sequence(b']', depth).map(Edn::Vector),
             Some(b'{') => self.map(depth),
             Some(b'#') => self.dispatch(depth),
-            // Metadata is no part of the value that it stands before.
+            // Metadata is not part of the value that follows it.
             Some(b'^') => {
                 self.at += 1;
                 self.form_within(depth)?;
@@ -216,7 +214,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Bytes up to the next delimiter. A `#` delimits only where nothing stands before it.
+    /// The bytes up to the next delimiter. A `#` is a delimiter only at the start of a token.
     fn word(&mut self) -> String {
         let start = self.at;
         let inside = |at: usize, byte: u8| !delimits(byte) || byte == b'#' && at > start;
@@ -288,7 +286,7 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    /// `\u0041`; two of them for what lies beyond the basic plane.
+    /// `\u0041`, or a surrogate pair for characters beyond the basic plane.
     fn unicode(&mut self, bytes: &mut Vec<u8>) -> Parse<()> {
         let unit = |at: usize| {
             let digits = self.text.get(at..at + 4)?;
@@ -346,7 +344,7 @@ fn delimits(byte: u8) -> bool {
     )
 }
 
-/// A word as the value that it stands for.
+/// Converts a token to its value.
 fn atom(word: String) -> Edn {
     match word.as_str() {
         "nil" => return Edn::Nil,

@@ -10,7 +10,7 @@ impl Display for Edn {
             Edn::Nil => f.write_str("nil"),
             Edn::Bool(truth) => write!(f, "{truth}"),
             Edn::Int(integer) => write!(f, "{integer}"),
-            // `{:?}` keeps the fraction that tells a float from an integer.
+            // `{:?}` keeps the fraction that distinguishes a float from an integer.
             Edn::Float(float) => write!(f, "{float:?}"),
             Edn::Text(text) => quoted(f, text),
             Edn::Keyword(name) => write!(f, ":{name}"),

@@ -1,4 +1,4 @@
-//! EDN read, written and translated: what comes back is what was there.
+//! Tests that EDN round-trips through parsing, printing and conversion.
 
 use proptest::prelude::*;
 use serde_json::{Value as Json, json};
@@ -118,7 +118,7 @@ fn a_key_is_spelled_the_same_wherever_it_stands() {
         "{shown}"
     );
 
-    // Strings of digits come back as strings, and are one key with each other.
+    // Strings of digits come back as strings, and denote the same key.
     let text = "{:f :txn, :value [[:send \"7\" 1] [:poll {\"7\" [[0 1]]}]]}";
     let json = event(&parse(text)).expect("a map");
     assert_eq!(json["value"][0][1], json!("~#\"7\""));
@@ -161,7 +161,7 @@ fn form() -> impl Strategy<Value = Edn> {
     })
 }
 
-/// A map has each key once; and JSON lists them in its own order.
+/// Removes duplicate map keys. JSON lists keys in its own order.
 fn distinct(entries: Vec<(Edn, Edn)>) -> Edn {
     let mut kept: Vec<(Edn, Edn)> = Vec::new();
     for (key, value) in entries {
@@ -172,7 +172,7 @@ fn distinct(entries: Vec<(Edn, Edn)>) -> Edn {
     Edn::Map(kept)
 }
 
-/// The same with maps in one order, and lists as vectors: to Clojure they are equal.
+/// Normalizes a form: sorts maps, and turns lists into vectors, which Clojure considers equal.
 fn sorted(form: &Edn) -> Edn {
     match form {
         Edn::Map(entries) => {
@@ -236,7 +236,7 @@ proptest! {
         let written = event.to_string();
         let read = exact(written.as_bytes()).expect("JSON");
         let back = op(&read).expect("an object");
-        // Where a history has lists, a list is as good as a vector.
+        // Where a history has lists, lists and vectors are equivalent.
         prop_assert_eq!(sorted(&back), sorted(&original), "{}", written);
     }
 

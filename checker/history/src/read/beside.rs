@@ -1,8 +1,9 @@
-//! The `history.txt` beside a `history.edn`, which knows better what some operations returned.
+//! Reads the `history.txt` next to a `history.edn`, which has more accurate results for some
+//! operations.
 //!
-//! Jepsen writes an operation that has further fields (`:poll-ms`, `:seek-to-beginning?`) to
-//! `history.edn` with the value that it was asked with, whatever it returned. `history.txt` has the
-//! same operations line by line, with the values that they ended with.
+//! If an operation has extra fields (`:poll-ms`, `:seek-to-beginning?`), Jepsen writes it to
+//! `history.edn` with its invocation's value, whatever it returned. `history.txt` has the same
+//! operations line by line, with their completion values.
 
 use std::fs::File;
 use std::io::Read;
@@ -17,20 +18,20 @@ use crate::edn::Edn;
 /// Fields that every operation has.
 const USUAL: [&str; 6] = ["index", "time", "type", "process", "f", "value"];
 
-/// Such a file.
+/// The `history.txt` that accompanies a `history.edn`.
 pub(super) struct Beside {
     path: PathBuf,
     printed: Option<Printed<Box<dyn Read>>>,
-    /// Operations that were passed.
+    /// The number of operations read so far.
     passed: u64,
-    /// Values that were put right.
+    /// The number of values corrected.
     corrected: u64,
-    /// Why it is of no use.
+    /// The reason why the file is unusable, if it is.
     useless: Option<String>,
 }
 
 impl Beside {
-    /// The one beside a history, if there is one.
+    /// Finds the companion file of a history, if there is one.
     pub fn of(history: &Path) -> Option<Beside> {
         let name = history.file_name()?.to_str()?;
         let name = name.strip_suffix(".gz").unwrap_or(name);
@@ -49,7 +50,7 @@ impl Beside {
         })
     }
 
-    /// Gives an operation, the one at that place in the history, the value that it ended with.
+    /// Sets the value of the operation at position `place` to its completion value.
     pub fn correct(&mut self, place: u64, op: &mut Edn) {
         if self.useless.is_none()
             && may_be_as_asked(op)
@@ -100,7 +101,7 @@ impl Beside {
         Ok(())
     }
 
-    /// What is to be said of it.
+    /// A note for the user about how the file was used.
     pub fn remark(&self) -> Option<String> {
         let path = self.path.display();
         if let Some(why) = &self.useless {
@@ -117,7 +118,7 @@ impl Beside {
     }
 }
 
-/// Whether an operation that a client ended has further fields.
+/// Whether a client's completion has extra fields, and so may carry its invocation's value.
 fn may_be_as_asked(op: &Edn) -> bool {
     let entries = match op {
         Edn::Map(entries) => entries,

@@ -1,4 +1,4 @@
-//! Values of the operations that carry no messages: samples, passes, audits, faults, settings.
+//! Parses the values of operations without messages: samples, full reads, audits, faults, settings.
 
 use serde_json::Value as Json;
 
@@ -8,7 +8,7 @@ use crate::KeyId;
 use crate::batch::{AuditValue, Batch, SampleValue};
 use crate::events::{AuditRecord, FaultStage};
 
-/// One member of an object whose names are keys.
+/// Calls `member` for each member of an object whose names are keys.
 fn by_key(
     batch: &mut Batch,
     scanner: &mut Scanner,
@@ -78,7 +78,7 @@ fn sample_field(scanner: &mut Scanner, sample: &mut SampleValue) -> Scan<()> {
         _ => return scanner.skip(),
     };
     match nullable(scanner) {
-        // Kafka's own word for "unknown" is -1; that nobody leads is an answer.
+        // Kafka uses -1 for "unknown", but a leader of -1 is meaningful: there is no leader.
         Ok(integer) => *field = integer.filter(|&integer| integer >= 0 || name == b"leader"),
         Err(fault) => return Err(fault).within(&String::from_utf8_lossy(name)),
     }
@@ -110,7 +110,7 @@ pub(super) fn ranges(batch: &mut Batch, scanner: &mut Scanner) -> Scan<Vec<(KeyI
 }
 
 /// `{key: {"broker", "high-watermark", "log-start", "log-end", "records": [[offset, epoch, v],
-/// ...]}}`; where the log begins and ends need not be told.
+/// ...]}}`. `log-start` and `log-end` are optional.
 pub(super) fn audits(batch: &mut Batch, scanner: &mut Scanner) -> Scan<Vec<AuditValue>> {
     let mut audits = Vec::new();
     by_key(batch, scanner, |batch, scanner, key| {
@@ -142,7 +142,7 @@ pub(super) fn audits(batch: &mut Batch, scanner: &mut Scanner) -> Scan<Vec<Audit
                 break;
             }
         }
-        // No order is promised.
+        // The format does not guarantee an order.
         audit.records.sort_by_key(|record| record.offset);
         match broker {
             Some(broker) => audit.broker = broker,
@@ -199,8 +199,7 @@ fn audit_record(batch: &mut Batch, scanner: &mut Scanner) -> Scan<AuditRecord> {
     })
 }
 
-/// What a nemesis operation says of itself: fault, instance, step. Operations of other nemeses
-/// (imported histories) have none of it.
+/// A nemesis operation's fault, instance and step. Operations in imported histories lack them.
 pub(super) fn nemesis_step(value: &Json) -> Option<(String, String, FaultStage)> {
     let step = match value.get("step")?.as_str()? {
         "asked" => FaultStage::Asked,

@@ -1,9 +1,9 @@
-//! Reads Jepsen's histories: `history.edn`, one operation map a line, or one vector of maps; and
-//! `history.txt`, the same operations as they are printed.
+//! Reads Jepsen's histories: `history.edn`, with one operation map per line or one vector of maps,
+//! and `history.txt`, the same operations in printed form.
 //!
-//! Each map is translated to an event and read like a line of `history.jsonl`, so that all formats
-//! mean the same. A file that ends in the middle of a map counts up to there; anything else that is
-//! no history is an error with its line and column.
+//! Each map is converted to an event and parsed like a line of `history.jsonl`, so all formats have
+//! the same meaning. A file that ends in the middle of a map is used up to that point. Any other
+//! malformed input is an error with its line and column.
 
 use std::io::{Cursor, Read};
 
@@ -20,15 +20,15 @@ use crate::build::Builder;
 use crate::edn::locate::{PathSegment, place, way_to};
 use crate::edn::{Edn, json};
 
-/// Reads a history in EDN; `name` is what errors call it.
+/// Reads a history in EDN; `name` is used in error messages.
 ///
 /// # Errors
-/// [`CheckError`] names the file, and where the content is at fault its line and column.
+/// [`CheckError`] names the file and, for malformed content, the line and column.
 pub fn read_edn(reader: impl Read, name: &str) -> Result<History, CheckError> {
     read_beside(reader, name, None)
 }
 
-/// The same, with what stands beside it.
+/// Like [`read_edn`], with corrections from the companion `history.txt`.
 pub(super) fn read_beside(
     reader: impl Read,
     name: &str,
@@ -56,13 +56,13 @@ pub(super) fn read_beside(
     Ok(history)
 }
 
-/// Where an operation stands.
+/// The location of an operation in the file.
 pub(super) struct FormLocation<'a> {
-    /// From where it begins on, or from its value on.
+    /// The text from the start of the operation, or of its value.
     text: &'a [u8],
     line: u64,
     column: usize,
-    /// It is the value that begins there.
+    /// `text` starts at the value.
     at_value: bool,
     file: &'a str,
 }
@@ -77,7 +77,7 @@ impl FormLocation<'_> {
         })
     }
 
-    /// What is wrong with its event is wrong with the part of it that the event was made of.
+    /// Reports an error in the converted event at the corresponding position in the operation.
     fn malformed(&self, event: &str, fault: Fault) -> CheckError {
         let way = way_to(event.as_bytes(), fault.at);
         let value = PathSegment::Member("value".to_owned());
@@ -117,7 +117,7 @@ impl FormLocation<'_> {
     }
 }
 
-/// Either way of writing.
+/// A source of operations in either of Jepsen's formats.
 enum Ops<'n, R> {
     Forms(Forms<'n, R>),
     Printed(Printed<R>),
@@ -139,7 +139,7 @@ impl<R: Read> Ops<'_, R> {
     }
 }
 
-/// Calls `take` with each operation. Returns whether the file was whole.
+/// Calls `take` with each operation. Returns `false` if the file was truncated.
 pub(super) fn each_op<R: Read>(
     mut reader: R,
     name: &str,

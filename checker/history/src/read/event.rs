@@ -1,9 +1,9 @@
-//! One line of a history: its fields in any order, its value by its operation.
+//! Parses one line of a history: its fields in any order, and its value according to its operation.
 //!
-//! The six fields of nearly every event take a short way, wherever they stand. What a value means
-//! depends on operation, type and process. Where it stands before one of them, plain micro-ops are
-//! read ahead, and given up if the event turns out to carry no messages; anything else is passed
-//! over and read at the end.
+//! The six fields that nearly every event has take a fast path, in any position. A value's meaning
+//! depends on the function, type and process. If it precedes one of them, plain micro-ops are
+//! parsed speculatively, and discarded if the event turns out to carry no messages. Any other value
+//! is skipped, and parsed at the end.
 
 use serde_json::Value as Json;
 
@@ -39,8 +39,8 @@ pub(super) fn event(batch: &mut Batch, mut scanner: Scanner) -> Scan<()> {
     Ok(())
 }
 
-/// A field of a client's [`Head`], in compact JSON and for the first time. Of anything else nothing
-/// is kept, and [`field`] says what it is.
+/// The fast path for the first occurrence of a client's [`Head`] field, in compact JSON. For
+/// anything else it stores nothing, and [`field`] takes over.
 #[inline]
 fn plain_field<'a>(scanner: &mut Scanner<'a>, fields: &mut Fields<'a>) -> Option<()> {
     if fields.index.is_none() && scanner.eat_exact(b"\"index\":") {
@@ -75,18 +75,18 @@ struct Fields<'a> {
     process: Option<Process>,
     kind: Option<EventType>,
     function: Option<(Function, &'a [u8])>,
-    /// Where the value stands, if it did before anybody knew what it means.
+    /// The position of the value, if it came before the fields that determine its meaning.
     value_at: Option<usize>,
     /// The value was read as micro-ops, into the batch.
     has_messages: bool,
     payload: Option<Payload>,
-    /// What stands at `error`, and its number.
+    /// The number of the `error` field's value.
     error: Option<u32>,
     detail: Option<Box<Detail>>,
 }
 
 impl Fields<'_> {
-    /// The head of an event that carries messages, all read, and nothing beside them.
+    /// The head of an event whose messages are fully parsed, and that has no extra fields.
     #[inline]
     fn of_messages_alone(&self) -> Option<Head> {
         let process = self.process?;
@@ -110,7 +110,7 @@ impl Fields<'_> {
         self.detail.get_or_insert_default()
     }
 
-    /// Whether a field that tells events apart was there already: of two nobody knows which holds.
+    /// Whether a core field was already seen. A duplicate would be ambiguous.
     fn has(&self, name: &[u8]) -> bool {
         match name {
             b"index" => self.index.is_some(),
@@ -124,7 +124,7 @@ impl Fields<'_> {
     }
 }
 
-/// Any field, however it is written.
+/// The general path, for any field.
 #[inline(never)]
 fn field<'a>(batch: &mut Batch, scanner: &mut Scanner<'a>, fields: &mut Fields<'a>) -> Scan<()> {
     let name = scanner.raw_text()?.0;
@@ -156,7 +156,7 @@ fn field<'a>(batch: &mut Batch, scanner: &mut Scanner<'a>, fields: &mut Fields<'
     Ok(())
 }
 
-/// The rarer fields beside the value. A field of an unexpected shape is kept as it is.
+/// Parses the rarer extra fields. A field of an unexpected shape is kept as it is.
 fn beside_value<'a>(scanner: &mut Scanner<'a>, fields: &mut Fields<'a>, name: &[u8]) -> Scan<()> {
     let carries_messages = fields
         .function
@@ -191,7 +191,7 @@ fn beside_value<'a>(scanner: &mut Scanner<'a>, fields: &mut Fields<'a>, name: &[
         ("generation", json) if json.is_i64() => detail.generation = json.as_i64(),
         ("producer", Json::Array(pair)) if pair.len() == 2 => {
             let producer = pair[0].as_i64().zip(pair[1].as_i64());
-            // -1 is nobody.
+            // -1 means no producer id.
             detail.producer = producer.filter(|&(id, _)| id >= 0);
         }
         _ => {
@@ -223,7 +223,7 @@ fn process(scanner: &mut Scanner) -> Scan<Process> {
     match scanner.raw_text()?.0 {
         b"nemesis" => Ok(Process::Nemesis),
         b"sampler" => Ok(Process::Sampler),
-        // Taken for nobody, a client's order would not be judged, and nobody would know.
+        // Treating it as unknown would silently skip the checks of this client's order.
         _ => before.fault("an integer, null, \"nemesis\" or \"sampler\""),
     }
 }
@@ -285,7 +285,7 @@ fn function<'a>(scanner: &mut Scanner<'a>) -> Scan<(Function, &'a [u8])> {
 #[inline]
 fn value_field(batch: &mut Batch, scanner: &mut Scanner, fields: &mut Fields) -> Scan<()> {
     match (fields.kind, fields.function, fields.process) {
-        // The value of another operation is read at the end, if it is an observation.
+        // The value of an unknown function is parsed at the end, if it is an observation.
         (Some(kind), Some((function, _)), Some(process))
             if effective_function(function, process) != Function::Other =>
         {
@@ -415,7 +415,7 @@ fn finish(batch: &mut Batch, scanner: &Scanner, mut fields: Fields) -> Scan<()> 
     let mut payload = fields.payload.unwrap_or(Payload::None);
     if let Payload::Json(json) = &payload {
         payload = if matches!(function, Function::ChangeTopic | Function::InspectTopic) {
-            // As a detail it is kept of an invocation that never completes, too.
+            // Stored as a detail, it is also kept for an invocation that never completes.
             fields.detail.get_or_insert_default().topic = Some(topic_state(scanner, json)?);
             Payload::None
         } else {
@@ -451,7 +451,7 @@ fn is_over_lists(mut scanner: Scanner) -> Scan<bool> {
     }
 }
 
-/// The operations whose value is small and read as a tree first.
+/// Interprets the small values that are first parsed into a JSON tree.
 fn control_payload(
     batch: &mut Batch,
     scanner: &Scanner,
@@ -544,7 +544,7 @@ mod tests {
                 "txn",
                 json!([send, long, ["poll", {"x": [[0, 1]]}]]),
             ),
-            // Read ahead in part; then wholly, and in vain.
+            // Parsed speculatively in part; then completely, but discarded.
             (json!(0), "txn", json!([send, ["send", "y", [null, "a"]]])),
             (json!("nemesis"), "send", json!([send, ["poll"]])),
             (json!(1), "other", json!([send, ["poll"]])),
@@ -584,7 +584,7 @@ json!({"index": at, "time": at, "process": process, "type": "ok", "f": f, "value
     fn the_short_way_takes_every_order() {
         let (events, mut batch) = (events(), Batch::default());
         for order in orders() {
-            // The first line makes the key known; the last is room to look ahead.
+            // The first line makes the key known; the last leaves room for lookahead.
             let lines = [0, 1, 0].map(|at| line(&events[at], order, ":"));
             let (text, second) = (lines.concat(), lines[0].len());
             event(&mut batch, Scanner::within(text.as_bytes(), 0..second)).unwrap();

@@ -1,16 +1,16 @@
-//! JSON as a tree, to the last digit: what cannot be kept is a fault, not an approximation.
+//! An exact JSON parser: a value that cannot be preserved is an error, not an approximation.
 //!
-//! serde_json reads floats with an error in the last bit now and then, takes integers beyond 64
-//! bits for floats, and keeps the last of several members of one name; a translation must not.
+//! serde_json sometimes parses floats with an error in the last bit, turns integers beyond 64 bits
+//! into floats, and keeps only the last of duplicate members. A lossless conversion must not.
 
 use serde_json::{Map, Number, Value as Json};
 
 use super::scan::{Scan, Scanner, Within};
 
-/// One line that is one value.
+/// Parses a line that holds one value.
 pub(crate) fn object(line: &[u8]) -> Scan<Json> {
     let mut scanner = Scanner::new(line);
-    // It is well nested, and not too deeply, before it is read by recursion.
+    // Check the nesting and its depth before parsing recursively.
     scanner.clone().skip()?;
     let json = value(&mut scanner)?;
     match scanner.peek() {
@@ -78,7 +78,7 @@ fn number(scanner: &mut Scanner) -> Scan<Json> {
             false => Ok(Json::from(large)),
         };
     }
-    // Whether it is a number of JSON at all is for serde_json to say.
+    // Let serde_json decide whether it is a valid JSON number.
     before.clone().json()?;
     let float = text.contains(['.', 'e', 'E']).then(|| text.parse::<f64>());
     match float {

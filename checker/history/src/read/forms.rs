@@ -1,9 +1,9 @@
-//! The operations of an EDN file, form by form: a few pieces of the file are in memory at a time,
-//! however large it is.
+//! Streams the operations of an EDN file form by form, with only a small part of the file in
+//! memory.
 //!
-//! The file is one vector of forms, or forms one after the other. What stands in the buffer is
-//! parsed; a form that reaches its end may go on behind it, so more is read and it is parsed again.
-//! Each time the buffer is doubled, so that every byte is parsed twice on average at most.
+//! The file is one vector of forms, or a sequence of forms. A form that reaches the end of the
+//! buffer may continue beyond it, so more is read and the form is parsed again. The buffer doubles
+//! each time, so on average every byte is parsed at most twice.
 
 use std::io::Read;
 
@@ -14,10 +14,10 @@ use super::pieces::LINE_BYTES_MAX;
 use crate::edn::Edn;
 use crate::edn::parse::{Fault, Parser};
 
-/// Bytes that are read at once, at least.
+/// The minimum number of bytes per read.
 const BUFFER_BYTES: usize = 1 << 20;
 
-/// A form and its place in the file, from 1.
+/// A form with its line and column, both from 1.
 pub(super) struct Form {
     pub edn: Edn,
     pub line: u64,
@@ -34,7 +34,8 @@ pub(super) struct Forms<'n, R> {
     /// Where in the text the next form is looked for.
     at: usize,
     ended: bool,
-    /// Up to where in the text lines were counted: line and column there, both from 1.
+    /// The position in the text up to which lines were counted, and its line and column, both from
+    /// 1.
     counted: usize,
     line: u64,
     column: usize,
@@ -45,15 +46,15 @@ pub(super) struct Forms<'n, R> {
 enum State {
     /// Nothing was read.
     Begun,
-    /// Forms stand one after the other.
+    /// The forms are not enclosed in a vector.
     Bare,
     /// Within the vector.
     Vector,
-    /// After it.
+    /// After the vector.
     Closed,
 }
 
-/// What stands next in the text, and where it ends.
+/// The next item in the text.
 enum Next {
     Form(Edn, usize),
     Bracket(State),
@@ -75,7 +76,7 @@ impl<'n, R: Read> Forms<'n, R> {
         }
     }
 
-    /// Whether nothing is missing, once there are no more forms.
+    /// Whether the file was complete. Valid after the last form.
     pub fn is_whole(&self) -> bool {
         self.at >= self.text.trim_ascii_end().len() && self.state != State::Vector
     }
@@ -117,7 +118,7 @@ impl<'n, R: Read> Forms<'n, R> {
                     self.at += end;
                     return Ok(None);
                 }
-                // Cut off: what is left is no form, unless others begin behind it.
+                // The file is truncated within this form, unless other forms begin after it.
                 Err(fault) if unfinished => {
                     return self.cut_off(&fault).map_or(Ok(None), Err);
                 }
@@ -126,13 +127,13 @@ impl<'n, R: Read> Forms<'n, R> {
         }
     }
 
-    /// The text from where the form that was given out last begins, for errors.
+    /// The text from the start of the most recently returned form, for error messages.
     pub fn text(&self, form: &Form) -> &[u8] {
         &self.text[form.start..]
     }
 
-    /// Reads more; what was parsed is forgotten, and so is white space before the next form: a
-    /// file of nothing else needs no memory.
+    /// Reads more input. Drops parsed text and the white space before the next form, so that a file
+    /// of only white space needs no memory.
     fn fill(&mut self) -> Result<(), CheckError> {
         let blank = |byte: &&u8| byte.is_ascii_whitespace() || **byte == b',';
         self.at += self.text[self.at..].iter().take_while(blank).count();
@@ -161,8 +162,8 @@ impl<'n, R: Read> Forms<'n, R> {
         Ok(())
     }
 
-    /// What is wrong with a form that goes on to the end of the file although others seem to begin
-    /// behind it, where it began itself: it lacks its closing bracket, or quote.
+    /// Detects a form that lacks its closing bracket or quote: it extends to the end of the file,
+    /// although other forms seem to begin after it in the same column.
     fn cut_off(&mut self, fault: &Fault) -> Option<CheckError> {
         let mut parser = Parser::new(&self.text[self.at..]);
         let first = parser.peek().ok()??;
@@ -233,7 +234,7 @@ fn step(parser: &mut Parser, state: State) -> Result<Next, Fault> {
     }
 }
 
-/// The beginning of what was found, for people.
+/// The start of the unexpected input, for error messages.
 pub(super) fn shown(rest: &[u8]) -> String {
     let rest = rest.trim_ascii();
     if rest.is_empty() {

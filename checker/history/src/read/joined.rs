@@ -1,8 +1,8 @@
-//! Events in JSON that do not stand one a line: a list of them, or each over several lines, as
-//! other programs print them.
+//! Reads JSON events that are not one per line: an array of events, or events pretty-printed over
+//! several lines.
 //!
-//! They are put on lines of their own while they are read, byte for byte, so that every place in
-//! what is read is one in the file. Histories that have one event a line take no notice.
+//! The input is rewritten to one event per line while it is read, byte for byte, so that every
+//! position maps back to the file. Histories with one event per line pass through unchanged.
 
 use std::io::{self, Cursor, Read};
 
@@ -10,11 +10,11 @@ use checker_base::CheckError;
 
 use super::{FIRST_BYTES, unreadable};
 
-/// Reads events that stand one a line, however they stand in the file. Returns whether it was
-/// whole, as far as its brackets tell.
+/// Passes `take` a reader with one event per line, whatever the file's layout. Also returns whether
+/// the file is complete, as far as its brackets show.
 ///
 /// # Errors
-/// Those of the reader, and of `take`, at their places in the file.
+/// Those of the reader and of `take`, with their positions in the original file.
 pub(super) fn lines<T>(
     mut reader: impl Read,
     name: &str,
@@ -43,7 +43,7 @@ pub(super) fn is_joined(first: &[u8]) -> bool {
     }
     let ends = memchr::memchr(b'\n', text);
     let next = ends.map(|at| text[at..].trim_ascii_start());
-    // No event begins with a name.
+    // No event begins with a member name.
     is_object(text) && next.is_some_and(|next| next.starts_with(b"\""))
 }
 
@@ -55,19 +55,19 @@ fn is_object(text: &[u8]) -> bool {
 /// Puts each event on a line of its own.
 struct Joined<R> {
     reader: R,
-    /// Within the list that holds all events.
+    /// Inside the array that holds all events.
     in_list: bool,
-    /// Something was read.
+    /// Something other than white space was read.
     begun: bool,
-    /// Brackets that are open within an event.
+    /// The number of open brackets within an event.
     depth: u64,
     in_text: bool,
     escaped: bool,
-    /// Bytes that were read.
+    /// The number of bytes read.
     at: u64,
-    /// Where lines begin, as they are given out.
+    /// The starts of the lines in the output.
     given: Vec<u64>,
-    /// Where lines begin in the file.
+    /// The starts of the lines in the file.
     lines: Vec<u64>,
 }
 
@@ -92,7 +92,7 @@ impl<R: Read> Joined<R> {
             self.lines.push(self.at);
         }
         if self.in_text {
-            // A line that ends within a text is no JSON: the reader is to see it.
+            // A newline within a string is invalid JSON, and the parser must see it.
             self.in_text = self.escaped || byte != b'"';
             self.escaped = !self.escaped && byte == b'\\';
             return byte;
@@ -130,7 +130,7 @@ impl<R: Read> Joined<R> {
         given
     }
 
-    /// An error at its place in the file.
+    /// Maps an error's position back to the file.
     fn in_file(&self, error: CheckError) -> CheckError {
         let place = |line: u64, column: usize| {
             let line = usize::try_from(line).unwrap_or(usize::MAX);
@@ -194,7 +194,7 @@ mod tests {
         r#"{"process": 1, "type": "ok", "f": "poll", "value": [["poll", {"x,]\"": [[0, 1]]}]]}"#,
     ];
 
-    /// Each bracket, and what stands between two commas, on a line of its own.
+    /// Puts each bracket and each comma-separated item on its own line.
     fn pretty(event: &str) -> String {
         let json: serde_json::Value = serde_json::from_str(event).expect("JSON");
         serde_json::to_string_pretty(&json).expect("JSON")

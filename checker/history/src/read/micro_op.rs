@@ -1,7 +1,8 @@
-//! Micro-ops: the value of `send`, `poll` and `txn`, and the keys of `assign` and `subscribe`.
+//! Parses micro-ops: the value of `send`, `poll` and `txn`, and the keys of `assign` and
+//! `subscribe`.
 //!
-//! Everything here appends to the arenas of the [`Batch`]; neighbouring sends to one key share
-//! one run. What stands there is checked field by field: nothing is guessed.
+//! Everything here appends to the arenas of the [`Batch`]; consecutive sends to one key share a
+//! run. The input is validated field by field, and nothing is guessed.
 
 use super::repeats;
 use super::scan::{Scan, Scanner, Within};
@@ -26,8 +27,9 @@ pub(super) fn micro_ops(batch: &mut Batch, scanner: &mut Scanner) -> Scan<()> {
     }
 }
 
-/// Takes a value of which nobody knows yet what it means, if it is a list of [`plain`] micro-ops.
-/// Those add no key and no value to the tables, so [`Batch::abandon_event`] undoes all of it.
+/// Speculatively parses a value whose meaning is not known yet, if it is a list of [`plain`]
+/// micro-ops. Those add no key or value to the tables, so [`Batch::abandon_event`] undoes
+/// everything.
 pub(super) fn read_ahead(batch: &mut Batch, scanner: &mut Scanner) -> bool {
     let mut ahead = scanner.clone();
     let mut index = 0;
@@ -46,8 +48,8 @@ pub(super) fn read_ahead(batch: &mut Batch, scanner: &mut Scanner) -> bool {
     false
 }
 
-/// A send or a poll as our own recorder writes it, of keys met lately; nothing has happened if it
-/// is anything else.
+/// The fast path for a micro-op as the harness's recorder writes it, with recently seen keys. Has
+/// no effect on any other input.
 #[inline(always)]
 fn plain(batch: &mut Batch, scanner: &mut Scanner, index: u32) -> Option<()> {
     let start = scanner.at();
@@ -64,7 +66,7 @@ fn plain(batch: &mut Batch, scanner: &mut Scanner, index: u32) -> Option<()> {
     done
 }
 
-/// A key that was met before.
+/// Parses a key that was seen before.
 #[inline(always)]
 fn known_key(batch: &Batch, scanner: &mut Scanner) -> Option<KeyId> {
     match scanner.short_text() {
@@ -245,7 +247,7 @@ fn offset(scanner: &mut Scanner) -> Scan<i64> {
         return Ok(Record::NO_OFFSET);
     }
     match scanner.integer()? {
-        // The one integer that stands for "not known" here is as absurd as its neighbour.
+        // The sentinel for an unknown offset is as absurd as its neighbour, so use that instead.
         Record::NO_OFFSET => Ok(Record::NO_OFFSET + 1),
         offset => Ok(offset),
     }
@@ -443,8 +445,8 @@ pub(super) fn assigned_keys(batch: &mut Batch, scanner: &mut Scanner) -> Scan<()
     }
 }
 
-/// `[{"keys": [...]}, ...]` beside a value.
-/// All keys, and those that were not revoked, as far as it says.
+/// Parses a `rebalance-log`, `[{"keys": [...]}, ...]`. Returns all keys, and those not marked as
+/// revoked.
 pub(super) fn rebalance_log(
     batch: &mut Batch,
     scanner: &mut Scanner,

@@ -1,14 +1,14 @@
-//! Reads `history.jsonl`, line by line, into a [`History`]; and what others write instead.
+//! Reads `history.jsonl`, or another supported format, into a [`History`].
 //!
-//! Streams: a few pieces of the file are in memory at a time, and the history itself; the pieces
-//! are parsed on all cores. A last line that was cut off
-//! in the middle (the run was killed) is left out, and [`History::truncated`] says so; any other
-//! line that is not what history.md says is an error with its place.
+//! Reading is streaming: besides the history itself, only a few pieces of the file are in memory,
+//! and they are parsed on all cores. A truncated last line (the run was killed) is omitted, and
+//! sets [`History::truncated`]. Any other line that violates history.md is an error with its
+//! position.
 //!
-//! Reading is about a third of a check. A file is cut into `pieces` of a megabyte of whole lines,
-//! which `workers` parse. Compact JSON takes a short way (`plain`): digits eight at a time, keys
-//! met before by one comparison, lists by what was read of them before (`repeats`). Anything else
-//! takes the general way (`scan`), with the same result. Distinct errors are parsed once.
+//! Reading takes about a third of a check. The file is split into `pieces` of about a megabyte of
+//! whole lines, which `workers` parse. Compact JSON takes a fast path (`plain`): eight digits at a
+//! time, known keys in one comparison, and lists by matching earlier reads (`repeats`). Anything
+//! else takes the general path (`scan`), with the same result. Each distinct error is parsed once.
 
 mod beside;
 mod control;
@@ -48,20 +48,21 @@ pub use translate::{copy, edn_file_to_jsonl, edn_to_jsonl, jsonl_to_edn};
 /// Name of a history in a run's folder.
 pub const HISTORY_FILE: &str = "history.jsonl";
 
-/// What stands for standard input.
+/// The path that means standard input.
 #[doc(hidden)]
 pub const STDIN: &str = "-";
 
-/// Reads a history file, the history of a run's folder, or standard input (`-`); each of them may
+/// Reads a history file, the history in a run's folder, or standard input (`-`), any of which may
 /// be compressed.
 ///
 /// # Errors
-/// [`CheckError`] names the file, and where the content is at fault its line, column and field.
+/// [`CheckError`] names the file and, for malformed content, the line, column and field.
 pub fn read_path(path: &Path) -> Result<History, CheckError> {
     read_part(path, Selection::default()).map(|(history, _)| history)
 }
 
-/// The same, of some of the keys. EDN is read whole in any case: its files are bounded.
+/// Like [`read_path`], for only some of the keys. EDN is always read completely, because its files
+/// are bounded.
 ///
 /// # Errors
 /// As [`read_path`].
@@ -83,17 +84,17 @@ pub fn read_part(path: &Path, selection: Selection) -> Result<(History, Selectio
     Ok((history, selection))
 }
 
-/// How a history is written.
+/// The file format of a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
-    /// One JSON object a line.
+    /// One JSON object per line.
     JsonLines,
-    /// Jepsen's.
+    /// Jepsen's EDN.
     Edn,
 }
 
 impl Format {
-    /// The format that a file's name says, under a `.gz` or `.zst` too.
+    /// The format that a file's extension indicates, ignoring a final `.gz` or `.zst`.
     #[must_use]
     pub fn of(path: &Path) -> Option<Format> {
         let name = path.file_name()?.to_str()?;
@@ -106,7 +107,7 @@ impl Format {
         }
     }
 
-    /// The format that the content shows by its first bytes: a JSON event begins with `{"`.
+    /// Detects the format from the first bytes: a JSON event begins with `{"`.
     fn of_content(first: &[u8]) -> Format {
         let text = first.trim_ascii_start();
         let rest = text.get(1..).unwrap_or_default().trim_ascii_start();
@@ -121,17 +122,17 @@ impl Format {
     }
 }
 
-/// A history that was opened: what it says, decompressed.
+/// An opened, decompressed history.
 pub struct Source {
-    /// What errors call it.
+    /// Its name in error messages.
     pub name: String,
-    /// How it is written: as its name says, or else its first bytes.
+    /// Its format, from its file name or else its first bytes.
     pub format: Format,
     /// Its text.
     pub reader: Box<dyn Read>,
 }
 
-/// Bytes by which a format is told.
+/// The number of bytes used to detect the format.
 const FIRST_BYTES: u64 = 4096;
 
 impl Source {
@@ -219,7 +220,7 @@ fn unreadable(name: &str, reason: io::Error) -> CheckError {
 /// [`CheckError::NoHistory`] for a folder without one.
 pub fn history_file(path: &Path) -> Result<PathBuf, CheckError> {
     if !path.is_dir() {
-        // What Jepsen prints lacks fields that its other file has.
+        // Jepsen's `history.txt` lacks fields that `history.edn` has.
         let edn = path.with_file_name("history.edn");
         let printed = path.ends_with("history.txt") && edn.is_file();
         return Ok(if printed { edn } else { path.to_owned() });
@@ -234,7 +235,7 @@ pub fn history_file(path: &Path) -> Result<PathBuf, CheckError> {
         })
 }
 
-/// Reads a history from any reader; `name` is what errors call it.
+/// Reads a history from any reader; `name` is used in error messages.
 ///
 /// # Errors
 /// As [`read_path`].
@@ -265,7 +266,7 @@ pub fn read_line(batch: &mut Batch, line: &[u8], number: u64) -> Result<(), Chec
     })
 }
 
-/// The history so far, and what ended it.
+/// The history so far, and the error that stopped reading, if any.
 struct Assembly<'a> {
     name: &'a str,
     builder: Builder,
@@ -283,7 +284,7 @@ impl<'a> Assembly<'a> {
         }
     }
 
-    /// Takes the next piece; `false` if nothing after it counts.
+    /// Takes the next piece. Returns `false` if reading must stop.
     fn take(&mut self, piece: &mut Piece) -> bool {
         let place = |line: u64| LineLocation {
             file: self.name,

@@ -1,10 +1,10 @@
-//! Events that stand in another order in the file than the one in which they happened: each
-//! client's log after the other's, for example.
+//! Reorders events that are out of real-time order in the file, for example in concatenated
+//! per-client logs.
 //!
-//! The order of a file is real-time order, so it shows when it is not: `time` goes back, or
-//! `index`. Then the events are put in the order that these say, unless that makes less sense: two
-//! runs in one file begin twice. Clocks are read a moment before an event is written, so times that
-//! go back by less than a millisecond are ordinary.
+//! File order should be real-time order, so a `time` or `index` that goes back reveals a problem.
+//! The events are then sorted by those fields, unless the result is less plausible, as with two
+//! runs in one file. Clocks are read just before an event is written, so times that go back by less
+//! than a millisecond are normal.
 
 use std::io::{self, Cursor, Read};
 use std::path::Path;
@@ -17,11 +17,10 @@ use super::{Format, Source, edn_file_to_jsonl, event, joined, read_from, unreada
 use crate::batch::{Batch, CLOCK_JITTER, Head};
 use crate::{History, KeyId, Op, Process, ProcessId, RunKind, Value};
 
-/// Bytes of events that are put in order, at most: they must be in memory all at once.
+/// The maximum size of a history that is reordered, since all its events must be in memory at once.
 const BYTES_MAX: u64 = 2 << 30;
 
-/// The history as it is in the order of its times, or of its indices, if that makes more sense than
-/// the one in which it was read from this file.
+/// Rereads the history in order of its times or indices, if that is more plausible than file order.
 pub(super) fn put_right(history: History, file: &Path) -> Result<History, CheckError> {
     if !is_doubtful(&history) {
         return Ok(history);
@@ -50,8 +49,8 @@ pub(super) fn put_right(history: History, file: &Path) -> Result<History, CheckE
     ))
 }
 
-/// The same where the events cannot be read a second time: a history that cannot have happened in
-/// its order is refused.
+/// Like [`put_right`], for input that cannot be reread: rejects a history that is impossible in its
+/// given order.
 pub(super) fn hold(history: History, name: &str) -> Result<History, CheckError> {
     if !is_doubtful(&history) {
         return Ok(history);
@@ -70,13 +69,12 @@ fn remark(mut history: History, remark: &str) -> History {
     history
 }
 
-/// Whether the order of the events does not agree with itself: they cannot have happened in it, or
-/// no index says that they did.
+/// Whether the event order is suspect: it is impossible, or no index confirms it.
 fn is_doubtful(history: &History) -> bool {
     history.disordered && !history.partial && (!history.indexed || flaws(history) > 0)
 }
 
-/// The events of a file, one a line; a little more than is allowed where there are more.
+/// A file's events, one per line. Stops just beyond the size limit.
 fn events_of(file: &Path, name: &str) -> Result<Vec<u8>, CheckError> {
     let source = Source::open(file)?;
     let mut text = Vec::new();
@@ -94,13 +92,13 @@ fn events_of(file: &Path, name: &str) -> Result<Vec<u8>, CheckError> {
     Ok(text)
 }
 
-/// The events in order; `None` where they are, or nothing tells.
+/// The events in order; `None` if they already are, or if nothing determines an order.
 fn sorted(text: &[u8]) -> Option<Vec<u8>> {
     let mut batch = Batch::default();
     let mut events: Vec<(&[u8], Head)> = Vec::new();
     for line in text.split(|&byte| byte == b'\n') {
         let content = line.trim_ascii();
-        // The last may be half an event.
+        // The last line may be truncated.
         if event::event(&mut batch, Scanner::new(content)).is_ok() {
             events.extend(batch.events.pop().map(|event| (content, event.head)));
         }
@@ -116,7 +114,7 @@ fn sorted(text: &[u8]) -> Option<Vec<u8>> {
     Some(sorted)
 }
 
-/// The order in which events happened, if it is not the one in which they stand.
+/// The order in which the events happened, if it differs from file order.
 fn order(heads: &[Head]) -> Option<Vec<usize>> {
     let mut last = -1;
     // An event without a time happened after the one before it.
@@ -154,8 +152,8 @@ fn order(heads: &[Head]) -> Option<Vec<usize>> {
     order.filter(|order| *order != as_it_stands)
 }
 
-/// What cannot have happened in the order of a history: messages that were read before anybody sent
-/// them, operations that ended before they began, and clients that did two things at once.
+/// Counts the impossibilities in a history's order: messages read before they were sent, operations
+/// that completed before they began, and clients with concurrent operations.
 fn flaws(history: &History) -> usize {
     let data = || history.ops().iter().filter(|op| op.function.is_data());
     let of = |op: &Op, kinds: [RunKind; 2]| -> Vec<(KeyId, Value)> {
@@ -212,13 +210,13 @@ mod tests {
     #[test]
     fn time_decides_and_else_the_index() {
         let ms = |ms: i64| Some(ms * CLOCK_JITTER);
-        // Ordinary, and without anything that tells.
+        // Normal jitter, and events without time or index.
         assert_eq!(
             order(&heads(&[(None, Some(900_000)), (None, Some(5))])),
             None
         );
         assert_eq!(order(&heads(&[(None, None), (None, None)])), None);
-        // Of another sort of index, times know better.
+        // Times take precedence over indices that contradict them.
         assert_eq!(order(&heads(&[(Some(7), ms(1)), (Some(3), ms(2))])), None);
         let swapped = Some(vec![1, 0]);
         assert_eq!(order(&heads(&[(None, ms(3)), (None, ms(1))])), swapped);

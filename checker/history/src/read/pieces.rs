@@ -1,4 +1,4 @@
-//! Cuts a file into pieces of whole lines, and parses each of them by itself.
+//! Splits a file into pieces of whole lines, and parses each piece independently.
 
 use std::io::{self, Read};
 
@@ -8,10 +8,11 @@ use super::event;
 use super::scan::{Fault, Scanner};
 use crate::batch::Batch;
 
-/// Bytes in a piece, about: large enough to be worth a hand-over, small enough for a cache.
+/// The approximate size of a piece: large enough to amortize a hand-off, small enough for a CPU
+/// cache.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// A longer line is no event: reading it must not fill the memory.
+/// Longer lines are rejected, so that reading one cannot exhaust memory.
 pub(super) const LINE_BYTES_MAX: usize = 512 << 20;
 
 fn no_room(bytes: usize) -> io::Error {
@@ -23,7 +24,7 @@ fn no_room(bytes: usize) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, why)
 }
 
-/// Why a piece was not read to its end.
+/// The line at which parsing of a piece stopped.
 pub(super) struct Stop {
     /// The line's number within the piece, from 1.
     pub line: u64,
@@ -31,7 +32,7 @@ pub(super) struct Stop {
     pub text: Vec<u8>,
     /// Whether it ends in a newline.
     pub whole: bool,
-    /// What was wrong with it.
+    /// The parse error.
     pub fault: Box<Fault>,
 }
 
@@ -41,9 +42,9 @@ pub(super) struct Piece {
     bytes: Vec<u8>,
     /// Its events.
     pub batch: Batch,
-    /// How many lines it has.
+    /// Its number of lines.
     pub lines: u64,
-    /// Where it was given up.
+    /// Where parsing stopped early, if it did.
     pub stop: Option<Stop>,
     /// The number of a line that is longer than [`LINE_BYTES_MAX`]. It is neither parsed nor
     /// copied: either would take as much memory again.
@@ -51,7 +52,7 @@ pub(super) struct Piece {
 }
 
 impl Piece {
-    /// Parses its lines, up to the first that is no event.
+    /// Parses the piece's lines, up to the first malformed one.
     pub fn parse(&mut self) {
         self.parse_lines();
         self.batch.note_times();
@@ -95,7 +96,7 @@ impl Piece {
     }
 }
 
-/// A reader, piece by piece.
+/// Splits a reader into pieces.
 pub(super) struct Pieces<R> {
     reader: R,
     /// The beginning of a line whose end has not been read yet.
@@ -113,8 +114,8 @@ impl<R: Read> Pieces<R> {
         }
     }
 
-    /// Fills the piece with the next lines; `false` if there are none. A line without an end is
-    /// given out last, or when it is too long to be one.
+    /// Fills the piece with the next lines; `false` if there are none. An unterminated line is
+    /// returned at the end of the input, or once it exceeds the limit.
     pub fn fill(&mut self, piece: &mut Piece) -> io::Result<bool> {
         let bytes = &mut piece.bytes;
         bytes.clear();
@@ -123,7 +124,7 @@ impl<R: Read> Pieces<R> {
         while !self.ended {
             let wanted = PIECE_BYTES.saturating_sub(bytes.len()).max(PIECE_BYTES / 4);
             if bytes.capacity() - bytes.len() <= wanted {
-                // Doubling would take twice the limit for a line that is about to be refused.
+                // Doubling would allocate twice the limit for a line that is about to be rejected.
                 let room = bytes.len().min(LINE_BYTES_MAX.saturating_sub(bytes.len()));
                 bytes
                     .try_reserve_exact(room + wanted + 1)
@@ -149,7 +150,7 @@ impl<R: Read> Pieces<R> {
         Ok(!bytes.is_empty())
     }
 
-    /// Gives every piece to `take`, in order, parsed by this thread, until it says `false`.
+    /// Parses each piece on this thread and passes it to `take`, until that returns `false`.
     pub fn each(mut self, mut take: impl FnMut(&mut Piece) -> bool) -> io::Result<()> {
         let mut piece = Piece::default();
         while self.fill(&mut piece)? {

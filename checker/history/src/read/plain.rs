@@ -1,24 +1,24 @@
-//! The short way through what our own recorder writes: no white space, no escapes, no signs.
+//! The fast path for the harness recorder's output: no white space, no escapes, no signs.
 //!
-//! Most of a history is offsets, values and a few keys that come again and again, so their bytes
-//! are taken eight and sixteen at a time. Each of these gives `None` (or `false`), and does not
-//! move, where anything else stands: that may be as good, and [`Scanner`]'s general ways tell.
+//! Most of a history is offsets, values and a few recurring keys, so their bytes are processed
+//! eight or sixteen at a time. On any other input, each method returns `None` (or `false`) without
+//! advancing. That input may still be valid, which [`Scanner`]'s general methods decide.
 
 use super::scan::Scanner;
 use crate::short_text::{ShortText, each};
 use crate::{Record, Value};
 
-/// Of ten.
+/// Powers of ten.
 const POWERS: [i64; 8] = [1, 10, 100, 1_000, 10_000, 100_000, 1_000_000, 10_000_000];
 
-/// How many of eight bytes are digits before the first that is none, and the number they make.
+/// The number of leading digits in eight bytes, and their value.
 #[inline(always)]
 fn leading_digits(bytes: [u8; 8]) -> (usize, i64) {
     let digits = u64::from_le_bytes(bytes) ^ each(b'0');
     // Adding 0x76 sets the high bit of whatever is above 9, without a carry to its neighbour.
     let above = (((digits & each(0x7f)) + each(0x76)) | digits) & each(0x80);
     let bits = above.trailing_zeros() & !7;
-    // The first digit is the lowest byte: zeros are put before it, then neighbours are joined.
+    // The first digit is the lowest byte: pad with leading zeros, then combine neighbours.
     let all = digits.checked_shl(64 - bits).unwrap_or(0);
     let pairs = (all * 10 + (all >> 8)) & 0x00ff_00ff_00ff_00ff;
     let fours = (pairs * 100 + (pairs >> 16)) & 0x0000_ffff_0000_ffff;
@@ -26,7 +26,7 @@ fn leading_digits(bytes: [u8; 8]) -> (usize, i64) {
     (bits as usize / 8, number as i64)
 }
 
-/// A number of up to seven digits, and how many it has.
+/// Parses a number of up to seven digits, and returns it with its length.
 #[inline(always)]
 fn small(bytes: [u8; 8]) -> Option<(i64, usize)> {
     let (count, number) = leading_digits(bytes);
@@ -48,7 +48,7 @@ fn small_pair(bytes: &[u8; 24]) -> Option<(Record, usize)> {
 }
 
 impl Scanner<'_> {
-    /// Takes exactly these bytes.
+    /// Consumes exactly these bytes.
     #[inline]
     pub fn exact<const N: usize>(&mut self, text: &[u8; N]) -> Option<()> {
         self.eat_exact(text).then_some(())
@@ -60,14 +60,14 @@ impl Scanner<'_> {
         self.line.get(self.at + 2).copied()
     }
 
-    /// An integer that is not negative, and as a rule has few digits.
+    /// Parses a non-negative integer, optimized for few digits.
     #[inline]
     pub fn digits(&mut self) -> Option<i64> {
         let found = self.few_digits_at(self.at)?;
         self.unless_more_follows(found)
     }
 
-    /// The same, of many digits as a rule.
+    /// Like [`Scanner::digits`], optimized for many digits.
     #[inline]
     pub fn many_digits(&mut self) -> Option<i64> {
         let found = self.digits_at(self.at)?;
@@ -76,7 +76,7 @@ impl Scanner<'_> {
 
     #[inline]
     fn unless_more_follows(&mut self, (integer, at): (i64, usize)) -> Option<i64> {
-        // Not the beginning of another kind of number.
+        // It must not be the start of a float.
         let whole = !matches!(self.line.get(at), Some(b'.' | b'e' | b'E'));
         whole.then(|| {
             self.at = at;
@@ -84,7 +84,7 @@ impl Scanner<'_> {
         })
     }
 
-    /// As [`Scanner::digits_at`], which need not be called where they are few.
+    /// Like [`Scanner::digits_at`], with an inline shortcut for few digits.
     #[inline(always)]
     fn few_digits_at(&self, start: usize) -> Option<(i64, usize)> {
         match self.ahead(start).copied().and_then(small) {
@@ -93,8 +93,8 @@ impl Scanner<'_> {
         }
     }
 
-    /// The digits from a place on, up to fifteen, and where they end; whoever asks looks at what
-    /// comes next.
+    /// Parses up to fifteen digits at `start`, and returns their value and end. The caller checks
+    /// what follows.
     #[inline(never)]
     fn digits_at(&self, start: usize) -> Option<(i64, usize)> {
         let bytes: &[u8; 16] = self.ahead(start)?;
@@ -139,8 +139,8 @@ impl Scanner<'_> {
         Some((offset, epoch, Value::inline(value)?))
     }
 
-    /// Elements of a list of integers, up to and with its closing bracket (`true`), or up to the
-    /// first element that looks different.
+    /// Parses the elements of a list of integers, through its closing bracket (`true`) or up to the
+    /// first element that is not plain.
     #[inline]
     pub fn plain_integers(&mut self, mut each: impl FnMut(i64)) -> bool {
         while let Some((integer, at)) = self.few_digits_at(self.at) {
@@ -158,7 +158,7 @@ impl Scanner<'_> {
         false
     }
 
-    /// The same of a list of [`Scanner::pair`]s.
+    /// Like [`Scanner::plain_integers`], for a list of [`Scanner::pair`]s.
     #[inline]
     pub fn plain_pairs(&mut self, mut each: impl FnMut(Record)) -> bool {
         loop {
@@ -182,9 +182,9 @@ impl Scanner<'_> {
         }
     }
 
-    /// A string of up to 15 bytes that holds no quote, or a number. (The string may hold what no
-    /// string may, or escapes: equal texts mean the same, so a table of those that were looked at
-    /// tells.)
+    /// Parses a number, or a string of up to 15 bytes without a quote. The string is not validated
+    /// and may contain escapes: equal texts mean the same, so the caller looks it up among texts
+    /// that were validated before.
     #[inline(always)]
     pub fn short_text(&mut self) -> Option<ShortText> {
         let Some(start) = self.at_byte(self.at, b'"') else {
@@ -199,32 +199,31 @@ impl Scanner<'_> {
         })
     }
 
-    /// The next so many bytes from a place in the line on, be they the line's or of what comes
-    /// after.
+    /// The `N` bytes at a position in the line, which may extend past its end.
     #[inline]
     fn ahead<const N: usize>(&self, at: usize) -> Option<&[u8; N]> {
         self.piece.get(self.begins + at..)?.first_chunk()
     }
 
-    /// What the line is a part of.
+    /// The piece that contains the line.
     #[inline]
     pub fn piece(&self) -> &[u8] {
         self.piece
     }
 
-    /// Where the scanner is in that.
+    /// The scanner's position in the piece.
     #[inline]
     pub fn place(&self) -> usize {
         self.begins + self.at
     }
 
-    /// Passes over so many bytes that were looked at.
+    /// Skips bytes that were already examined.
     #[inline]
     pub fn pass(&mut self, bytes: usize) {
         self.at += bytes;
     }
 
-    /// The position after that byte, if it stands there.
+    /// The position after `at`, if the byte there is `byte`.
     #[inline]
     fn at_byte(&self, at: usize, byte: u8) -> Option<usize> {
         (self.line.get(at) == Some(&byte)).then_some(at + 1)

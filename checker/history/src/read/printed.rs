@@ -1,9 +1,9 @@
-//! Reads `history.txt`: operations as Jepsen prints them for people, one a line, with tabs between
+//! Reads `history.txt`, Jepsen's human-readable format: one operation per line, with tabs between
 //! process, type, function, value and error.
 //!
-//! Further fields are not printed. What they may excuse is not held against anybody: an assignment
-//! may have sought to the beginning, and whoever subscribed may have been rebalanced at any time.
-//! An error may go on over several lines.
+//! Extra fields are not printed, so whatever they could excuse is assumed: any assign may have
+//! sought to the beginning, and a subscribed consumer may have been rebalanced at any time. An
+//! error may span several lines.
 
 use std::io::{BufRead, BufReader, Read};
 use std::ops::Range;
@@ -18,7 +18,7 @@ use crate::edn::parse::Parser;
 
 const TYPES: [&[u8]; 4] = [b":invoke", b":ok", b":fail", b":info"];
 
-/// Where the parts of a line stand in it.
+/// The byte ranges of a line's parts.
 pub(super) struct Parts {
     pub process: Range<usize>,
     pub kind: Range<usize>,
@@ -28,7 +28,7 @@ pub(super) struct Parts {
 }
 
 impl Parts {
-    /// Of a line that begins an operation.
+    /// Splits a line, if it begins an operation.
     fn of(line: &[u8]) -> Option<Parts> {
         let mut at = 0;
         let mut part = || {
@@ -55,14 +55,14 @@ impl Parts {
     }
 }
 
-/// Whether a text begins with an operation that was printed.
+/// Whether a text begins with an operation in this format.
 pub(super) fn is_printed(first: &[u8]) -> bool {
     let text = first.trim_ascii_start();
     let line = text.split(|&byte| byte == b'\n').next();
     line.is_some_and(|line| Parts::of(line).is_some())
 }
 
-/// A file of such lines.
+/// A reader for `history.txt`.
 pub(super) struct Printed<R> {
     reader: BufReader<R>,
     name: String,
@@ -85,17 +85,17 @@ impl<R: Read> Printed<R> {
         }
     }
 
-    /// Whether nothing is missing, once there are no more operations.
+    /// Whether the file was complete. Valid after the last operation.
     pub fn is_whole(&self) -> bool {
         !self.cut_off
     }
 
-    /// The current line from a place on.
+    /// The current line, from position `from` on.
     pub fn text(&self, from: usize) -> &[u8] {
         self.line.get(from..).unwrap_or_default()
     }
 
-    /// Goes on to the next line that begins an operation.
+    /// Advances to the next line that begins an operation.
     pub fn next_line(&mut self) -> Result<Option<Parts>, CheckError> {
         loop {
             self.line.clear();
@@ -113,11 +113,11 @@ impl<R: Read> Printed<R> {
             let end = self.line.trim_ascii_end().len();
             self.line.truncate(end);
             if let Some(parts) = Parts::of(&self.line) {
-                // It may end in the middle of a word, and still be a form.
+                // A line truncated in the middle of a token may still parse as a form.
                 self.cut_off = !whole && self.form(&parts.value).is_err();
                 return Ok((!self.cut_off).then_some(parts));
             }
-            // What is not the beginning of an operation is more of the error before.
+            // A line that does not begin an operation continues the previous error.
             let begins = self.line.first();
             self.cut_off = !whole && begins.is_some_and(|byte| b":0123456789".contains(byte));
         }
@@ -148,7 +148,7 @@ impl<R: Read> Printed<R> {
         })
     }
 
-    /// The next operation; its place is that of its value.
+    /// The next operation, located at the position of its value.
     pub fn next(&mut self) -> Result<Option<Form>, CheckError> {
         let Some(parts) = self.next_line()? else {
             return Ok(None);
@@ -178,7 +178,7 @@ impl<R: Read> Printed<R> {
 }
 
 impl<R> Printed<R> {
-    /// Adds the further fields that an operation may have had.
+    /// Adds the extra fields that the operation may have had.
     fn excuse(&mut self, parts: &Parts, entries: &mut Vec<(Edn, Edn)>) {
         let function = &self.line[parts.function.clone()];
         let subscribes = function == b":subscribe";
@@ -203,7 +203,7 @@ impl<R> Printed<R> {
     }
 }
 
-/// The keys of which polls returned something.
+/// The keys that the polls in a value returned.
 fn polled(value: &Edn) -> Vec<Edn> {
     let (Edn::Vector(ops) | Edn::List(ops)) = value else {
         return Vec::new();

@@ -1,10 +1,10 @@
-//! Lists that stand in the file a second time, found again by their text.
+//! Speeds up parsing of repeated lists by comparing their text.
 //!
-//! Everybody who reads a growing list gets what was there before and a little more. So most
-//! elements of such a history were parsed a moment ago, and to compare their bytes with those takes
-//! a fraction of the time. (Polls of a log begin anywhere and are short: there it does not pay.)
+//! Each read of a growing list returns the previous elements and a few more. So most elements were
+//! parsed just before, and comparing their bytes is much faster than parsing them. (Polls of a log
+//! are short and start anywhere, so it does not pay off there.)
 //!
-//! Places are places in a piece of the file: what is remembered is forgotten with it.
+//! Positions are relative to a piece of the file, and are discarded with it.
 
 use memchr::{memchr_iter, memrchr};
 
@@ -12,8 +12,8 @@ use super::scan::Scanner;
 use crate::batch::{Batch, RecentList};
 use crate::{KeyId, Record};
 
-/// Takes the integers of a list up to and with its closing bracket (`true`), or up to the first
-/// element that looks different.
+/// Parses the integers of a list, through its closing bracket (`true`) or up to the first element
+/// that is not plain.
 pub(super) fn elements(batch: &mut Batch, scanner: &mut Scanner, key: KeyId) -> bool {
     let (start, text) = (batch.records.len(), scanner.place());
     if let Some(recent) = batch.recent_list(key).filter(|recent| recent.length > 0) {
@@ -47,8 +47,8 @@ pub(super) fn elements(batch: &mut Batch, scanner: &mut Scanner, key: KeyId) -> 
     done
 }
 
-/// How many bytes of whole elements a list has in common with what was told; behind them stands a
-/// comma, or the closing bracket.
+/// The length in bytes of the whole elements that a list shares with the remembered one. A comma or
+/// the closing bracket follows them.
 fn same_elements(piece: &[u8], recent: RecentList, text: usize) -> usize {
     let same = same(piece, recent.text, text, recent.length);
     let ends = |at: usize| matches!(piece.get(at), Some(b',' | b']'));
@@ -58,7 +58,7 @@ fn same_elements(piece: &[u8], recent: RecentList, text: usize) -> usize {
     }
 }
 
-/// How many bytes of the piece are the same from two places on, up to `limit`.
+/// The length of the common prefix of the texts at two positions in the piece, up to `limit`.
 #[inline]
 fn same(piece: &[u8], one: usize, other: usize, limit: usize) -> usize {
     let eight = |at: usize| {
@@ -93,7 +93,7 @@ mod tests {
                 r#"{{"index":1,"time":1,"process":0,"type":"ok","f":"txn","value":[["r",4,{list}]]}}"#
             )
         };
-        // White space behind a list sends it back, to be read in the general way.
+        // White space after a list forces a fallback to the general path.
         let text = [event("[9]"), event("[1,2,3] "), event("[1,2,3,4]")];
         let history = read_from(text.join("\n").as_bytes(), "lists").expect("well formed");
         let last = history.ops().last().expect("a transaction");
@@ -111,7 +111,7 @@ mod tests {
                 (0u8..2, proptest::collection::vec(0u32..30, 0..6), any::<bool>()), 1..12),
             spaces in proptest::collection::vec(any::<bool>(), 12),
         ) {
-            // Most are states of one growing list, as they are in truth.
+            // Most are states of one growing list, as in real histories.
             let grown = [7, 12, 3, 112, 45, 4, 1_000_000, 11];
             let lists = lists.iter().map(|(key, list, own)| {
                 (key, if *own { list.clone() } else { grown[..list.len()].to_vec() })

@@ -1,33 +1,32 @@
-//! A JSON scanner over one line: moves forward only, allocates nothing for what is not kept.
+//! A forward-only JSON scanner over one line, which allocates only for what is kept.
 //!
-//! Histories are read millions of lines at a time, nearly all of one shape, so the reader walks
-//! the bytes itself instead of building a tree. Invariants: no input panics; nesting is bounded by
-//! [`DEPTH_MAX`]; a fault's position is where reading stopped, so that a line which was cut off
-//! fails exactly at its end. Deliberately absent: validation of what nobody looks at beyond its
-//! being well nested.
+//! Histories have millions of lines, nearly all of one shape, so the reader scans the bytes instead
+//! of building a tree. Invariants: no input panics; nesting is bounded by [`DEPTH_MAX`]; an error's
+//! position is where scanning stopped, so a truncated line fails exactly at its end. Skipped values
+//! are deliberately checked only for proper nesting.
 
 use std::borrow::Cow;
 
 use serde_json::Value as Json;
 
-/// Nesting deeper than this is refused: no history needs it, and recursion must be bounded.
+/// Deeper nesting is rejected: no history needs it, and recursion must be bounded.
 pub const DEPTH_MAX: usize = 64;
 
-/// What was wrong with a line, and where. Boxed, because it is rare and results are many.
+/// A parse error and its position. Boxed, because errors are rare and results are frequent.
 #[derive(Debug)]
 pub struct Fault {
     /// Byte in the line at which reading stopped, from 0.
     pub at: usize,
     /// Path of the field, outermost first.
     pub field: String,
-    /// What should have been there.
+    /// The expected input.
     pub expected: Cow<'static, str>,
 }
 
 /// Result of scanning.
 pub type Scan<T> = Result<T, Box<Fault>>;
 
-/// Puts a fault into the field in which it was found.
+/// Adds the enclosing field to a parse error's path.
 pub trait Within<T> {
     /// Prefixes the fault's path with `name`.
     fn within(self, name: &str) -> Scan<T>;
@@ -66,14 +65,14 @@ impl<T> Within<T> for Scan<T> {
 pub struct Scanner<'a> {
     pub(super) line: &'a [u8],
     pub(super) at: usize,
-    /// What the line is a part of: so that several bytes can be looked at, at once, up to its end.
+    /// The piece that contains the line, which allows multi-byte lookahead at the line's end.
     pub(super) piece: &'a [u8],
-    /// Where the line begins in it.
+    /// The line's start in the piece.
     pub(super) begins: usize,
 }
 
 impl<'a> Scanner<'a> {
-    /// At the start of a line.
+    /// Creates a scanner at the start of a line.
     #[must_use]
     pub fn new(line: &'a [u8]) -> Scanner<'a> {
         Scanner {
@@ -84,7 +83,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// At the start of a line that lies somewhere in a piece of a file.
+    /// Creates a scanner at the start of a line within a piece of a file.
     #[must_use]
     pub fn within(piece: &'a [u8], line: std::ops::Range<usize>) -> Scanner<'a> {
         Scanner {
@@ -95,7 +94,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Where it is, in bytes.
+    /// The current position, in bytes.
     #[must_use]
     pub fn at(&self) -> usize {
         self.at
@@ -107,12 +106,12 @@ impl<'a> Scanner<'a> {
         Scanner { at, ..*self }
     }
 
-    /// A fault at this position.
+    /// An error at the current position.
     pub fn fault<T>(&self, expected: impl Into<Cow<'static, str>>) -> Scan<T> {
         fault_at(self.at, expected)
     }
 
-    /// The next byte that is not white space, without taking it.
+    /// The next byte that is not white space, without consuming it.
     #[inline]
     pub fn peek(&mut self) -> Option<u8> {
         loop {
@@ -124,7 +123,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Takes the byte if it is the next one.
+    /// Consumes the byte if it is the next one.
     #[inline]
     pub fn eat(&mut self, byte: u8) -> bool {
         let found = self.peek() == Some(byte);
@@ -132,7 +131,7 @@ impl<'a> Scanner<'a> {
         found
     }
 
-    /// Takes the byte, or says what was expected instead of whatever is there.
+    /// Consumes the byte, or fails with `expected`.
     #[inline]
     pub fn expect(&mut self, byte: u8, expected: &'static str) -> Scan<()> {
         if self.eat(byte) {
@@ -142,7 +141,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Takes exactly these bytes if they are next, with no white space before them.
+    /// Consumes exactly these bytes if they are next, with no white space before them.
     #[inline]
     pub fn eat_exact<const N: usize>(&mut self, text: &[u8; N]) -> bool {
         let rest = self.line.get(self.at..).and_then(<[u8]>::first_chunk::<N>);
@@ -153,7 +152,7 @@ impl<'a> Scanner<'a> {
         found
     }
 
-    /// What stands between another position and this one.
+    /// The bytes between an earlier position and this one.
     #[must_use]
     pub fn since(&self, before: &Scanner) -> &'a [u8] {
         &self.line[before.at..self.at]
@@ -175,7 +174,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Takes `null` if it is next.
+    /// Consumes `null` if it is next.
     #[inline]
     pub fn null(&mut self) -> Scan<bool> {
         if self.peek() == Some(b'n') {
@@ -241,7 +240,7 @@ impl<'a> Scanner<'a> {
             .all(|byte| matches!(byte, b'0'..=b'9' | b'-' | b'+' | b'.'))
     }
 
-    /// A string without its quotes, as it stands in the line, and whether it holds escapes.
+    /// A string's raw bytes without its quotes, and whether they contain escapes.
     #[inline]
     pub fn raw_text(&mut self) -> Scan<(&'a [u8], bool)> {
         self.expect(b'"', "a string")?;
@@ -282,7 +281,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Passes over one value. Numbers are checked by their bytes only.
+    /// Skips one value. Numbers are checked only for their characters.
     pub fn skip(&mut self) -> Scan<()> {
         let mut depth = 0usize;
         let mut objects = 0u64; // One bit for each open bracket, the innermost lowest.
@@ -355,8 +354,8 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// A string, number or boolean; `null` too. A number that 64 bits cannot hold is its own text:
-    /// numbers that differ must not become one.
+    /// A string, number, boolean or `null`. An integer beyond 64 bits is kept as text, so that
+    /// different numbers stay different.
     pub fn scalar(&mut self) -> Scan<Json> {
         match self.peek() {
             Some(b'[' | b'{') => self.fault("a value that is no list and no object"),

@@ -1,4 +1,4 @@
-//! What the reader makes of good, odd, damaged and arbitrary lines.
+//! Tests the reader on valid, unusual, corrupt and arbitrary lines.
 
 use std::io::{Cursor, Write};
 
@@ -260,7 +260,7 @@ fn huge_offsets_cost_nothing() {
     assert_eq!(history.records.stored(), 2);
 }
 
-/// A history of several pieces, in a file, as it is and compressed.
+/// Reads a history of several pieces from a file, both plain and compressed.
 #[test]
 fn pieces_parsed_on_all_cores_are_put_together_in_order() {
     let plan = Plan {
@@ -288,7 +288,7 @@ fn pieces_parsed_on_all_cores_are_put_together_in_order() {
             }
         }
     }
-    // Damage in the last piece is found at its line; a cut there is a cut.
+    // Corruption in the last piece is reported at its line, and truncation as truncation.
     let path = dir.path().join("damaged.jsonl");
     let lines = bytes.iter().filter(|&&byte| byte == b'\n').count();
     let damaged = [&bytes[..], b"{\"type\":\"ok\"}\n"].concat();

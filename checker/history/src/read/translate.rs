@@ -1,8 +1,8 @@
-//! Translates histories between JSON lines and Jepsen's EDN, event by event and without loss.
+//! Converts histories losslessly between JSON lines and Jepsen's EDN, event by event.
 //!
-//! What either format can say and the other cannot is written as a string that says so
-//! ([`crate::edn::json`]). What would be lost all the same (a number beyond 64 bits, a
-//! name that occurs twice in one object) is an error with its place.
+//! Values that only one format can represent are written as marked strings ([`crate::edn::json`]).
+//! Anything that would still be lost (a number beyond 64 bits, a duplicate name in one object) is
+//! an error with its position.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::path::Path;
@@ -17,11 +17,11 @@ use super::printed::is_printed;
 use super::{FIRST_BYTES, exact, history_file, joined, unreadable};
 use crate::edn::json;
 
-/// Translates a history in EDN to one in JSON lines. Returns whether the file was whole: one that
-/// was cut off is translated up to there.
+/// Converts a history from EDN to JSON lines. Returns whether the file was complete; a truncated
+/// one is converted as far as it goes.
 ///
 /// # Errors
-/// As [`super::read_edn`]; [`CheckError::Unreadable`] where nothing can be written.
+/// As [`super::read_edn`]; [`CheckError::Unreadable`] if writing fails.
 pub fn edn_to_jsonl(
     reader: impl Read,
     name: &str,
@@ -30,8 +30,8 @@ pub fn edn_to_jsonl(
     events(reader, name, None, out)
 }
 
-/// The same of a file, or of the history of a run's folder: where Jepsen's `history.txt` lies
-/// beside it, what operations ended with is taken from there if `history.edn` lacks it.
+/// Like [`edn_to_jsonl`], for a file or the history in a run's folder. Completion values that
+/// `history.edn` lacks are taken from Jepsen's `history.txt`, if it is next to it.
 ///
 /// # Errors
 /// As [`edn_to_jsonl`].
@@ -57,12 +57,11 @@ fn events(
     })
 }
 
-/// Translates a history in JSON lines to one in EDN, one operation a line. Returns whether the file
-/// was whole.
+/// Converts a history from JSON lines to EDN, one operation per line. Returns whether the file was
+/// complete.
 ///
 /// # Errors
-/// [`CheckError`] names the line that is no event; [`CheckError::Unreadable`] where nothing can be
-/// written.
+/// [`CheckError`] names a malformed line; [`CheckError::Unreadable`] if writing fails.
 pub fn jsonl_to_edn(
     reader: impl Read,
     name: &str,
@@ -103,12 +102,12 @@ pub fn jsonl_to_edn(
     })
 }
 
-/// Copies a history as it stands, into another compression for example. Events that do not stand
-/// one a line, or were printed by Jepsen, do so afterwards. Returns whether the file was whole, as
-/// far as that shows.
+/// Copies a history, for example to change its compression. The copy has one event per line, even
+/// if the original is pretty-printed or in Jepsen's printed format. Returns whether the file was
+/// complete, as far as can be detected.
 ///
 /// # Errors
-/// [`CheckError::Unreadable`] where it cannot be read, or nothing can be written.
+/// [`CheckError::Unreadable`] if reading or writing fails.
 pub fn copy(mut reader: impl Read, name: &str, out: &mut impl Write) -> Result<bool, CheckError> {
     let mut first = Vec::new();
     let read = reader.by_ref().take(FIRST_BYTES).read_to_end(&mut first);
@@ -126,8 +125,8 @@ pub fn copy(mut reader: impl Read, name: &str, out: &mut impl Write) -> Result<b
     copied.map(|(_, whole)| whole)
 }
 
-/// Calls `take` with each line, its number and whether it ends in a newline, until it says `false`;
-/// returns what it said last.
+/// Calls `take` with each line, its number and whether it ends in a newline, until it returns
+/// `false`. Returns its last result.
 fn each_line(
     reader: impl Read,
     name: &str,

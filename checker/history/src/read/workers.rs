@@ -1,9 +1,10 @@
-//! Parses the pieces of a file on all cores, and puts them together in the order of the file.
+//! Parses the pieces of a file on all cores, and assembles them in file order.
 //!
-//! There are as many threads as cores, and each does whatever is to be done: it parses the next
-//! piece, and takes in what stands next in the file unless another thread is at it. A thread for
-//! each task would leave a core idle whenever two of them wait for the third. Only the calling
-//! thread reads, so a reader need not be `Send`. At most a few pieces are in memory at a time.
+//! There is one thread per core, and each does whatever is needed: it parses the next piece, and
+//! assembles the pieces that are next in file order unless another thread is already doing so.
+//! Dedicated threads per task would leave a core idle whenever two of them wait for the third. Only
+//! the calling thread reads, so the reader need not be `Send`. At most a few pieces are in memory
+//! at a time.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, Read};
@@ -14,30 +15,30 @@ use checker_base::parallel;
 
 use super::pieces::{Piece, Pieces};
 
-/// Threads beyond this number would wait for the one that puts the history together.
+/// More threads would only wait for the one that assembles the history.
 const THREADS_MAX: usize = 6;
 
-/// Pieces for each thread that are read, or parsed, before their turn comes.
+/// The number of pieces per thread that may be read or parsed ahead.
 const AHEAD: usize = 2;
 
-/// Pieces on their way, each with its number in the file.
+/// The pieces in flight, each with its sequence number.
 #[derive(Default)]
 struct Queue {
-    /// Read, and to be parsed.
+    /// Read, and waiting to be parsed.
     read: VecDeque<(u64, Piece)>,
-    /// Parsed, and to be taken in.
+    /// Parsed, and waiting to be assembled.
     parsed: BTreeMap<u64, Piece>,
-    /// The number of the piece to be taken in next.
+    /// The number of the next piece to assemble.
     next: u64,
-    /// Done with: their memory is used again.
+    /// Finished pieces, kept to reuse their memory.
     spare: Vec<Piece>,
     /// Nothing more will be read.
     closed: bool,
-    /// Nothing more is wanted.
+    /// No more pieces are wanted.
     ended: bool,
 }
 
-/// What the threads share.
+/// The state that the threads share.
 struct Workers<F> {
     queue: Mutex<Queue>,
     changed: Condvar,
@@ -45,10 +46,10 @@ struct Workers<F> {
     ahead: usize,
 }
 
-/// Gives every piece to `take`, in order, until it says `false`.
+/// Passes every piece to `take`, in order, until it returns `false`.
 ///
 /// # Errors
-/// What the reader says.
+/// Those of the reader.
 pub(super) fn each<R: Read>(
     mut pieces: Pieces<R>,
     mut take: impl FnMut(&mut Piece) -> bool + Send,
@@ -94,7 +95,7 @@ impl<F: FnMut(&mut Piece) -> bool> Workers<F> {
         woken.unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Reads ahead of the others, and does as they do when it is far enough ahead.
+    /// Reads ahead of the other threads, and helps to parse when it is far enough ahead.
     fn read_all<R: Read>(&self, mut pieces: Pieces<R>) -> io::Result<()> {
         let _panics = EndsAll(self);
         let mut number = 1;
@@ -124,7 +125,7 @@ impl<F: FnMut(&mut Piece) -> bool> Workers<F> {
         Ok(())
     }
 
-    /// Parses what was read, until there is no more of it.
+    /// Parses pieces until none are left.
     fn parse_all(&self) {
         let _panics = EndsAll(self);
         let mut queue = self.queue();
@@ -147,8 +148,8 @@ impl<F: FnMut(&mut Piece) -> bool> Workers<F> {
         self.take_in_order();
     }
 
-    /// Takes in what is next in the file, as long as it is there. Somebody else who is at it takes
-    /// in this thread's piece, too: he looks again after he has let the lock go.
+    /// Assembles pieces as long as the next one is ready. If another thread holds the lock, it also
+    /// takes this thread's piece, because it checks again after releasing the lock.
     fn take_in_order(&self) {
         while self.queue().has_next() {
             let Ok(mut take) = self.take.try_lock() else {
@@ -182,7 +183,7 @@ impl Queue {
     }
 }
 
-/// A thread that panics has a piece for which the others would wait for ever.
+/// Stops all threads if one panics. They would otherwise wait forever for its piece.
 struct EndsAll<'a, F: FnMut(&mut Piece) -> bool>(&'a Workers<F>);
 
 impl<F: FnMut(&mut Piece) -> bool> Drop for EndsAll<'_, F> {
@@ -200,7 +201,7 @@ mod tests {
 
     use super::*;
 
-    /// Lines of a number each, many pieces of them.
+    /// Lines with one number each, enough for many pieces.
     fn text() -> String {
         let event = |number| {
             format!(

@@ -1,10 +1,10 @@
-//! `vanished`, by what replicas hold: a message that was there is on none of them.
+//! `vanished`, proven from the replicas' logs: a message that was in the log is on no replica.
 //!
-//! It was acknowledged, or an ok poll returned it, before the replicas' logs were read (`audit`),
-//! and none of those holds it at its offset. Every replica must have been read: where the run does
-//! not say how many there are, all brokers that the history names, or several, one of which takes
-//! the offset for committed; and whoever was given the message later proves that another one has
-//! it. What may have been deleted is not missed.
+//! The message was acknowledged, or returned by an ok poll, before the replicas' logs were read
+//! (`audit`), and no replica holds it at its offset. Every replica must have been read. If the
+//! replication factor is unknown, that means every broker that the history names, or several of
+//! which one considers the offset committed; a later delivery of the message then proves that
+//! another replica has it. Messages that may have been deleted are not reported.
 
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
@@ -19,7 +19,7 @@ use crate::facts::{Facts, Message};
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 
-/// Finds messages that are on no replica, and that no other analysis has missed.
+/// Finds messages that are on no replica, and that no other analysis has reported as lost.
 pub(super) fn find(
     facts: &Facts,
     watermarks: &Watermarks,
@@ -69,13 +69,13 @@ pub(super) fn find(
     }
 }
 
-/// What the history says of the whole run.
+/// Properties of the whole run.
 struct Run {
     /// Records may have been deleted.
     deletes: bool,
-    /// Replicas of each partition, if it says.
+    /// The replication factor, if recorded.
     replicas: Option<u64>,
-    /// Brokers that answers name.
+    /// The brokers named in ListOffsets responses.
     brokers: BTreeSet<i64>,
 }
 
@@ -94,7 +94,7 @@ impl Run {
     }
 }
 
-/// Messages of a key that somebody asked for after these audits, and was given.
+/// The messages of a key that were returned by polls invoked after these audits.
 fn given_after(facts: &Facts, key: KeyId, audits: &[&Audit]) -> FxHashSet<u32> {
     let read = audits.iter().map(|audit| facts.history.op(audit.op));
     let read = read.map(|op| op.completed.seq).max().unwrap_or(u32::MAX);
@@ -170,7 +170,7 @@ mod tests {
         let found = &findings.get(Kind::Vanished).expect("found").listed[0].details;
         assert_eq!((&found["value"], &found["offset"]), (&json!(3), &json!(2)));
         assert_eq!(found["brokers"], json!([1, 2]));
-        // Every replica was read, whatever they take for committed.
+        // Every replica was read, so their high watermarks do not matter.
         let findings = own(&audited(1, &[gone, "[[0,1,1]]"]));
         assert_eq!(findings.total(Kind::Vanished), 1);
     }
@@ -180,7 +180,7 @@ mod tests {
         let short = "[[0,1,1],[1,1,2]]";
         let told = audited(2, &[short, short]).replace(r#","replication-factor":2"#, "");
         assert_eq!(own(&told).total(Kind::Vanished), 1);
-        // There was a third one, then.
+        // A later delivery proves that there was a third replica.
         let findings = own(&format!("{told}\n2 ok poll x:1@0,2@1,3@2"));
         assert!(names(&findings).is_empty(), "{:?}", names(&findings));
     }

@@ -1,8 +1,8 @@
-//! `*-cycle-exists`: that a component contradicts a consistency model, told by the mere existence
-//! of some cycle in the part of the graph that the model is about.
+//! `*-cycle-exists`: a component violates a consistency model, because the subgraph that the model
+//! constrains has a cycle.
 //!
-//! A cycle of a class proves more, so these are what is left where no class of cycles shows it; and
-//! what they do not find need not be searched for.
+//! A cycle of a specific class proves more, so these are the fallback when no class shows the
+//! violation. A model whose subgraph is acyclic also rules out classes, which then need no search.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -13,12 +13,12 @@ use crate::cycles::search::Cycle;
 use crate::kind::Kind;
 use crate::list_append::models;
 
-/// A model and the part of the graph that has no cycle where it holds.
+/// A model, and the subgraph that is acyclic if the model holds.
 struct Acyclic {
     kind: Kind,
     model: &'static str,
     rels: Rels,
-    /// A single rw edge may follow each of those.
+    /// A single rw edge may follow each edge of `rels`.
     jumps: bool,
 }
 
@@ -88,22 +88,22 @@ const CLAIMS: [Acyclic; 13] = [
     claim(Kind::ExistsPlSs, "strong-serializable", ALL.and(REALTIME)),
 ];
 
-/// The model that a type of this kind rules out, if it is one.
+/// The model that a `*-cycle-exists` type rules out; `None` for other types.
 #[must_use]
 pub fn model_of(kind: Kind) -> Option<&'static str> {
     let claim = CLAIMS.iter().find(|claim| claim.kind == kind);
     claim.map(|claim| claim.model)
 }
 
-/// What is known of a component before any class is searched for.
+/// The results for a component that precede the search by class.
 pub struct Known {
-    /// One cycle for each model that is contradicted and does not follow from those before it.
+    /// One cycle per violated model, unless an earlier violation implies it.
     pub cycles: Vec<Cycle>,
-    /// Classes that cannot be there.
+    /// The classes that cannot occur.
     pub impossible: BTreeSet<&'static str>,
 }
 
-/// Looks for cycles in each model's part of the graph.
+/// Looks for cycles in each model's subgraph.
 #[must_use]
 pub fn look(tangle: &Tangle) -> Known {
     let mut cycles = Vec::new();
@@ -131,9 +131,9 @@ pub fn look(tangle: &Tangle) -> Known {
     }
 }
 
-/// A cycle of edges of the claim's relations, where an rw edge may follow each of them if it
-/// `jumps`. The graph is doubled: a node is there once for having been reached by such an edge, and
-/// once for having been reached by an rw edge, after which another is not allowed.
+/// Finds a cycle over the claim's relations, where an rw edge may follow each edge if `jumps` is
+/// set. The graph is doubled: each node exists once as reached by such an edge, and once as reached
+/// by an rw edge, which another rw edge may not follow.
 fn cycle(tangle: &Tangle, claim: &Acyclic) -> Option<Vec<(u32, Rels)>> {
     let count = tangle.nodes.len() as u32;
     let mut builder = GraphBuilder::new(count * 2);
@@ -170,8 +170,7 @@ fn cycle(tangle: &Tangle, claim: &Acyclic) -> Option<Vec<(u32, Rels)>> {
     None
 }
 
-/// The steps of a cycle through `start`, told by where each node of the doubled graph was reached
-/// from.
+/// Reconstructs a cycle through `start` from each node's predecessor in the doubled graph.
 fn steps(tangle: &Tangle, claim: &Acyclic, came: &[u32], start: u32) -> Vec<(u32, Rels)> {
     let count = tangle.nodes.len() as u32;
     let mut steps = Vec::new();

@@ -1,23 +1,22 @@
-//! What a path through the graph has met of its class, step by step, as Elle counts it.
+//! Tracks, as Elle does, which requirements of its class a path has met.
 //!
-//! An edge may stand for several relations. Elle tries each relation that makes a difference: an rw
-//! edge where one is wanted, each relation still required, and the first of those that are merely
-//! allowed. So one edge can lead to several states, and an edge that is ww as well as real time may
-//! be taken as either.
+//! An edge may carry several relations. Elle tries each one that makes a difference: rw if one is
+//! wanted, each relation still required, and the first that is merely allowed. So one edge can lead
+//! to several states, and an edge that is both ww and real-time may be taken as either.
 
 use crate::cycles::class::{Class, Turns};
 use crate::cycles::graph::Rels;
 
-/// What may still be done with rw edges, and how.
+/// The rule for further rw edges.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mode {
-    /// As any other relation: where it is allowed.
+    /// They are treated like any other relation.
     Plain,
-    /// One more.
+    /// One more is allowed.
     Single,
-    /// One now.
+    /// The next edge may be rw.
     Free,
-    /// None now: the last edge was one.
+    /// The next edge may not be rw, because the last one was.
     Taken,
 }
 
@@ -26,7 +25,7 @@ enum Mode {
 pub struct State {
     /// One bit for each required relation not yet met.
     wanted: u8,
-    /// How many rw edges are wanted.
+    /// The number of rw edges still required.
     turns: u8,
     mode: Mode,
 }
@@ -36,14 +35,14 @@ pub struct State {
 pub struct Rules {
     legal: Rels,
     required: &'static [Rels],
-    /// Where each path begins.
+    /// The initial state of every path.
     pub start: State,
-    /// All relations that play a part.
+    /// All relations that the class uses.
     pub rels: Rels,
 }
 
 impl Rules {
-    /// Those of that class.
+    /// Derives the rules of a class.
     #[must_use]
     pub fn of(class: &Class) -> Rules {
         let (turns, mode, turning) = match class.turns {
@@ -81,8 +80,8 @@ impl Rules {
         open.fold(Rels::NONE, |all, (_, &rels)| all.and(rels))
     }
 
-    /// The states to which an edge leads, in the order in which Elle takes them; `first` if it is
-    /// the path's first edge.
+    /// Visits the states that an edge leads to, in Elle's order. `first` marks the path's first
+    /// edge.
     pub fn step(&self, state: State, edge: Rels, first: bool, mut reach: impl FnMut(State)) {
         let turning = state.turns > 0 || matches!(state.mode, Mode::Single | Mode::Free);
         let rw = if turning { Rels::RW } else { Rels::NONE };
@@ -91,7 +90,7 @@ impl Rules {
         for rel in edge.common(rw).each() {
             self.take(state, rel).into_iter().for_each(&mut reach);
         }
-        // A path begins with what its class is about.
+        // A path must begin with a relation that its class requires.
         if first && state.turns > 0 {
             return;
         }

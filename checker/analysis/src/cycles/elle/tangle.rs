@@ -1,10 +1,10 @@
-//! One strongly connected component as Elle sees it: operations and all edges between them, those
-//! of real time drawn one by one.
+//! One strongly connected component as Elle sees it: operations and all edges between them, with
+//! explicit real-time edges.
 //!
-//! Of the order of real time only those edges are drawn that no others imply (Elle's transitive
-//! reduction): an operation that ended ok leads to each operation invoked later, until one of those
-//! has ended ok itself. Which edges are drawn does not change what is reachable, but it changes how
-//! long a path is, and so which cycle is found first.
+//! Only the real-time edges that no others imply are included (Elle's transitive reduction): an ok
+//! operation leads to each operation invoked later, until one of those has itself completed ok.
+//! This does not change reachability, but it changes path lengths, and so which cycle is found
+//! first.
 
 use checker_history::{Op, Outcome};
 use rustc_hash::FxHashMap;
@@ -17,9 +17,9 @@ use crate::cycles::graph::{Graph, Rels};
 pub struct Tangle {
     /// The operations.
     pub nodes: Vec<u32>,
-    /// Each one's place in every set of operations.
+    /// Each operation's sort key in Elle's hash sets.
     pub places: Vec<u32>,
-    /// Edges, by the node they leave.
+    /// The edges, by source node.
     pub out: Vec<Vec<(u32, Rels)>>,
 }
 
@@ -32,7 +32,7 @@ impl Tangle {
         between.fold(Rels::NONE, |all, &(_, rels)| all.and(rels))
     }
 
-    /// How many edges there are.
+    /// The number of edges.
     #[must_use]
     pub fn edges(&self) -> usize {
         self.out.iter().map(Vec::len).sum()
@@ -47,8 +47,8 @@ impl Tangle {
     }
 }
 
-/// The components of a graph, given as lists of nodes (with barriers), as Elle sees them.
-/// `timed` are the operations that take part in the order of real time, if that counts.
+/// Converts components, given as node lists that include barriers, to Elle's form. `timed` lists
+/// the operations that take part in real-time order, if that applies.
 pub fn untangle<'h>(
     ops: &[Op],
     graph: &Graph,
@@ -94,7 +94,7 @@ pub fn untangle<'h>(
     tangles
 }
 
-/// Names each edge of real-time order that no others imply.
+/// Visits each real-time edge that no others imply.
 fn realtime<'h>(ops: impl Iterator<Item = (u32, &'h Op)>, mut edge: impl FnMut(u32, u32)) {
     let mut events: Vec<(u32, Event, u32)> = Vec::new();
     for (node, op) in ops {
@@ -110,9 +110,9 @@ fn realtime<'h>(ops: impl Iterator<Item = (u32, &'h Op)>, mut edge: impl FnMut(u
         }
     }
     events.sort_unstable();
-    // Who ended ok, and is not known to precede anybody else who did.
+    // The ok operations not known to precede another completed ok operation.
     let mut ended: Vec<u32> = Vec::new();
-    // Who had ended when each operation that still runs was invoked.
+    // For each pending operation, the operations that had completed when it was invoked.
     let mut before: FxHashMap<u32, Vec<u32>> = FxHashMap::default();
     for (_, event, node) in events {
         if event == Event::Ends {
@@ -131,9 +131,9 @@ fn realtime<'h>(ops: impl Iterator<Item = (u32, &'h Op)>, mut edge: impl FnMut(u
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Event {
-    /// Of an operation that does not end ok.
+    /// The invocation of an operation that does not complete ok.
     BeginsOnly,
-    /// Of one that does.
+    /// The invocation of an operation that completes ok.
     Begins,
     Ends,
 }

@@ -1,14 +1,14 @@
-//! The order in which Elle's graph library walks a set of operations.
+//! The iteration order of a set of operations in Elle's graph library.
 //!
-//! Elle takes the first cycle that its search comes across, so which one that is depends on the
-//! order in which vertices are listed. Sets of operations are hash tries (Steindorfer and Vinju,
-//! OOPSLA 2015): five bits of the hash a level, the lowest first; a node lists the entries that are
-//! alone in their slot, then its children. The hash of an operation is that of its index. Of
-//! operations whose hashes are equal the one with the lower number comes first here.
+//! Elle takes the first cycle it finds, so the result depends on the order of vertices. Sets of
+//! operations are hash tries (Steindorfer and Vinju, OOPSLA 2015) that use five bits of the hash
+//! per level, lowest first. A node lists the entries that are alone in their slot, then its
+//! children. An operation's hash is that of its index. On a hash collision, this code puts the
+//! lower-numbered operation first.
 
 use crate::facts::clojure;
 
-/// An operation's place in every trie: the hash of its index, scattered once more.
+/// An operation's sort key in every trie: the hash of its index, mixed once more.
 pub fn place(index: i64) -> u32 {
     let hash = clojure::hash(index);
     // A negative hash is widened to 64 bits, whose halves are folded together.
@@ -17,7 +17,7 @@ pub fn place(index: i64) -> u32 {
     once ^ (once >> 7) ^ (once >> 4)
 }
 
-/// Puts a set's members in the order in which it lists them.
+/// Sorts a set's members into iteration order.
 pub fn arrange<T: Copy + Ord>(members: &mut [T], place: &impl Fn(T) -> u32) {
     members.sort_unstable();
     level(members, place, 0);
@@ -46,7 +46,7 @@ fn level<T: Copy + Ord>(members: &mut [T], place: &impl Fn(T) -> u32, shift: u32
 mod tests {
     use super::*;
 
-    /// What Elle itself lists, for the odd indices below 142.
+    /// Elle's own order for the odd indices below 142.
     const LISTED: [i64; 71] = [
         71, 141, 35, 47, 109, 99, 43, 41, 91, 89, 77, 39, 95, 53, 51, 111, 87, 97, 93, 131, 73, 21,
         123, 63, 101, 9, 19, 107, 5, 55, 23, 117, 11, 61, 1, 83, 103, 139, 29, 7, 85, 3, 67, 75,

@@ -1,20 +1,20 @@
 //! The search for one cycle of one class, path by path in Elle's order.
 //!
-//! From each operation in turn, all paths grow by one edge at a time. The first that returns to an
-//! operation it has been at, and has met everything by then, is taken; if it did not begin there,
-//! the same search is made among the operations of the loop alone. Nothing is pruned, as nothing is
-//! there: the number of paths can grow exponentially, so their number is bounded.
+//! From each operation in turn, all paths grow by one edge at a time. The search takes the first
+//! path that revisits an operation and has met all requirements. If the path did not start at that
+//! operation, the search is repeated over the loop's operations only. As in Elle nothing is pruned,
+//! so the number of paths can grow exponentially and needs a bound.
 
 use super::path::{Rules, State};
 use super::tangle::Tangle;
 use super::trie;
 use crate::cycles::graph::Rels;
 
-/// The bound on paths was met.
+/// The path budget is exhausted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Spent;
 
-/// The edges of one class, each row in the order in which it is walked.
+/// The edges of one class, with each row in traversal order.
 struct Net {
     rows: Vec<Vec<(u32, Rels)>>,
 }
@@ -26,13 +26,13 @@ struct PathNode {
     state: State,
 }
 
-/// There is no path before the first.
+/// The parent of the initial path.
 const ROOT: u32 = u32::MAX;
 
-/// The first cycle that meets the rules: nodes in order, without a repetition.
+/// Returns the first cycle that meets the rules, as distinct nodes in order.
 ///
 /// # Errors
-/// [`Spent`] when `budget` paths were looked at.
+/// [`Spent`] once `budget` paths have been examined.
 pub fn walk(tangle: &Tangle, rules: &Rules, budget: &mut usize) -> Result<Option<Vec<u32>>, Spent> {
     let net = Net::of(tangle, rules.rels);
     let mut touched = vec![false; net.rows.len()];
@@ -67,7 +67,7 @@ impl Net {
         }
     }
 
-    /// Among some nodes alone.
+    /// The subgraph induced by `nodes`.
     fn within(&self, tangle: &Tangle, nodes: &[u32]) -> Net {
         let mut rows = vec![Vec::new(); self.rows.len()];
         for &node in nodes {
@@ -160,7 +160,7 @@ fn arrange(tangle: &Tangle, row: &mut [(u32, Rels)]) {
     row.copy_from_slice(&rels);
 }
 
-/// The step at which a path was where it ends, if it was there before.
+/// The earlier step at which a path visited its last node, if any.
 fn looped(steps: &[PathNode], path: u32) -> Option<u32> {
     let end = steps[path as usize].node;
     let mut at = steps[path as usize].from;
