@@ -76,7 +76,7 @@ pub fn consume_counts(history: &History) -> ConsumeCounts {
         let by_value = || history.values().compare(a.3, b.3);
         (a.0, a.1, a.2).cmp(&(b.0, b.1, b.2)).then_with(by_value)
     });
-    let told = |(key, _, process, value, count)| ReadAgain {
+    let redelivery = |(key, _, process, value, count)| ReadAgain {
         key: history.keys().name(key).to_owned(),
         value: history.values().json(value),
         process: history.process(process).json(),
@@ -84,7 +84,7 @@ pub fn consume_counts(history: &History) -> ConsumeCounts {
     };
     ConsumeCounts {
         distribution,
-        dup_counts: again.into_iter().map(told).collect(),
+        dup_counts: again.into_iter().map(redelivery).collect(),
     }
 }
 
@@ -96,7 +96,7 @@ mod tests {
     use checker_history::script::script;
 
     #[test]
-    fn only_what_a_subscriber_reads_counts_and_each_process_by_itself() {
+    fn only_subscribed_consumers_are_counted_per_process() {
         let counts = consume_counts(&script(
             "0 ok send x=1@0 x=2
              1 ok subscribe x

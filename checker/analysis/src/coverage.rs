@@ -32,7 +32,7 @@ impl Need {
             Need::Acknowledgements => any_message(Message::acknowledged),
             Need::Deliveries => any_message(Message::read),
             Need::FailedSends => any_message(Message::failed),
-            Need::CompletePass => !history.drains.is_empty(),
+            Need::FullRead => !history.drains.is_empty(),
             Need::SeveralReplicas => history.replication_factor() != Some(1),
             Need::ReplicaLogs => {
                 let mut audits = history.audits.iter();
@@ -68,12 +68,12 @@ impl Need {
             }
             Need::RecoveryCheck => history.observed(RECOVERED).next().is_some(),
             // A full read also shows that its partitions exist.
-            Need::RecoveryCheckOrPass => {
+            Need::RecoveryCheckOrFullRead => {
                 !history.drains.is_empty() || Need::RecoveryCheck.is_met(facts, evidence)
             }
             Need::BrokerProcesses => {
-                let passes = history.config.get("passes").and_then(|it| it.as_u64());
-                let restarts = passes > Some(1) || history.restarts().next().is_some();
+                let full_reads = history.config.get("passes").and_then(|it| it.as_u64());
+                let restarts = full_reads > Some(1) || history.restarts().next().is_some();
                 let pauses = history.nemesis.iter().any(|step| step.fault == "pause");
                 history.config.contains_key("final-phase") && (restarts || pauses)
             }

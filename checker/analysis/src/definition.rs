@@ -4,13 +4,13 @@ use checker_base::Options;
 use checker_history::{History, OpId};
 use serde_json::{Map, Value as Json};
 
-use crate::evidence::claims::Claims;
+use crate::evidence::full_reads::FullReads;
 use crate::evidence::group_offsets::GroupOffsets;
 use crate::evidence::jumps::Jumps;
-use crate::evidence::named_ends::NamedEnds;
-use crate::evidence::passes::Passes;
+use crate::evidence::losses::ProvenLosses;
 use crate::evidence::reach::Reached;
 use crate::evidence::rebalances::Rebalances;
+use crate::evidence::reported_watermarks::ReportedWatermarks;
 use crate::evidence::watermarks::Watermarks;
 use crate::facts::Facts;
 use crate::findings::{Finding, Findings};
@@ -152,7 +152,7 @@ pub(crate) enum Search {
 }
 
 pub(crate) type FindAlone = fn(&Context, &mut Findings);
-pub(crate) type FindInMessages = fn(&Context, &Passes, &mut Claims, &mut Findings);
+pub(crate) type FindInMessages = fn(&Context, &FullReads, &mut ProvenLosses, &mut Findings);
 pub(crate) type FindInJumps = for<'h> fn(&Context<'h>, &Jumps, &Rebalances<'h>, &mut Findings);
 pub(crate) type FindInReach = fn(&Context, &Reached, &mut Findings);
 pub(crate) type FindInGroups = fn(&Context, &GroupOffsets, &mut Findings);
@@ -161,7 +161,7 @@ pub(crate) type FindInGroups = fn(&Context, &GroupOffsets, &mut Findings);
 pub(crate) struct Context<'h> {
     pub facts: &'h Facts<'h>,
     pub watermarks: &'h Watermarks,
-    pub ends: &'h NamedEnds<'h>,
+    pub ends: &'h ReportedWatermarks<'h>,
     pub options: &'h Options,
 }
 

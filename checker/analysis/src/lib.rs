@@ -6,7 +6,7 @@
 //! whether each finding is allowed, and [`recheck`] verifies it against the raw history.
 //!
 //! The analyses are independent, with one exception: a message that is proven lost is not also
-//! reported as `unseen` ([`Claims`]).
+//! reported as `unseen` ([`ProvenLosses`]).
 
 pub mod anomalies;
 pub mod consume_counts;
@@ -30,14 +30,38 @@ pub mod wording;
 
 pub use anomalies::final_end;
 pub use cycles::read_skew;
-pub use evidence::claims::Claims;
-pub use evidence::named_ends::NamedEnds;
-pub use evidence::passes::{Pass, Passes};
+pub use evidence::full_reads::{FullRead, FullReads};
+pub use evidence::losses::ProvenLosses;
+pub use evidence::reported_watermarks::ReportedWatermarks;
 pub use evidence::retention;
-pub use evidence::watermarks::{Answer, KeyAnswers, Watermarks};
+pub use evidence::watermarks::{KeyResponses, ListOffsetsResponse, Watermarks};
 pub use findings::{About, Details, Finding, Findings, Found, Judge};
 pub use kind::Kind;
 pub use run::{Evidence, run};
+
+#[doc(hidden)]
+#[deprecated = "renamed to `ListOffsetsResponse`"]
+pub type Answer = ListOffsetsResponse;
+
+#[doc(hidden)]
+#[deprecated = "renamed to `ProvenLosses`"]
+pub type Claims = ProvenLosses;
+
+#[doc(hidden)]
+#[deprecated = "renamed to `KeyResponses`"]
+pub type KeyAnswers = KeyResponses;
+
+#[doc(hidden)]
+#[deprecated = "renamed to `ReportedWatermarks`"]
+pub type NamedEnds<'f> = ReportedWatermarks<'f>;
+
+#[doc(hidden)]
+#[deprecated = "renamed to `FullRead`"]
+pub type Pass = FullRead;
+
+#[doc(hidden)]
+#[deprecated = "renamed to `FullReads`"]
+pub type Passes = FullReads;
 
 #[cfg(test)]
 mod testing;

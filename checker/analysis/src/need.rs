@@ -7,7 +7,7 @@ pub(crate) enum Need {
     Acknowledgements,
     Deliveries,
     FailedSends,
-    CompletePass,
+    FullRead,
     SeveralReplicas,
     ReplicaLogs,
     ListOffsets,
@@ -26,7 +26,7 @@ pub(crate) enum Need {
     Generations,
     HealedFault,
     RecoveryCheck,
-    RecoveryCheckOrPass,
+    RecoveryCheckOrFullRead,
     BrokerProcesses,
 }
 
@@ -37,7 +37,7 @@ impl Need {
             Need::Acknowledgements => "no message was acknowledged",
             Need::Deliveries => "no message was read",
             Need::FailedSends => "no send failed for certain",
-            Need::CompletePass => "the logs were not read again from start to end",
+            Need::FullRead => "the logs were not read again from start to end",
             Need::SeveralReplicas => "each partition has one replica",
             Need::ReplicaLogs => "the replicas' logs were not read from disk",
             Need::ListOffsets => "no ListOffsets response was recorded",
@@ -55,7 +55,7 @@ impl Need {
             Need::Commits => "no consumer group committed offsets",
             Need::Generations => "the clients do not record group generations",
             Need::HealedFault => "no fault was injected and healed",
-            Need::RecoveryCheck | Need::RecoveryCheckOrPass => {
+            Need::RecoveryCheck | Need::RecoveryCheckOrFullRead => {
                 "no check of the cluster's recovery was recorded"
             }
             Need::BrokerProcesses => "the run did not control the broker processes",

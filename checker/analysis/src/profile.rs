@@ -203,7 +203,7 @@ pub struct AppliedProfile {
     reads_uncommitted: bool,
     strict_reads: bool,
     before_kip_890: bool,
-    insisted: Vec<Kind>,
+    always_forbidden: Vec<Kind>,
     /// By key. A missing key has not been sampled yet.
     leader_changed: Vec<Changed>,
     compacts: bool,
@@ -222,7 +222,7 @@ impl AppliedProfile {
             "" => Profile::fitting(history),
             name => Profile::named(name)?,
         };
-        let insisted = options
+        let always_forbidden = options
             .anomalies
             .iter()
             .map(|name| match Kind::named(name) {
@@ -234,9 +234,9 @@ impl AppliedProfile {
                     kinds.filter(|kind| profile.judges(*kind)).collect()
                 }),
             });
-        let insisted: Vec<Vec<Kind>> = insisted.collect::<Result<_, _>>()?;
-        let insisted = insisted.concat();
-        if let Some(kind) = insisted.iter().find(|kind| !profile.judges(**kind)) {
+        let always_forbidden: Vec<Vec<Kind>> = always_forbidden.collect::<Result<_, _>>()?;
+        let always_forbidden = always_forbidden.concat();
+        if let Some(kind) = always_forbidden.iter().find(|kind| !profile.judges(**kind)) {
             return Err(CheckError::Usage(format!(
                 "`{}` is not looked for under --profile jepsen, which judges as jepsen.tests.kafka \
                  does and by nothing else: leave out --profile, or this type",
@@ -257,7 +257,7 @@ impl AppliedProfile {
             reads_uncommitted: history.reads_uncommitted(),
             strict_reads: options.strict_reads,
             before_kip_890: before_kip_890(history),
-            insisted,
+            always_forbidden,
             leader_changed: leader_changes(history),
             compacts: history.compacts(),
         })
@@ -292,7 +292,7 @@ impl AppliedProfile {
     /// Like [`Profile::explain`], but cites `--anomalies` if that is why the type is forbidden.
     #[must_use]
     pub fn explain(&self, kind: Kind, allowed: bool) -> String {
-        match !allowed && self.insisted.contains(&kind) {
+        match !allowed && self.always_forbidden.contains(&kind) {
             true => "--anomalies forbids it, whatever the profile says".to_owned(),
             false => self.profile.explain(kind, allowed),
         }
@@ -301,7 +301,7 @@ impl AppliedProfile {
 
 impl Judge for AppliedProfile {
     fn allows(&self, kind: Kind, about: Option<About>) -> bool {
-        if self.insisted.contains(&kind) {
+        if self.always_forbidden.contains(&kind) {
             return false;
         }
         if self.may_be_compacted(kind) {
@@ -310,7 +310,7 @@ impl Judge for AppliedProfile {
         let changed = about.and_then(|about| self.leader_changed.get(about.key.at()));
         let changed = changed.is_none_or(|changed| match changed {
             Changed::Known(changed) => *changed,
-            Changed::Before(heard) => about.is_some_and(|about| about.stored < *heard),
+            Changed::Before(first_seen) => about.is_some_and(|about| about.stored < *first_seen),
         });
         let read = about.is_some_and(|about| about.was_read);
         match self.profile.clause(kind).allowed {
@@ -385,15 +385,15 @@ fn leader_changes(history: &History) -> Vec<Changed> {
     let mut epochs: Vec<Option<(i64, u32, bool)>> = vec![None; history.keys().len()];
     for sample in &history.samples {
         if let Some(epoch) = sample.epoch {
-            let heard = history.op(sample.op).completed.seq;
+            let first_seen = history.op(sample.op).completed.seq;
             let slot = &mut epochs[sample.key.at()];
-            let (first, _, several) = slot.get_or_insert((epoch, heard, false));
+            let (first, _, several) = slot.get_or_insert((epoch, first_seen, false));
             *several |= *first != epoch;
         }
     }
     let changed = epochs.into_iter().map(|epochs| match epochs {
         None | Some((_, _, true)) => Changed::Known(true),
-        Some((1.., heard, _)) => Changed::Before(heard),
+        Some((1.., first_seen, _)) => Changed::Before(first_seen),
         Some(_) => Changed::Known(false),
     });
     changed.collect()
@@ -463,7 +463,7 @@ mod tests {
     }
 
     #[test]
-    fn what_follows_from_an_excused_loss_is_excused_with_it() {
+    fn the_consequences_of_an_excused_loss_are_excused() {
         // The second transaction was aborted by a delayed end of the first (KAFKA-17754).
         let version = |version: u8| {
             format!(
@@ -478,9 +478,12 @@ mod tests {
             2 ok poll x:1@0
             2 ok poll x:3@4
         ";
-        let told = |of: u8| forbidden("txn", &format!("{}{aborted}", version(of)));
-        assert_eq!(told(1), ["lost-write"; 0]);
-        assert_eq!(told(2), ["lost-write", "poll-skip", "int-poll-skip"]);
+        let forbidden_at = |of: u8| forbidden("txn", &format!("{}{aborted}", version(of)));
+        assert_eq!(forbidden_at(1), ["lost-write"; 0]);
+        assert_eq!(
+            forbidden_at(2),
+            ["lost-write", "poll-skip", "int-poll-skip"]
+        );
 
         // A consumer that is ahead of the truncated log resets its position.
         let truncated = "
@@ -509,7 +512,7 @@ mod tests {
     }
 
     #[test]
-    fn at_acks_1_an_election_excuses_what_nobody_was_given() {
+    fn at_acks_1_an_election_excuses_undelivered_messages() {
         // The first leader was never sampled, but a new log starts at epoch 0.
         let replaced = "
             0 ok send x=1@0

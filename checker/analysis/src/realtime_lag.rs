@@ -6,14 +6,14 @@
 //! the invocation. An assign keeps the positions of retained keys and sets the others to before the
 //! start; a subscribe clears all positions.
 
-mod in_time;
+mod monotonic;
 
 use checker_history::{Function, History, KeyId, Op, OpId, Outcome, ProcessId, Record, RunKind};
 use rustc_hash::FxHashMap;
 
 use crate::facts::Dialect;
 
-pub(super) use in_time::{Reach, WorstInTime};
+pub(super) use monotonic::{Reach, WorstLag};
 
 /// How stale one poll was on one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,17 +9,17 @@ use checker_base::Options;
 use checker_base::parallel::both_if;
 
 use crate::cycles;
-use crate::cycles::read_skew::{self, Looked};
+use crate::cycles::read_skew::{self, SearchExtent};
 use crate::definition::{
     Context, FindAlone, FindInGroups, FindInJumps, FindInMessages, FindInReach, Search,
 };
-use crate::evidence::claims::Claims;
+use crate::evidence::full_reads::FullReads;
 use crate::evidence::group_offsets::GroupOffsets;
 use crate::evidence::jumps::Jumps;
-use crate::evidence::named_ends::NamedEnds;
-use crate::evidence::passes::Passes;
+use crate::evidence::losses::ProvenLosses;
 use crate::evidence::reach;
 use crate::evidence::rebalances::Rebalances;
+use crate::evidence::reported_watermarks::ReportedWatermarks;
 use crate::evidence::watermarks::Watermarks;
 use crate::facts::{Dialect, Facts};
 use crate::findings::{Findings, Judge};
@@ -32,13 +32,13 @@ pub struct Evidence {
     /// The ListOffsets responses.
     pub watermarks: Watermarks,
     /// The full reads.
-    pub passes: Passes,
+    pub passes: FullReads,
     /// Messages whose loss is proven.
-    pub claims: Claims,
+    pub claims: ProvenLosses,
     /// The worst realtime lag of any consumer.
     pub worst_lag: Option<RealtimeLag>,
     /// The extent of the search for rw cycles on polls.
-    pub read_skew: Looked,
+    pub read_skew: SearchExtent,
 }
 
 /// Runs every analysis of the dialect.
@@ -48,7 +48,7 @@ pub fn run<'j>(facts: &Facts, judge: &'j dyn Judge, options: &Options) -> (Findi
     let context = &Context {
         facts,
         watermarks: &watermarks,
-        ends: &NamedEnds::new(facts, &watermarks),
+        ends: &ReportedWatermarks::new(facts, &watermarks),
         options,
     };
     let searches = Searches::of(facts.dialect);
@@ -59,7 +59,7 @@ pub fn run<'j>(facts: &Facts, judge: &'j dyn Judge, options: &Options) -> (Findi
     let reach = || searches.reach(context, &mut of_reach);
     let others = || searches.others(context, &mut of_others);
     let threads = facts.history.is_worth_threads();
-    let (((), worst_lag), (read_skew, (passes, claims))) = both_if(
+    let (((), worst_lag), (read_skew, (full_reads, losses))) = both_if(
         threads,
         || both_if(threads, jumps, reach),
         || both_if(threads, others, messages),
@@ -69,8 +69,8 @@ pub fn run<'j>(facts: &Facts, judge: &'j dyn Judge, options: &Options) -> (Findi
     }
     let evidence = Evidence {
         watermarks,
-        passes,
-        claims,
+        passes: full_reads,
+        claims: losses,
         worst_lag,
         read_skew,
     };
@@ -105,16 +105,16 @@ impl Searches {
     }
 
     /// Runs the analyses of lost and unseen messages.
-    fn messages(&self, context: &Context, findings: &mut Findings) -> (Passes, Claims) {
-        let passes = match context.facts.dialect {
-            Dialect::Own => Passes::collect(context.facts),
-            Dialect::Jepsen => Passes::default(),
+    fn messages(&self, context: &Context, findings: &mut Findings) -> (FullReads, ProvenLosses) {
+        let full_reads = match context.facts.dialect {
+            Dialect::Own => FullReads::collect(context.facts),
+            Dialect::Jepsen => FullReads::default(),
         };
-        let mut claims = Claims::default();
+        let mut losses = ProvenLosses::default();
         for find in &self.messages {
-            find(context, &passes, &mut claims, findings);
+            find(context, &full_reads, &mut losses, findings);
         }
-        (passes, claims)
+        (full_reads, losses)
     }
 
     /// Runs the analyses of poll and send order.
@@ -140,7 +140,7 @@ impl Searches {
     }
 
     /// Runs the analyses of cycles and groups, and those that need no further evidence.
-    fn others(&self, context: &Context, findings: &mut Findings) -> Looked {
+    fn others(&self, context: &Context, findings: &mut Findings) -> SearchExtent {
         let (facts, options) = (context.facts, context.options);
         cycles::find(facts, options.ww_deps, findings);
         for find in &self.alone {
@@ -155,7 +155,7 @@ impl Searches {
         match facts.dialect {
             Dialect::Own => read_skew::find(facts, options.strict_reads, findings),
             // jepsen.tests.kafka does not check rw cycles on polls.
-            Dialect::Jepsen => Looked::Throughout,
+            Dialect::Jepsen => SearchExtent::Throughout,
         }
     }
 }

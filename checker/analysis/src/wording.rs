@@ -63,7 +63,7 @@ pub(crate) fn message(witness: &Json) -> String {
 }
 
 /// Describes a response whose high watermark is too low.
-pub(crate) fn readable_only(witness: &Json) -> String {
+pub(crate) fn low_watermark_response(witness: &Json) -> String {
     let [asked, op, key, end] =
         ["asked", "op", "key", "high-watermark"].map(|name| field(witness, name));
     format!("broker {asked} answered (operation {op}) that {key} is readable up to {end} only")
@@ -181,7 +181,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn witnesses_are_told_in_words_and_unknown_ones_field_by_field() {
+    fn witnesses_are_described_in_words_and_unknown_ones_field_by_field() {
         let lost = json!({"key": "t-0", "value": 3, "index": 2, "max-read-index": 5,
             "writer": 7, "max-read": 19});
         let text = sentence("lost-write", &lost);

@@ -182,7 +182,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(40))]
         #[test]
-        fn what_was_written_stays_whatever_the_sizes(
+        fn contents_survive_reallocation(
             sizes in proptest::collection::vec(
                 prop_oneof![1usize..100, LARGE - 2..LARGE + 3, LARGE..4 * LARGE], 1..6),
         ) {
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_mapped_is_refused() {
+    fn an_impossible_mapping_fails() {
         assert!(map(usize::MAX - 5).is_null());
         assert!(map(1 << 60).is_null());
     }

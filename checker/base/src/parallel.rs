@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn results_stand_in_the_order_of_the_parts() {
+    fn results_are_in_the_order_of_the_parts() {
         let shards = dealt(0..10, 3);
         assert_eq!(shards, [vec![0, 3, 6, 9], vec![1, 4, 7], vec![2, 5, 8]]);
         let sums = each(shards, |hand| hand.into_iter().sum::<i32>());

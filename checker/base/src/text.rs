@@ -214,7 +214,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn markup_and_what_acts_on_a_reader_is_disarmed() {
+    fn markup_and_control_characters_are_escaped() {
         assert_eq!(
             escape("<a href='x' title=\"&\">"),
             "&lt;a href=&#39;x&#39; title=&quot;&amp;&quot;&gt;"

@@ -273,7 +273,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_stored_comes_back(
+        fn stored_records_round_trip(
             runs in proptest::collection::vec(
                 (0u32..3, any::<bool>(), 0i64..30, 0i64..12, 0u8..4), 0..80),
         ) {

@@ -237,11 +237,11 @@ impl Batch {
     /// Removes the records from `from` on, and clears the remembered lists.
     pub(crate) fn forget_records(&mut self, from: usize) {
         self.records.truncate(from);
-        self.forget_places();
+        self.forget_lists();
     }
 
     /// Clears the remembered lists, whose positions are valid for only one piece of the file.
-    pub(crate) fn forget_places(&mut self) {
+    pub(crate) fn forget_lists(&mut self) {
         self.recent_lists.clear();
     }
 
@@ -309,7 +309,7 @@ impl Batch {
 
     /// Records that a poll's result is missing.
     #[inline]
-    pub(crate) fn note_untold(&mut self) {
+    pub(crate) fn note_missing_result(&mut self) {
         self.untold = true;
     }
 

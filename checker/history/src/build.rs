@@ -5,34 +5,25 @@
 //! invocation's micro-ops are kept only while it is open, because the completion repeats them. An
 //! imported completion without a value inherits its invocation's.
 
+mod pending;
+mod renumber;
+mod tables;
+
 use std::mem;
 
 use rustc_hash::{FxHashMap, FxHashSet};
-use serde_json::Value as Json;
 
-use crate::batch::{AuditValue, Batch, CLOCK_JITTER, Event, EventType, Head, NO_ERROR, Payload};
-use crate::events::{Audit, Detail, Drain, FaultStage, GroupOffsets, NemesisStep, Phase, Sample};
-use crate::select::{Selection, keeps_operation, strip};
+use self::pending::{Pending, inherit, push_open, sorted};
+use self::renumber::Renumbering;
+use crate::batch::{Batch, CLOCK_JITTER, Event, EventType, Head, NO_ERROR, Payload};
+use crate::select::{Selection, keeps_operation};
 use crate::{
-    Function, History, KeyId, Moment, NO_DETAIL, Op, OpId, Outcome, Process, ProcessId, Record,
+    Detail, Function, History, KeyId, Moment, NO_DETAIL, Op, Outcome, Process, ProcessId, Record,
     Run, RunKind, Totals, Value,
 };
 
 /// The size of the cache of process ids.
-const PROCESSES_AT_HAND: usize = 256;
-
-/// An invocation that has not completed.
-struct Pending {
-    index: i64,
-    invoked: Moment,
-    /// It has a poll.
-    untold: bool,
-    runs: Vec<Run>,
-    records: Vec<Record>,
-    /// The offset that its runs' record positions are relative to.
-    base: u32,
-    detail: Option<Box<Detail>>,
-}
+const RECENT_PROCESSES: usize = 256;
 
 /// A history under construction.
 #[derive(Default)]
@@ -40,11 +31,11 @@ pub struct Builder {
     pub history: History,
     process_ids: FxHashMap<Process, ProcessId>,
     /// A cache of recently active processes, indexed by their low bits.
-    at_hand: Vec<Option<(Process, ProcessId)>>,
+    recent_processes: Vec<Option<(Process, ProcessId)>>,
     pending: FxHashMap<(ProcessId, Function), Pending>,
     /// Invocations replaced by a second one of the same process and function.
     abandoned: FxHashMap<(ProcessId, Function), Vec<Pending>>,
-    /// The oldest of several indistinguishable invocations: see [`Builder::begin_with_the_oldest`].
+    /// The oldest of several indistinguishable invocations: see [`Builder::backdate_to_oldest`].
     oldest: FxHashMap<(ProcessId, Function), Moment>,
     last_index: Option<i64>,
     /// An event's index was not above the one before.
@@ -59,57 +50,6 @@ pub struct Builder {
     errors: FxHashMap<String, u32>,
     /// Which keys are kept.
     pub selection: Selection,
-}
-
-/// Maps a batch's numbers to those of the history.
-struct Renumbering {
-    keys: Vec<KeyId>,
-    values: Vec<Value>,
-    /// The detail that holds each error alone.
-    errors: Vec<u32>,
-}
-
-impl Renumbering {
-    fn key(&self, key: &mut KeyId) {
-        *key = self.keys[key.at()];
-    }
-
-    fn value(&self, value: &mut Value) {
-        if let Some(number) = value.interned() {
-            *value = self.values[number];
-        }
-    }
-
-    fn payload(&self, payload: &mut Payload) {
-        match payload {
-            Payload::Samples(samples) => samples.iter_mut().for_each(|s| self.key(&mut s.key)),
-            Payload::Ranges(ranges) => ranges.iter_mut().for_each(|(key, ..)| self.key(key)),
-            Payload::Audits(audits) => {
-                for audit in audits {
-                    self.key(&mut audit.key);
-                    let records = audit.records.iter_mut();
-                    records.for_each(|record| self.value(&mut record.value));
-                }
-            }
-            Payload::Offsets { offsets, .. } => {
-                offsets.iter_mut().for_each(|(key, _)| self.key(key));
-            }
-            Payload::None
-            | Payload::Data
-            | Payload::Json(_)
-            | Payload::Nemesis { .. }
-            | Payload::Phase(_)
-            | Payload::Config(_) => {}
-        }
-    }
-
-    fn detail(&self, detail: &mut Detail) {
-        let keys = detail.rebalanced.iter_mut().chain(&mut detail.assigned);
-        keys.for_each(|key| self.key(key));
-        for (_, offsets) in &mut detail.sent_offsets {
-            offsets.iter_mut().for_each(|(key, _)| self.key(key));
-        }
-    }
 }
 
 /// One event's part of a batch's arenas.
@@ -169,37 +109,13 @@ impl Builder {
         self.selection.fit(&mut self.history);
     }
 
-    fn renumber(&mut self, batch: &mut Batch) -> Renumbering {
-        let history = &mut self.history;
-        let names = batch.keys.iter().map(|key| batch.keys.name(key));
-        let keys = names.map(|name| history.keys.intern(name)).collect();
-        self.selection.learn(history);
-        let scalars = mem::take(&mut batch.values).into_scalars().into_iter();
-        let values = scalars.map(|json| history.values.scalar(json)).collect();
-        let errors = mem::take(&mut batch.errors).into_iter();
-        let errors = errors.map(|error| {
-            *self.errors.entry(error.to_string()).or_insert_with(|| {
-                history.details.push(Detail {
-                    error: Some(error),
-                    ..Detail::default()
-                });
-                history.details.len() as u32 - 1
-            })
-        });
-        Renumbering {
-            keys,
-            values,
-            errors: errors.collect(),
-        }
-    }
-
     fn process_id(&mut self, process: Process) -> ProcessId {
         let slot = match process {
-            Process::Client(number) => number as usize % PROCESSES_AT_HAND,
-            Process::Nemesis | Process::Sampler | Process::Unknown => PROCESSES_AT_HAND,
+            Process::Client(number) => number as usize % RECENT_PROCESSES,
+            Process::Nemesis | Process::Sampler | Process::Unknown => RECENT_PROCESSES,
         };
         // There may be a million processes, but few are active at a time.
-        if let Some(&Some((known, id))) = self.at_hand.get(slot)
+        if let Some(&Some((known, id))) = self.recent_processes.get(slot)
             && known == process
         {
             return id;
@@ -209,8 +125,8 @@ impl Builder {
             processes.push(process);
             ProcessId(processes.len() as u32 - 1)
         });
-        self.at_hand.resize(PROCESSES_AT_HAND + 1, None);
-        self.at_hand[slot] = Some((process, id));
+        self.recent_processes.resize(RECENT_PROCESSES + 1, None);
+        self.recent_processes[slot] = Some((process, id));
         id
     }
 
@@ -249,10 +165,10 @@ impl Builder {
         }
         if head.kind == EventType::Invoke {
             if head.function == Function::Nemesis {
-                self.asked(at, payload);
+                self.nemesis_invoked(at, payload);
             } else if head.function != Function::Other {
                 let detail = detail.or_else(|| self.detail_of(error));
-                self.set_aside((process, head.function), index, at, detail, slice);
+                self.add_pending((process, head.function), index, at, detail, slice);
             }
             return;
         }
@@ -263,9 +179,12 @@ impl Builder {
             self.history.has_observations = true;
         }
         let mut pending = self.take_pending((process, head.function), slice);
-        let told = pending.as_mut().and_then(|pending| pending.detail.take());
-        if detail.is_some() || told.is_some() {
-            detail = Some(inherit(detail.or_else(|| self.detail_of(error)), told));
+        let invoked_with = pending.as_mut().and_then(|pending| pending.detail.take());
+        if detail.is_some() || invoked_with.is_some() {
+            detail = Some(inherit(
+                detail.or_else(|| self.detail_of(error)),
+                invoked_with,
+            ));
         }
         let runs = self.history.runs.len() as u32;
         let (kept, untold) = match pending.as_ref().filter(|_| !has_value) {
@@ -297,50 +216,6 @@ impl Builder {
         self.recycle(pending);
         self.select(&mut payload, detail.as_deref_mut());
         self.push_op(op, payload, detail);
-    }
-
-    /// Takes the invocation that a completion belongs to. Several may be pending, for an unnamed
-    /// process or a client that was not sequential. It then picks the one that sent the same
-    /// messages (for an unnamed process, the oldest such).
-    fn take_pending(&mut self, who: (ProcessId, Function), slice: &Slice) -> Option<Pending> {
-        let known = self.history.process(who.0) != Process::Unknown;
-        if known && !self.abandoned.contains_key(&who) {
-            return self.pending.remove(&who);
-        }
-        fn sent<'s>(slice: &'s Slice<'s>) -> impl Iterator<Item = (KeyId, Value)> + 's {
-            let writes = |run: &&Run| matches!(run.kind, RunKind::Send | RunKind::Append);
-            let runs = slice.runs.iter().filter(writes);
-            runs.flat_map(|run| {
-                let from = (run.start - slice.base) as usize;
-                let records = &slice.records[from..from + run.len as usize];
-                records.iter().map(|record| (run.key, record.value))
-            })
-        }
-        let alike = |pending: &Pending| sent(&pending.slice()).eq(sent(slice));
-        if known && self.pending.get(&who).is_some_and(alike) {
-            return self.pending.remove(&who);
-        }
-        let abandoned = self.abandoned.get_mut(&who);
-        let mut taken = abandoned
-            .and_then(|all| Some(all.remove(all.iter().position(alike)?)))
-            .or_else(|| self.pending.remove(&who))?;
-        if !known && sent(slice).next().is_none() {
-            self.begin_with_the_oldest(who, &mut taken);
-        }
-        Some(taken)
-    }
-
-    /// Operations of an unnamed process that wrote nothing are indistinguishable: while others are
-    /// pending, each may have begun when the oldest did.
-    fn begin_with_the_oldest(&mut self, who: (ProcessId, Function), taken: &mut Pending) {
-        let oldest = self.oldest.remove(&who);
-        if let Some(oldest) = oldest.filter(|oldest| oldest.seq < taken.invoked.seq) {
-            taken.invoked = oldest;
-        }
-        let others = self.abandoned.get(&who).is_some_and(|all| !all.is_empty());
-        if others || self.pending.contains_key(&who) {
-            self.oldest.insert(who, taken.invoked);
-        }
     }
 
     /// Counts a client's event. Events of the sampler and the nemesis are not counted.
@@ -377,162 +252,6 @@ impl Builder {
         (id != NO_DETAIL).then(|| Box::new(self.history.details[id as usize].clone()))
     }
 
-    fn recycle(&mut self, pending: Option<Pending>) {
-        if let Some(pending) = pending.filter(|_| self.spare.len() < 1024) {
-            self.spare.push(pending);
-        }
-    }
-
-    fn set_aside(
-        &mut self,
-        who: (ProcessId, Function),
-        index: i64,
-        invoked: Moment,
-        detail: Option<Box<Detail>>,
-        slice: &Slice,
-    ) {
-        let mut pending = self.spare.pop().unwrap_or_else(|| Pending {
-            index,
-            invoked,
-            untold: false,
-            runs: Vec::new(),
-            records: Vec::new(),
-            base: 0,
-            detail: None,
-        });
-        pending.index = index;
-        pending.invoked = invoked;
-        pending.untold = slice.untold;
-        pending.detail = detail;
-        pending.base = slice.base;
-        pending.runs.clear();
-        pending.runs.extend_from_slice(slice.runs);
-        pending.records.clear();
-        pending.records.extend_from_slice(slice.records);
-        if let Some(replaced) = self.pending.insert(who, pending) {
-            self.abandoned.entry(who).or_default().push(replaced);
-        }
-    }
-
-    /// A nemesis writes one event per step. If it also writes an invocation, that counts only for
-    /// the `asked` step.
-    fn asked(&mut self, at: Moment, payload: Payload) {
-        if let Payload::Nemesis {
-            step: FaultStage::Asked,
-            ..
-        } = payload
-        {
-            self.push_step(at, payload, false, None);
-        }
-    }
-
-    fn push_step(&mut self, at: Moment, payload: Payload, failed: bool, error: Option<Json>) {
-        let Payload::Nemesis {
-            fault,
-            id,
-            step,
-            value,
-        } = payload
-        else {
-            return;
-        };
-        let targets = value.get("targets").cloned().unwrap_or(Json::Null);
-        let step = NemesisStep {
-            at,
-            fault,
-            id,
-            step,
-            failed,
-            targets,
-            value,
-            error,
-        };
-        self.history.nemesis.push(step);
-    }
-
-    fn push_op(&mut self, mut op: Op, payload: Payload, detail: Option<Box<Detail>>) {
-        let id = OpId(self.history.ops.len() as u32);
-        if let Some(detail) = detail {
-            self.history.details.push(*detail);
-            op.detail = self.history.details.len() as u32 - 1;
-        }
-        let history = &mut self.history;
-        let error = || history.detail(&op).and_then(|detail| detail.error.clone());
-        match payload {
-            Payload::Samples(samples) => {
-                history
-                    .samples
-                    .extend(samples.into_iter().map(|sample| Sample {
-                        op: id,
-                        key: sample.key,
-                        log_start: sample.log_start,
-                        last_stable: sample.last_stable,
-                        high_watermark: sample.high_watermark,
-                        leader: sample.leader,
-                        epoch: sample.epoch,
-                        asked: sample.asked,
-                    }));
-            }
-            Payload::Ranges(ranges) => {
-                history
-                    .drains
-                    .extend(ranges.into_iter().map(|(key, from, to)| Drain {
-                        op: id,
-                        key,
-                        from,
-                        to,
-                    }))
-            }
-            Payload::Audits(audits) => {
-                let audits = audits.into_iter().map(|told| audit(id, told));
-                history.audits.extend(audits);
-            }
-            Payload::Phase(name) => history.phases.push(Phase {
-                at: op.completed,
-                name,
-            }),
-            Payload::Config(config) if history.config.is_empty() => {
-                let workload = config.get("workload").and_then(Json::as_str);
-                history.in_transactions = workload == Some("txn");
-                history.config = config;
-            }
-            Payload::Offsets { group, offsets } => {
-                history.group_offsets.push(GroupOffsets {
-                    op: id,
-                    group,
-                    offsets,
-                });
-            }
-            Payload::Nemesis { .. } => {
-                let error = error();
-                let failed = op.outcome == Outcome::Fail || error.is_some();
-                self.push_step(op.completed, payload, failed, error);
-            }
-            Payload::Config(_) | Payload::Json(_) | Payload::Data | Payload::None => {}
-        }
-        self.history.ops.push(op);
-    }
-
-    /// Removes the data of keys that are not kept.
-    fn select(&self, payload: &mut Payload, detail: Option<&mut Detail>) {
-        let keeps = |key: KeyId| self.selection.keeps(key);
-        if let Some(detail) = detail {
-            strip(detail, keeps);
-        }
-        match payload {
-            Payload::Samples(samples) => samples.retain(|sample| keeps(sample.key)),
-            Payload::Ranges(ranges) => ranges.retain(|&(key, ..)| keeps(key)),
-            Payload::Audits(audits) => audits.retain(|audit| keeps(audit.key)),
-            Payload::Offsets { offsets, .. } => offsets.retain(|&(key, _)| keeps(key)),
-            Payload::None
-            | Payload::Data
-            | Payload::Json(_)
-            | Payload::Nemesis { .. }
-            | Payload::Phase(_)
-            | Payload::Config(_) => {}
-        }
-    }
-
     /// Finishes the history. Pending invocations become operations without a completion.
     pub fn finish(self) -> History {
         self.finish_part().0
@@ -547,7 +266,7 @@ impl Builder {
         history.disordered = self.disordered || self.went_back;
         history.indexed = !self.disordered && !self.unnumbered;
         if self.disordered {
-            number_by_place(&mut history);
+            number_by_position(&mut history);
         }
         history.partial = !self.selection.whole();
         (history, self.selection)
@@ -591,39 +310,6 @@ impl Builder {
     }
 }
 
-fn audit(op: OpId, told: AuditValue) -> Audit {
-    Audit {
-        op,
-        key: told.key,
-        broker: told.broker,
-        high_watermark: told.high_watermark,
-        log_start: told.log_start,
-        log_end: told.log_end,
-        records: told.records,
-    }
-}
-
-/// Merges a completion's details with those that only its invocation has.
-fn inherit(completion: Option<Box<Detail>>, invocation: Option<Box<Detail>>) -> Box<Detail> {
-    let Some(mut detail) = completion else {
-        return invocation.unwrap_or_default();
-    };
-    let Some(told) = invocation else {
-        detail.producer_told_late = detail.producer.is_some();
-        return detail;
-    };
-    detail.producer_told_late = detail.producer.is_some() && told.producer.is_none();
-    detail.seek_to_beginning |= told.seek_to_beginning;
-    detail.epoch_bumped |= told.epoch_bumped;
-    detail.group = detail.group.or(told.group);
-    detail.topic = detail.topic.or(told.topic);
-    detail.member = detail.member.or(told.member);
-    detail.generation = detail.generation.or(told.generation);
-    detail.transactional_id = detail.transactional_id.or(told.transactional_id);
-    detail.producer = detail.producer.or(told.producer);
-    detail
-}
-
 fn outcome(completion: EventType) -> Outcome {
     match completion {
         EventType::Ok => Outcome::Ok,
@@ -634,7 +320,7 @@ fn outcome(completion: EventType) -> Outcome {
 
 /// Operations are identified by their index. If indices are not unique (in two concatenated
 /// histories, for example), the event's position replaces them.
-fn number_by_place(history: &mut History) {
+fn number_by_position(history: &mut History) {
     let mut indices: Vec<i64> = history.ops.iter().map(|op| op.index).collect();
     indices.sort_unstable();
     history.renumbered = indices.windows(2).any(|pair| pair[0] == pair[1]);
@@ -647,54 +333,6 @@ fn number_by_place(history: &mut History) {
             op.index = i64::from(at.seq);
         }
     }
-}
-
-type Open<'p> = (ProcessId, Function, &'p Pending);
-
-/// Invocations that have not completed, in order.
-fn sorted<'p>(
-    pending: &'p FxHashMap<(ProcessId, Function), Pending>,
-    abandoned: &'p FxHashMap<(ProcessId, Function), Vec<Pending>>,
-) -> Vec<Open<'p>> {
-    let pending = pending
-        .iter()
-        .map(|(&(process, function), pending)| (process, function, pending));
-    let abandoned = abandoned.iter().flat_map(|(&(process, function), all)| {
-        all.iter().map(move |pending| (process, function, pending))
-    });
-    let mut open: Vec<_> = pending.chain(abandoned).collect();
-    open.sort_by_key(|(_, _, pending)| pending.invoked.seq);
-    open
-}
-
-fn push_open(
-    history: &mut History,
-    (process, function, pending): Open,
-    keeps: impl Fn(KeyId) -> bool,
-) {
-    let mut detail = NO_DETAIL;
-    if let Some(of_invocation) = &pending.detail {
-        detail = history.details.len() as u32;
-        history.details.push((**of_invocation).clone());
-    }
-    let runs = history.runs.len() as u32;
-    keep(history, &pending.slice(), keeps);
-    let kept = history.runs.len() - runs as usize;
-    if !keeps_operation(function, pending.runs.len(), kept) {
-        return;
-    }
-    history.ops.push(Op {
-        index: pending.index,
-        invoked: pending.invoked,
-        completed: Moment::NEVER,
-        process,
-        outcome: Outcome::Open,
-        function,
-        transactional: in_transaction(history, function, pending.detail.as_deref()),
-        untold: false,
-        runs: (runs, history.runs.len() as u32 - runs),
-        detail,
-    });
 }
 
 /// Whether an operation's sends are atomic. If everything runs in transactions (Jepsen's `--txn`),
@@ -713,16 +351,5 @@ fn keep(history: &mut History, slice: &Slice, keeps: impl Fn(KeyId) -> bool) {
         let mut kept = *run;
         kept.start = records.store(run, &slice.records[from..from + run.len as usize]);
         runs.push(kept);
-    }
-}
-
-impl Pending {
-    fn slice(&self) -> Slice<'_> {
-        Slice {
-            runs: &self.runs,
-            records: &self.records,
-            base: self.base,
-            untold: self.untold,
-        }
     }
 }

@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_whatever_the_compression() {
+    fn every_compression_round_trips() {
         let line = "{\"index\":1,\"value\":[[\"send\",\"x\",[0,1]]]}\n";
         let content = line.repeat(60_000).into_bytes();
         for (name, compressed) in [("h.jsonl", false), ("h.gz", true), ("h.jsonl.zst", true)] {

@@ -39,7 +39,7 @@ use serde_json::{Map, Value as Json};
 pub(crate) const NO_DETAIL: u32 = u32::MAX;
 
 /// The number of final operations that are searched for the last time.
-const TIMES_LOOKED_AT: usize = 10_000;
+const LAST_TIME_LOOKBACK: usize = 10_000;
 
 /// The number of client events of each `type`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -385,7 +385,7 @@ impl History {
             return !value.is_null();
         };
         let times = self.ops.iter().rev().map(|op| op.completed.time);
-        let last = times.take(TIMES_LOOKED_AT).find(|&time| time >= 0);
+        let last = times.take(LAST_TIME_LOOKBACK).find(|&time| time >= 0);
         // -1 means unlimited.
         number >= 0 && last.is_none_or(|last| number.saturating_mul(unit) < last)
     }

@@ -34,21 +34,24 @@ pub fn script(text: &str) -> History {
             if line.starts_with('{') {
                 vec![line.to_owned()]
             } else {
-                told(line)
+                events_of(line)
             }
         })
         .collect();
     read_from(Cursor::new(events.join("\n")), "script").expect("a good script")
 }
 
-fn told(line: &str) -> Vec<String> {
+fn events_of(line: &str) -> Vec<String> {
     let mut words = line.split_whitespace();
-    let who = words.next().expect("a line has words");
-    if who == "sample" {
+    let actor = words.next().expect("a line has words");
+    if actor == "sample" {
         return sample(&words.collect::<Vec<_>>());
     }
-    let process: i64 = who.trim_end_matches(['>', '<']).parse().expect("a process");
-    let kind = if who.ends_with('>') {
+    let process: i64 = actor
+        .trim_end_matches(['>', '<'])
+        .parse()
+        .expect("a process");
+    let kind = if actor.ends_with('>') {
         "invoke"
     } else {
         words.next().expect("a type")
@@ -57,7 +60,7 @@ fn told(line: &str) -> Vec<String> {
     let words: Vec<_> = words.collect();
     let completion =
         json!({"process": process, "type": kind, "f": f, "value": value(f, &words)}).to_string();
-    if who.ends_with(['>', '<']) {
+    if actor.ends_with(['>', '<']) {
         return vec![completion];
     }
     let invocation = json!({"process": process, "type": "invoke", "f": f}).to_string();
@@ -65,7 +68,7 @@ fn told(line: &str) -> Vec<String> {
 }
 
 fn sample(words: &[&str]) -> Vec<String> {
-    let mut answer = Map::new();
+    let mut response = Map::new();
     for word in &words[1..] {
         let (name, number) = word.split_once('=').expect("name=number");
         let name = match name {
@@ -73,13 +76,13 @@ fn sample(words: &[&str]) -> Vec<String> {
             "start" => "log-start",
             other => other,
         };
-        answer.insert(
+        response.insert(
             name.to_owned(),
             json!(number.parse::<i64>().expect("a number")),
         );
     }
     let invocation = json!({"process": "sampler", "type": "invoke", "f": "list-offsets"});
-    let value = json!({words[0]: answer});
+    let value = json!({words[0]: response});
     let completion =
         json!({"process": "sampler", "type": "ok", "f": "list-offsets", "value": value});
     vec![invocation.to_string(), completion.to_string()]

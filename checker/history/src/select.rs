@@ -12,16 +12,16 @@ use crate::{Function, History, KeyId, OpId, Run};
 
 /// The approximate bytes of derived facts per stored record: its message, its log position and its
 /// numbers.
-const BESIDE_RECORD: usize = 36;
+const FACTS_PER_RECORD: usize = 36;
 
 /// The approximate bytes of derived facts per operation.
-const BESIDE_OPERATION: usize = 24;
+const FACTS_PER_OPERATION: usize = 24;
 
 /// The approximate number of bytes that a check of this history needs.
 pub fn bytes(history: &History) -> usize {
-    history.ops.len() * (size_of::<crate::Op>() + BESIDE_OPERATION)
+    history.ops.len() * (size_of::<crate::Op>() + FACTS_PER_OPERATION)
         + history.runs.len() * size_of::<Run>()
-        + history.records.stored() * (size_of::<crate::Record>() + BESIDE_RECORD)
+        + history.records.stored() * (size_of::<crate::Record>() + FACTS_PER_RECORD)
         + history.details.len() * size_of::<Detail>()
 }
 
@@ -89,8 +89,8 @@ impl Selection {
     /// The keys left for another read of the file, each with its number of records.
     pub fn left(&self, history: &History) -> Vec<(String, u64)> {
         let wanted = |name: &str| self.wanted.as_ref().is_none_or(|w| w.contains(name));
-        let given_up = history.keys.iter().filter(|&key| !self.keeps(key));
-        let named = given_up.map(|key| {
+        let dropped = history.keys.iter().filter(|&key| !self.keeps(key));
+        let named = dropped.map(|key| {
             let name = history.keys.name(key).to_owned();
             (name, self.weights[key.at()])
         });
@@ -143,13 +143,13 @@ impl Selection {
                 }
             }
         }
-        give_up(history, &self.kept);
+        drop_keys(history, &self.kept);
         true
     }
 }
 
 /// Drops what belongs to keys that are not kept.
-fn give_up(history: &mut History, kept: &[bool]) {
+fn drop_keys(history: &mut History, kept: &[bool]) {
     let keeps = |key: KeyId| kept[key.at()];
     let mut numbers = vec![OpId(u32::MAX); history.ops.len()];
     let (mut ops, mut runs) = (0, 0);

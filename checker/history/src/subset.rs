@@ -55,9 +55,12 @@ impl History {
             .collect();
         let offsets = self.group_offsets.iter();
         part.group_offsets = offsets
-            .filter_map(|told| {
-                let op = place(told.op)?;
-                Some(crate::GroupOffsets { op, ..told.clone() })
+            .filter_map(|entry| {
+                let op = place(entry.op)?;
+                Some(crate::GroupOffsets {
+                    op,
+                    ..entry.clone()
+                })
             })
             .collect();
         part

@@ -91,7 +91,7 @@ impl History {
         };
         event.insert("value".to_owned(), value);
         if let Some(detail) = self.detail(op) {
-            self.beside(detail, &mut event);
+            self.extra_fields(detail, &mut event);
             if op.outcome != Outcome::Open {
                 event.remove("error");
                 event.remove("rebalance-log");
@@ -109,7 +109,7 @@ impl History {
         let mut event = self.head(op, op.completed, kind);
         event.insert("value".to_owned(), self.value(tables, id, op));
         if let Some(detail) = self.detail(op) {
-            self.beside(detail, &mut event);
+            self.extra_fields(detail, &mut event);
         }
         Json::Object(event)
     }
@@ -141,14 +141,14 @@ impl History {
     /// An operation's extra fields, as JSON.
     #[doc(hidden)]
     pub fn beside_value(&self, op: &Op) -> Map<String, Json> {
-        let mut beside = Map::new();
+        let mut extra_fields = Map::new();
         if let Some(detail) = self.detail(op) {
-            self.beside(detail, &mut beside);
+            self.extra_fields(detail, &mut extra_fields);
         }
-        beside
+        extra_fields
     }
 
-    fn beside(&self, detail: &Detail, event: &mut Map<String, Json>) {
+    fn extra_fields(&self, detail: &Detail, event: &mut Map<String, Json>) {
         let mut field = |name: &str, value: Option<Json>| {
             if let Some(value) = value {
                 event.insert(name.to_owned(), value);
@@ -192,7 +192,7 @@ impl History {
     }
 
     /// The micro-ops, or the keys of an assign. For an invocation, results are omitted.
-    fn micro_ops(&self, op: &Op, asked: bool) -> Json {
+    fn micro_ops(&self, op: &Op, invocation: bool) -> Json {
         let mut ops: Vec<Json> = Vec::new();
         let mut poll = None;
         let detail = self.detail(op);
@@ -202,20 +202,20 @@ impl History {
             let records = self.records(run);
             let value = |record: &Record| self.values.json(record.value);
             match run.kind {
-                RunKind::Send => ops.extend(records.iter().map(|record| match asked {
+                RunKind::Send => ops.extend(records.iter().map(|record| match invocation {
                     true => json!(["send", key, value(record)]),
                     false => json!(["send", key, [record.offset(), value(record)]]),
                 })),
                 RunKind::Poll => {
                     if poll != Some(run.micro_op()) {
-                        ops.push(if asked {
+                        ops.push(if invocation {
                             json!(["poll"])
                         } else {
                             json!(["poll", {}])
                         });
                         poll = Some(run.micro_op());
                     }
-                    let given = records.iter().zip(position..).map(|(record, position)| {
+                    let returned = records.iter().zip(position..).map(|(record, position)| {
                         let corrupt = detail.and_then(|detail| {
                             detail.corrupt.iter().find(|&&(at, _)| at == position)
                         });
@@ -224,14 +224,14 @@ impl History {
                             None => json!([record.offset(), value(record)]),
                         }
                     });
-                    let given: Json = given.collect();
-                    if !asked && let Some(last) = ops.last_mut() {
-                        append(&mut last[1][key], given);
+                    let returned: Json = returned.collect();
+                    if !invocation && let Some(last) = ops.last_mut() {
+                        append(&mut last[1][key], returned);
                     }
                 }
                 RunKind::Assign => ops.push(Json::from(key)),
                 RunKind::Append => ops.push(json!(["append", key, value(&records[0])])),
-                RunKind::Read if !asked => {
+                RunKind::Read if !invocation => {
                     let elements: Json = records.iter().map(value).collect();
                     ops.push(json!(["r", key, elements]));
                 }
@@ -239,7 +239,7 @@ impl History {
             }
             position += records.len() as u32;
         }
-        if op.untold && !asked {
+        if op.untold && !invocation {
             ops.push(json!(["poll"]));
         }
         for (group, offsets) in detail.into_iter().flat_map(|detail| &detail.sent_offsets) {
@@ -303,20 +303,20 @@ impl Tables {
                 .collect();
             let mut value = json!({"broker": audit.broker, "high-watermark": audit.high_watermark,
                 "records": records});
-            for (field, told) in [("log-start", audit.log_start), ("log-end", audit.log_end)] {
-                if let Some(offset) = told {
+            for (field, entry) in [("log-start", audit.log_start), ("log-end", audit.log_end)] {
+                if let Some(offset) = entry {
                     value[field] = json!(offset);
                 }
             }
             put(audit.op, name(audit.key), value);
         }
-        for told in &history.group_offsets {
-            let offsets = told.offsets.iter();
+        for entry in &history.group_offsets {
+            let offsets = entry.offsets.iter();
             let offsets: Map<String, Json> = offsets
                 .map(|&(key, offset)| (name(key), json!(offset)))
                 .collect();
-            let value = json!({"group": told.group, "offsets": offsets});
-            values.insert(told.op, value);
+            let value = json!({"group": entry.group, "offsets": offsets});
+            values.insert(entry.op, value);
         }
         Tables { values }
     }

@@ -7,19 +7,19 @@ use rand::Rng;
 
 use crate::damage::{damage, swap_two_sends};
 use crate::partition::State;
-use crate::record::{Fate, MicroOp, Polled, Recorder};
+use crate::record::{MicroOp, Outcome, Polled, Recorder};
 use crate::{Injection, Plan, World, tick};
 
 /// The state of a client's current operation.
 #[derive(Debug)]
-enum Doing {
+enum Stage {
     Nothing,
     /// Invoked, but not yet in effect.
-    Invoked(Fate),
+    Invoked(Outcome),
     /// In effect, and waiting for its messages to be committed.
-    Effected(Fate),
+    Effected(Outcome),
     /// A transaction whose records are in the log, not yet decided.
-    Undecided(Fate),
+    Undecided(Outcome),
 }
 
 /// One producer or consumer.
@@ -27,7 +27,7 @@ enum Doing {
 struct Client {
     process: u64,
     consumer: bool,
-    doing: Doing,
+    stage: Stage,
     /// The current operation's micro-ops, with the results so far.
     mops: Vec<MicroOp>,
     transactional: bool,
@@ -96,7 +96,7 @@ impl Clients {
         Client {
             process,
             consumer,
-            doing: Doing::Nothing,
+            stage: Stage::Nothing,
             mops: Vec::new(),
             transactional: false,
             assigned: Vec::new(),
@@ -116,7 +116,7 @@ impl Clients {
     pub fn busy(&self) -> bool {
         self.clients
             .iter()
-            .any(|client| !matches!(client.doing, Doing::Nothing))
+            .any(|client| !matches!(client.stage, Stage::Nothing))
     }
 
     /// One client takes one step.
@@ -128,18 +128,18 @@ impl Clients {
     ) -> io::Result<()> {
         self.deliver_late(world, 0.05);
         let at = world.pick(self.clients.len());
-        match self.clients[at].doing {
-            Doing::Nothing if more => self.invoke(at, world, recorder),
-            Doing::Nothing => Ok(()),
-            Doing::Invoked(fate) => {
-                self.take_effect(at, fate, world);
+        match self.clients[at].stage {
+            Stage::Nothing if more => self.invoke(at, world, recorder),
+            Stage::Nothing => Ok(()),
+            Stage::Invoked(outcome) => {
+                self.take_effect(at, outcome, world);
                 Ok(())
             }
-            Doing::Undecided(fate) => {
-                self.decide(at, fate, world);
+            Stage::Undecided(outcome) => {
+                self.decide(at, outcome, world);
                 Ok(())
             }
-            Doing::Effected(fate) => self.complete(at, fate, world, recorder),
+            Stage::Effected(outcome) => self.complete(at, outcome, world, recorder),
         }
     }
 
@@ -167,10 +167,10 @@ impl Clients {
             return self.reassign(at, world, recorder);
         }
         let trouble = self.plan.trouble;
-        let fate = match () {
-            () if world.chance(trouble) => Fate::Info,
-            () if world.chance(trouble) => Fate::Fail,
-            () => Fate::Ok,
+        let outcome = match () {
+            () if world.chance(trouble) => Outcome::Info,
+            () if world.chance(trouble) => Outcome::Fail,
+            () => Outcome::Ok,
         };
         let mut mops = Vec::new();
         if transactional {
@@ -193,7 +193,7 @@ impl Clients {
         client.mops = mops;
         client.transactional = transactional;
         client.saved.clone_from(&client.positions);
-        client.doing = Doing::Invoked(fate);
+        client.stage = Stage::Invoked(outcome);
         self.started += 1;
         tick(world);
         recorder.data(client.process, "invoke", client.function(), &client.mops)
@@ -242,7 +242,7 @@ impl Clients {
     }
 
     /// Executes the operation on the brokers.
-    fn take_effect(&mut self, at: usize, fate: Fate, world: &mut World) {
+    fn take_effect(&mut self, at: usize, outcome: Outcome, world: &mut World) {
         let mut mops = std::mem::take(&mut self.clients[at].mops);
         let transactional = self.clients[at].transactional;
         for mop in mops
@@ -256,15 +256,15 @@ impl Clients {
             .iter()
             .filter(|mop| matches!(mop, MicroOp::Send(..)))
             .count();
-        let written = match fate {
-            Fate::Ok => sends,
-            Fate::Fail if transactional => sends,
-            Fate::Fail if sends > 0 && world.injector.take(Injection::AbortedRead) => sends,
-            Fate::Fail => 0,
-            Fate::Info if transactional => sends,
-            Fate::Info => world.pick(sends + 1),
+        let written = match outcome {
+            Outcome::Ok => sends,
+            Outcome::Fail if transactional => sends,
+            Outcome::Fail if sends > 0 && world.injector.take(Injection::AbortedRead) => sends,
+            Outcome::Fail => 0,
+            Outcome::Info if transactional => sends,
+            Outcome::Info => world.pick(sends + 1),
         };
-        let comes_late = fate == Fate::Info && world.chance(0.5);
+        let comes_late = outcome == Outcome::Info && world.chance(0.5);
         let sent = mops.iter_mut().filter_map(|mop| match mop {
             MicroOp::Send(partition, value, offset) => Some((*partition, *value, offset)),
             MicroOp::Poll(_) => None,
@@ -286,9 +286,9 @@ impl Clients {
         }
         let client = &mut self.clients[at];
         client.mops = mops;
-        client.doing = match transactional && sends > 0 {
-            true => Doing::Undecided(fate),
-            false => Doing::Effected(fate),
+        client.stage = match transactional && sends > 0 {
+            true => Stage::Undecided(outcome),
+            false => Stage::Effected(outcome),
         };
     }
 
@@ -316,11 +316,11 @@ impl Clients {
     }
 
     /// Commits or aborts the transaction, and writes a marker to each of its partitions.
-    fn decide(&mut self, at: usize, fate: Fate, world: &mut World) {
-        let commits = match fate {
-            Fate::Ok => true,
-            Fate::Fail => world.injector.take(Injection::AbortedRead),
-            Fate::Info => world.chance(0.5),
+    fn decide(&mut self, at: usize, outcome: Outcome, world: &mut World) {
+        let commits = match outcome {
+            Outcome::Ok => true,
+            Outcome::Fail => world.injector.take(Injection::AbortedRead),
+            Outcome::Info => world.chance(0.5),
         };
         let state = if commits {
             State::Plain
@@ -337,13 +337,13 @@ impl Clients {
                 }
             }
         }
-        self.clients[at].doing = Doing::Effected(fate);
+        self.clients[at].stage = Stage::Effected(outcome);
     }
 
     fn complete(
         &mut self,
         at: usize,
-        fate: Fate,
+        outcome: Outcome,
         world: &mut World,
         recorder: &mut Recorder<impl Write>,
     ) -> io::Result<()> {
@@ -357,33 +357,33 @@ impl Clients {
                 lost |= !committed && offset >= partition.end;
             }
         }
-        if !all && !lost && fate != Fate::Fail {
-            return Ok(()); // Replication has not got that far: it waits.
+        if !all && !lost && outcome != Outcome::Fail {
+            return Ok(()); // Wait until the messages are replicated.
         }
-        let fate = if all || fate == Fate::Fail {
-            fate
+        let outcome = if all || outcome == Outcome::Fail {
+            outcome
         } else {
-            Fate::Info
+            Outcome::Info
         };
-        if fate == Fate::Ok && !world.injector.idle() {
+        if outcome == Outcome::Ok && !world.injector.idle() {
             let client = &mut self.clients[at];
             damage(&mut client.mops, &client.last, world, &self.polled);
         }
         let client = &mut self.clients[at];
-        if fate != Fate::Ok {
-            withhold(client, world, fate);
+        if outcome != Outcome::Ok {
+            hide_offsets(client, world, outcome);
         }
-        let kind = match fate {
-            Fate::Ok => "ok",
-            Fate::Fail => "fail",
-            Fate::Info => "info",
+        let kind = match outcome {
+            Outcome::Ok => "ok",
+            Outcome::Fail => "fail",
+            Outcome::Info => "info",
         };
         recorder.data(client.process, kind, client.function(), &client.mops)?;
-        client.doing = Doing::Nothing;
-        if fate == Fate::Fail {
+        client.stage = Stage::Nothing;
+        if outcome == Outcome::Fail {
             // After an aborted transaction or a failed poll, rewind.
             client.positions.clone_from(&client.saved);
-        } else if fate == Fate::Info {
+        } else if outcome == Outcome::Info {
             let consumer = client.consumer;
             self.clients[at] = self.fresh(consumer);
         } else {
@@ -466,14 +466,15 @@ fn remember(client: &mut Client) {
 
 /// Hides the offsets that a client without a successful response does not know: those of
 /// uncommitted messages, and some of the others.
-fn withhold(client: &mut Client, world: &mut World, fate: Fate) {
+fn hide_offsets(client: &mut Client, world: &mut World, outcome: Outcome) {
     let transactional = client.transactional;
     for mop in &mut client.mops {
         if let MicroOp::Send(partition, value, offset) = mop {
             let committed = offset
                 .is_some_and(|o| world.partitions[*partition as usize].is_committed(o, *value));
-            let told = fate == Fate::Info && committed && !transactional && world.chance(0.5);
-            if !told {
+            let known =
+                outcome == Outcome::Info && committed && !transactional && world.chance(0.5);
+            if !known {
                 *offset = None;
             }
         }

@@ -10,7 +10,7 @@ use std::io::{self, Write};
 
 use rand::Rng;
 
-use crate::record::{Fate, Recorder};
+use crate::record::{Outcome, Recorder};
 use crate::scripts::LISTS;
 use crate::{Injection, Injector, Plan, World, scene, tick};
 
@@ -28,16 +28,16 @@ enum MicroOp {
 }
 
 #[derive(Debug)]
-enum Doing {
+enum Stage {
     Nothing,
-    Invoked(Fate),
-    Effected(Fate),
+    Invoked(Outcome),
+    Effected(Outcome),
 }
 
 #[derive(Debug)]
 struct Client {
     process: u64,
-    doing: Doing,
+    stage: Stage,
     mops: Vec<MicroOp>,
     /// When its last transaction took effect.
     effect: u64,
@@ -50,7 +50,7 @@ struct Client {
 #[derive(Debug)]
 struct List {
     key: u64,
-    given_out: usize,
+    issued: usize,
     elements: Vec<u64>,
     /// The positions of acknowledged elements, and when their appends took effect.
     acknowledged: Vec<(usize, u64)>,
@@ -62,7 +62,7 @@ impl List {
     /// the element from now on violates only real-time order. `None` if the list retires soon: no
     /// other client might read the element, and only a read proves its position.
     fn overdue(&self, after: u64) -> Option<usize> {
-        if self.given_out + RETIRES_SOON > APPENDS_MAX {
+        if self.issued + RETIRES_SOON > APPENDS_MAX {
             return None;
         }
         let places = self.acknowledged.iter();
@@ -95,7 +95,7 @@ impl Store {
     fn fresh_key(&mut self) {
         self.lists.push_back(List {
             key: self.next_key,
-            given_out: 0,
+            issued: 0,
             elements: Vec::new(),
             acknowledged: Vec::new(),
         });
@@ -173,49 +173,49 @@ pub(super) fn generate(plan: &Plan, world: &mut World, out: &mut impl Write) -> 
         }
         play_due(&mut world.injector, &mut store, &mut recorder)?;
         let at = world.pick(clients.len());
-        match clients[at].doing {
-            Doing::Nothing if started < plan.operations => {
+        match clients[at].stage {
+            Stage::Nothing if started < plan.operations => {
                 clients[at].mops = transaction(plan, world, &mut store);
                 clients[at].overdue = store.overdue(&clients[at]);
-                clients[at].doing = Doing::Invoked(fate(plan, world));
+                clients[at].stage = Stage::Invoked(outcome(plan, world));
                 write(&mut recorder, &clients[at], "invoke", false)?;
                 (started, busy) = (started + 1, busy + 1);
                 tick(world);
             }
-            Doing::Nothing => {}
-            Doing::Invoked(fate) => {
+            Stage::Nothing => {}
+            Stage::Invoked(outcome) => {
                 let mut mops = std::mem::take(&mut clients[at].mops);
-                match fate {
-                    Fate::Info if world.chance(0.3) => store.late.push_back(mops.clone()),
-                    Fate::Info if world.chance(0.3) => {}
-                    Fate::Ok | Fate::Fail | Fate::Info => {
+                match outcome {
+                    Outcome::Info if world.chance(0.3) => store.late.push_back(mops.clone()),
+                    Outcome::Info if world.chance(0.3) => {}
+                    Outcome::Ok | Outcome::Fail | Outcome::Info => {
                         let appends = mops.iter().any(|mop| matches!(mop, MicroOp::Append(..)));
                         let stays = appends
-                            && fate == Fate::Fail
+                            && outcome == Outcome::Fail
                             && world.injector.take(Injection::AbortedRead);
-                        store.take_effect(&mut mops, fate != Fate::Fail || stays);
+                        store.take_effect(&mut mops, outcome != Outcome::Fail || stays);
                     }
                 }
-                if fate == Fate::Ok && !world.injector.idle() {
+                if outcome == Outcome::Ok && !world.injector.idle() {
                     damage(&mut mops, clients[at].overdue, &mut world.injector);
                 }
                 clients[at].mops = mops;
                 clients[at].effect = moment;
-                clients[at].doing = Doing::Effected(fate);
+                clients[at].stage = Stage::Effected(outcome);
             }
-            Doing::Effected(fate) => {
-                let kind = match fate {
-                    Fate::Ok => "ok",
-                    Fate::Fail => "fail",
-                    Fate::Info => "info",
+            Stage::Effected(outcome) => {
+                let kind = match outcome {
+                    Outcome::Ok => "ok",
+                    Outcome::Fail => "fail",
+                    Outcome::Info => "info",
                 };
-                write(&mut recorder, &clients[at], kind, fate == Fate::Ok)?;
-                if fate == Fate::Ok {
+                write(&mut recorder, &clients[at], kind, outcome == Outcome::Ok)?;
+                if outcome == Outcome::Ok {
                     store.acknowledge(&clients[at].mops, clients[at].effect);
                 }
-                match fate {
-                    Fate::Info => clients[at] = fresh(&mut store),
-                    Fate::Ok | Fate::Fail => clients[at].doing = Doing::Nothing,
+                match outcome {
+                    Outcome::Info => clients[at] = fresh(&mut store),
+                    Outcome::Ok | Outcome::Fail => clients[at].stage = Stage::Nothing,
                 }
                 busy -= 1;
             }
@@ -270,18 +270,18 @@ fn fresh(store: &mut Store) -> Client {
     store.next_process += 1;
     Client {
         process: store.next_process - 1,
-        doing: Doing::Nothing,
+        stage: Stage::Nothing,
         mops: Vec::new(),
         effect: 0,
         overdue: None,
     }
 }
 
-fn fate(plan: &Plan, world: &mut World) -> Fate {
+fn outcome(plan: &Plan, world: &mut World) -> Outcome {
     match () {
-        () if world.chance(plan.trouble) => Fate::Info,
-        () if world.chance(plan.trouble) => Fate::Fail,
-        () => Fate::Ok,
+        () if world.chance(plan.trouble) => Outcome::Info,
+        () if world.chance(plan.trouble) => Outcome::Fail,
+        () => Outcome::Ok,
     }
 }
 
@@ -297,9 +297,9 @@ fn transaction(plan: &Plan, world: &mut World, store: &mut Store) -> Vec<MicroOp
             mops.push(MicroOp::Read(key, None));
             continue;
         }
-        list.given_out += 1;
-        mops.push(MicroOp::Append(key, list.given_out as u64));
-        if list.given_out == APPENDS_MAX {
+        list.issued += 1;
+        mops.push(MicroOp::Append(key, list.issued as u64));
+        if list.issued == APPENDS_MAX {
             // Retired, but kept as long as a transaction in flight may touch it.
             let list = store.lists.remove(at).expect("it was just picked");
             let retired = store.lists.len() + 1 - active;
@@ -317,7 +317,7 @@ fn write(
     recorder: &mut Recorder<impl Write>,
     client: &Client,
     kind: &str,
-    told: bool,
+    known: bool,
 ) -> io::Result<()> {
     let line = recorder.begin(client.process, kind, "txn");
     line.push('[');
@@ -327,7 +327,7 @@ fn write(
         }
         let written = match mop {
             MicroOp::Append(key, element) => write!(line, r#"["append",{key},{element}]"#),
-            MicroOp::Read(key, Some(seen)) if told => write_read(line, *key, seen),
+            MicroOp::Read(key, Some(seen)) if known => write_read(line, *key, seen),
             MicroOp::Read(key, _) => write!(line, r#"["r",{key},null]"#),
         };
         written.expect("writing to a string cannot fail");

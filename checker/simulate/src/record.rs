@@ -57,8 +57,8 @@ impl<'w, W: Write> Recorder<'w, W> {
     }
 
     /// Ends the event, appending its extra fields.
-    pub fn end(&mut self, beside: &str) -> io::Result<()> {
-        self.line.push_str(beside);
+    pub fn end(&mut self, extra_fields: &str) -> io::Result<()> {
+        self.line.push_str(extra_fields);
         self.line.push_str("}\n");
         self.out.write_all(self.line.as_bytes())
     }
@@ -124,13 +124,13 @@ impl<'w, W: Write> Recorder<'w, W> {
     /// Writes one poll, merging repeated entries for a partition.
     fn polled(&mut self, by_partition: &[(u32, Vec<(i64, i64)>)]) {
         self.line.push_str(r#"["poll",{"#);
-        let mut told: Vec<u32> = Vec::new();
+        let mut written: Vec<u32> = Vec::new();
         for (partition, _) in by_partition {
-            if told.contains(partition) {
+            if written.contains(partition) {
                 continue;
             }
-            let comma = if told.is_empty() { "" } else { "," };
-            told.push(*partition);
+            let comma = if written.is_empty() { "" } else { "," };
+            written.push(*partition);
             self.put(format_args!(r#"{comma}"t-{partition}":["#));
             let same = by_partition.iter().filter(|(of, _)| of == partition);
             let records = same.flat_map(|(_, records)| records);
@@ -248,7 +248,7 @@ impl<'w, W: Write> Recorder<'w, W> {
 
 /// The outcome that an operation will have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum Outcome {
     Ok,
     Fail,
     Info,

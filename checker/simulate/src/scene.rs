@@ -17,7 +17,7 @@ const STEPS_BETWEEN: u64 = 3000;
 pub const PROCESSES: u64 = 8;
 
 /// Scripts are part of this crate, so a malformed one is a bug.
-const GOOD: &str = "a good script";
+const VALID_SCRIPT: &str = "a good script";
 
 /// A scene on logs.
 struct Scene<'s, 'w, W: Write> {
@@ -111,7 +111,7 @@ fn mentions(script: &str, letter: char) -> bool {
 
 impl<W: Write> Scene<'_, '_, W> {
     fn line(&mut self, line: &str) -> io::Result<()> {
-        let (line, beside) = line.split_once(" ; ").unwrap_or((line, ""));
+        let (line, extra_fields) = line.split_once(" ; ").unwrap_or((line, ""));
         let words: Vec<&str> = line.split_whitespace().collect();
         match words[0] {
             "log" => {
@@ -126,7 +126,7 @@ impl<W: Write> Scene<'_, '_, W> {
                 Ok(())
             }
             "hide" | "cut" => {
-                let offset = self.message(words[1], words[2]).0.expect(GOOD);
+                let offset = self.message(words[1], words[2]).0.expect(VALID_SCRIPT);
                 let at = self.partition(words[1]);
                 let partition = &mut self.world.partitions[at];
                 match words[0] {
@@ -138,7 +138,7 @@ impl<W: Write> Scene<'_, '_, W> {
             "sample" => self.sample(&words[1..]),
             "audit" => self.audit(&words[1..]),
             "wait" => {
-                let seconds: u64 = words[1].parse().expect(GOOD);
+                let seconds: u64 = words[1].parse().expect(VALID_SCRIPT);
                 self.recorder.wait(seconds * 1_000_000_000);
                 Ok(())
             }
@@ -149,12 +149,12 @@ impl<W: Write> Scene<'_, '_, W> {
                 );
                 self.event("\"nemesis\"", "info", "kill", &value, "")
             }
-            who => self.operation(who, &words[1..], beside),
+            actor => self.operation(actor, &words[1..], extra_fields),
         }
     }
 
     fn partition(&self, word: &str) -> usize {
-        let letter = word.chars().next().expect(GOOD);
+        let letter = word.chars().next().expect(VALID_SCRIPT);
         self.partitions[&letter]
     }
 
@@ -172,26 +172,29 @@ impl<W: Write> Scene<'_, '_, W> {
             .or_insert_with(|| (None, partition.fresh_value()))
     }
 
-    fn operation(&mut self, who: &str, words: &[&str], beside: &str) -> io::Result<()> {
-        let number: u64 = who.trim_end_matches(['>', '<']).parse().expect(GOOD);
+    fn operation(&mut self, actor: &str, words: &[&str], extra_fields: &str) -> io::Result<()> {
+        let number: u64 = actor
+            .trim_end_matches(['>', '<'])
+            .parse()
+            .expect(VALID_SCRIPT);
         let process = (self.base + number).to_string();
-        let beside = match beside.replace('$', &self.base.to_string()) {
+        let extra_fields = match extra_fields.replace('$', &self.base.to_string()) {
             fields if fields.is_empty() => fields,
             fields => format!(",{fields}"),
         };
-        let (kind, words) = match who.ends_with('>') {
+        let (kind, words) = match actor.ends_with('>') {
             true => ("invoke", words),
             false => (words[0], &words[1..]),
         };
-        if !who.ends_with('<') {
+        if !actor.ends_with('<') {
             let asked = self.value("invoke", words[0], &words[1..]);
-            self.event(&process, "invoke", words[0], &asked, &beside)?;
+            self.event(&process, "invoke", words[0], &asked, &extra_fields)?;
         }
         if kind == "invoke" {
             return Ok(());
         }
-        let answer = self.value(kind, words[0], &words[1..]);
-        self.event(&process, kind, words[0], &answer, &beside)
+        let response = self.value(kind, words[0], &words[1..]);
+        self.event(&process, kind, words[0], &response, &extra_fields)
     }
 
     fn value(&mut self, kind: &str, f: &str, words: &[&str]) -> String {
@@ -210,8 +213,8 @@ impl<W: Write> Scene<'_, '_, W> {
 
     /// `x>1`: the offset after a message.
     fn after(&mut self, word: &str) -> String {
-        let (key, label) = word.split_once('>').expect(GOOD);
-        let offset = self.message(key, label).0.expect(GOOD) + 1;
+        let (key, label) = word.split_once('>').expect(VALID_SCRIPT);
+        let offset = self.message(key, label).0.expect(VALID_SCRIPT) + 1;
         format!("{}:{offset}", self.key(key))
     }
 
@@ -221,12 +224,12 @@ impl<W: Write> Scene<'_, '_, W> {
             return format!(r#"["offsets","g-{group}",{{{}}}]"#, self.after(offsets));
         }
         if let Some((key, message)) = word.split_once('=') {
-            let (label, told) = message.split_once('@').unwrap_or((message, ""));
+            let (label, explicit_offset) = message.split_once('@').unwrap_or((message, ""));
             let (offset, value) = self.message(key, label);
-            let offset = match (told, offset) {
+            let offset = match (explicit_offset, offset) {
                 ("", Some(offset)) if kind == "ok" => offset.to_string(),
                 ("", _) => "null".to_owned(),
-                (told, _) => told.to_owned(),
+                (explicit_offset, _) => explicit_offset.to_owned(),
             };
             let key = self.key(key);
             return match kind {
@@ -237,10 +240,10 @@ impl<W: Write> Scene<'_, '_, W> {
         if kind == "invoke" {
             return r#"["poll"]"#.to_owned();
         }
-        let (key, labels) = word.split_once(':').expect(GOOD);
+        let (key, labels) = word.split_once(':').expect(VALID_SCRIPT);
         let records = labels.split(',').map(|label| {
             let (offset, value) = self.message(key, label);
-            format!("[{},{value}]", offset.expect(GOOD))
+            format!("[{},{value}]", offset.expect(VALID_SCRIPT))
         });
         let records: Vec<String> = records.collect();
         format!(r#"["poll",{{{}:[{}]}}]"#, self.key(key), records.join(","))
@@ -268,8 +271,8 @@ impl<W: Write> Scene<'_, '_, W> {
                 epoch -= 1;
             }
             Some(word) => {
-                let (field, label) = word.split_once('=').expect(GOOD);
-                let offset = self.message(words[0], label).0.expect(GOOD);
+                let (field, label) = word.split_once('=').expect(VALID_SCRIPT);
+                let offset = self.message(words[0], label).0.expect(VALID_SCRIPT);
                 match field {
                     "start" => start = offset,
                     _ => watermark = offset,
@@ -279,10 +282,10 @@ impl<W: Write> Scene<'_, '_, W> {
         }
         self.recorder.sample_invoked()?;
         let key = self.key(words[0]);
-        let answer = format!(
+        let response = format!(
             r#"{{{key}:{{"log-start":{start},"lso":{watermark},"high-watermark":{watermark},"leader":{leader},"epoch":{epoch},"asked":{asked}}}}}"#
         );
-        self.event("\"sampler\"", "ok", "list-offsets", &answer, "")
+        self.event("\"sampler\"", "ok", "list-offsets", &response, "")
     }
 
     fn audit(&mut self, words: &[&str]) -> io::Result<()> {
@@ -311,15 +314,15 @@ impl<W: Write> Scene<'_, '_, W> {
         kind: &str,
         f: &str,
         value: &str,
-        beside: &str,
+        extra_fields: &str,
     ) -> io::Result<()> {
         self.recorder.begin(process, kind, f).push_str(value);
-        self.recorder.end(beside)
+        self.recorder.end(extra_fields)
     }
 }
 
 fn named(key: &str, label: &str) -> (char, String) {
-    (key.chars().next().expect(GOOD), label.to_owned())
+    (key.chars().next().expect(VALID_SCRIPT), label.to_owned())
 }
 
 /// Plays a list-append script with its own keys and processes, starting at these numbers.
@@ -330,9 +333,12 @@ pub fn play_lists(
 ) -> io::Result<()> {
     for line in script.lines() {
         let words: Vec<&str> = line.split_whitespace().collect();
-        let who = words[0];
-        let number: u64 = who.trim_end_matches(['>', '<']).parse().expect(GOOD);
-        let (kind, words) = match who.ends_with('>') {
+        let actor = words[0];
+        let number: u64 = actor
+            .trim_end_matches(['>', '<'])
+            .parse()
+            .expect(VALID_SCRIPT);
+        let (kind, words) = match actor.ends_with('>') {
             true => ("invoke", &words[1..]),
             false => (words[1], &words[2..]),
         };
@@ -343,7 +349,7 @@ pub fn play_lists(
             line.push_str(&format!("[{}]", mops.join(",")));
             recorder.end("")
         };
-        if !who.ends_with(['>', '<']) {
+        if !actor.ends_with(['>', '<']) {
             event("invoke")?;
         }
         event(kind)?;
@@ -356,7 +362,7 @@ pub const KEYS: u64 = 4;
 
 fn list_op(word: &str, kind: &str, first_key: u64) -> String {
     let (letter, rest) = word.split_at(1);
-    let key = first_key + "xyzw".find(letter).expect(GOOD) as u64;
+    let key = first_key + "xyzw".find(letter).expect(VALID_SCRIPT) as u64;
     match rest.strip_prefix('+') {
         Some(element) => format!(r#"["append",{key},{element}]"#),
         None if kind == "ok" && rest != "?" => format!(r#"["r",{key},{rest}]"#),

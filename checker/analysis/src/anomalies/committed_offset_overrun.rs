@@ -23,13 +23,13 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
-use crate::evidence::group_offsets::{Entry, Given, GroupOffsets, Source};
-use crate::evidence::passes::read_is_proof;
-use crate::evidence::watermarks::KeyAnswers;
+use crate::evidence::full_reads::read_is_proof;
+use crate::evidence::group_offsets::{Delivery, Entry, GroupOffsets, Source};
+use crate::evidence::watermarks::KeyResponses;
 use crate::facts::Facts;
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
-use crate::lookup::groups::{began_at, offsets_told};
+use crate::lookup::groups::{began_at, offsets_of};
 use crate::lookup::{Claim, Lookup, claim, integer};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
@@ -79,57 +79,65 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
         return;
     }
     for (group, key, entries) in offsets.iter() {
-        let polls = offsets.given(group, key);
+        let polls = offsets.delivered(group, key);
         if polls.is_empty() {
             continue;
         }
-        let refusals = entries.iter().filter(|one| one.source == Source::Refused);
-        let refusals: FxHashSet<i64> = refusals.map(|one| one.offset).collect();
+        let failed_offsets = entries.iter().filter(|one| one.source == Source::Failed);
+        let failed_offsets: FxHashSet<i64> = failed_offsets.map(|one| one.offset).collect();
         let attempts = Attempts::of(entries);
         let mut progress = Progress {
             facts,
             key,
-            answers: watermarks.of(key),
+            responses: watermarks.of(key),
             transactional: facts.in_transactions(key),
             polls: polls.iter().peekable(),
-            given: BTreeMap::new(),
+            delivered: BTreeMap::new(),
             of_process: FxHashMap::default(),
             committed: None,
             latest: None,
-            looked_through: 0,
+            checked_below: 0,
         };
-        let mut answered = Answered::default();
+        let mut known_commits = KnownCommits::default();
         for (at, entry) in entries.iter().enumerate() {
             if let Some(before) = at.checked_sub(1) {
-                answered.add(&entries[before]);
+                known_commits.add(&entries[before]);
             }
-            let told = entry.proven || entry.source == Source::Resumed;
-            if !told || entry.over >= offsets.doubt(group) || entry.offset < 0 {
+            let conclusive = entry.proven || entry.source == Source::Resumed;
+            if !conclusive || entry.completed >= offsets.unknown_polls(group) || entry.offset < 0 {
                 continue;
             }
-            let ahead = progress.judge(entry);
-            let began_before = progress.given_below(entry.offset) >= 0;
-            let refused = refused((entries, &refusals), at, offsets, &progress, (group, key));
-            let refused = refused.filter(|_| began_before && ahead.is_none());
-            let above = (ahead.is_none() && refused.is_none() && !offsets.may_commit_by_itself())
-                .then(|| above_all_commits(entry, (&answered, &attempts), offsets, &progress))
-                .flatten();
-            if ahead.is_none() && refused.is_none() && above.is_none() {
+            let ahead = progress.check(entry);
+            let began_before = progress.delivered_below(entry.offset) >= 0;
+            let failed_commit = failed_commit(
+                (entries, &failed_offsets),
+                at,
+                offsets,
+                &progress,
+                (group, key),
+            );
+            let failed_commit = failed_commit.filter(|_| began_before && ahead.is_none());
+            let above = (ahead.is_none()
+                && failed_commit.is_none()
+                && !offsets.auto_commit_possible())
+            .then(|| above_all_commits(entry, (&known_commits, &attempts), offsets, &progress))
+            .flatten();
+            if ahead.is_none() && failed_commit.is_none() && above.is_none() {
                 continue;
             }
-            let passed_by = ahead.flatten().or(above.map(|(_, first)| first));
-            let given = progress.given_below(passed_by.unwrap_or(entry.offset));
+            let skipped = ahead.flatten().or(above.map(|(_, first)| first));
+            let delivered = progress.delivered_below(skipped.unwrap_or(entry.offset));
             findings.add(Kind::CommittedOffsetOverrun, key, || {
                 let details = Details::new(facts.history)
                     .key(key)
                     .json("group", group)
                     .json("offset", entry.offset)
-                    .json("delivered", given.min(entry.offset - 1))
-                    .json("passed-by", passed_by)
+                    .json("delivered", delivered.min(entry.offset - 1))
+                    .json("passed-by", skipped)
                     .json("committed", above.map(|(committed, _)| committed))
                     .op("op", Some(entry.op));
-                match refused {
-                    Some(refused) => details.op("writer", Some(refused)).finish(),
+                match failed_commit {
+                    Some(failed_commit) => details.op("writer", Some(failed_commit)).finish(),
                     None => details.finish(),
                 }
             });
@@ -141,12 +149,12 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
 struct Progress<'a, 'h> {
     facts: &'a Facts<'h>,
     key: KeyId,
-    answers: &'a KeyAnswers,
+    responses: &'a KeyResponses,
     transactional: bool,
     /// Polls not yet processed.
-    polls: std::iter::Peekable<std::slice::Iter<'a, Given>>,
+    polls: std::iter::Peekable<std::slice::Iter<'a, Delivery>>,
     /// The offset ranges that polls covered, from first offset to exclusive end.
-    given: BTreeMap<i64, i64>,
+    delivered: BTreeMap<i64, i64>,
     /// By process, the offset after the last record it received.
     of_process: FxHashMap<ProcessId, i64>,
     /// The lowest offset that was known to be committed so far.
@@ -154,23 +162,23 @@ struct Progress<'a, 'h> {
     /// The highest such offset.
     latest: Option<i64>,
     /// Below this offset nothing was skipped, or the skip has been reported.
-    looked_through: i64,
+    checked_below: i64,
 }
 
 impl Progress<'_, '_> {
     /// Returns `None` if the offset is not ahead; otherwise the first skipped message, if known.
-    fn judge(&mut self, entry: &Entry) -> Option<Option<i64>> {
-        let before = |poll: &&Given| poll.invoked < entry.over;
+    fn check(&mut self, entry: &Entry) -> Option<Option<i64>> {
+        let before = |poll: &&Delivery| poll.invoked < entry.completed;
         while let Some(poll) = self.polls.next_if(before) {
-            if poll.begins_anew() {
+            if poll.is_rebalance() {
                 self.of_process.remove(&poll.process);
                 continue;
             }
-            self.give(poll.first, poll.next);
+            self.record_delivery(poll.first, poll.next);
             let reached = self.of_process.entry(poll.process).or_default();
             *reached = poll.next.max(*reached);
         }
-        let deleted = self.answers.deleted_below(entry.over).unwrap_or(0);
+        let deleted = self.responses.deleted_below(entry.completed).unwrap_or(0);
         if self.latest.is_some_and(|latest| latest < deleted) {
             // The committed offset was deleted from the log, so the group's position resets.
             (self.committed, self.latest) = (None, None);
@@ -182,15 +190,15 @@ impl Progress<'_, '_> {
         let process = self.facts.history.op(entry.op).process;
         let own = self.of_process.get(&process).copied();
         // A consumer whose position was deleted follows `auto.offset.reset`.
-        let own = own.filter(|&own| entry.source != Source::Answer && own >= deleted);
+        let own = own.filter(|&own| entry.source != Source::Fetched && own >= deleted);
         let (from, reached) = match self.committed {
             Some(committed) => {
-                let highest = self.given.last_key_value().map_or(0, |(_, &next)| next);
-                (committed.max(self.looked_through), highest.max(committed))
+                let highest = self.delivered.last_key_value().map_or(0, |(_, &next)| next);
+                (committed.max(self.checked_below), highest.max(committed))
             }
             // So far only the committer knows where the group starts; others may have read further.
             None => {
-                let highest = self.given.last_key_value().map(|(_, &next)| next);
+                let highest = self.delivered.last_key_value().map(|(_, &next)| next);
                 let from = own.unwrap_or(entry.offset);
                 (
                     from,
@@ -198,43 +206,43 @@ impl Progress<'_, '_> {
                 )
             }
         };
-        let passed_by = self.first_missed(from.max(deleted), entry.offset);
+        let skipped = self.first_missed(from.max(deleted), entry.offset);
         let ahead = !self.transactional
             && entry.source != Source::Resumed
             && entry.offset > reached.max(deleted);
-        self.looked_through = self.looked_through.max(entry.offset);
+        self.checked_below = self.checked_below.max(entry.offset);
         if entry.proven {
             let lowest = self.committed.unwrap_or(entry.offset);
             self.committed = Some(lowest.min(entry.offset));
             self.latest = self.latest.max(Some(entry.offset));
         }
-        (passed_by.is_some() || ahead).then_some(passed_by)
+        (skipped.is_some() || ahead).then_some(skipped)
     }
 
-    fn give(&mut self, mut first: i64, mut next: i64) {
-        let before = self.given.range(..=first).next_back();
+    fn record_delivery(&mut self, mut first: i64, mut next: i64) {
+        let before = self.delivered.range(..=first).next_back();
         if let Some((&from, &to)) = before.filter(|&(_, &to)| to >= first) {
             (first, next) = (from, next.max(to));
         }
-        while let Some((&from, &to)) = self.given.range(first..=next).next() {
-            self.given.remove(&from);
+        while let Some((&from, &to)) = self.delivered.range(first..=next).next() {
+            self.delivered.remove(&from);
             next = next.max(to);
         }
-        self.given.insert(first, next);
+        self.delivered.insert(first, next);
     }
 
     /// The first offset in `from..to` whose message was delivered, but not to this group.
     fn first_missed(&self, from: i64, to: i64) -> Option<i64> {
         let mut at = from;
         while at < to {
-            let before = self.given.range(..=at).next_back();
+            let before = self.delivered.range(..=at).next_back();
             if let Some((_, &next)) = before.filter(|&(_, &next)| next > at) {
                 at = next;
                 continue;
             }
             at = self.next_read(at, to)?;
-            let given = self.given.range(..=at).next_back();
-            if given.is_none_or(|(_, &next)| next <= at) {
+            let delivered = self.delivered.range(..=at).next_back();
+            if delivered.is_none_or(|(_, &next)| next <= at) {
                 return Some(at);
             }
             at += 1;
@@ -259,7 +267,7 @@ impl Progress<'_, '_> {
 
     /// Whether a consumer continued from its own position, skipping only offsets that are never
     /// delivered, and so need not have fetched the committed offset.
-    fn reads_on(&self, entry: &Entry) -> bool {
+    fn continues(&self, entry: &Entry) -> bool {
         let over_nothing = |reached: i64| {
             reached <= entry.offset && self.next_read(reached, entry.offset).is_none()
         };
@@ -267,9 +275,9 @@ impl Progress<'_, '_> {
     }
 
     /// The highest offset below `limit` delivered to the group; -1 if none.
-    fn given_below(&self, limit: i64) -> i64 {
-        let given = self.given.range(..limit).next_back();
-        given.map_or(-1, |(_, &next)| next.min(limit) - 1)
+    fn delivered_below(&self, limit: i64) -> i64 {
+        let delivered = self.delivered.range(..limit).next_back();
+        delivered.map_or(-1, |(_, &next)| next.min(limit) - 1)
     }
 }
 
@@ -299,20 +307,20 @@ impl Attempts {
 
 /// The offsets known to be committed so far.
 #[derive(Default)]
-struct Answered {
+struct KnownCommits {
     /// The highest offset, and the latest invocation that proves a committed offset.
     highest: Option<(i64, u32)>,
     /// The completion of the last response that reported no committed offset.
     none: u32,
 }
 
-impl Answered {
+impl KnownCommits {
     fn add(&mut self, entry: &Entry) {
         if !entry.proven {
             return;
         }
         if entry.offset < 0 {
-            self.none = self.none.max(entry.over);
+            self.none = self.none.max(entry.completed);
             return;
         }
         let (highest, since) = self.highest.unwrap_or_default();
@@ -323,94 +331,102 @@ impl Answered {
 /// If an entry is above every commit, returns the highest commit and the first message after it.
 fn above_all_commits(
     entry: &Entry,
-    (answered, attempts): (&Answered, &Attempts),
+    (known_commits, attempts): (&KnownCommits, &Attempts),
     offsets: &GroupOffsets<'_>,
     progress: &Progress<'_, '_>,
 ) -> Option<(i64, i64)> {
-    let told = matches!(entry.source, Source::Answer | Source::Resumed);
+    let conclusive = matches!(entry.source, Source::Fetched | Source::Resumed);
     // Without a committed offset, a group may start anywhere.
-    let (most, since) = answered.highest?;
-    if !told || answered.none >= since || offsets.unknown_between(0, entry.over) {
+    let (most, since) = known_commits.highest?;
+    if !conclusive || known_commits.none >= since || offsets.unknown_between(0, entry.completed) {
         return None;
     }
-    if progress.reads_on(entry) {
+    if progress.continues(entry) {
         return None;
     }
-    let committed = attempts.highest_before(entry.over).max(most);
-    let deleted = progress.answers.deleted_below(entry.over).unwrap_or(0);
+    let committed = attempts.highest_before(entry.completed).max(most);
+    let deleted = progress
+        .responses
+        .deleted_below(entry.completed)
+        .unwrap_or(0);
     if deleted > committed {
-        return None; // It is no more in the log, and the consumer's own settings say what then.
+        return None; // The offset was deleted, so `auto.offset.reset` applies.
     }
     let first = progress.next_read(committed, entry.offset)?;
     Some((committed, first))
 }
 
 /// The only attempt to commit the offset of entry `at`, if that attempt definitely failed.
-fn refused<'h>(
-    (entries, refusals): (&[Entry], &FxHashSet<i64>),
+fn failed_commit<'h>(
+    (entries, failed_offsets): (&[Entry], &FxHashSet<i64>),
     at: usize,
     offsets: &GroupOffsets<'h>,
     progress: &Progress<'_, '_>,
     of: (&'h str, KeyId),
 ) -> Option<OpId> {
-    let answer = entries[at];
-    if !refusals.contains(&answer.offset) {
+    let observed = entries[at];
+    if !failed_offsets.contains(&observed.offset) {
         return None;
     }
-    let known = match answer.source {
-        Source::Answer => true,
+    let known = match observed.source {
+        Source::Fetched => true,
         // Without a committed offset, a consumer may start anywhere.
         Source::Resumed => entries[..at].iter().any(|entry| entry.proven),
-        Source::Attempt | Source::Refused | Source::Continued => false,
+        Source::Attempt | Source::Failed | Source::Continued => false,
     };
-    if !known || offsets.unknown_between(0, answer.over) {
+    if !known || offsets.unknown_between(0, observed.completed) {
         return None;
     }
-    if progress.reads_on(&answer) {
+    if progress.continues(&observed) {
         return None;
     }
     // The committed offset was deleted, and the consumer reset to the log start offset.
-    let deleted = progress.answers.deleted_below(answer.over);
-    if answer.source == Source::Resumed && deleted.is_some_and(|start| start >= answer.offset) {
+    let deleted = progress.responses.deleted_below(observed.completed);
+    if observed.source == Source::Resumed && deleted.is_some_and(|start| start >= observed.offset) {
         return None;
     }
-    let same = |entry: &&Entry| entry.offset == answer.offset && entry.invoked < answer.over;
+    let same =
+        |entry: &&Entry| entry.offset == observed.offset && entry.invoked < observed.completed;
     // A consumer that resumes from a committed offset skips offsets that are never delivered.
     let leads_there = |entry: &&Entry| {
-        let behind = answer.source == Source::Resumed && (0..answer.offset).contains(&entry.offset);
-        let next = || progress.next_read(entry.offset, answer.offset);
-        entry.invoked < answer.over && (same(entry) || (behind && next().is_none()))
+        let behind =
+            observed.source == Source::Resumed && (0..observed.offset).contains(&entry.offset);
+        let next = || progress.next_read(entry.offset, observed.offset);
+        entry.invoked < observed.completed && (same(entry) || (behind && next().is_none()))
     };
     let mut others = entries.iter().filter(leads_there);
     let explained = others.any(|entry| {
         entry.source == Source::Attempt
-            || (entry.source == Source::Answer && entry.op != answer.op && entry.over < answer.over)
+            || (entry.source == Source::Fetched
+                && entry.op != observed.op
+                && entry.completed < observed.completed)
     });
-    let mut refused = entries[..at].iter().filter(same);
-    let refused = refused.find(|entry| entry.source == Source::Refused)?;
-    let since = (refused.over, answer.over);
+    let mut failed_commit = entries[..at].iter().filter(same);
+    let failed_commit = failed_commit.find(|entry| entry.source == Source::Failed)?;
+    let since = (failed_commit.completed, observed.completed);
     // Auto-commit commits the current position, however long ago the consumer reached it.
-    let stood = |poll: &Given| poll.invoked < answer.over && poll.next == answer.offset;
+    let at_offset =
+        |poll: &Delivery| poll.invoked < observed.completed && poll.next == observed.offset;
     let (group, key) = of;
-    let by_itself = offsets.may_auto_commit(of, since, |next| next == answer.offset)
-        || offsets.commits_by_itself() && offsets.given(group, key).iter().any(stood);
-    (!explained && !by_itself).then_some(refused.op)
+    let auto_committed = offsets.may_auto_commit(of, since, |next| next == observed.offset)
+        || offsets.auto_commit_enabled() && offsets.delivered(group, key).iter().any(at_offset);
+    (!explained && !auto_committed).then_some(failed_commit.op)
 }
 
 /// Confirms that the committed offset is above everything delivered to the group before.
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     let op = raw.op(finding, "op").ok_or("somebody committed it")?;
     let offset = integer(finding, "offset");
-    let told = offsets_told(raw, op, finding).contains(&offset)
+    let conclusive = offsets_of(raw, op, finding).contains(&offset)
         || (op.function.is_data() && began_at(raw, op, finding) == offset);
     claim(
-        told && offset.is_some(),
+        conclusive && offset.is_some(),
         "that is what was committed, or where somebody went on",
     )?;
-    let (delivered, passed) = (integer(finding, "delivered"), integer(finding, "passed-by"));
+    let (delivered, skipped) = (integer(finding, "delivered"), integer(finding, "passed-by"));
     claim(delivered < offset, "it is above what was given")?;
     claim(
-        passed.is_none_or(|passed| delivered < Some(passed) && Some(passed) < offset),
+        skipped.is_none_or(|skipped| delivered < Some(skipped) && Some(skipped) < offset),
         "what was passed by lies in between",
     )
 }
@@ -478,7 +494,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_is_passed_by() {
+    fn a_message_is_skipped() {
         let findings = script("0 ok send x=1@0 x=2@1 x=3@4", 5);
         let found = &findings
             .get(Kind::CommittedOffsetOverrun)
@@ -489,7 +505,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_deleted_or_may_have_been_given_is_not_passed_by() {
+    fn deleted_or_possibly_delivered_messages_are_not_skipped() {
         let sends = "0 ok send x=1@0 x=2@1 x=3@4";
         let findings = script(
             &format!("{sends}\nsample x start=5 hw=5 epoch=0 asked=1"),
@@ -517,7 +533,7 @@ mod tests {
         9 ok poll x:0@0,1@1,2@2,3@3,4@4,5@5";
 
     #[test]
-    fn the_next_member_does_not_go_on_where_the_last_one_stopped() {
+    fn the_next_member_does_not_resume_where_the_last_one_stopped() {
         let lines = |resumed: i64| {
             [
                 SIX.to_owned(),
@@ -531,14 +547,14 @@ mod tests {
         let findings = own(&lines(4));
         let found = findings.get(Kind::CommittedOffsetOverrun).expect("found");
         let details = &found.listed[0].details;
-        let (passed, given) = (&details["passed-by"], &details["delivered"]);
-        assert_eq!((passed, given), (&json!(2), &json!(1)));
+        let (skipped, delivered) = (&details["passed-by"], &details["delivered"]);
+        assert_eq!((skipped, delivered), (&json!(2), &json!(1)));
         assert_eq!(found.total, 1);
         assert!(names(&own(&lines(2))).is_empty());
     }
 
     #[test]
-    fn where_a_group_begins_is_its_own_affair() {
+    fn a_group_may_start_anywhere() {
         for first in [
             group("ok", "commit-offsets", 1, 4),
             group("ok", "fetch-offsets", 1, 4),
@@ -549,7 +565,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_commit_took_effect() {
+    fn a_failed_commit_took_effect() {
         let lines = |kind: &str| {
             [
                 SIX.to_owned(),
@@ -566,7 +582,7 @@ mod tests {
     }
 
     #[test]
-    fn up_to_the_end_of_what_was_given_or_over_a_marker() {
+    fn a_commit_up_to_the_last_delivery_or_past_a_marker_is_legal() {
         let findings = script("0 ok send x=1@0 x=2@1 x=3@4", 2);
         assert!(names(&findings).is_empty(), "{:?}", names(&findings));
         let findings = script("0 ok txn x=1@0 x=2@1\n0 ok txn x=3@4", 4);

@@ -14,7 +14,7 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
 use crate::evidence::group_offsets::{Entry, GroupOffsets, Source};
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
-use crate::lookup::groups::{began_at, offsets_told};
+use crate::lookup::groups::{began_at, offsets_of};
 use crate::lookup::{Claim, Lookup, claim, integer};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
@@ -72,17 +72,17 @@ const REACH: usize = 64;
 fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
     let facts = context.facts;
     for (group, key, entries) in offsets.iter() {
-        for (at, answer) in entries.iter().enumerate() {
-            if matches!(answer.source, Source::Attempt | Source::Refused) {
+        for (at, observed) in entries.iter().enumerate() {
+            if matches!(observed.source, Source::Attempt | Source::Failed) {
                 continue;
             }
             let proofs = entries[..at].iter().rev().filter(|entry| entry.proven);
             let higher = proofs.take(REACH).find(|proof| {
-                proof.offset > answer.offset
-                    && proof.over < answer.invoked
-                    && !explained(entries, proof, answer)
-                    && !offsets.unknown_between(proof.invoked, answer.over)
-                    && !by_itself(offsets, (group, key), (proof, answer))
+                proof.offset > observed.offset
+                    && proof.completed < observed.invoked
+                    && !explained(entries, proof, observed)
+                    && !offsets.unknown_between(proof.invoked, observed.completed)
+                    && !auto_committed(offsets, (group, key), (proof, observed))
             });
             let Some(higher) = higher else { continue };
             let by_transaction = facts.history.op(higher.op).transactional;
@@ -92,42 +92,44 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
                     .key(key)
                     .json("group", group)
                     .json("from", higher.offset)
-                    .json("to", (answer.offset >= 0).then_some(answer.offset))
-                    .ops("ops", &[higher.op, answer.op])
+                    .json("to", (observed.offset >= 0).then_some(observed.offset))
+                    .ops("ops", &[higher.op, observed.op])
                     .finish()
             });
         }
     }
 }
 
-fn explained(entries: &[Entry], proof: &Entry, answer: &Entry) -> bool {
+fn explained(entries: &[Entry], proof: &Entry, observed: &Entry) -> bool {
     entries.iter().any(|attempt| {
         // A consumer resumes at the first record at or after the committed offset.
-        let that = match answer.source {
-            Source::Answer => attempt.offset == answer.offset,
-            Source::Attempt | Source::Refused | Source::Resumed | Source::Continued => {
-                attempt.offset <= answer.offset
+        let that = match observed.source {
+            Source::Fetched => attempt.offset == observed.offset,
+            Source::Attempt | Source::Failed | Source::Resumed | Source::Continued => {
+                attempt.offset <= observed.offset
             }
         };
-        attempt.op != proof.op && that && attempt.may_commit(proof.invoked, answer.over)
+        attempt.op != proof.op && that && attempt.may_commit(proof.invoked, observed.completed)
     })
 }
 
 /// Whether a consumer may have auto-committed the lower offset, after it received older records
 /// again or after an indeterminate poll.
-fn by_itself<'h>(
+fn auto_committed<'h>(
     offsets: &GroupOffsets<'h>,
     of: (&'h str, KeyId),
-    (proof, answer): (&Entry, &Entry),
+    (proof, observed): (&Entry, &Entry),
 ) -> bool {
-    offsets.may_auto_commit(of, (proof.invoked, answer.over), |next| {
-        match answer.source {
-            Source::Answer => next == answer.offset,
-            Source::Attempt | Source::Refused | Source::Resumed | Source::Continued => {
-                next <= answer.offset
+    offsets.may_auto_commit(
+        of,
+        (proof.invoked, observed.completed),
+        |next| match observed.source {
+            Source::Fetched => next == observed.offset,
+            Source::Attempt | Source::Failed | Source::Resumed | Source::Continued => {
+                next <= observed.offset
             }
-        }
-    })
+        },
+    )
 }
 
 /// Confirms that an offset was known to be committed, and that a later offset fetch returned a
@@ -142,16 +144,16 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     )?;
     let (from, to) = (integer(finding, "from"), integer(finding, "to"));
     claim(
-        from.is_some() && offsets_told(raw, earlier, finding).contains(&from),
+        from.is_some() && offsets_of(raw, earlier, finding).contains(&from),
         "the first has that offset",
     )?;
-    let asked = later.function == Function::FetchOffsets && earlier.precedes(later);
-    let told = offsets_told(raw, later, finding).into_iter();
-    let mut told = told.map(|told| told.filter(|&offset| offset >= 0));
-    let answered = asked && later.outcome == Outcome::Ok && told.any(|told| told == to);
-    let went_on = later.function.is_data() && began_at(raw, later, finding) == to;
+    let requested = later.function == Function::FetchOffsets && earlier.precedes(later);
+    let offsets = offsets_of(raw, later, finding).into_iter();
+    let mut offsets = offsets.map(|offset| offset.filter(|&offset| offset >= 0));
+    let fetched = requested && later.outcome == Outcome::Ok && offsets.any(|offset| offset == to);
+    let resumed = later.function.is_data() && began_at(raw, later, finding) == to;
     claim(
-        answered || (went_on && to.is_some()),
+        fetched || (resumed && to.is_some()),
         "it was answered, or somebody went on there",
     )?;
     claim(to < from, "it is lower")
@@ -197,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn the_answer_is_older_than_the_commit() {
+    fn the_fetched_offset_is_older_than_the_commit() {
         let findings = script(&[
             ("ok", "commit-offsets", "1"),
             ("ok", "commit-offsets", "3"),
@@ -216,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn what_failed_explains_nothing() {
+    fn a_failed_commit_explains_nothing() {
         let findings = script(&[
             ("ok", "commit-offsets", "3"),
             ("fail", "commit-offsets", "1"),
@@ -226,12 +228,12 @@ mod tests {
     }
 
     #[test]
-    fn a_consumer_may_have_committed_what_nobody_knows_that_it_was_given() {
+    fn an_indeterminate_poll_may_have_been_auto_committed() {
         let poll = |kind: &str| {
             format!(r#"{{"process":2,"type":"{kind}","f":"poll","group":"g","value":[["poll"]]}}"#)
         };
         let polled = [poll("invoke"), poll("info")].join("\n");
-        let answers = ["3", "1"].map(|offset| {
+        let responses = ["3", "1"].map(|offset| {
             ["invoke", "ok"]
                 .map(|kind| op(kind, "fetch-offsets", offset) + "\n")
                 .concat()
@@ -242,7 +244,7 @@ mod tests {
         };
         let by_hand =
             r#"{"process":"sampler","type":"ok","f":"config","value":{"auto-commit":false}}"#;
-        let [high, low] = &answers;
+        let [high, low] = &responses;
         assert_eq!(found(["", high, &polled, low]), 0);
         assert_eq!(found(["", &polled, high, low]), 1, "it was before");
         assert_eq!(
@@ -253,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn somebody_committed_the_lower_one() {
+    fn a_client_committed_the_lower_offset() {
         for kind in ["ok", "info"] {
             let findings = script(&[
                 ("ok", "commit-offsets", "3"),

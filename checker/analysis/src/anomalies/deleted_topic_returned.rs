@@ -9,7 +9,7 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag}
 use crate::evidence::topics;
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
-use crate::lookup::logs::denial_holds;
+use crate::lookup::logs::contradiction_holds;
 use crate::lookup::{Claim, Lookup};
 use crate::promise::{Allowed, rule};
 use crate::wording::{field, operations_of};
@@ -49,18 +49,19 @@ fn find(context: &Context, findings: &mut Findings) {
     for (name, topic) in topics::collect(history).unwrap_or_default() {
         if let Some((change, state)) = topic.last(history, |state| state.exists.is_some())
             && state.exists == Some(false)
-            && let Some(denial) = topic.denial(history, change, |told| told.exists == Some(true))
+            && let Some(contradiction) =
+                topic.contradiction(history, change, |reported| reported.exists == Some(true))
         {
             findings.add_whole(Kind::DeletedTopicReturned, 1, || {
-                topics::details(history, name, denial).finish()
+                topics::details(history, name, contradiction).finish()
             });
         }
     }
 }
 
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
-    denial_holds(raw, finding, |wanted, told| {
-        (wanted.exists, told.exists) == (Some(false), Some(true))
+    contradiction_holds(raw, finding, |wanted, reported| {
+        (wanted.exists, reported.exists) == (Some(false), Some(true))
     })
 }
 

@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_a_failed_transaction_read_tells_the_order_too() {
+    fn a_failed_transactions_read_also_determines_the_order() {
         let text = r#"
             fail [["append",1,1],["r",1,[1,2]]]
             ok [["append",1,2],["append",2,1]]

@@ -139,12 +139,12 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
         ops.len() > 1 && ops.len() == listed,
         "several operations consumed it",
     )?;
-    let given = |op: &&Op| {
+    let polled_it = |op: &&Op| {
         seen.polls
             .iter()
             .any(|&(id, _)| raw.history.op(id).index == op.index)
     };
-    claim(ops.iter().all(given), "each was given it")
+    claim(ops.iter().all(polled_it), "each was given it")
 }
 
 fn describe(witness: &Json) -> String {

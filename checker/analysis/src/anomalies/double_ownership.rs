@@ -11,7 +11,7 @@ use serde_json::Value as Json;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
-use crate::lookup::groups::offsets_told;
+use crate::lookup::groups::offsets_of;
 use crate::lookup::{Claim, Lookup, claim, integer, text};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
@@ -146,17 +146,17 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     let distinct = (1..members.len()).all(|at| !members[..at].contains(&members[at]));
     claim(distinct, "they are different members")?;
     let owns = members.iter().zip(ops).all(|(member, op)| {
-        let told = offsets_told(raw, op, finding);
-        let said = raw.history.detail(op).is_some_and(|detail| {
+        let offsets = offsets_of(raw, op, finding);
+        let is_member = raw.history.detail(op).is_some_and(|detail| {
             let group = detail.group.as_deref();
             detail.member.as_deref() == member.as_str()
                 && detail.generation == generation
-                && group.map_or(!told.is_empty(), |group| group == text(finding, "group"))
+                && group.map_or(!offsets.is_empty(), |group| group == text(finding, "group"))
         });
         let concerned = [RunKind::Poll, RunKind::Assign]
             .iter()
             .any(|&kind| raw.touches(op, kind, finding.key));
-        said && (concerned || !told.is_empty())
+        is_member && (concerned || !offsets.is_empty())
     });
     claim(
         owns,

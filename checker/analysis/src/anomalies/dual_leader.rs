@@ -49,10 +49,10 @@ const IN_LOGS: InLogs = InLogs {
 /// Finds epochs with two leaders.
 fn find(context: &Context, findings: &mut Findings) {
     let (facts, watermarks) = (context.facts, context.watermarks);
-    for (key, answers) in watermarks.iter() {
+    for (key, responses) in watermarks.iter() {
         let mut leaders: BTreeMap<i64, Vec<(i64, OpId)>> = BTreeMap::new();
-        for answer in &answers.answers {
-            let sample = &answer.sample;
+        for response in &responses.answers {
+            let sample = &response.sample;
             let leader = sample.leader.or(sample.asked).filter(|&leader| leader >= 0);
             let (Some(epoch), Some(leader)) = (sample.epoch, leader) else {
                 continue;
@@ -89,13 +89,13 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     )?;
     let distinct = (1..leaders.len()).all(|at| !leaders[..at].contains(&leaders[at]));
     claim(distinct, "they are different brokers")?;
-    let says = leaders.iter().zip(ops).all(|(leader, op)| {
+    let reported = leaders.iter().zip(ops).all(|(leader, op)| {
         samples(raw, op, finding).any(|sample| {
             let leads = sample.leader.or(sample.asked);
             sample.epoch == Some(epoch) && leads == leader.as_i64()
         })
     });
-    claim(says, "that is what was answered")
+    claim(reported, "that is what was answered")
 }
 
 fn describe(witness: &Json) -> String {
@@ -130,15 +130,15 @@ mod tests {
     }
 
     #[test]
-    fn who_answers_that_nobody_leads_claims_nothing() {
-        let answer = |leader: i64, asked: i64| {
+    fn a_response_without_a_leader_claims_nothing() {
+        let response = |leader: i64, asked: i64| {
             format!(
                 r#"{{"process":"sampler","type":"ok","f":"list-offsets","value":{{"x":{{"epoch":4,"leader":{leader},"asked":{asked}}}}}}}"#
             )
         };
-        let findings = own(&[answer(1, 1), answer(-1, 2)].join("\n"));
+        let findings = own(&[response(1, 1), response(-1, 2)].join("\n"));
         assert_eq!(findings.total(Kind::DualLeader), 0);
-        let findings = own(&[answer(1, 1), answer(2, 2)].join("\n"));
+        let findings = own(&[response(1, 1), response(2, 2)].join("\n"));
         assert_eq!(findings.total(Kind::DualLeader), 1);
     }
 

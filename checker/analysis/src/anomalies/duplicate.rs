@@ -11,7 +11,7 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag}
 use crate::facts::Dialect;
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
-use crate::lookup::logs::stands_at;
+use crate::lookup::logs::seen_at;
 use crate::lookup::{Claim, Lookup, claim};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
@@ -124,7 +124,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
         });
     claim(offsets.len() > 1, "it has several offsets")?;
     claim(
-        offsets.iter().all(|&offset| stands_at(seen, offset)),
+        offsets.iter().all(|&offset| seen_at(seen, offset)),
         "it was seen at each of them",
     )
 }

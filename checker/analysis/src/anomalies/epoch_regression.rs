@@ -9,7 +9,7 @@ use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
-use crate::evidence::watermarks::Answer;
+use crate::evidence::watermarks::ListOffsetsResponse;
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::regression_holds;
@@ -50,34 +50,34 @@ const IN_LOGS: InLogs = InLogs {
 fn find(context: &Context, findings: &mut Findings) {
     let (facts, watermarks) = (context.facts, context.watermarks);
     let restarts = Restarts::of(facts.history);
-    for (key, answers) in watermarks.iter() {
+    for (key, responses) in watermarks.iter() {
         let (mut seen, mut highest) = (0, None);
-        answers.after_settled(|answer, settled| {
+        responses.after_settled(|response, settled| {
             let arrived = settled[seen..].iter();
             highest = arrived
                 .map(|earlier| earlier.sample.epoch)
                 .max()
                 .max(highest);
             seen = settled.len();
-            if highest.is_none_or(|highest| answer.sample.epoch >= highest) {
-                return; // Nobody has seen a higher one.
+            if highest.is_none_or(|highest| response.sample.epoch >= highest) {
+                return; // No earlier response had a higher epoch.
             }
             let own = settled.iter().rev().take(REACH).filter(|earlier| {
-                earlier.sample.asked.is_some() && earlier.sample.asked == answer.sample.asked
+                earlier.sample.asked.is_some() && earlier.sample.asked == response.sample.asked
             });
             let earlier = own.take(OWN_REACH).find(|earlier| {
-                earlier.sample.epoch > answer.sample.epoch
-                    && answer.sample.epoch.is_some()
-                    && !restarts.any_between(earlier, answer)
+                earlier.sample.epoch > response.sample.epoch
+                    && response.sample.epoch.is_some()
+                    && !restarts.any_between(earlier, response)
             });
             if let Some(earlier) = earlier {
                 findings.add(Kind::EpochRegression, key, || {
                     Details::new(facts.history)
                         .key(key)
-                        .json("asked", answer.sample.asked)
+                        .json("asked", response.sample.asked)
                         .json("from", earlier.sample.epoch)
-                        .json("to", answer.sample.epoch)
-                        .ops("ops", &[earlier.sample.op, answer.sample.op])
+                        .json("to", response.sample.epoch)
+                        .ops("ops", &[earlier.sample.op, response.sample.op])
                         .finish()
                 });
             }
@@ -120,29 +120,29 @@ fn leaves_brokers_up(fault: &str) -> bool {
 /// The times at which a broker may have restarted.
 struct Restarts {
     /// Fault steps, in ascending order.
-    moments: Vec<(u32, Aim)>,
+    moments: Vec<(u32, Targets)>,
     /// Restart phases, and faults until they are known to have taken effect. Several brokers may
     /// restart in such an interval.
-    stretches: Vec<(u32, u32, Aim)>,
+    intervals: Vec<(u32, u32, Targets)>,
 }
 
 /// The brokers that a fault targets; all of them if unspecified.
 #[derive(Clone)]
-struct Aim(Option<Vec<i64>>);
+struct Targets(Option<Vec<i64>>);
 
-impl Aim {
-    fn of(step: &NemesisStep) -> Aim {
+impl Targets {
+    fn of(step: &NemesisStep) -> Targets {
         // Other faults may hit more than their targets: a leader chase moves on to the next
         // leaders.
         let precise = ["kill", "pause"].contains(&step.fault.as_str());
         let targets = step.targets.as_array();
         let targets = targets.filter(|all| precise && !all.is_empty());
-        Aim(targets.and_then(|all| all.iter().map(Json::as_i64).collect()))
+        Targets(targets.and_then(|all| all.iter().map(Json::as_i64).collect()))
     }
 
     fn may_be(&self, broker: Option<i64>) -> bool {
-        let meant = self.0.as_ref().zip(broker);
-        meant.is_none_or(|(all, broker)| all.contains(&broker))
+        let targeted = self.0.as_ref().zip(broker);
+        targeted.is_none_or(|(all, broker)| all.contains(&broker))
     }
 }
 
@@ -150,34 +150,35 @@ impl Restarts {
     fn of(history: &History) -> Self {
         let steps = history.nemesis.iter();
         let steps = steps.filter(|step| !leaves_brokers_up(&step.fault));
-        let moments = steps.clone().map(|step| (step.at.seq, Aim::of(step)));
+        let moments = steps.clone().map(|step| (step.at.seq, Targets::of(step)));
         let mut moments: Vec<_> = moments.collect();
         moments.sort_by_key(|&(at, _)| at);
         let mut begun = FxHashMap::default();
-        let mut stretches: Vec<_> = history
+        let mut intervals: Vec<_> = history
             .restarts()
-            .map(|(from, to)| (from, to.unwrap_or(u32::MAX), Aim(None)))
+            .map(|(from, to)| (from, to.unwrap_or(u32::MAX), Targets(None)))
             .collect();
         for step in steps {
             let fault = (&step.fault, &step.id);
             if step.step == FaultStage::Asked {
                 begun.insert(fault, step.at.seq);
             } else if let Some(asked) = begun.remove(&fault) {
-                stretches.push((asked, step.at.seq, Aim::of(step)));
+                intervals.push((asked, step.at.seq, Targets::of(step)));
             }
         }
-        Self { moments, stretches }
+        Self { moments, intervals }
     }
 
-    fn any_between(&self, earlier: &Answer, later: &Answer) -> bool {
+    fn any_between(&self, earlier: &ListOffsetsResponse, later: &ListOffsetsResponse) -> bool {
         let (from, to) = (earlier.invoked, later.completed);
         let broker = later.sample.asked;
         let next = self.moments.partition_point(|&(moment, _)| moment < from);
         let between = self.moments[next..].iter();
         let mut between = between.take_while(|&&(moment, _)| moment <= to);
-        let mut stretches = self.stretches.iter();
-        between.any(|(_, aim)| aim.may_be(broker))
-            || stretches.any(|(begin, end, aim)| *begin <= to && *end >= from && aim.may_be(broker))
+        let mut intervals = self.intervals.iter();
+        between.any(|(_, targets)| targets.may_be(broker))
+            || intervals
+                .any(|(begin, end, targets)| *begin <= to && *end >= from && targets.may_be(broker))
     }
 }
 

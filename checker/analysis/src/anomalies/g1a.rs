@@ -197,7 +197,7 @@ fn describe(witness: &Json) -> String {
 
 /// Substrings (letters only) of indefinite errors, after which a message may or may not be stored:
 /// no response arrived, or brokers also return the error for records they have stored.
-const LEAVE_OPEN: [&str; 12] = [
+const INDEFINITE_ERRORS: [&str; 12] = [
     "timedout",
     "timeout",
     "afterappend",
@@ -223,7 +223,7 @@ fn hint(history: &History, details: &[&Map<String, Json>]) -> Option<String> {
         let text = error.get("code").unwrap_or(error).to_string();
         let letters = text.chars().filter(char::is_ascii_alphabetic);
         let letters = letters.collect::<String>().to_lowercase();
-        let open = LEAVE_OPEN.iter().any(|part| letters.contains(part));
+        let open = INDEFINITE_ERRORS.iter().any(|part| letters.contains(part));
         open.then(|| {
             let error: String = text.trim_matches('"').chars().take(80).collect();
             format!(

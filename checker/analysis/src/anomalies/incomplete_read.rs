@@ -7,8 +7,8 @@
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
-use crate::evidence::claims::Claims;
-use crate::evidence::passes::{Pass, Passes};
+use crate::evidence::full_reads::{FullRead, FullReads};
+use crate::evidence::losses::ProvenLosses;
 use crate::evidence::presence::proven_at;
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
@@ -41,7 +41,7 @@ const IN_LOGS: InLogs = InLogs {
     ],
     guarantee: Some(Guarantee::Durability),
     tags: &[Tag::Liveness],
-    needs: &[Need::Deliveries, Need::CompletePass],
+    needs: &[Need::Deliveries, Need::FullRead],
     counted: Counted::Each(
         "partition could not be read again",
         "partitions could not be read again",
@@ -51,32 +51,39 @@ const IN_LOGS: InLogs = InLogs {
     recheck,
 };
 
-fn find(context: &Context, passes: &Passes, claims: &mut Claims, findings: &mut Findings) {
+fn find(
+    context: &Context,
+    full_reads: &FullReads,
+    losses: &mut ProvenLosses,
+    findings: &mut Findings,
+) {
     let (facts, history) = (context.facts, context.facts.history);
-    let gave_up = |pass: &&Pass| {
-        let detail = history.detail(history.op(pass.drain.op));
+    let gave_up = |full_read: &&FullRead| {
+        let detail = history.detail(history.op(full_read.drain.op));
         detail.is_some_and(|detail| detail.error.is_some())
     };
     for key in &facts.keys {
-        let answers = context.watermarks.of(key.key);
-        let first_unreached = |pass: &Pass| {
+        let responses = context.watermarks.of(key.key);
+        let first_unreached = |full_read: &FullRead| {
             // Only a reported log start offset excuses a consumer that received nothing.
-            let deleted = answers.deleted_below(pass.completed).min(answers.log_start);
-            let deleted = deleted.filter(|_| answers.deletes);
-            let from = pass.drain.to.max(deleted.unwrap_or(0));
+            let deleted = responses
+                .deleted_below(full_read.completed)
+                .min(responses.log_start);
+            let deleted = deleted.filter(|_| responses.deletes);
+            let from = full_read.drain.to.max(deleted.unwrap_or(0));
             let unreached = (0..).zip(&key.messages).filter_map(|(number, message)| {
                 let offset = proven_at(facts, key, (number, message))?;
                 let open = offset >= from
                     && message.read_ok()
-                    && passes.proven_at(key.key, number) < pass.invoked
-                    && !pass.returned(number)
-                    && !claims.holds(key.key, number);
+                    && full_reads.proven_at(key.key, number) < full_read.invoked
+                    && !full_read.returned(number)
+                    && !losses.holds(key.key, number);
                 open.then_some((offset, message))
             });
             let (offset, message) = unreached.min_by_key(|&(offset, _)| offset)?;
-            Some((pass.drain, offset, message))
+            Some((full_read.drain, offset, message))
         };
-        let mut incomplete = passes.of(key.key).iter().filter(gave_up);
+        let mut incomplete = full_reads.of(key.key).iter().filter(gave_up);
         let Some((drain, offset, message)) = incomplete.find_map(first_unreached) else {
             continue;
         };

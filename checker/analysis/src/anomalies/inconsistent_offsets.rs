@@ -10,7 +10,7 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag}
 use crate::facts::Message;
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
-use crate::lookup::logs::stands_at;
+use crate::lookup::logs::seen_at;
 use crate::lookup::{Claim, Lookup, claim, integer};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
@@ -115,7 +115,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
         .ok_or("its values are in the history")?;
     claim(all.len() > 1, "there are several of them")?;
     claim(
-        all.into_iter().all(|seen| stands_at(seen, offset)),
+        all.into_iter().all(|seen| seen_at(seen, offset)),
         "each was seen there",
     )
 }
@@ -133,13 +133,13 @@ fn describe(witness: &Json) -> String {
 /// Points out that a recreated topic puts two successive logs under one key.
 fn hint(history: &History, details: &[&Map<String, Json>]) -> Option<String> {
     let mut functions = history.unknown_functions.keys();
-    let told = functions.any(|name| name.contains("topic"));
+    let changes_topics = functions.any(|name| name.contains("topic"));
     let from_the_start = || {
         details
             .iter()
             .any(|one| one.get("offset") == Some(&0.into()))
     };
-    (told || from_the_start()).then(|| {
+    (changes_topics || from_the_start()).then(|| {
         "`inconsistent-offsets`: a topic that was deleted and made again is another log. If that was \
          done here, give its partitions new keys from then on."
             .to_owned()

@@ -79,7 +79,7 @@ mod tests {
     use crate::testing::{names, own};
 
     #[test]
-    fn the_second_message_stands_first() {
+    fn the_second_message_has_the_lower_offset() {
         let findings = own("0 ok send x=1@1 x=2@0");
         let found = &findings
             .get(Kind::IntNonmonotonicSend)

@@ -53,7 +53,7 @@ const COUNT_MAX: i64 = 1 << 53;
 const GAP_MAX: i64 = 1 << 32;
 
 /// If most offsets are at least this far apart, they do not count records.
-const APART: i64 = 1000;
+const SPARSE_GAP: i64 = 1000;
 
 /// Finds impossible offsets.
 fn find(context: &Context, findings: &mut Findings) {
@@ -63,11 +63,11 @@ fn find(context: &Context, findings: &mut Findings) {
         .iter()
         .map(|key| limit(&key.log.offsets))
         .collect();
-    let unasked = facts.acks == Acks::Nobody;
+    let no_acks = facts.acks == Acks::Nobody;
     let absurd = |key: KeyId, offset: i64| {
-        let told_nothing = unasked && offset == -1;
+        let no_ack_offset = no_acks && offset == -1;
         let absurd = limits[key.at()].is_some_and(|limit| offset >= limit);
-        (offset < 0 && !told_nothing) || absurd
+        (offset < 0 && !no_ack_offset) || absurd
     };
     let any = facts.history.keys().iter().any(|key| {
         let records = facts.history.records.of_key(key).into_iter().flatten();
@@ -75,7 +75,7 @@ fn find(context: &Context, findings: &mut Findings) {
         known.any(|offset| absurd(key, offset))
     });
     if !any {
-        return; // Nearly always, and known without a walk through all operations.
+        return; // The common case, which needs no scan of the operations.
     }
     for (id, op) in facts.data_ops() {
         for run in facts.history.runs(op) {
@@ -106,8 +106,10 @@ fn limit(offsets: &Offsets) -> Option<i64> {
     let pairs = || offsets.iter().zip(offsets.iter().skip(1));
     let (_, behind) = pairs().find(|(before, offset)| offset - before > GAP_MAX)?;
     let gaps = || pairs().map(|(before, offset)| offset - before);
-    let close = gaps().filter(|&gap| gap < APART).count();
-    let apart = gaps().filter(|gap| (APART..=GAP_MAX).contains(gap)).count();
+    let close = gaps().filter(|&gap| gap < SPARSE_GAP).count();
+    let apart = gaps()
+        .filter(|gap| (SPARSE_GAP..=GAP_MAX).contains(gap))
+        .count();
     (apart <= close).then_some(behind)
 }
 
@@ -128,8 +130,8 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     // Try both with and without the offsets of operations that did not complete ok.
     let gap = |counts: fn(&&Op) -> bool| {
         let ops = raw.history.ops().iter().filter(counts);
-        let told = ops.flat_map(|op| offsets(raw, op, finding));
-        let below = told.filter(|one| (0..=offset).contains(one));
+        let returned = ops.flat_map(|op| offsets(raw, op, finding));
+        let below = returned.filter(|one| (0..=offset).contains(one));
         let mut below: Vec<i64> = below.chain([offset]).collect();
         below.sort_unstable();
         below[0] == offset || below.windows(2).any(|pair| pair[1] - pair[0] > GAP)

@@ -9,9 +9,9 @@ use checker_history::{Function, OpId, Outcome};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
-use crate::evidence::claims::Claims;
+use crate::evidence::full_reads::{FullReads, read_is_proof};
+use crate::evidence::losses::ProvenLosses;
 use crate::evidence::observed;
-use crate::evidence::passes::{Passes, read_is_proof};
 use crate::evidence::presence::{about, known_since};
 use crate::facts::NONE;
 use crate::findings::{Details, Finding, Findings};
@@ -49,7 +49,7 @@ const IN_LOGS: InLogs = InLogs {
     .under(ProfileId::AtMostOnce)],
     guarantee: Some(Guarantee::Durability),
     tags: &[Tag::Loss],
-    needs: &[Need::Acknowledgements, Need::RecoveryCheckOrPass],
+    needs: &[Need::Acknowledgements, Need::RecoveryCheckOrFullRead],
     counted: Counted::Each(
         "acknowledged message was lost",
         "acknowledged messages were lost",
@@ -59,7 +59,7 @@ const IN_LOGS: InLogs = InLogs {
     recheck,
 };
 
-fn find(context: &Context, _: &Passes, claims: &mut Claims, findings: &mut Findings) {
+fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &mut Findings) {
     let (facts, history) = (context.facts, context.facts.history);
     for recovery in observed::failed_recoveries(history) {
         let topic = recovery.value["topic"].as_str();
@@ -77,12 +77,12 @@ fn find(context: &Context, _: &Passes, claims: &mut Claims, findings: &mut Findi
                     || message.read_ok() && read_is_proof(facts, key, number);
                 if !existed
                     || known_since(facts, message) > gone_at
-                    || claims.holds(key, number)
-                    || context.ends.given_since(gone_at, key, number)
+                    || losses.holds(key, number)
+                    || context.ends.delivered_since(gone_at, key, number)
                 {
                     continue;
                 }
-                claims.add(key, number);
+                losses.add(key, number);
                 findings.add(Kind::LostPartition, about(facts, key, message), || {
                     let first = log.first(message);
                     Details::new(history)

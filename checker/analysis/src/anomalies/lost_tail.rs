@@ -3,8 +3,8 @@
 //!
 //! A message that no consumer tried to fetch is not lost. Nor is one that was delivered since the
 //! last full read began, whatever the high watermark. If reported high watermarks lag
-//! ([`crate::evidence::named_ends`]), a consumer must have polled past the last record and received
-//! nothing.
+//! ([`crate::evidence::reported_watermarks`]), a consumer must have polled past the last record and
+//! received nothing.
 //!
 //! The end of the log is the high watermark that the leader with the highest epoch reports after
 //! the key's last full read, when writes have stopped. Of several such responses the highest
@@ -19,10 +19,10 @@ use serde_json::Value as Json;
 
 use super::lost_write;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
-use crate::evidence::claims::Claims;
-use crate::evidence::passes::{Pass, Passes, UNPROVEN};
+use crate::evidence::full_reads::{FullRead, FullReads, UNPROVEN};
+use crate::evidence::losses::ProvenLosses;
 use crate::evidence::presence::about;
-use crate::evidence::watermarks::{Answer, Watermarks};
+use crate::evidence::watermarks::{ListOffsetsResponse, Watermarks};
 use crate::facts::NONE;
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
@@ -56,7 +56,7 @@ const IN_LOGS: InLogs = InLogs {
     tags: &[Tag::Loss],
     needs: &[
         Need::Acknowledgements,
-        Need::CompletePass,
+        Need::FullRead,
         Need::ListOffsets,
         Need::KnownLeader,
     ],
@@ -70,32 +70,38 @@ const IN_LOGS: InLogs = InLogs {
 };
 
 /// Finds messages beyond the end of their log.
-fn find(context: &Context, passes: &Passes, claims: &mut Claims, findings: &mut Findings) {
+fn find(
+    context: &Context,
+    full_reads: &FullReads,
+    losses: &mut ProvenLosses,
+    findings: &mut Findings,
+) {
     let (facts, watermarks, ends) = (context.facts, context.watermarks, context.ends);
     for key in &facts.keys {
-        let final_end = final_end(key.key, passes, watermarks);
-        let Some(((answer, end), pass)) = final_end.zip(last_pass(key.key, passes)) else {
+        let final_end = final_end(key.key, full_reads, watermarks);
+        let Some(((response, end), full_read)) = final_end.zip(last_full_read(key.key, full_reads))
+        else {
             continue;
         };
         for (number, message) in key.messages.iter().enumerate() {
             let number = number as u32;
             let first = key.first(message);
-            if first == NONE || passes.proven_at(key.key, number) == UNPROVEN {
+            if first == NONE || full_reads.proven_at(key.key, number) == UNPROVEN {
                 continue;
             }
             let offset = key.log.offsets.at(first);
             let latest = match facts.acks {
-                Acks::All => answer.invoked,
-                Acks::Leader | Acks::Nobody => pass.invoked,
+                Acks::All => response.invoked,
+                Acks::Leader | Acks::Nobody => full_read.invoked,
             };
-            if offset < end || passes.proven_at(key.key, number) > latest {
+            if offset < end || full_reads.proven_at(key.key, number) > latest {
                 continue;
             }
-            let asked_for = pass.asked_on || !ends.lag(key.key);
-            if !asked_for || ends.given_since(pass.invoked, key.key, number) {
+            let was_fetched = full_read.asked_on || !ends.lag(key.key);
+            if !was_fetched || ends.delivered_since(full_read.invoked, key.key, number) {
                 continue;
             }
-            claims.add(key.key, number);
+            losses.add(key.key, number);
             let about = about(facts, key.key, message);
             findings.add(Kind::LostTail, about, || {
                 Details::new(facts.history)
@@ -103,49 +109,52 @@ fn find(context: &Context, passes: &Passes, claims: &mut Claims, findings: &mut 
                     .value(message.value)
                     .json("offset", offset)
                     .json("end", end)
-                    .json("epoch", answer.sample.epoch)
+                    .json("epoch", response.sample.epoch)
                     .op("writer", message.writer())
                     .op("reader", message.first_reader())
-                    .op("op", Some(answer.sample.op))
+                    .op("op", Some(response.sample.op))
                     .finish()
             });
         }
     }
 }
 
-fn last_pass(key: KeyId, passes: &Passes) -> Option<&Pass> {
-    passes.of(key).iter().max_by_key(|pass| pass.completed)
+fn last_full_read(key: KeyId, full_reads: &FullReads) -> Option<&FullRead> {
+    full_reads
+        .of(key)
+        .iter()
+        .max_by_key(|full_read| full_read.completed)
 }
 
 /// The high watermark after the last full read, and the response that reports it.
 pub fn final_end<'w>(
     key: KeyId,
-    passes: &Passes,
+    full_reads: &FullReads,
     watermarks: &'w Watermarks,
-) -> Option<(&'w Answer, i64)> {
-    let last_pass = last_pass(key, passes)?.completed;
-    let answers = watermarks.of(key);
-    let mut highest = answers.highest_term?;
-    let forgotten = answers.restarted.is_some_and(|restart| {
-        let mut since = answers
+) -> Option<(&'w ListOffsetsResponse, i64)> {
+    let last_full_read = last_full_read(key, full_reads)?.completed;
+    let responses = watermarks.of(key);
+    let mut highest = responses.highest_term?;
+    let forgotten = responses.restarted.is_some_and(|restart| {
+        let mut since = responses
             .answers
             .iter()
-            .filter(|answer| answer.invoked > restart);
-        restart < last_pass && since.all(|answer| answer.term != Some(highest))
+            .filter(|response| response.invoked > restart);
+        restart < last_full_read && since.all(|response| response.term != Some(highest))
     });
     if forgotten {
-        let after = answers
+        let after = responses
             .answers
             .iter()
-            .filter(|answer| answer.invoked > last_pass);
-        highest = after.filter_map(|answer| answer.term).max()?;
+            .filter(|response| response.invoked > last_full_read);
+        highest = after.filter_map(|response| response.term).max()?;
     }
-    answers
+    responses
         .answers
         .iter()
-        .filter(|answer| answer.invoked > last_pass && answer.term == Some(highest))
-        .filter(|answer| !answer.is_of_follower())
-        .filter_map(|answer| answer.sample.high_watermark.map(|end| (answer, end)))
+        .filter(|response| response.invoked > last_full_read && response.term == Some(highest))
+        .filter(|response| !response.is_of_follower())
+        .filter_map(|response| response.sample.high_watermark.map(|end| (response, end)))
         .max_by_key(|&(_, end)| end)
 }
 
@@ -157,11 +166,11 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     let op = raw
         .op(finding, "op")
         .ok_or("somebody was asked for the end")?;
-    let says = samples(raw, op, finding).any(|sample| sample.high_watermark == end);
-    claim(says, "that is what was answered")?;
+    let reported = samples(raw, op, finding).any(|sample| sample.high_watermark == end);
+    claim(reported, "that is what was answered")?;
     let later = |&(id, _): &(OpId, _)| op.precedes(raw.history.op(id));
-    let mut given = seen.polls.iter().filter(|poll| read_ok(poll));
-    claim(!given.any(later), "nobody was given it after that")
+    let mut delivered = seen.polls.iter().filter(|poll| read_ok(poll));
+    claim(!delivered.any(later), "nobody was given it after that")
 }
 
 fn describe(witness: &Json) -> String {
@@ -201,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn what_readers_get_is_there_whatever_the_end_says() {
+    fn a_delivered_message_is_not_lost_whatever_the_watermark() {
         let findings = own("
             0 ok send x=1@0 x=2@1
             sample x hw=1 epoch=0 asked=1
@@ -214,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn where_ends_lag_readers_have_to_ask_on() {
+    fn with_lagging_watermarks_a_consumer_must_poll_past_the_end() {
         for (asks, found) in [("", "unseen"), ("1 ok poll x:", "lost-tail")] {
             let findings = own(&format!(
                 "

@@ -8,7 +8,7 @@
 //! Using first and last indices gives a message seen at two offsets the benefit of the doubt. In
 //! the checker's own dialect, a message that any poll returned is not a lost write (a later loss is
 //! `vanished`), nor is one that may have been deleted before the consumer reached it
-//! ([`crate::evidence::watermarks::KeyAnswers::deleted_below`]). Messages beyond the bound are
+//! ([`crate::evidence::watermarks::KeyResponses::deleted_below`]). Messages beyond the bound are
 //! `lost-tail` or `unseen`.
 
 use std::cmp::Ordering;
@@ -17,8 +17,8 @@ use checker_history::{OpId, Outcome, RunKind};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
-use crate::evidence::claims::Claims;
-use crate::evidence::passes::Passes;
+use crate::evidence::full_reads::FullReads;
+use crate::evidence::losses::ProvenLosses;
 use crate::evidence::presence::about;
 use crate::facts::{Dialect, Facts, KeyFacts, Message, NONE, clojure};
 use crate::findings::{Details, Finding, Findings};
@@ -91,7 +91,7 @@ pub(super) const EXCEPTIONS: &[(ProfileId, Rule)] = &[
 ];
 
 /// Finds lost writes.
-fn find(context: &Context, _: &Passes, claims: &mut Claims, findings: &mut Findings) {
+fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &mut Findings) {
     let (facts, watermarks) = (context.facts, context.watermarks);
     for key in &facts.keys {
         let read_ok = key.messages.iter().filter(|message| message.read_ok());
@@ -112,7 +112,7 @@ fn find(context: &Context, _: &Passes, claims: &mut Claims, findings: &mut Findi
             .collect();
         lost.sort_by_key(|(_, message)| key.last(message));
         for (number, message) in lost {
-            claims.add(key.key, number);
+            losses.add(key.key, number);
             findings.add(Kind::LostWrite, about(facts, key.key, message), || {
                 Details::new(facts.history)
                     .key(key.key)
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_reader_passed_by_is_lost() {
+    fn a_message_that_a_consumer_read_past_is_lost() {
         let findings = own("
             0 ok send x=1@0 x=2@1 x=3@2
             1 ok poll x:1@0,3@2
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_lost_that_somebody_read_or_that_lies_behind() {
+    fn messages_that_were_read_or_lie_beyond_the_bound_are_not_lost() {
         let findings = own("
             0 ok send x=1@0 x=2@1 x=3@2 x=4@3
             1 ok poll x:1@0,2@1

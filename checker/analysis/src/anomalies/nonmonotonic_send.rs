@@ -97,7 +97,7 @@ mod tests {
     use crate::testing::{names, own};
 
     #[test]
-    fn the_second_send_stands_first() {
+    fn the_second_send_has_the_lower_offset() {
         let findings = own("
             0 ok send x=1@7
             0 ok send x=2@3
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_process_reads_excuses_no_acknowledged_send() {
+    fn reads_do_not_excuse_reordered_acknowledged_sends() {
         for reading in ["0 ok assign y", "0 ok subscribe y", "0 ok drain y=0..0"] {
             for (first, found) in [("ok", true), ("info", false)] {
                 let script = format!(
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn other_producers_may_stand_anywhere() {
+    fn other_producers_may_interleave() {
         let findings = own("
             0 ok send x=1@7
             1 ok send x=2@3

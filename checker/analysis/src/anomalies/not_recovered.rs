@@ -55,14 +55,14 @@ const IN_LOGS: InLogs = InLogs {
 };
 
 /// The recovery limit if neither the options nor the run specify one.
-const USUAL: Duration = Duration::from_secs(30);
+const DEFAULT_LIMIT: Duration = Duration::from_secs(30);
 
 /// A send to a key that had not completed when the last fault was healed.
 struct Attempt {
     key: KeyId,
     /// Its start and end, in nanoseconds since the run began.
     began: i64,
-    over: i64,
+    ended: i64,
     /// Whether any of its messages was acknowledged.
     acknowledged: bool,
 }
@@ -75,7 +75,7 @@ struct Key {
     /// The time of the first acknowledgement, of any attempt.
     recovered: Option<i64>,
     /// The end of the last attempt that missed the deadline.
-    in_vain: Option<i64>,
+    failing_until: Option<i64>,
 }
 
 impl Key {
@@ -95,7 +95,7 @@ fn find(context: &Context, findings: &mut Findings) {
     };
     let own = facts.history.config.get("recovery-limit-seconds");
     let own = own.and_then(|limit| Duration::try_from_secs_f64(limit.as_f64()?).ok());
-    let limit = limit.or(own).unwrap_or(USUAL);
+    let limit = limit.or(own).unwrap_or(DEFAULT_LIMIT);
     let limit = i64::try_from(limit.as_nanos()).unwrap_or(i64::MAX);
     let mut keys = vec![Key::default(); facts.keys.len()];
     let earlier = |known: Option<i64>, time: i64| Some(known.map_or(time, |known| known.min(time)));
@@ -103,7 +103,7 @@ fn find(context: &Context, findings: &mut Findings) {
         let key = &mut keys[attempt.key.at()];
         key.first = earlier(key.first, attempt.began.max(healed));
         if attempt.acknowledged {
-            key.recovered = earlier(key.recovered, attempt.over);
+            key.recovered = earlier(key.recovered, attempt.ended);
         }
     });
     if keys.iter().all(|key| key.deadline(limit).is_none()) {
@@ -112,15 +112,15 @@ fn find(context: &Context, findings: &mut Findings) {
     each_attempt(facts, healed, |attempt| {
         let key = &mut keys[attempt.key.at()];
         // An acknowledged send that began after the deadline proves nothing about the time before.
-        let in_vain = key.deadline(limit).is_some_and(|deadline| {
-            attempt.over > deadline && !(attempt.acknowledged && attempt.began > deadline)
+        let failing_until = key.deadline(limit).is_some_and(|deadline| {
+            attempt.ended > deadline && !(attempt.acknowledged && attempt.began > deadline)
         });
-        if in_vain {
-            key.in_vain = key.in_vain.max(Some(attempt.over));
+        if failing_until {
+            key.failing_until = key.failing_until.max(Some(attempt.ended));
         }
     });
     for (about, key) in facts.keys.iter().zip(keys) {
-        let (Some(first), Some(until)) = (key.first, key.in_vain) else {
+        let (Some(first), Some(until)) = (key.first, key.failing_until) else {
             continue;
         };
         findings.add(Kind::NotRecovered, about.key, || {
@@ -139,24 +139,24 @@ fn find(context: &Context, findings: &mut Findings) {
     }
 }
 
-fn each_attempt(facts: &Facts, healed: i64, mut tell: impl FnMut(&Attempt)) {
+fn each_attempt(facts: &Facts, healed: i64, mut visit: impl FnMut(&Attempt)) {
     let ops = facts.history.ops().iter();
     let end = ops.map(|op| op.completed.time).max().unwrap_or(-1);
     for (_, op) in facts.data_ops() {
-        let over = match op.outcome {
+        let ended = match op.outcome {
             Outcome::Open => end,
             Outcome::Ok | Outcome::Fail | Outcome::Info => op.completed.time,
         };
-        if over < healed || facts.history.aborted_on_purpose(op) {
+        if ended < healed || facts.history.aborted_on_purpose(op) {
             continue;
         }
         let runs = facts.history.runs(op).iter();
         for run in runs.filter(|run| run.kind == RunKind::Send) {
             let mut records = facts.history.records(run).iter();
-            tell(&Attempt {
+            visit(&Attempt {
                 key: run.key,
                 began: op.invoked.time,
-                over,
+                ended,
                 acknowledged: op.outcome != Outcome::Open
                     && records.any(|&record| acknowledged(op, record)),
             });
@@ -206,9 +206,9 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     let ops = || raw.history.ops().iter().filter(sends);
     claim(
         ops().any(|op| {
-            let under_way = first == healed && op.invoked.time < first;
+            let in_flight = first == healed && op.invoked.time < first;
             op.invoked.time == first
-                || (under_way && (op.outcome == Outcome::Open || op.completed.time >= first))
+                || (in_flight && (op.outcome == Outcome::Open || op.completed.time >= first))
         }),
         "the first attempt is in the history",
     )?;
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_sent_before_the_healing_may_show_it() {
+    fn a_send_from_before_the_healing_counts() {
         let findings = own(r#"
             {"process":"nemesis","time":1000000000,"type":"info","f":"kill","value":{"fault":"kill","id":"1","step":"asked"}}
             {"process":0,"time":1500000000,"type":"invoke","f":"send","value":[["send","x",1]]}

@@ -52,7 +52,7 @@ fn find(context: &Context, findings: &mut Findings) {
             messages.any(|(number, message)| {
                 let back = context
                     .ends
-                    .given_since(recovery.op.completed.seq, key, number);
+                    .delivered_since(recovery.op.completed.seq, key, number);
                 message.acknowledged() && !back
             })
         };

@@ -76,7 +76,7 @@ fn find<'h>(
     let (facts, watermarks) = (context.facts, context.watermarks);
     for jump in jumps.across_polls.iter().filter(|jump| jump.delta() > 1) {
         let about =
-            About::from(jump.key).inexcusable(rebalances.excuse_nothing(facts, watermarks, jump));
+            About::from(jump.key).inexcusable(rebalances.is_inexcusable(facts, watermarks, jump));
         findings.add(Kind::PollSkip, about, || {
             Details::new(facts.history)
                 .key(jump.key)

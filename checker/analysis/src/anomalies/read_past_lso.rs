@@ -68,18 +68,18 @@ fn find(context: &Context, reached: &Reached, findings: &mut Findings) {
     if history.reads_uncommitted() {
         return;
     }
-    for (key, answers) in context.watermarks.iter() {
+    for (key, responses) in context.watermarks.iter() {
         let mut reported = None;
-        for (position, answer) in answers.answers.iter().enumerate() {
-            let sample = &answer.sample;
-            let delivered = reached.delivered.before(key, answer.invoked);
+        for (position, response) in responses.answers.iter().enumerate() {
+            let sample = &response.sample;
+            let delivered = reached.delivered.before(key, response.invoked);
             let Some((stable, (offset, reader))) = sample.last_stable.zip(delivered) else {
                 continue;
             };
             if stable > offset
                 || sample.high_watermark.is_some_and(|end| end <= offset)
                 || reported == Some(reader)
-                || !answers.speaks_for_leader_by(position, offset, |it| it.last_stable)
+                || !responses.is_from_leader_by(position, offset, |it| it.last_stable)
                 || context.ends.lag(key)
             {
                 continue;

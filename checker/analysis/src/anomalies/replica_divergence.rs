@@ -216,17 +216,17 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_says_where_it_begins_and_ends_lacks_what_is_not_there() {
-        let history = |told: &str| {
+    fn a_record_missing_within_reported_bounds_is_a_divergence() {
+        let history = |bounds: &str| {
             own(&format!(
                 r#"
             {{"process":7,"type":"ok","f":"audit","value":{{"x":{{"broker":1,"high-watermark":4,"records":[[0,0,1],[1,0,2],[2,0,3],[3,0,4]]}}}}}}
-            {{"process":7,"type":"ok","f":"audit","value":{{"x":{{"broker":2,"high-watermark":4,{told}"records":[[1,0,2],[2,0,3]]}}}}}}
+            {{"process":7,"type":"ok","f":"audit","value":{{"x":{{"broker":2,"high-watermark":4,{bounds}"records":[[1,0,2],[2,0,3]]}}}}}}
         "#
             ))
         };
-        let missing = |told: &str| {
-            let found = history(told);
+        let missing = |bounds: &str| {
+            let found = history(bounds);
             let found = found.get(Kind::ReplicaDivergence);
             found.map_or(0, |found| found.total)
         };

@@ -12,7 +12,7 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag}
 use crate::evidence::topics;
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
-use crate::lookup::logs::denial_holds;
+use crate::lookup::logs::contradiction_holds;
 use crate::lookup::{Claim, Lookup, text};
 use crate::promise::{Allowed, rule};
 use crate::wording::{field, operations_of};
@@ -63,17 +63,17 @@ fn find(context: &Context, findings: &mut Findings) {
                 |state: &TopicState| state.exists.is_some() || state.settings.contains_key(setting);
             if let Some((change, state)) = topic.last(history, concerns)
                 && let Some(set) = state.settings.get(setting)
-                && let Some(denial) = topic.denial(history, change, |told| {
-                    told.settings.get(setting).is_some_and(|is| is != set)
+                && let Some(contradiction) = topic.contradiction(history, change, |reported| {
+                    reported.settings.get(setting).is_some_and(|is| is != set)
                 })
             {
-                let last = history.topic_state(history.op(denial.1[2]));
-                let told = last.and_then(|last| last.settings.get(setting).cloned());
+                let last = history.topic_state(history.op(contradiction.1[2]));
+                let reported = last.and_then(|last| last.settings.get(setting).cloned());
                 findings.add_whole(Kind::SettingForgotten, 1, || {
-                    topics::details(history, name, denial)
+                    topics::details(history, name, contradiction)
                         .json("setting", setting.as_str())
                         .json("set", set.as_str())
-                        .json("told", told)
+                        .json("told", reported)
                         .finish()
                 });
             }
@@ -83,8 +83,8 @@ fn find(context: &Context, findings: &mut Findings) {
 
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     let name = text(finding, "setting");
-    denial_holds(raw, finding, |wanted, told| {
-        let both = wanted.settings.get(name).zip(told.settings.get(name));
+    contradiction_holds(raw, finding, |wanted, reported| {
+        let both = wanted.settings.get(name).zip(reported.settings.get(name));
         both.is_some_and(|(set, is)| set != is)
     })
 }

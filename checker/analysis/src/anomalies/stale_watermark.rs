@@ -17,7 +17,7 @@ use crate::lookup::logs::uncovered_holds;
 use crate::lookup::{Claim, Lookup};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
-use crate::wording::{field, readable_only};
+use crate::wording::{field, low_watermark_response};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "stale-watermark",
@@ -81,9 +81,9 @@ fn find(context: &Context, reached: &Reached, findings: &mut Findings) {
     if context.facts.acks != Acks::All {
         return;
     }
-    for answer in uncovered(context.watermarks, &reached.acknowledged) {
-        findings.add(Kind::StaleWatermark, answer.sample.key, || {
-            answer.finding(context.facts.history, "writer")
+    for response in uncovered(context.watermarks, &reached.acknowledged) {
+        findings.add(Kind::StaleWatermark, response.sample.key, || {
+            response.finding(context.facts.history, "writer")
         });
     }
 }
@@ -98,7 +98,7 @@ fn describe(witness: &Json) -> String {
         "offset {} was acknowledged (operation {}), and after that {}.",
         is("offset"),
         is("writer"),
-        readable_only(witness)
+        low_watermark_response(witness)
     )
 }
 
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_in_flight_proves_nothing() {
+    fn a_response_in_flight_proves_nothing() {
         let findings = own(r#"
             {"process":"sampler","type":"invoke","f":"list-offsets","value":null}
             0 ok send x=1@0

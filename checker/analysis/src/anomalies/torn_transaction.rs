@@ -12,11 +12,11 @@ use checker_history::{KeyId, Op, OpId, Outcome, RunKind};
 use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
-use super::vanished::{in_range, over_everything};
+use super::vanished::{covers_whole_log, in_range};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
-use crate::evidence::claims::Claims;
-use crate::evidence::named_ends::NamedEnds;
-use crate::evidence::passes::Passes;
+use crate::evidence::full_reads::FullReads;
+use crate::evidence::losses::ProvenLosses;
+use crate::evidence::reported_watermarks::ReportedWatermarks;
 use crate::evidence::watermarks::Watermarks;
 use crate::facts::{Facts, NONE};
 use crate::findings::{About, Details, Finding, Findings};
@@ -61,7 +61,7 @@ const IN_LOGS: InLogs = InLogs {
     ],
     guarantee: Some(Guarantee::TransactionsAndGroups),
     tags: &[Tag::Compaction],
-    needs: &[Need::Transactions, Need::CompletePass],
+    needs: &[Need::Transactions, Need::FullRead],
     counted: Counted::Each(
         "transaction became visible in part only",
         "transactions became visible in part only",
@@ -80,7 +80,7 @@ struct Sent {
 }
 
 /// Finds torn transactions.
-fn find(context: &Context, passes: &Passes, _: &mut Claims, findings: &mut Findings) {
+fn find(context: &Context, full_reads: &FullReads, _: &mut ProvenLosses, findings: &mut Findings) {
     let facts = context.facts;
     let evidence = (context.watermarks, context.ends);
     if facts.history.drains.is_empty() || facts.history.reads_uncommitted() {
@@ -111,7 +111,7 @@ fn find(context: &Context, passes: &Passes, _: &mut Claims, findings: &mut Findi
         let missing: Vec<(Sent, OpId)> = missing
             .filter_map(|&sent| {
                 let behind = later.behind(facts, op, sent.key, &visible);
-                let missed = missed_by(passes, evidence, &sent, committed, behind);
+                let missed = missed_by(full_reads, evidence, &sent, committed, behind);
                 Some((sent, missed?))
             })
             .collect();
@@ -197,29 +197,30 @@ impl Later {
 
 /// The first full read that covered the message's position and did not return it.
 fn missed_by(
-    passes: &Passes,
-    (watermarks, ends): (&Watermarks, &NamedEnds),
+    full_reads: &FullReads,
+    (watermarks, ends): (&Watermarks, &ReportedWatermarks),
     sent: &Sent,
     committed: u32,
     behind: Option<i64>,
 ) -> Option<OpId> {
-    let answers = watermarks.of(sent.key);
-    let missed = passes.of(sent.key).iter().find(|pass| {
-        !pass.returned(sent.number)
+    let responses = watermarks.of(sent.key);
+    let missed = full_reads.of(sent.key).iter().find(|full_read| {
+        !full_read.returned(sent.number)
             && match sent.offset {
-                Some(offset) => in_range(pass, offset, answers),
+                Some(offset) => in_range(full_read, offset, responses),
                 // Without any ListOffsets response, a later record must prove that the last stable
                 // offset did not stop the full read.
-                None if answers.answers.is_empty() => {
-                    let behind = behind.is_some_and(|behind| behind < pass.drain.to);
-                    pass.drain.from == 0 && pass.invoked > committed && behind
+                None if responses.answers.is_empty() => {
+                    let behind = behind.is_some_and(|behind| behind < full_read.drain.to);
+                    full_read.drain.from == 0 && full_read.invoked > committed && behind
                 }
                 None => {
-                    pass.completed > committed && over_everything(pass, committed, answers, ends)
+                    full_read.completed > committed
+                        && covers_whole_log(full_read, committed, responses, ends)
                 }
             }
     });
-    missed.map(|pass| pass.drain.op)
+    missed.map(|full_read| full_read.drain.op)
 }
 
 fn report(
@@ -229,7 +230,7 @@ fn report(
     visible: &[Sent],
     missing: &[(Sent, OpId)],
 ) {
-    let (first, pass) = missing[0];
+    let (first, full_read) = missing[0];
     let about = About::from(first.key).transactional(true);
     findings.add(Kind::TornTransaction, about, || {
         let history = facts.history;
@@ -250,7 +251,7 @@ fn report(
             .json("visible", visible)
             .json("missing", lost)
             .op("writer", Some(id))
-            .op("op", Some(pass))
+            .op("op", Some(full_read))
             .finish()
     });
 }
@@ -338,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_still_come_is_not_missing() {
+    fn a_message_that_may_still_appear_is_not_missing() {
         let findings = own("
             0 info txn x=1 y=1
             1 ok poll x:1@0

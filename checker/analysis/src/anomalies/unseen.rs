@@ -20,8 +20,8 @@ use checker_history::{KeyId, OpId, Outcome, RunKind, Value};
 use serde_json::{Map, Value as Json};
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
-use crate::evidence::claims::Claims;
-use crate::evidence::passes::Passes;
+use crate::evidence::full_reads::FullReads;
+use crate::evidence::losses::ProvenLosses;
 use crate::facts::{Dialect, Facts, Message, NONE};
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
@@ -74,7 +74,7 @@ const IN_LOGS: InLogs = InLogs {
 };
 
 /// The types that depend on knowing that a message was not delivered.
-const NOT_GIVEN: [Kind; 10] = [
+const NEED_POLL_RESULTS: [Kind; 10] = [
     Kind::LostWrite,
     Kind::LostTail,
     Kind::Vanished,
@@ -88,11 +88,11 @@ const NOT_GIVEN: [Kind; 10] = [
 ];
 
 /// Finds unseen messages, and reports them all in one finding.
-fn find(context: &Context, _: &Passes, claims: &mut Claims, findings: &mut Findings) {
+fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &mut Findings) {
     let (facts, watermarks) = (context.facts, context.watermarks);
     let limit = context.options.limit;
     if facts.history.untold > 0 {
-        findings.forget(&NOT_GIVEN);
+        findings.forget(&NEED_POLL_RESULTS);
         return;
     }
     let last = facts
@@ -117,7 +117,7 @@ fn find(context: &Context, _: &Passes, claims: &mut Claims, findings: &mut Findi
                     message.acknowledged()
                         && !message.read()
                         && !deleted(message)
-                        && !claims.holds(key.key, number as u32)
+                        && !losses.holds(key.key, number as u32)
                 }
             });
         let values: Vec<Value> = start.map(|(_, message)| message.value).collect();
@@ -134,9 +134,9 @@ fn find(context: &Context, _: &Passes, claims: &mut Claims, findings: &mut Findi
     let time = last.map_or(-1, |(_, op)| op.completed.time);
     let total = unseen.values().map(|values| values.len() as u64).sum();
     let mut keys = unseen.keys().map(|&key| About::from(key));
-    let gravest = keys.find(|&about| !findings.allows(Kind::Unseen, about));
+    let most_severe = keys.find(|&about| !findings.allows(Kind::Unseen, about));
     let (counts, messages) = detail(facts, unseen, limit);
-    findings.add_several(Kind::Unseen, total, gravest, || {
+    findings.add_several(Kind::Unseen, total, most_severe, || {
         Details::new(facts.history)
             .json("time", time)
             .json("unseen", counts)
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_poll_that_does_not_say_what_it_returned_may_have_returned_anything() {
+    fn a_poll_without_a_recorded_result_may_have_returned_anything() {
         let script = |poll: &str| {
             own(&format!(
                 r#"
@@ -264,8 +264,8 @@ mod tests {
             "#
             ))
         };
-        let told = script(r#"[["poll",{}]]"#);
-        assert_eq!(names(&told), ["lost-write", "poll-skip", "unseen"]);
+        let known = script(r#"[["poll",{}]]"#);
+        assert_eq!(names(&known), ["lost-write", "poll-skip", "unseen"]);
         for poll in [r#"[["poll"]]"#, r#"[ ["poll", null] ]"#, "null"] {
             let findings = script(poll);
             assert!(
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn what_retention_took_away_is_not_waited_for() {
+    fn expired_messages_are_not_unseen() {
         let findings = own(r#"
             {"process":"sampler","type":"ok","f":"config","value":{"topic-config":{"retention.ms":1000}}}
             0 ok send x=1@0 x=2@1
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_never_acknowledged_may_stay_away() {
+    fn unacknowledged_messages_may_stay_unread() {
         let findings = own("
             0 info send x=1
             1 fail send x=2

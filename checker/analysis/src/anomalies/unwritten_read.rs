@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_send_that_never_completed_is_somebodys() {
+    fn a_send_that_never_completed_may_be_read() {
         let findings = own("
             0> send x=1
             1 ok poll x:1@0

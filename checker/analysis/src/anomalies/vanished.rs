@@ -12,8 +12,8 @@
 //! A message acknowledged without an offset has also vanished if a full read covered the whole log:
 //! from its start to at least every reported high watermark, including one that the leader with the
 //! highest epoch reported after the acknowledgement. If reported high watermarks lag
-//! ([`crate::evidence::named_ends`]), the consumer must have polled beyond that and received
-//! nothing.
+//! ([`crate::evidence::reported_watermarks`]), the consumer must have polled beyond that and
+//! received nothing.
 
 mod on_no_replica;
 
@@ -21,11 +21,11 @@ use serde_json::Value as Json;
 
 use super::lost_write;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
-use crate::evidence::claims::Claims;
-use crate::evidence::named_ends::NamedEnds;
-use crate::evidence::passes::{Pass, Passes, UNPROVEN};
+use crate::evidence::full_reads::{FullRead, FullReads, UNPROVEN};
+use crate::evidence::losses::ProvenLosses;
 use crate::evidence::presence::about;
-use crate::evidence::watermarks::KeyAnswers;
+use crate::evidence::reported_watermarks::ReportedWatermarks;
+use crate::evidence::watermarks::KeyResponses;
 use crate::facts::{Facts, Message, NONE};
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
@@ -57,7 +57,7 @@ const IN_LOGS: InLogs = InLogs {
     exceptions: lost_write::EXCEPTIONS,
     guarantee: Some(Guarantee::Durability),
     tags: &[Tag::Loss, Tag::Compaction],
-    needs: &[Need::Acknowledgements, Need::CompletePass],
+    needs: &[Need::Acknowledgements, Need::FullRead],
     counted: Counted::Each(
         "acknowledged message was lost",
         "acknowledged messages were lost",
@@ -68,95 +68,100 @@ const IN_LOGS: InLogs = InLogs {
 };
 
 /// Finds vanished messages.
-fn find(context: &Context, passes: &Passes, claims: &mut Claims, findings: &mut Findings) {
+fn find(
+    context: &Context,
+    full_reads: &FullReads,
+    losses: &mut ProvenLosses,
+    findings: &mut Findings,
+) {
     let (facts, watermarks, ends) = (context.facts, context.watermarks, context.ends);
     for key in &facts.keys {
-        let of_key = passes.of(key.key);
+        let of_key = full_reads.of(key.key);
         if of_key.is_empty() {
             continue;
         }
-        let answers = watermarks.of(key.key);
+        let responses = watermarks.of(key.key);
         for (number, message) in key.messages.iter().enumerate() {
             let number = number as u32;
-            let proven = passes.proven_at(key.key, number);
+            let proven = full_reads.proven_at(key.key, number);
             if proven == UNPROVEN {
                 continue;
             }
             let first = key.first(message);
             let offset = (first != NONE).then(|| key.log.offsets.at(first));
-            let missed = of_key.iter().position(|pass| {
-                proven < pass.invoked
-                    && !pass.returned(number)
+            let missed = of_key.iter().position(|full_read| {
+                proven < full_read.invoked
+                    && !full_read.returned(number)
                     && match offset {
-                        Some(offset) => in_range(pass, offset, answers),
-                        None => over_everything(pass, proven, answers, ends),
+                        Some(offset) => in_range(full_read, offset, responses),
+                        None => covers_whole_log(full_read, proven, responses, ends),
                     }
             });
             let Some(missed) = missed else { continue };
-            claims.add(key.key, number);
+            losses.add(key.key, number);
             let again = of_key[missed + 1..]
                 .iter()
-                .any(|pass| pass.returned(number));
+                .any(|full_read| full_read.returned(number));
             let about = about(facts, key.key, message);
             findings.add(Kind::Vanished, about, || {
                 detail(facts, &of_key[missed], message, offset, again)
             });
         }
     }
-    on_no_replica::find(facts, watermarks, claims, findings);
+    on_no_replica::find(facts, watermarks, losses, findings);
 }
 
-pub(super) fn in_range(pass: &Pass, offset: i64, answers: &KeyAnswers) -> bool {
+pub(super) fn in_range(full_read: &FullRead, offset: i64, responses: &KeyResponses) -> bool {
     let deleted = || {
-        let start = answers.deleted_below(pass.completed);
-        answers.deletes && start.is_some_and(|start| offset < start)
+        let start = responses.deleted_below(full_read.completed);
+        responses.deletes && start.is_some_and(|start| offset < start)
     };
-    (pass.drain.from..pass.drain.to).contains(&offset) && !deleted()
+    (full_read.drain.from..full_read.drain.to).contains(&offset) && !deleted()
 }
 
-pub(super) fn over_everything(
-    pass: &Pass,
+pub(super) fn covers_whole_log(
+    full_read: &FullRead,
     proven: u32,
-    answers: &KeyAnswers,
-    ends: &NamedEnds,
+    responses: &KeyResponses,
+    ends: &ReportedWatermarks,
 ) -> bool {
-    let asked_since = answers
+    let requested_since = responses
         .answers
         .iter()
         .enumerate()
-        .any(|(position, answer)| {
-            let newest = answer.term == answers.highest_term;
-            let watermark = answer.sample.high_watermark;
-            let newest = newest && answer.invoked > proven;
+        .any(|(position, response)| {
+            let newest = response.term == responses.highest_term;
+            let watermark = response.sample.high_watermark;
+            let newest = newest && response.invoked > proven;
             // In a run that was cut off, the last broker to respond may have been deposed.
-            newest && watermark.is_some_and(|next| answers.speaks_for_leader(position, next))
+            newest && watermark.is_some_and(|next| responses.is_from_leader(position, next))
         });
     // A log starts at 0 if nothing was deleted.
-    asked_since
-        && answers.log_start.is_none_or(|start| start == 0)
-        && pass.drain.from == 0
-        && answers
+    requested_since
+        && responses.log_start.is_none_or(|start| start == 0)
+        && full_read.drain.from == 0
+        && responses
             .highest_watermark
-            .is_some_and(|watermark| pass.drain.to >= watermark)
-        && (pass.asked_on || !ends.lag(pass.drain.key))
+            .is_some_and(|watermark| full_read.drain.to >= watermark)
+        && (full_read.asked_on || !ends.lag(full_read.drain.key))
 }
 
 fn detail(
     facts: &Facts,
-    pass: &Pass,
+    full_read: &FullRead,
     message: &Message,
     offset: Option<i64>,
     again: bool,
 ) -> crate::findings::Finding {
     Details::new(facts.history)
-        .key(pass.drain.key)
+        .key(full_read.drain.key)
         .value(message.value)
         .json("offset", offset)
-        .json("range", vec![pass.drain.from, pass.drain.to])
+        .json("range", vec![full_read.drain.from, full_read.drain.to])
         .json("returned-later", again)
         .op("writer", message.writer())
         .op("reader", message.first_reader())
-        .op("op", Some(pass.drain.op))
+        .op("op", Some(full_read.drain.op))
         .finish()
 }
 
@@ -259,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_pass_does_not_speak_for() {
+    fn a_full_read_proves_nothing_outside_its_scope() {
         let findings = own("
             0 ok send x=1@0 x=2@1 x=3@2
             9 ok poll x:1@0,2@1,3@2

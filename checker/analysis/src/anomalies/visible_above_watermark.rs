@@ -4,7 +4,7 @@
 //! delivered at or above a high watermark that was *requested after* the delivery was exposed
 //! before it was safe, or has since been lost. As in [`super::stale_watermark`], a response that
 //! may come from a deposed leader is excused. If reported high watermarks lag
-//! ([`crate::evidence::named_ends`]), the responses are at fault, not the deliveries.
+//! ([`crate::evidence::reported_watermarks`]), the responses are at fault, not the deliveries.
 
 use checker_history::RunKind;
 use serde_json::Value as Json;
@@ -17,7 +17,7 @@ use crate::lookup::logs::uncovered_holds;
 use crate::lookup::{Claim, Lookup};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
-use crate::wording::{field, readable_only};
+use crate::wording::{field, low_watermark_response};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "visible-above-watermark",
@@ -59,10 +59,10 @@ const IN_LOGS: InLogs = InLogs {
 
 /// Finds records delivered above the high watermark.
 fn find(context: &Context, reached: &Reached, findings: &mut Findings) {
-    let answers = uncovered(context.watermarks, &reached.delivered);
-    for answer in answers.filter(|answer| !context.ends.lag(answer.sample.key)) {
-        findings.add(Kind::VisibleAboveWatermark, answer.sample.key, || {
-            answer.finding(context.facts.history, "reader")
+    let responses = uncovered(context.watermarks, &reached.delivered);
+    for response in responses.filter(|response| !context.ends.lag(response.sample.key)) {
+        findings.add(Kind::VisibleAboveWatermark, response.sample.key, || {
+            response.finding(context.facts.history, "reader")
         });
     }
 }
@@ -77,7 +77,7 @@ fn describe(witness: &Json) -> String {
         "offset {} was read (operation {}), and after that {}.",
         is("offset"),
         is("reader"),
-        readable_only(witness)
+        low_watermark_response(witness)
     )
 }
 
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_that_lags_tells_nothing_of_readers() {
+    fn a_lagging_watermark_proves_nothing_about_deliveries() {
         let findings = own("
             0 ok send x=1@0 x=2@1
             1 ok poll x:1@0,2@1
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn asked_before_the_delivery_or_of_an_older_epoch() {
+    fn requested_before_the_delivery_or_from_an_older_epoch() {
         let findings = own("
             0 ok send x=1@0
             1> poll

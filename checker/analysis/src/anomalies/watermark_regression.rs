@@ -9,7 +9,7 @@ use checker_history::{KeyId, Sample};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
-use crate::evidence::watermarks::Answer;
+use crate::evidence::watermarks::ListOffsetsResponse;
 use crate::facts::Facts;
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
@@ -66,15 +66,15 @@ const FIELDS: [Field; 2] = [
 /// Finds watermarks that went back.
 fn find(context: &Context, findings: &mut Findings) {
     let (facts, watermarks) = (context.facts, context.watermarks);
-    for (key, answers) in watermarks.iter() {
+    for (key, responses) in watermarks.iter() {
         for field in FIELDS {
             let mut highest = Highest::default();
-            answers.after_settled(|answer, settled| {
+            responses.after_settled(|response, settled| {
                 highest.take_in(settled, field);
-                let earlier = highest.above(answer, field);
-                if let Some(earlier) = earlier.filter(|_| !answer.is_of_follower()) {
+                let earlier = highest.above(response, field);
+                if let Some(earlier) = earlier.filter(|_| !response.is_of_follower()) {
                     findings.add(Kind::WatermarkRegression, key, || {
-                        detail(facts, key, field, earlier, answer)
+                        detail(facts, key, field, earlier, response)
                     });
                 }
             });
@@ -87,7 +87,7 @@ fn find(context: &Context, findings: &mut Findings) {
 #[derive(Default)]
 struct Highest<'a> {
     seen: usize,
-    by_epoch: Vec<(i64, i64, &'a Answer)>,
+    by_epoch: Vec<(i64, i64, &'a ListOffsetsResponse)>,
 }
 
 impl<'a> Highest<'a> {
@@ -102,9 +102,9 @@ impl<'a> Highest<'a> {
         }
     }
 
-    fn take_in(&mut self, settled: &[&'a Answer], (_, field): Field) {
-        for &answer in &settled[self.seen..] {
-            let (Some(epoch), Some(offset)) = (answer.term, field(&answer.sample)) else {
+    fn take_in(&mut self, settled: &[&'a ListOffsetsResponse], (_, field): Field) {
+        for &response in &settled[self.seen..] {
+            let (Some(epoch), Some(offset)) = (response.term, field(&response.sample)) else {
                 continue;
             };
             let mut at = self.up_to(epoch);
@@ -117,15 +117,19 @@ impl<'a> Highest<'a> {
                 .iter()
                 .take_while(|&&(_, highest, _)| highest <= offset)
                 .count();
-            let new = [(epoch, offset, answer)];
+            let new = [(epoch, offset, response)];
             self.by_epoch.splice(at..at + passed, new);
         }
         self.seen = settled.len();
     }
 
     /// The highest response of the same or an earlier epoch, if it is above this one.
-    fn above(&self, answer: &Answer, (_, field): Field) -> Option<&'a Answer> {
-        let (epoch, offset) = (answer.term?, field(&answer.sample)?);
+    fn above(
+        &self,
+        response: &ListOffsetsResponse,
+        (_, field): Field,
+    ) -> Option<&'a ListOffsetsResponse> {
+        let (epoch, offset) = (response.term?, field(&response.sample)?);
         let &(_, highest, earlier) = self.by_epoch[..self.up_to(epoch)].last()?;
         (highest > offset).then_some(earlier)
     }
@@ -135,8 +139,8 @@ fn detail(
     facts: &Facts,
     key: KeyId,
     (name, field): Field,
-    earlier: &Answer,
-    later: &Answer,
+    earlier: &ListOffsetsResponse,
+    later: &ListOffsetsResponse,
 ) -> crate::findings::Finding {
     Details::new(facts.history)
         .key(key)
@@ -196,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deposed_leader_and_an_answer_in_flight_may_be_lower() {
+    fn a_deposed_leader_and_a_response_in_flight_may_be_lower() {
         let findings = own(r#"
             {"process":"sampler","type":"invoke","f":"list-offsets","value":null}
             {"process":5,"type":"invoke","f":"list-offsets","value":null}

@@ -14,11 +14,11 @@ use checker_history::{OpId, Outcome, Sample};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
-use crate::evidence::claims::Claims;
-use crate::evidence::passes::Passes;
+use crate::evidence::full_reads::FullReads;
+use crate::evidence::losses::ProvenLosses;
 use crate::evidence::presence::{known_since, proven_at};
 use crate::evidence::retention::Retention;
-use crate::evidence::watermarks::Answer;
+use crate::evidence::watermarks::ListOffsetsResponse;
 use crate::facts::Message;
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
@@ -67,7 +67,7 @@ const IN_LOGS: InLogs = InLogs {
 };
 
 /// Finds log start offsets that are too high, ignoring messages already proven lost.
-fn find(context: &Context, _: &Passes, claims: &mut Claims, findings: &mut Findings) {
+fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &mut Findings) {
     let (facts, watermarks) = (context.facts, context.watermarks);
     let history = facts.history;
     let retention = match history.deletes_records().then(|| Retention::of(history)) {
@@ -76,47 +76,47 @@ fn find(context: &Context, _: &Passes, claims: &mut Claims, findings: &mut Findi
         Some(limits) => limits,
     };
     for key in &facts.keys {
-        let answers = watermarks.of(key.key);
-        let Some(highest) = answers.log_start.filter(|&start| start > 0) else {
+        let responses = watermarks.of(key.key);
+        let Some(highest) = responses.log_start.filter(|&start| start > 0) else {
             continue;
         };
-        if retention.is_some_and(|limits| limits.may_be_full(key, answers.highest_watermark)) {
+        if retention.is_some_and(|limits| limits.may_be_full(key, responses.highest_watermark)) {
             continue;
         }
-        let times = |message: &Message, answer: &Answer| {
+        let times = |message: &Message, response: &ListOffsetsResponse| {
             // Without an invocation, the record's age is unknown.
             let writer = message.writer().map(|writer| history.op(writer));
             let writer = writer.filter(|op| op.invoked.seq > 0);
-            let now = history.op(answer.sample.op).completed.time;
+            let now = history.op(response.sample.op).completed.time;
             (writer.map_or(-1, |op| op.invoked.time), now)
         };
-        let passed_over = (0..).zip(&key.messages).filter_map(|(number, message)| {
+        let skipped = (0..).zip(&key.messages).filter_map(|(number, message)| {
             let offset = proven_at(facts, key, (number, message));
             let offset = offset.filter(|&offset| offset < highest)?;
-            let answer = answers.begins_above(offset, known_since(facts, message))?;
-            let (sent, now) = times(message, answer);
+            let response = responses.begins_above(offset, known_since(facts, message))?;
+            let (sent, now) = times(message, response);
             let expired = retention.is_some_and(|limits| limits.may_have_expired(sent, now));
-            (!expired && !claims.holds(key.key, number)).then_some((offset, message, answer))
+            (!expired && !losses.holds(key.key, number)).then_some((offset, message, response))
         });
-        let Some((offset, message, answer)) = passed_over.min_by_key(|&(offset, ..)| offset) else {
+        let Some((offset, message, response)) = skipped.min_by_key(|&(offset, ..)| offset) else {
             continue;
         };
         findings.add(Kind::WrongLogStart, key.key, || {
             let mut details = Details::new(history);
             if let Some(limit) = retention.and_then(|limits| limits.time) {
-                let (sent, now) = times(message, answer);
+                let (sent, now) = times(message, response);
                 details = details.json("age", now - sent).json("retention", limit);
             }
             details
                 .key(key.key)
                 .value(message.value)
                 .json("offset", offset)
-                .json("log-start", answer.sample.log_start)
-                .json("epoch", answer.sample.epoch)
-                .json("asked", answer.sample.asked)
+                .json("log-start", response.sample.log_start)
+                .json("epoch", response.sample.epoch)
+                .json("asked", response.sample.asked)
                 .op("writer", message.writer())
                 .op("reader", message.first_reader())
-                .op("op", Some(answer.sample.op))
+                .op("op", Some(response.sample.op))
                 .finish()
         });
     }
@@ -168,7 +168,7 @@ mod tests {
     use crate::testing::forbidden;
     use crate::testing::{names, own};
 
-    fn script(settings: &str, pass: &str) -> Findings<'static> {
+    fn script(settings: &str, full_read: &str) -> Findings<'static> {
         own(&format!(
             r#"{{"process":"sampler","type":"ok","f":"config","value":{settings}}}
             0 ok send x=1@0 x=2@1
@@ -176,20 +176,20 @@ mod tests {
             sample x start=0 hw=2 epoch=1 asked=1
             sample x start=1 hw=2 epoch=2 asked=2
             2> drain
-            {pass}"#
+            {full_read}"#
         ))
     }
 
     #[test]
-    fn a_log_that_deletes_nothing_is_said_to_begin_later() {
+    fn the_log_start_offset_rises_without_deletion() {
         let settings = r#"{"topic-config":{}}"#;
         // A consumer that starts there never fetches the earlier records; one that does may get
         // them.
-        for pass in [
+        for full_read in [
             "2 ok poll x:2@1\n2< ok drain x=1..2",
             "2 ok poll x:1@0,2@1\n2< ok drain x=0..2",
         ] {
-            let findings = script(settings, pass);
+            let findings = script(settings, full_read);
             assert_eq!(names(&findings), ["wrong-log-start"]);
             let found = &findings.get(Kind::WrongLogStart).expect("found").listed;
             assert_eq!(found.len(), 1);
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_acknowledged_without_an_offset_was_there_all_the_same() {
+    fn an_acknowledgement_without_an_offset_proves_existence() {
         let history = checker_history::script::script(
             r#"{"process":"sampler","type":"ok","f":"config","value":{"topic-config":{}}}
             0 ok send x=1 x=2
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn where_records_may_be_deleted_it_may_begin_where_it_likes() {
+    fn deletion_excuses_any_log_start_offset() {
         for settings in ["{}", r#"{"topic-config":{"retention.ms":0}}"#] {
             let findings = script(settings, "2 ok poll x:2@1\n2< ok drain x=1..2");
             assert!(names(&findings).is_empty(), "{:?}", names(&findings));

@@ -14,7 +14,7 @@ use serde_json::Value as Json;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
-use crate::lookup::groups::offsets_told;
+use crate::lookup::groups::offsets_of;
 use crate::lookup::{Claim, Lookup, claim, integer, text};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule};
@@ -60,21 +60,21 @@ fn find(context: &Context, findings: &mut Findings) {
     }
     let mut first_seen = FxHashMap::default();
     for (id, op) in history.iter() {
-        if let Some(who) = membership(history, op) {
-            first_seen.entry(who).or_insert(id);
+        if let Some(identity) = membership(history, op) {
+            first_seen.entry(identity).or_insert(id);
         }
     }
     // By group and key, the first commit of each generation that is higher than all before it.
     let mut owners: FxHashMap<(&str, KeyId), Vec<Owner>> = FxHashMap::default();
-    for told in &history.group_offsets {
-        let op = history.op(told.op);
+    for commit in &history.group_offsets {
+        let op = history.op(commit.op);
         let accepted = op.function == Function::CommitOffsets && op.outcome == Outcome::Ok;
         let Some((member, generation)) = membership(history, op).filter(|_| accepted) else {
             continue;
         };
         let seen = first_seen[&(member, generation)];
-        for &(key, offset) in &told.offsets {
-            let owners = owners.entry((&told.group, key)).or_default();
+        for &(key, offset) in &commit.offsets {
+            let owners = owners.entry((&commit.group, key)).or_default();
             let mut later = owners
                 .iter()
                 .rev()
@@ -85,12 +85,12 @@ fn find(context: &Context, findings: &mut Findings) {
                 findings.add(Kind::ZombieCommit, key, || {
                     Details::new(history)
                         .key(key)
-                        .json("group", told.group.as_str())
+                        .json("group", commit.group.as_str())
                         .json("offset", offset)
                         .json("member", member)
                         .json("generation", generation)
                         .json("granted", successor.generation)
-                        .ops("ops", &[seen, successor.op, told.op])
+                        .ops("ops", &[seen, successor.op, commit.op])
                         .finish()
                 });
             }
@@ -101,7 +101,7 @@ fn find(context: &Context, findings: &mut Findings) {
                 owners.push(Owner {
                     member,
                     generation,
-                    op: told.op,
+                    op: commit.op,
                 });
             }
         }
@@ -142,8 +142,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
         member(successor) != named && generation(successor) == new && old < new,
         "another member had a higher generation",
     )?;
-    let accepted =
-        |op: &Op| op.outcome == Outcome::Ok && !offsets_told(raw, op, finding).is_empty();
+    let accepted = |op: &Op| op.outcome == Outcome::Ok && !offsets_of(raw, op, finding).is_empty();
     claim(
         accepted(successor) && accepted(zombie) && successor.precedes(zombie),
         "both committed the key, the successor first",
@@ -181,14 +180,14 @@ mod tests {
     }
 
     #[test]
-    fn only_who_was_replaced_at_that_key_is_a_zombie() {
+    fn only_a_member_replaced_for_that_key_is_a_zombie() {
         assert_eq!(found(&[("a", 1, "x"), ("b", 2, "x"), ("a", 1, "x")]), 1);
         assert_eq!(found(&[("a", 1, "x"), ("b", 2, "y"), ("a", 1, "x")]), 0);
         assert_eq!(found(&[("a", 1, "x"), ("b", 2, "x"), ("a", 3, "x")]), 0);
     }
 
     #[test]
-    fn a_group_may_begin_anew_and_be_reset_from_outside() {
+    fn a_group_may_be_recreated_or_reset_externally() {
         assert_eq!(found(&[("b", 2, "x"), ("c", 1, "x"), ("c", 1, "x")]), 0);
         assert_eq!(found(&[("", -1, "x"), ("b", 2, "x"), ("", -1, "x")]), 0);
     }

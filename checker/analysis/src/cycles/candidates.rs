@@ -73,7 +73,7 @@ mod tests {
     use checker_simulate::{Injection, Plan, generate};
 
     #[test]
-    fn candidates_tell_whether_there_is_a_cycle() {
+    fn candidates_suffice_to_detect_a_cycle() {
         let (mut cycles, mut fewer) = (0, 0);
         for seed in 0..120 {
             let wanted = [

@@ -14,7 +14,7 @@
 
 pub mod exists;
 mod path;
-mod tangle;
+mod subgraph;
 mod trie;
 mod walk;
 
@@ -27,7 +27,7 @@ use super::search::{Cycle, shortest};
 use crate::kind::Kind;
 use crate::list_append::models;
 use path::Rules;
-use tangle::Tangle;
+use subgraph::Subgraph;
 
 /// The maximum number of paths examined per component.
 const PATHS_MAX: usize = 2_000_000;
@@ -60,13 +60,13 @@ pub fn search<'h>(
     if components.is_empty() {
         return cycles;
     }
-    let tangles = tangle::untangle(ops, graph, &components, timed);
+    let subgraphs = subgraph::expand(ops, graph, &components, timed);
     let mut left = PATHS_ALL;
-    for (component, tangle) in components.iter().zip(&tangles) {
-        let known = exists::look(tangle);
+    for (component, subgraph) in components.iter().zip(&subgraphs) {
+        let known = exists::look(subgraph);
         cycles.exist.extend(known.cycles);
         let mut redundant = known.impossible;
-        let mut budget = match tangle.edges() {
+        let mut budget = match subgraph.edges() {
             0..=EDGES_MAX => left.min(PATHS_MAX),
             _ => 0,
         };
@@ -76,7 +76,7 @@ pub fn search<'h>(
             if redundant.contains(class.kind.name()) {
                 continue;
             }
-            let found = match first(tangle, class, &mut budget) {
+            let found = match first(subgraph, class, &mut budget) {
                 Ok(found) => found.map(|cycle| {
                     let other = classes.iter().find(|class| class.kind == cycle.kind);
                     let shorter = other
@@ -84,7 +84,7 @@ pub fn search<'h>(
                         .filter(|other| other.steps.len() < cycle.steps.len());
                     shorter.unwrap_or(cycle)
                 }),
-                Err(walk::Spent) => {
+                Err(walk::BudgetExhausted) => {
                     budget = 0;
                     shortest(graph, &mut finder, component, class)
                 }
@@ -104,12 +104,16 @@ pub fn search<'h>(
 
 /// The first cycle that Elle's search for a class finds, named by its explanation; `None` if the
 /// class does not admit that name.
-fn first(tangle: &Tangle, class: &Class, budget: &mut usize) -> Result<Option<Cycle>, walk::Spent> {
+fn first(
+    subgraph: &Subgraph,
+    class: &Class,
+    budget: &mut usize,
+) -> Result<Option<Cycle>, walk::BudgetExhausted> {
     let rules = Rules::of(class);
-    if !possible(tangle, class, rules.rels) {
+    if !possible(subgraph, class, rules.rels) {
         return Ok(None);
     }
-    let Some(nodes) = walk::walk(tangle, &rules, budget)? else {
+    let Some(nodes) = walk::walk(subgraph, &rules, budget)? else {
         return Ok(None);
     };
     let next = nodes.iter().cycle().skip(1);
@@ -117,8 +121,8 @@ fn first(tangle: &Tangle, class: &Class, budget: &mut usize) -> Result<Option<Cy
         .iter()
         .zip(next)
         .map(|(&from, &to)| {
-            let rels = tangle.rels(from, to);
-            (tangle.nodes[from as usize], rels.strongest())
+            let rels = subgraph.rels(from, to);
+            (subgraph.nodes[from as usize], rels.strongest())
         })
         .collect();
     let kind = name(&steps);
@@ -132,9 +136,9 @@ fn first(tangle: &Tangle, class: &Class, budget: &mut usize) -> Result<Option<Cy
 
 /// Whether any component over the class's edges has the relations that the class requires. If not,
 /// there is no need to enumerate paths.
-fn possible(tangle: &Tangle, class: &Class, rels: Rels) -> bool {
-    let mut builder = super::graph::GraphBuilder::new(tangle.nodes.len() as u32);
-    for (from, row) in (0..).zip(&tangle.out) {
+fn possible(subgraph: &Subgraph, class: &Class, rels: Rels) -> bool {
+    let mut builder = super::graph::GraphBuilder::new(subgraph.nodes.len() as u32);
+    for (from, row) in (0..).zip(&subgraph.out) {
         for &(to, all) in row {
             builder.link(from, to, all.common(rels));
         }
@@ -144,7 +148,7 @@ fn possible(tangle: &Tangle, class: &Class, rels: Rels) -> bool {
         Turns::None => None,
         Turns::Single | Turns::Nonadjacent | Turns::Multiple => Some(Rels::RW),
     };
-    let mut member = vec![false; tangle.nodes.len()];
+    let mut member = vec![false; subgraph.nodes.len()];
     Components::of(&graph).whole(rels).iter().any(|component| {
         component
             .iter()

@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn barriers_say_exactly_who_precedes_whom() {
+    fn barriers_preserve_real_time_order_exactly() {
         let history = script(
             "
             0> poll

@@ -102,7 +102,7 @@ fn first_key(facts: &Facts, cycle: &Cycle) -> Option<KeyId> {
     let next = cycle.steps.iter().cycle().skip(1);
     let mut read = steps.zip(next).filter(|((_, rel), _)| *rel == Rels::WR);
     read.find_map(|(&(a, _), &(b, _))| {
-        let (run, ..) = passed_on(facts, OpId(a), OpId(b))?;
+        let (run, ..) = first_wr_message(facts, OpId(a), OpId(b))?;
         Some(run.key)
     })
 }
@@ -235,7 +235,7 @@ fn ww_step(facts: &Facts, a: OpId, b: OpId) -> Option<Json> {
 }
 
 pub(super) fn wr_step(facts: &Facts, a: OpId, b: OpId) -> Option<Json> {
-    let (run, b_at, number) = passed_on(facts, a, b)?;
+    let (run, b_at, number) = first_wr_message(facts, a, b)?;
     let message = &facts.key(run.key).messages[number as usize];
     Some(json!({
         "type": "wr",
@@ -248,7 +248,7 @@ pub(super) fn wr_step(facts: &Facts, a: OpId, b: OpId) -> Option<Json> {
 
 /// The first message that `a` sent and `b` polled: the run and micro-op in `b`, and the message's
 /// number.
-fn passed_on(facts: &Facts, a: OpId, b: OpId) -> Option<(Run, u32, u32)> {
+fn first_wr_message(facts: &Facts, a: OpId, b: OpId) -> Option<(Run, u32, u32)> {
     records(facts, b, RunKind::Poll)
         .filter(|&(_, _, number)| number != NONE)
         .find(|&(run, _, number)| facts.key(run.key).messages[number as usize].writer() == Some(a))

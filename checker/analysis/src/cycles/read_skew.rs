@@ -40,7 +40,7 @@ const fn class(kind: Kind, turns: Turns) -> Class {
 
 /// The extent of the search for rw cycles on polls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Looked {
+pub enum SearchExtent {
     /// The search was complete.
     Throughout,
     /// The search stopped at the budget for allowed cycles.
@@ -50,9 +50,9 @@ pub enum Looked {
 }
 
 /// Finds rw cycles on polls.
-pub(crate) fn find(facts: &Facts, forbidden: bool, findings: &mut Findings) -> Looked {
+pub(crate) fn find(facts: &Facts, forbidden: bool, findings: &mut Findings) -> SearchExtent {
     if !forbidden && facts.history.ops().len() > OPERATIONS_MAX {
-        return Looked::Not;
+        return SearchExtent::Not;
     }
     let graph = build(facts);
     let (cycles, bounded) = match forbidden {
@@ -66,8 +66,8 @@ pub(crate) fn find(facts: &Facts, forbidden: bool, findings: &mut Findings) -> L
         findings.add_whole(cycle.kind, 1, || detail(facts, &cycle));
     }
     match bounded {
-        true => Looked::Within,
-        false => Looked::Throughout,
+        true => SearchExtent::Within,
+        false => SearchExtent::Throughout,
     }
 }
 
@@ -123,13 +123,13 @@ fn missed(facts: &Facts, id: OpId) -> Vec<(KeyId, u32, u32)> {
             let of_key = facts.key(key);
             let message = of_key.log.order[next as usize];
             of_key.at_index(index).writer() != of_key.at_index(next).writer()
-                && !was_given(facts, id, key, message)
+                && !was_polled(facts, id, key, message)
         })
         .collect()
 }
 
 /// Whether an operation polled a message, at any offset.
-fn was_given(facts: &Facts, id: OpId, key: KeyId, message: u32) -> bool {
+fn was_polled(facts: &Facts, id: OpId, key: KeyId, message: u32) -> bool {
     let runs = facts.history.runs(facts.history.op(id)).iter();
     let mut polls = runs.filter(|run| run.kind == RunKind::Poll && run.key == key);
     polls.any(|run| facts.messages_of(run).any(|(_, number)| number == message))
@@ -159,6 +159,10 @@ fn rw_step(facts: &Facts, a: OpId, b: OpId) -> Option<serde_json::Value> {
         })
     })
 }
+
+#[doc(hidden)]
+#[deprecated = "renamed to `SearchExtent`"]
+pub use SearchExtent as Looked;
 
 #[cfg(test)]
 mod tests {

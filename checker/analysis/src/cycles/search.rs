@@ -150,7 +150,7 @@ struct Part<'a> {
 
 /// How a state was reached: the state before, the relation taken, and the length so far.
 #[derive(Clone, Copy)]
-struct Came {
+struct Predecessor {
     from: usize,
     rel: Rels,
     length: usize,
@@ -201,7 +201,7 @@ impl<'a> Part<'a> {
                 }
                 let start = (node, to, rels.strongest());
                 let bound = best.as_ref().map_or(usize::MAX, |cycle| cycle.steps.len());
-                if let Some(cycle) = self.way_back(start, bound, &mut spent) {
+                if let Some(cycle) = self.path_back(start, bound, &mut spent) {
                     best = Some(cycle);
                 }
             }
@@ -264,20 +264,20 @@ impl<'a> Part<'a> {
 
     /// The shortest path from `to` back to `node` after the edge between them, if it makes a cycle
     /// of fewer than `bound` operations.
-    fn way_back(
+    fn path_back(
         &self,
         (node, to, rel): (u32, u32, Rels),
         bound: usize,
         spent: &mut usize,
     ) -> Option<Cycle> {
         let slots = self.nodes.len() * State::COUNT;
-        let mut came: FxHashMap<usize, Came> = FxHashMap::default();
+        let mut predecessors: FxHashMap<usize, Predecessor> = FxHashMap::default();
         let mut queue: VecDeque<(u32, State, usize)> = VecDeque::new();
         let start = self.begin(rel);
         let slot = |node: u32, state: State| node as usize * State::COUNT + state.code();
-        came.insert(
+        predecessors.insert(
             slot(to, start),
-            Came {
+            Predecessor {
                 from: slots,
                 rel,
                 length: 1,
@@ -286,12 +286,12 @@ impl<'a> Part<'a> {
         queue.push_back((to, start, 1));
         while let Some((at, state, length)) = queue.pop_front() {
             let here = slot(at, state);
-            if came[&here].length < length {
+            if predecessors[&here].length < length {
                 continue;
             }
             if at == node {
                 if Self::done(state) {
-                    return self.trace(&came, here, slots);
+                    return self.trace(&predecessors, here, slots);
                 }
                 continue;
             }
@@ -305,15 +305,15 @@ impl<'a> Part<'a> {
                 *spent += 1;
                 if let Some((after, rel)) = self.step(state, rels) {
                     let key = slot(next, after);
-                    if came
+                    if predecessors
                         .get(&key)
                         .is_some_and(|known| known.length <= next_length)
                     {
                         continue;
                     }
-                    came.insert(
+                    predecessors.insert(
                         key,
-                        Came {
+                        Predecessor {
                             from: here,
                             rel,
                             length: next_length,
@@ -331,12 +331,17 @@ impl<'a> Part<'a> {
     }
 
     /// The operations of the path that ends in a slot, from the first edge on.
-    fn trace(&self, came: &FxHashMap<usize, Came>, end: usize, root: usize) -> Option<Cycle> {
+    fn trace(
+        &self,
+        predecessors: &FxHashMap<usize, Predecessor>,
+        end: usize,
+        root: usize,
+    ) -> Option<Cycle> {
         // Backwards: each slot's node, and the relation that led to it.
         let mut path = Vec::new();
         let mut at = end;
         loop {
-            let Came { from, rel, .. } = came[&at];
+            let Predecessor { from, rel, .. } = predecessors[&at];
             path.push((self.nodes[at / State::COUNT], rel));
             if from == root {
                 break;
@@ -394,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn the_worst_class_stands_for_those_that_it_implies() {
+    fn the_worst_class_subsumes_those_that_it_implies() {
         let found = cycles(&[(0, 1, Rels::WW), (1, 0, Rels::WW), (1, 0, Rels::WR)]);
         assert_eq!(found, [("G0", vec![0, 1])]);
         let found = cycles(&[(0, 1, Rels::WW), (1, 0, Rels::WR)]);
@@ -406,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn a_search_says_when_its_bound_ended_it() {
+    fn a_search_reports_an_exhausted_budget() {
         let mut builder = GraphBuilder::new(6);
         for (from, to) in [(0, 1), (1, 2), (2, 0), (3, 4), (4, 5), (5, 3)] {
             builder.link(from, to, Rels::WW);

@@ -12,7 +12,8 @@
 use std::collections::BTreeMap;
 
 use checker_history::{
-    Detail, Function, GroupOffsets as Told, History, KeyId, Op, OpId, Outcome, ProcessId, RunKind,
+    Detail, Function, GroupOffsets as RecordedOffsets, History, KeyId, Op, OpId, Outcome,
+    ProcessId, RunKind,
 };
 use rustc_hash::FxHashMap;
 
@@ -28,11 +29,11 @@ pub(crate) struct Entry {
     /// When the operation was invoked.
     pub invoked: u32,
     /// When the operation completed; `u32::MAX` for an attempt that may still take effect.
-    pub over: u32,
+    pub completed: u32,
     /// The kind of evidence.
     pub source: Source,
     /// The offset is known to have been the committed one at some time between `invoked` and
-    /// `over`.
+    /// `completed`.
     pub proven: bool,
     /// For a consumer that resumed: the offset after the last record it had received before.
     pub reached: Option<i64>,
@@ -44,9 +45,9 @@ pub(crate) enum Source {
     /// A commit that succeeded or may have succeeded.
     Attempt,
     /// A commit that definitely failed.
-    Refused,
+    Failed,
     /// A `fetch-offsets` response.
-    Answer,
+    Fetched,
     /// The first record that a consumer received after it was assigned the key.
     Resumed,
     /// Like `Resumed`, but the consumer had stopped exactly there, so it may not have fetched the
@@ -57,13 +58,13 @@ pub(crate) enum Source {
 impl Entry {
     /// Whether this entry may have committed its offset between the two moments.
     pub fn may_commit(&self, from: u32, to: u32) -> bool {
-        self.source == Source::Attempt && self.over > from && self.invoked < to
+        self.source == Source::Attempt && self.completed > from && self.invoked < to
     }
 }
 
 /// A poll by a group member that returned records of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Given {
+pub(crate) struct Delivery {
     /// When it was invoked.
     pub invoked: u32,
     /// The first offset.
@@ -74,12 +75,12 @@ pub(crate) struct Given {
     pub process: ProcessId,
 }
 
-impl Given {
+impl Delivery {
     /// A marker without records: a rebalance assigned or revoked the key, which resets the
     /// consumer's position.
-    fn anew(op: &Op) -> Given {
+    fn rebalance(op: &Op) -> Delivery {
         let known = Some(op.invoked.seq).filter(|&invoked| invoked > 0);
-        Given {
+        Delivery {
             invoked: known.unwrap_or(op.completed.seq),
             first: -1,
             next: -1,
@@ -88,7 +89,7 @@ impl Given {
     }
 
     /// Whether this is a rebalance marker.
-    pub fn begins_anew(&self) -> bool {
+    pub fn is_rebalance(&self) -> bool {
         self.next < 0
     }
 }
@@ -98,15 +99,15 @@ impl Given {
 pub(crate) struct GroupOffsets<'h> {
     by_group: BTreeMap<(&'h str, KeyId), Vec<Entry>>,
     /// The deliveries to each group, in the order of the polls' invocations.
-    given: FxHashMap<(&'h str, KeyId), Vec<Given>>,
+    delivered: FxHashMap<(&'h str, KeyId), Vec<Delivery>>,
     /// By group, the invocations of polls with an unknown result, ascending.
-    doubt: FxHashMap<&'h str, Vec<u32>>,
+    unknown_polls: FxHashMap<&'h str, Vec<u32>>,
     /// Commit attempts whose offsets are not recorded, as (invocation, completion).
     unknown: Vec<(u32, u32)>,
     /// The run's configuration disables auto-commit.
-    by_hand: bool,
+    manual_commit: bool,
     /// The run's configuration enables auto-commit.
-    by_itself: bool,
+    auto_commit: bool,
     /// The group of each process.
     groups: Vec<Option<&'h str>>,
 }
@@ -115,21 +116,25 @@ impl<'h> GroupOffsets<'h> {
     /// Collects the entries and deliveries of all groups.
     pub fn collect(history: &'h History) -> GroupOffsets<'h> {
         let mut all = GroupOffsets {
-            by_hand: history.auto_commits() == Some(false),
-            by_itself: history.auto_commits() == Some(true),
+            manual_commit: history.auto_commits() == Some(false),
+            auto_commit: history.auto_commits() == Some(true),
             ..GroupOffsets::default()
         };
         let mut sent = history.details.iter().map(|detail| &detail.sent_offsets);
         if history.group_offsets.is_empty() && sent.all(Vec::is_empty) {
             return all;
         }
-        let mut told = history.group_offsets.iter().peekable();
+        let mut recorded = history.group_offsets.iter().peekable();
         let groups = groups_of_processes(history);
         let mut resumed = Resumed::default();
         for (id, op) in history.iter() {
             match op.function {
                 Function::CommitOffsets | Function::FetchOffsets => {
-                    all.note_told(history, (id, op), told.next_if(|told| told.op == id));
+                    all.note_offsets(
+                        history,
+                        (id, op),
+                        recorded.next_if(|recorded| recorded.op == id),
+                    );
                 }
                 Function::Txn => all.note_sent(history, (id, op)),
                 _ => {}
@@ -139,17 +144,17 @@ impl<'h> GroupOffsets<'h> {
             let Some(group) = own.or(groups[op.process.at()]) else {
                 continue;
             };
-            all.note_given(history, op, group);
-            resumed.look(history, op, |(source, reached), key, offset, since| {
+            all.note_deliveries(history, op, group);
+            resumed.scan(history, op, |(source, reached), key, offset, since| {
                 let mut entry = entry(id, op, offset, source);
                 (entry.invoked, entry.proven, entry.reached) = (since, false, reached);
                 all.add((group, key), entry);
             });
         }
-        all.given
+        all.delivered
             .values_mut()
             .for_each(|polls| polls.sort_unstable());
-        all.doubt
+        all.unknown_polls
             .values_mut()
             .for_each(|polls| polls.sort_unstable());
         all.groups = groups;
@@ -160,22 +165,28 @@ impl<'h> GroupOffsets<'h> {
     }
 
     /// Records the offsets that an operation committed or fetched.
-    fn note_told(&mut self, history: &History, (id, op): (OpId, &Op), told: Option<&'h Told>) {
+    fn note_offsets(
+        &mut self,
+        history: &History,
+        (id, op): (OpId, &Op),
+        recorded: Option<&'h RecordedOffsets>,
+    ) {
         let source = source(op);
         let attempt = source == Source::Attempt;
-        let Some(told) = told.filter(|told| !attempt || !told.offsets.is_empty()) else {
+        let Some(recorded) = recorded.filter(|recorded| !attempt || !recorded.offsets.is_empty())
+        else {
             // The committed offsets are unknown.
             self.unknown
-                .extend(attempt.then_some((op.invoked.seq, over(op))));
+                .extend(attempt.then_some((op.invoked.seq, completed(op))));
             return;
         };
         // In a partial history, the missing offsets may be in another part.
-        if told.offsets.is_empty() && source == Source::Answer && !history.partial {
-            self.nothing(&told.group, entry(id, op, -1, source));
+        if recorded.offsets.is_empty() && source == Source::Fetched && !history.partial {
+            self.note_no_offsets(&recorded.group, entry(id, op, -1, source));
         }
-        for &(key, offset) in &told.offsets {
+        for &(key, offset) in &recorded.offsets {
             let entry = entry(id, op, offset.unwrap_or(-1), source);
-            self.add((&told.group, key), entry);
+            self.add((&recorded.group, key), entry);
         }
     }
 
@@ -187,7 +198,7 @@ impl<'h> GroupOffsets<'h> {
         };
         let mut groups = detail.sent_offsets.iter();
         if source == Source::Attempt && groups.any(|(_, offsets)| offsets.is_empty()) {
-            self.unknown.push((op.invoked.seq, over(op)));
+            self.unknown.push((op.invoked.seq, completed(op)));
         }
         for (group, key, offset) in detail.offsets_to_commit() {
             let mut entry = entry(id, op, offset, source);
@@ -196,7 +207,7 @@ impl<'h> GroupOffsets<'h> {
         }
     }
 
-    fn note_given(&mut self, history: &History, op: &Op, group: &'h str) {
+    fn note_deliveries(&mut self, history: &History, op: &Op, group: &'h str) {
         if !op.function.is_data() {
             return;
         }
@@ -206,36 +217,42 @@ impl<'h> GroupOffsets<'h> {
         };
         let undecided = matches!(op.outcome, Outcome::Info | Outcome::Open);
         if undecided && op.function != Function::Send && polls().next().is_none() {
-            self.doubt.entry(group).or_default().push(op.invoked.seq);
+            self.unknown_polls
+                .entry(group)
+                .or_default()
+                .push(op.invoked.seq);
         }
         let moved = history.detail(op).map(|detail| &detail.rebalanced);
         for &key in moved.into_iter().flatten() {
-            if let Some(polls) = self.given.get_mut(&(group, key)) {
-                polls.push(Given::anew(op));
+            if let Some(polls) = self.delivered.get_mut(&(group, key)) {
+                polls.push(Delivery::rebalance(op));
             }
         }
         for run in polls() {
             let offsets = history.records(run).iter().map(|record| record.offset);
             let (first, last) = (offsets.clone().min(), offsets.max());
             if let (Some(first), Some(last)) = (first, last.filter(|&last| last >= 0)) {
-                self.given.entry((group, run.key)).or_default().push(Given {
-                    invoked: op.invoked.seq,
-                    first: first.max(0),
-                    next: last.saturating_add(1),
-                    process: op.process,
-                });
+                self.delivered
+                    .entry((group, run.key))
+                    .or_default()
+                    .push(Delivery {
+                        invoked: op.invoked.seq,
+                        first: first.max(0),
+                        next: last.saturating_add(1),
+                        process: op.process,
+                    });
             }
         }
     }
 
     /// The deliveries of a key to a group.
-    pub fn given(&self, group: &'h str, key: KeyId) -> &[Given] {
-        self.given.get(&(group, key)).map_or(&[], Vec::as_slice)
+    pub fn delivered(&self, group: &'h str, key: KeyId) -> &[Delivery] {
+        self.delivered.get(&(group, key)).map_or(&[], Vec::as_slice)
     }
 
     /// The first event from which the deliveries to a group are unknown.
-    pub fn doubt(&self, group: &str) -> u32 {
-        let polls = self.doubt.get(group);
+    pub fn unknown_polls(&self, group: &str) -> u32 {
+        let polls = self.unknown_polls.get(group);
         polls
             .and_then(|polls| polls.first().copied())
             .unwrap_or(u32::MAX)
@@ -249,36 +266,36 @@ impl<'h> GroupOffsets<'h> {
         (from, to): (u32, u32),
         offset: impl Fn(i64) -> bool,
     ) -> bool {
-        if self.by_hand {
+        if self.manual_commit {
             return false;
         }
-        let unknown = self.doubt.get(group).map_or(&[][..], Vec::as_slice);
+        let unknown = self.unknown_polls.get(group).map_or(&[][..], Vec::as_slice);
         let next = unknown.partition_point(|&invoked| invoked <= from);
-        let polls = self.given(group, key).iter();
-        let mut polls = polls.filter(|poll| !poll.begins_anew());
+        let polls = self.delivered(group, key).iter();
+        let mut polls = polls.filter(|poll| !poll.is_rebalance());
         unknown.get(next).is_some_and(|&invoked| invoked < to)
             || polls.any(|poll| poll.invoked > from && poll.invoked < to && offset(poll.next))
     }
 
     /// Whether auto-commit is known to be enabled.
-    pub fn commits_by_itself(&self) -> bool {
-        self.by_itself
+    pub fn auto_commit_enabled(&self) -> bool {
+        self.auto_commit
     }
 
     /// Whether auto-commit may be enabled.
-    pub fn may_commit_by_itself(&self) -> bool {
-        !self.by_hand
+    pub fn auto_commit_possible(&self) -> bool {
+        !self.manual_commit
     }
 
     fn add(&mut self, of: (&'h str, KeyId), entry: Entry) {
         // An offset fetch without a response proves nothing.
-        if entry.proven || entry.source != Source::Answer {
+        if entry.proven || entry.source != Source::Fetched {
             self.by_group.entry(of).or_default().push(entry);
         }
     }
 
     /// Records a response that a group has no committed offsets at all.
-    fn nothing(&mut self, group: &str, entry: Entry) {
+    fn note_no_offsets(&mut self, group: &str, entry: Entry) {
         let of_group = self.by_group.iter_mut().filter(|((of, _), _)| *of == group);
         for (_, entries) in of_group.filter(|_| entry.proven) {
             entries.push(entry);
@@ -310,48 +327,50 @@ impl<'h> GroupOffsets<'h> {
         let Some(group) = group else {
             return false;
         };
-        let told = self.of(group, key).iter();
-        let told = told.filter(|entry| matches!(entry.source, Source::Attempt | Source::Answer));
-        let known = |entry: &Entry| entry.proven && entry.offset >= 0 && entry.over < between.0;
-        let untold = |entry: &Entry| entry.source == Source::Attempt && entry.offset < 0;
-        if !told.clone().any(known)
-            || told.clone().any(untold)
+        let recorded = self.of(group, key).iter();
+        let recorded =
+            recorded.filter(|entry| matches!(entry.source, Source::Attempt | Source::Fetched));
+        let known =
+            |entry: &Entry| entry.proven && entry.offset >= 0 && entry.completed < between.0;
+        let unknown_offset = |entry: &Entry| entry.source == Source::Attempt && entry.offset < 0;
+        if !recorded.clone().any(known)
+            || recorded.clone().any(unknown_offset)
             || self.unknown_between(0, between.1)
-            || self.doubt(group) < between.1
+            || self.unknown_polls(group) < between.1
         {
             return false;
         }
         // A consumer resumes at the first record at or after the committed offset.
         let offsets = &facts.key(key).log.offsets;
         let leads = |at: i64| at <= first && offsets.after(at - 1) == Some(first);
-        let mut told = told.filter(|entry| entry.invoked < between.1);
+        let mut recorded = recorded.filter(|entry| entry.invoked < between.1);
         // Auto-commit may also commit a position in the middle of a poll's records.
-        let within = |poll: &Given| {
+        let within = |poll: &Delivery| {
             let last = offsets.before(first).map_or(0, |last| last + 1);
             poll.invoked < between.1 && poll.first < first && poll.next >= last
         };
-        let mut given = self.given(group, key).iter();
-        let by_itself = !self.by_hand && given.any(within);
-        !by_itself && !told.any(|entry| leads(entry.offset))
+        let mut delivered = self.delivered(group, key).iter();
+        let auto_commit = !self.manual_commit && delivered.any(within);
+        !auto_commit && !recorded.any(|entry| leads(entry.offset))
     }
 
     /// Whether an unknown offset may have been committed between two moments.
     pub fn unknown_between(&self, from: u32, to: u32) -> bool {
         self.unknown
             .iter()
-            .any(|&(invoked, over)| over > from && invoked < to)
+            .any(|&(invoked, completed)| completed > from && invoked < to)
     }
 }
 
 fn source(op: &Op) -> Source {
     match (op.function, op.outcome) {
-        (Function::FetchOffsets, _) => Source::Answer,
-        (_, Outcome::Fail) => Source::Refused,
+        (Function::FetchOffsets, _) => Source::Fetched,
+        (_, Outcome::Fail) => Source::Failed,
         _ => Source::Attempt,
     }
 }
 
-fn over(op: &Op) -> u32 {
+fn completed(op: &Op) -> u32 {
     match op.outcome {
         Outcome::Ok | Outcome::Fail => op.completed.seq,
         Outcome::Info | Outcome::Open => u32::MAX,
@@ -363,7 +382,7 @@ fn entry(id: OpId, op: &Op, offset: i64, source: Source) -> Entry {
         op: id,
         offset,
         invoked: op.invoked.seq,
-        over: over(op),
+        completed: completed(op),
         source,
         proven: op.outcome == Outcome::Ok,
         reached: None,
@@ -383,14 +402,14 @@ struct Resumed {
 }
 
 impl Resumed {
-    /// Calls `tell` for each resume position, with its source and the consumer's previous position,
-    /// the key, the first offset, and the earliest moment at which the consumer may have fetched
-    /// the committed offset.
-    fn look(
+    /// Calls `visit` for each resume position, with its source and the consumer's previous
+    /// position, the key, the first offset, and the earliest moment at which the consumer may have
+    /// fetched the committed offset.
+    fn scan(
         &mut self,
         history: &History,
         op: &Op,
-        mut tell: impl FnMut((Source, Option<i64>), KeyId, i64, u32),
+        mut visit: impl FnMut((Source, Option<i64>), KeyId, i64, u32),
     ) {
         let (process, detail) = (op.process, history.detail(op));
         // A consumer that seeks or assigns keys manually may resume anywhere.
@@ -410,10 +429,10 @@ impl Resumed {
         }
         let rebalanced = detail.map_or(&[][..], |detail| &detail.rebalanced);
         // The records may predate the rebalance, unless it is the key's first assignment.
-        let mut given_now = Vec::new();
+        let mut first_assigned = Vec::new();
         for &key in rebalanced {
             if self.moved.insert((process, key), op.invoked.seq).is_none() {
-                given_now.push(key);
+                first_assigned.push(key);
             }
         }
         let polls = history.runs(op).iter();
@@ -432,23 +451,23 @@ impl Resumed {
             let before = self.known.get(&of).copied();
             // A consumer that already had the key may have received these records before the
             // rebalance.
-            let doubtful = now && before.is_some();
-            let known = if doubtful { 0 } else { since };
+            let ambiguous = now && before.is_some();
+            let known = if ambiguous { 0 } else { since };
             self.known.insert(of, (known, next));
-            if doubtful || before.is_some_and(|(known, _)| known == since) {
+            if ambiguous || before.is_some_and(|(known, _)| known == since) {
                 continue;
             }
             let source = match before {
                 Some((_, reached)) if reached == first.offset => Source::Continued,
                 _ => Source::Resumed,
             };
-            let since = if now && !given_now.contains(&run.key) {
+            let since = if now && !first_assigned.contains(&run.key) {
                 subscribed
             } else {
                 since
             };
             let reached = before.map(|(_, reached)| reached);
-            tell((source, reached), run.key, first.offset, since);
+            visit((source, reached), run.key, first.offset, since);
         }
     }
 }
@@ -464,9 +483,9 @@ fn groups_of_processes(history: &History) -> Vec<Option<&str>> {
             groups[op.process.at()].get_or_insert(group);
         }
     }
-    for told in &history.group_offsets {
-        let process = history.op(told.op).process;
-        groups[process.at()].get_or_insert(told.group.as_str());
+    for recorded in &history.group_offsets {
+        let process = history.op(recorded.op).process;
+        groups[process.at()].get_or_insert(recorded.group.as_str());
     }
     groups
 }

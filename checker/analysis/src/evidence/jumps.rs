@@ -59,7 +59,7 @@ impl Jump {
 
     /// Whether none of the skipped messages was ever delivered. They are then lost, if anything,
     /// rather than skipped.
-    fn passes_losses_alone(&self, facts: &Facts) -> bool {
+    fn skips_only_undelivered(&self, facts: &Facts) -> bool {
         let facts = facts.key(self.key);
         let mut between = self.from.1 + 1..self.to.1;
         between.all(|index| !facts.at_index(index).read())
@@ -194,7 +194,7 @@ struct Walk<'f, 'h> {
     /// the log. Empty in the Jepsen dialect.
     follows: Vec<Marks>,
     /// The keys that an operation reads, each with its index in the process's `polled` list.
-    goes_on: Vec<(KeyId, Option<usize>)>,
+    contiguous: Vec<(KeyId, Option<usize>)>,
 }
 
 impl Jumps {
@@ -211,12 +211,14 @@ impl Jumps {
             sent: Vec::new(),
             empty: Vec::new(),
             follows: if own { follows.collect() } else { Vec::new() },
-            goes_on: Vec::new(),
+            contiguous: Vec::new(),
         };
         let last = facts.history.last_ops();
-        let mut passes = passes_begun(facts).into_iter().peekable();
+        let mut full_reads = full_read_starts(facts).into_iter().peekable();
         for (id, op) in facts.history.iter() {
-            while let Some((_, process)) = passes.next_if(|&(at, _)| own && at < op.completed.seq) {
+            while let Some((_, process)) =
+                full_reads.next_if(|&(at, _)| own && at < op.completed.seq)
+            {
                 if let Some(last) = walk.by_process.get_mut(&process) {
                     last.polled.clear();
                     last.sent.retain(|(_, sent)| outlasts_reading(facts, sent));
@@ -272,18 +274,18 @@ impl Jumps {
                 let skipped = skipped.map(|last| facts.key(step.key).log.offsets.at(last));
                 // A consumer whose position was deleted follows `auto.offset.reset`.
                 let position = Some(step.from.0.offset + 1);
-                let stands = |start| skipped >= Some(start) && position >= Some(start);
-                let there = skipped.is_none() || deleted.is_none_or(stands);
+                let retained = |start| skipped >= Some(start) && position >= Some(start);
+                let there = skipped.is_none() || deleted.is_none_or(retained);
                 let may_be_lost = facts.acks == Acks::Nobody || facts.in_transactions(step.key);
                 let weak = weak && step.delta() > 1 && may_be_lost;
-                there && !(weak && step.passes_losses_alone(facts))
+                there && !(weak && step.skips_only_undelivered(facts))
             });
         }
     }
 }
 
 /// The invocation and process of each full read. A full read starts from the beginning.
-fn passes_begun(facts: &Facts) -> Vec<(u32, ProcessId)> {
+fn full_read_starts(facts: &Facts) -> Vec<(u32, ProcessId)> {
     let drains = facts
         .history
         .iter()
@@ -320,7 +322,7 @@ impl Walk<'_, '_> {
     }
 
     fn data(&mut self, id: OpId, op: &Op) {
-        if self.reads_on(id, op) {
+        if self.polls_contiguously(id, op) {
             return;
         }
         self.within(id, op);
@@ -342,7 +344,7 @@ impl Walk<'_, '_> {
     /// The fast path: whether the operation only polls, and continues each key from its process's
     /// position (if any) without a gap. Most operations do and yield no step, so their records need
     /// not be examined one by one.
-    fn reads_on(&mut self, id: OpId, op: &Op) -> bool {
+    fn polls_contiguously(&mut self, id: OpId, op: &Op) -> bool {
         let runs = self.facts.history.runs(op);
         let polls = runs.iter().all(|run| run.kind == RunKind::Poll);
         if self.follows.is_empty() || !polls {
@@ -353,11 +355,11 @@ impl Walk<'_, '_> {
         }
         let read = runs.iter().filter(|run| run.len > 0);
         let known = &mut self.by_process.entry(op.process).or_default().polled;
-        self.goes_on.clear();
+        self.contiguous.clear();
         for run in read.clone() {
             let last = known.iter().position(|polled| polled.key == run.key);
             let follows = &self.follows[run.key.at()];
-            let goes_on = match last {
+            let contiguous = match last {
                 Some(last) => {
                     let next = known[last].last.at + 1;
                     next == run.start && follows.has_all(run.start, run.len)
@@ -367,15 +369,15 @@ impl Walk<'_, '_> {
                     numbers[0] != NONE && follows.has_all(run.start + 1, run.len - 1)
                 }
             };
-            if !goes_on || self.goes_on.iter().any(|&(key, _)| key == run.key) {
+            if !contiguous || self.contiguous.iter().any(|&(key, _)| key == run.key) {
                 return false;
             }
-            self.goes_on.push((run.key, last));
+            self.contiguous.push((run.key, last));
         }
         if op.outcome != Outcome::Ok {
             return true;
         }
-        for (run, &(key, last)) in read.zip(&self.goes_on) {
+        for (run, &(key, last)) in read.zip(&self.contiguous) {
             let at = run.start + run.len - 1;
             match last {
                 Some(last) => known[last].move_to(id, at),

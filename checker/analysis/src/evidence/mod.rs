@@ -1,15 +1,15 @@
 //! Evidence that several analyses need besides the facts, collected once. Nothing here reports a
 //! finding.
 
-pub mod claims;
+pub mod full_reads;
 pub mod group_offsets;
 pub mod jumps;
-pub mod named_ends;
+pub mod losses;
 pub mod observed;
-pub mod passes;
 pub mod presence;
 pub mod reach;
 pub mod rebalances;
+pub mod reported_watermarks;
 pub mod retention;
 pub mod terms;
 pub mod topics;

@@ -2,7 +2,7 @@
 
 use checker_history::KeyId;
 
-use super::passes::read_is_proof;
+use super::full_reads::read_is_proof;
 use crate::facts::{Facts, KeyFacts, Message, NONE};
 use crate::findings::About;
 

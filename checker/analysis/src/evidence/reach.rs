@@ -10,12 +10,12 @@ use checker_history::{Function, History, Op, OpId, Outcome, Record, RunKind, Sam
 use super::watermarks::{Frontiers, Watermarks};
 use crate::facts::{Dialect, Facts};
 use crate::findings::{Details, Finding};
-use crate::realtime_lag::{self, Reach, RealtimeLag, WorstInTime};
+use crate::realtime_lag::{self, Reach, RealtimeLag, WorstLag};
 
 /// Calls `visit` for each operation that carries messages, in order.
 pub(crate) fn walk(
     history: &History,
-    lag: &mut Option<WorstInTime>,
+    lag: &mut Option<WorstLag>,
     mut visit: impl FnMut(OpId, &Op, &[Reach]),
 ) {
     let last = history.last_ops();
@@ -67,7 +67,7 @@ pub(crate) fn collect(facts: &Facts, watermarks: &Watermarks) -> (Reached, Optio
     };
     let mut lag = None;
     if facts.dialect == Dialect::Own {
-        lag = WorstInTime::new(history);
+        lag = WorstLag::new(history);
         let asked = !history.samples.is_empty();
         walk(history, &mut lag, |id, op, runs| {
             if asked && op.outcome != Outcome::Open {
@@ -112,13 +112,13 @@ pub(crate) fn uncovered<'w>(
     watermarks: &'w Watermarks,
     known: &Frontiers,
 ) -> impl Iterator<Item = Uncovered<'w>> {
-    watermarks.iter().flat_map(move |(key, answers)| {
-        let all = answers.answers.iter().enumerate();
-        all.filter_map(move |(position, answer)| {
-            let sample = &answer.sample;
+    watermarks.iter().flat_map(move |(key, responses)| {
+        let all = responses.answers.iter().enumerate();
+        all.filter_map(move |(position, response)| {
+            let sample = &response.sample;
             let watermark = sample.high_watermark?;
-            let (offset, known_by) = known.before(key, answer.invoked)?;
-            let uncovered = watermark <= offset && answers.speaks_for_leader(position, offset);
+            let (offset, known_by) = known.before(key, response.invoked)?;
+            let uncovered = watermark <= offset && responses.is_from_leader(position, offset);
             uncovered.then_some(Uncovered {
                 sample,
                 offset,

@@ -75,10 +75,10 @@ impl<'h> Rebalances<'h> {
 
     /// Whether a step is known to have no excuse: there was no rebalance, or none that can have led
     /// to where the consumer resumed.
-    pub fn excuse_nothing(&self, facts: &Facts<'h>, watermarks: &Watermarks, step: &Jump) -> bool {
+    pub fn is_inexcusable(&self, facts: &Facts<'h>, watermarks: &Watermarks, step: &Jump) -> bool {
         let to = facts.history.op(step.to_op);
         // A group in the same run does not excuse consumers outside it.
-        let outside = |attached: &Vec<(u32, bool)>| attached.iter().all(|&(_, by_hand)| by_hand);
+        let outside = |attached: &Vec<(u32, bool)>| attached.iter().all(|&(_, manual)| manual);
         if facts.history.has_members() && self.attached.get(&to.process).is_some_and(outside) {
             return true;
         }
@@ -135,8 +135,8 @@ impl<'h> Rebalances<'h> {
         };
         let subscribed = before.checked_sub(1).map_or(0, |last| attached[last].0);
         let since = logged.partition_point(|at| *at < subscribed);
-        let given = logged.get(since) == Some(&from.completed.seq);
-        let after = since + usize::from(given);
+        let assigned = logged.get(since) == Some(&from.completed.seq);
+        let after = since + usize::from(assigned);
         logged[0] <= from.completed.seq && !logged[after..].iter().any(within)
     }
 }

@@ -17,14 +17,14 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 /// The moments at which brokers are known to have lost leadership of every partition that they did
 /// not claim then.
-pub(super) struct Resignations {
+pub(super) struct LeadershipLosses {
     /// By broker, ascending: its kills, and its responses with an error for a partition.
     by_broker: FxHashMap<i64, Vec<u32>>,
     /// The starts of restarts of all brokers.
     restarts: Vec<u32>,
 }
 
-impl Resignations {
+impl LeadershipLosses {
     pub fn of(history: &History) -> Self {
         let mut by_broker: FxHashMap<i64, Vec<u32>> = FxHashMap::default();
         let with_offsets: FxHashSet<_> = history.samples.iter().map(|one| one.op).collect();
@@ -72,13 +72,13 @@ pub(super) struct Claim {
     pub watermark: Option<i64>,
 }
 
-/// For each claim, the highest watermark that its broker goes on to report before it resigns.
-fn watermarks_ahead(claims: &[Claim], resignations: &Resignations) -> Vec<Option<i64>> {
+/// For each claim, the highest watermark that its broker reports later in the same leadership.
+fn watermarks_ahead(claims: &[Claim], leadership_losses: &LeadershipLosses) -> Vec<Option<i64>> {
     let mut ahead = vec![None; claims.len()];
     let mut next_of: FxHashMap<i64, usize> = FxHashMap::default();
     for (at, claim) in claims.iter().enumerate().rev() {
         let next = next_of.insert(claim.broker, at);
-        if let Some(next) = next.filter(|&next| !resignations.between(claim, &claims[next])) {
+        if let Some(next) = next.filter(|&next| !leadership_losses.between(claim, &claims[next])) {
             ahead[at] = ahead[next].max(claims[next].watermark);
         }
     }
@@ -88,13 +88,13 @@ fn watermarks_ahead(claims: &[Claim], resignations: &Resignations) -> Vec<Option
 /// The term of each claim that can be attributed to the leader of its time.
 pub(super) fn infer(
     claims: &[Claim],
-    resignations: &Resignations,
+    leadership_losses: &LeadershipLosses,
     cut_off: bool,
 ) -> Vec<Option<i64>> {
     if claims.len() < 2 {
         return vec![None; claims.len()];
     }
-    let ahead = watermarks_ahead(claims, resignations);
+    let ahead = watermarks_ahead(claims, leadership_losses);
     let mut terms = Vec::with_capacity(claims.len());
     let mut current: Option<(i64, i64)> = None;
     let mut highest = None;
@@ -108,9 +108,10 @@ pub(super) fn infer(
         let mut took_over = false;
         for claim in streak {
             let before = last_of.insert(claim.broker, terms.len());
-            let resigned = before.is_none_or(|at| resignations.between(&claims[at], claim));
+            let lost_leadership =
+                before.is_none_or(|at| leadership_losses.between(&claims[at], claim));
             let leads = current.is_some_and(|(leader, _)| leader == claim.broker);
-            let is_new = resigned || !leads && claim.watermark > highest;
+            let is_new = lost_leadership || !leads && claim.watermark > highest;
             if is_new && confirmed && !took_over {
                 current = Some((claim.broker, current.map_or(0, |(_, term)| term + 1)));
             }
@@ -133,8 +134,8 @@ mod tests {
 
     fn terms(text: &str) -> Vec<Option<i64>> {
         let watermarks = Watermarks::collect(&script(text));
-        let answers = &watermarks.of(KeyId(0)).answers;
-        answers.iter().map(|answer| answer.term).collect()
+        let responses = &watermarks.of(KeyId(0)).answers;
+        responses.iter().map(|response| response.term).collect()
     }
 
     const AS_FOLLOWER: &str =

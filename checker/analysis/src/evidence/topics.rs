@@ -23,7 +23,7 @@ pub(crate) struct Topic<'h> {
     /// The changes that may have taken effect.
     pub(crate) changes: Vec<Observed<'h>>,
     /// By broker, since the last fault.
-    answers: BTreeMap<Option<i64>, Vec<Observed<'h>>>,
+    responses: BTreeMap<Option<i64>, Vec<Observed<'h>>>,
 }
 
 /// Returns `None` if nothing can be checked: a fault is still active, or a change's content is
@@ -52,8 +52,8 @@ pub(crate) fn collect(history: &History) -> Option<BTreeMap<&str, Topic<'_>>> {
             && op.invoked.seq > calm
             && let Some(state) = history.topic_state(op)
         {
-            let answers = &mut topics.entry(&state.topic).or_default().answers;
-            answers.entry(state.asked).or_default().push((id, state));
+            let responses = &mut topics.entry(&state.topic).or_default().responses;
+            responses.entry(state.asked).or_default().push((id, state));
         }
     }
     Some(topics)
@@ -76,17 +76,18 @@ impl<'h> Topic<'h> {
 
     /// A broker that keeps contradicting a change, with the change and its first and last such
     /// response.
-    pub(crate) fn denial(
+    pub(crate) fn contradiction(
         &self,
         history: &History,
         change: OpId,
         wrong: impl Fn(&TopicState) -> bool,
     ) -> Option<(Option<i64>, [OpId; 3])> {
-        let denies =
-            |(id, told): &&Observed| wrong(told) && history.op(change).precedes(history.op(*id));
-        self.answers.iter().find_map(|(broker, answers)| {
-            let mut denials = answers.iter().rev().take_while(denies);
-            let (last, first) = (denials.next()?.0, denials.last()?.0);
+        let contradicts = |(id, reported): &&Observed| {
+            wrong(reported) && history.op(change).precedes(history.op(*id))
+        };
+        self.responses.iter().find_map(|(broker, responses)| {
+            let mut contradictions = responses.iter().rev().take_while(contradicts);
+            let (last, first) = (contradictions.next()?.0, contradictions.last()?.0);
             let (from, to) = (
                 history.op(first).completed.time,
                 history.op(last).invoked.time,
@@ -97,7 +98,7 @@ impl<'h> Topic<'h> {
     }
 }
 
-/// The detail of a [`Topic::denial`].
+/// The detail of a [`Topic::contradiction`].
 pub(crate) fn details<'h>(
     history: &'h History,
     topic: &str,

@@ -2,17 +2,17 @@
 //!
 //! Only order decides what a response proves, never a time threshold: something *completed* before
 //! the request was *invoked*. A response may also come from a deposed leader that has not yet
-//! learned of its successor: see [`KeyAnswers::speaks_for_leader`].
+//! learned of its successor: see [`KeyResponses::is_from_leader`].
 
 use std::cell::LazyCell;
 
 use checker_history::{History, KeyId, OpId, Sample};
 
-use super::terms::{self, Resignations};
+use super::terms::{self, LeadershipLosses};
 
 /// One ListOffsets response for a key, with its position in real time.
 #[derive(Clone, Copy, Debug)]
-pub struct Answer {
+pub struct ListOffsetsResponse {
     /// The response's content.
     pub sample: Sample,
     /// When the request was invoked.
@@ -24,7 +24,7 @@ pub struct Answer {
     pub term: Option<i64>,
 }
 
-impl Answer {
+impl ListOffsetsResponse {
     /// Whether the responding broker names another broker as the leader, so that its high watermark
     /// lags.
     #[must_use]
@@ -36,9 +36,9 @@ impl Answer {
 
 /// The ListOffsets responses for one key, in order of arrival.
 #[derive(Debug, Default)]
-pub struct KeyAnswers {
+pub struct KeyResponses {
     /// All responses.
-    pub answers: Vec<Answer>,
+    pub answers: Vec<ListOffsetsResponse>,
     /// The highest log start offset in any response.
     pub log_start: Option<i64>,
     /// Records may be deleted: the run's settings allow it, or are unknown.
@@ -51,7 +51,7 @@ pub struct KeyAnswers {
     cut_off: bool,
     /// The highest leader epoch in any response.
     pub highest_epoch: Option<i64>,
-    /// The highest [`Answer::term`] in any response.
+    /// The highest [`ListOffsetsResponse::term`] in any response.
     pub highest_term: Option<i64>,
     /// The highest high watermark in any response.
     pub highest_watermark: Option<i64>,
@@ -70,20 +70,20 @@ pub struct KeyAnswers {
 /// The ListOffsets responses by key.
 #[derive(Debug, Default)]
 pub struct Watermarks {
-    keys: Vec<KeyAnswers>,
+    keys: Vec<KeyResponses>,
 }
 
 impl Watermarks {
     /// Groups a history's samples by key.
     #[must_use]
     pub fn collect(history: &History) -> Watermarks {
-        let mut keys: Vec<KeyAnswers> = Vec::new();
-        keys.resize_with(history.keys().len(), KeyAnswers::default);
+        let mut keys: Vec<KeyResponses> = Vec::new();
+        keys.resize_with(history.keys().len(), KeyResponses::default);
         for &sample in &history.samples {
             let op = history.op(sample.op);
             let (invoked, completed) = (op.invoked.seq, op.completed.seq);
             let key = &mut keys[sample.key.at()];
-            key.answers.push(Answer {
+            key.answers.push(ListOffsetsResponse {
                 sample,
                 invoked,
                 completed,
@@ -97,12 +97,16 @@ impl Watermarks {
         let (deletes, cut_off) = (history.deletes_records(), history.cut_off());
         let restarts = history.restarts();
         let restarted = restarts.map(|(from, to)| to.unwrap_or(from)).max();
-        let resignations = LazyCell::new(|| Resignations::of(history));
+        let leadership_losses = LazyCell::new(|| LeadershipLosses::of(history));
         for key in &mut keys {
             if key.highest_epoch.is_none() && !key.answers.is_empty() {
-                key.infer_terms(&resignations, cut_off);
+                key.infer_terms(&leadership_losses, cut_off);
             }
-            key.highest_term = key.answers.iter().filter_map(|answer| answer.term).max();
+            key.highest_term = key
+                .answers
+                .iter()
+                .filter_map(|response| response.term)
+                .max();
             key.deletes = deletes;
             key.expires = expires;
             key.cut_off = cut_off;
@@ -115,12 +119,12 @@ impl Watermarks {
 
     /// The responses for one key.
     #[must_use]
-    pub fn of(&self, key: KeyId) -> &KeyAnswers {
+    pub fn of(&self, key: KeyId) -> &KeyResponses {
         &self.keys[key.at()]
     }
 
     /// Every key that has a response.
-    pub fn iter(&self) -> impl Iterator<Item = (KeyId, &KeyAnswers)> {
+    pub fn iter(&self) -> impl Iterator<Item = (KeyId, &KeyResponses)> {
         let keys = self
             .keys
             .iter()
@@ -130,7 +134,7 @@ impl Watermarks {
     }
 }
 
-impl KeyAnswers {
+impl KeyResponses {
     /// The offset below which records may have been deleted by the event `moment`: the highest log
     /// start offset in any earlier response. If retention may delete records, a deletion may be
     /// more recent, so the bound is the last leader's next response. Without one, in a run known to
@@ -139,14 +143,16 @@ impl KeyAnswers {
     #[must_use]
     pub fn deleted_below(&self, moment: u32) -> Option<i64> {
         let after = self.last_leader.partition_point(|&(at, _)| at <= moment);
-        let asked_after = self.last_leader.get(after);
-        if self.expires && asked_after.is_none() {
+        let next_response = self.last_leader.get(after);
+        if self.expires && next_response.is_none() {
             return Some(i64::MAX);
         }
-        let answered_before = |answer: &Answer| answer.completed < moment;
+        let responded_before = |response: &ListOffsetsResponse| response.completed < moment;
         let until = match self.deletes {
-            true => asked_after.map_or(self.answers.len(), |&(_, position)| position as usize + 1),
-            false => self.answers.partition_point(answered_before),
+            true => {
+                next_response.map_or(self.answers.len(), |&(_, position)| position as usize + 1)
+            }
+            false => self.answers.partition_point(responded_before),
         };
         self.start_until[..until].last().copied().flatten()
     }
@@ -154,13 +160,13 @@ impl KeyAnswers {
     /// A response, requested after `moment`, whose log start offset is above `offset`: the first
     /// one above it, or else the last response.
     #[must_use]
-    pub fn begins_above(&self, offset: i64, moment: u32) -> Option<&Answer> {
+    pub fn begins_above(&self, offset: i64, moment: u32) -> Option<&ListOffsetsResponse> {
         let first = self
             .start_until
             .partition_point(|&start| start <= Some(offset));
         let two = [self.answers.get(first), self.answers.last()];
         let mut two = two.into_iter().flatten();
-        two.find(|answer| answer.sample.log_start > Some(offset) && answer.invoked > moment)
+        two.find(|response| response.sample.log_start > Some(offset) && response.invoked > moment)
     }
 
     /// The number of responses completed before the event `until` that had a higher leader epoch
@@ -169,8 +175,8 @@ impl KeyAnswers {
     pub fn epochs_begun(&self, until: u32) -> u64 {
         let mut known = None;
         let mut begun = 0;
-        let answers = self.answers.iter().filter(|a| a.completed < until);
-        for epoch in answers.filter_map(|answer| answer.term) {
+        let responses = self.answers.iter().filter(|a| a.completed < until);
+        for epoch in responses.filter_map(|response| response.term) {
             begun += u64::from(known.is_some_and(|known| epoch > known));
             known = known.max(Some(epoch));
         }
@@ -188,23 +194,23 @@ impl KeyAnswers {
     /// later covers the offset in its own epoch was the leader all along. If the run was cut off,
     /// the absence of a successor proves nothing.
     #[must_use]
-    pub fn speaks_for_leader(&self, position: usize, offset: i64) -> bool {
-        self.speaks_for_leader_by(position, offset, |sample| sample.high_watermark)
+    pub fn is_from_leader(&self, position: usize, offset: i64) -> bool {
+        self.is_from_leader_by(position, offset, |sample| sample.high_watermark)
     }
 
-    /// Like [`Self::speaks_for_leader`], but `end` selects the offset in a response that must cover
+    /// Like [`Self::is_from_leader`], but `end` selects the offset in a response that must cover
     /// `offset`.
-    pub(crate) fn speaks_for_leader_by(
+    pub(crate) fn is_from_leader_by(
         &self,
         position: usize,
         offset: i64,
         end: fn(&Sample) -> Option<i64>,
     ) -> bool {
-        let answer = &self.answers[position];
-        let Some(epoch) = answer.term else {
+        let response = &self.answers[position];
+        let Some(epoch) = response.term else {
             return false;
         };
-        if self.outdated[position] || answer.is_of_follower() {
+        if self.outdated[position] || response.is_of_follower() {
             return false;
         }
         let successor = self.next_higher[position] as usize;
@@ -214,35 +220,35 @@ impl KeyAnswers {
         self.answers[position + 1..successor].iter().any(|later| {
             later.term == Some(epoch)
                 && end(&later.sample).is_some_and(|end| end > offset)
-                && later.invoked > answer.completed
+                && later.invoked > response.completed
         })
     }
 
-    fn infer_terms(&mut self, resignations: &Resignations, cut_off: bool) {
-        let claim = |answer: &Answer| {
-            let broker = answer.sample.asked.or(answer.sample.leader);
+    fn infer_terms(&mut self, leadership_losses: &LeadershipLosses, cut_off: bool) {
+        let claim = |response: &ListOffsetsResponse| {
+            let broker = response.sample.asked.or(response.sample.leader);
             Some(terms::Claim {
-                broker: broker.filter(|&broker| broker >= 0 && !answer.is_of_follower())?,
-                completed: answer.completed,
-                watermark: answer.sample.high_watermark,
+                broker: broker.filter(|&broker| broker >= 0 && !response.is_of_follower())?,
+                completed: response.completed,
+                watermark: response.sample.high_watermark,
             })
         };
         let claims: Vec<terms::Claim> = self.answers.iter().filter_map(claim).collect();
         let claiming = self.answers.iter_mut().filter(|one| claim(one).is_some());
-        for (answer, term) in claiming.zip(terms::infer(&claims, resignations, cut_off)) {
-            answer.term = term;
+        for (response, term) in claiming.zip(terms::infer(&claims, leadership_losses, cut_off)) {
+            response.term = term;
         }
     }
 
-    /// Precomputes the tables for [`KeyAnswers::deleted_below`], which may be called as often as
+    /// Precomputes the tables for [`KeyResponses::deleted_below`], which may be called as often as
     /// there are responses.
     fn note_starts(&mut self) {
         let (mut start, mut asked) = (None, 0);
-        for (position, answer) in (0..).zip(&self.answers) {
-            start = start.max(answer.sample.log_start);
+        for (position, response) in (0..).zip(&self.answers) {
+            start = start.max(response.sample.log_start);
             self.start_until.push(start);
-            if answer.term == self.highest_term {
-                asked = asked.max(answer.invoked);
+            if response.term == self.highest_term {
+                asked = asked.max(response.invoked);
                 self.last_leader.push((asked, position));
             }
         }
@@ -251,10 +257,10 @@ impl KeyAnswers {
     /// Precomputes `outdated` and `next_higher`, to avoid comparing each response with all others.
     fn compare_epochs(&mut self) {
         let mut highest = None;
-        let mut waiting: Vec<u32> = Vec::new(); // Their epochs do not grow.
+        let mut waiting: Vec<u32> = Vec::new(); // Their epochs are non-increasing.
         self.next_higher = vec![self.answers.len() as u32; self.answers.len()];
-        for (at, answer) in self.answers.iter().enumerate() {
-            let epoch = answer.term;
+        for (at, response) in self.answers.iter().enumerate() {
+            let epoch = response.term;
             self.outdated.push(epoch < highest);
             highest = highest.max(epoch);
             while let Some(&before) = waiting.last()
@@ -268,18 +274,21 @@ impl KeyAnswers {
     }
 
     /// Calls `judge` for each response, with all responses that arrived before its request.
-    pub fn after_settled<'a>(&'a self, mut judge: impl FnMut(&'a Answer, &[&'a Answer])) {
-        let mut by_invocation: Vec<&Answer> = self.answers.iter().collect();
-        if !by_invocation.is_sorted_by_key(|answer| answer.invoked) {
-            by_invocation.sort_by_key(|answer| answer.invoked);
+    pub fn after_settled<'a>(
+        &'a self,
+        mut judge: impl FnMut(&'a ListOffsetsResponse, &[&'a ListOffsetsResponse]),
+    ) {
+        let mut by_invocation: Vec<&ListOffsetsResponse> = self.answers.iter().collect();
+        if !by_invocation.is_sorted_by_key(|response| response.invoked) {
+            by_invocation.sort_by_key(|response| response.invoked);
         }
         let mut settled = Vec::new();
         let mut arriving = self.answers.iter().peekable();
-        for answer in by_invocation {
-            while let Some(earlier) = arriving.next_if(|other| other.completed < answer.invoked) {
+        for response in by_invocation {
+            while let Some(earlier) = arriving.next_if(|other| other.completed < response.invoked) {
                 settled.push(earlier);
             }
-            judge(answer, &settled);
+            judge(response, &settled);
         }
     }
 }
@@ -299,8 +308,8 @@ impl Frontiers {
     /// Creates frontiers with no known offsets.
     #[must_use]
     pub fn new(watermarks: &Watermarks) -> Frontiers {
-        let answers = watermarks.keys.iter().flat_map(|key| &key.answers);
-        let mut asked: Vec<u32> = answers.map(|answer| answer.invoked).collect();
+        let responses = watermarks.keys.iter().flat_map(|key| &key.answers);
+        let mut asked: Vec<u32> = responses.map(|response| response.invoked).collect();
         asked.sort_unstable();
         asked.dedup();
         Frontiers {
@@ -323,11 +332,11 @@ impl Frontiers {
         {
             self.passed += 1;
         }
-        let asked_last = self.passed.checked_sub(1).map(|at| self.asked[at]);
+        let last_request = self.passed.checked_sub(1).map(|at| self.asked[at]);
         let steps = &mut self.steps[key.at()];
         match steps.last_mut() {
             // No request was invoked since the previous step, so this step replaces it.
-            Some(last) if asked_last.is_none_or(|asked| asked <= last.0) => {
+            Some(last) if last_request.is_none_or(|asked| asked <= last.0) => {
                 *last = (moment, offset, op);
             }
             _ => steps.push((moment, offset, op)),
@@ -344,6 +353,15 @@ impl Frontiers {
     }
 }
 
+impl KeyResponses {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `is_from_leader`"]
+    #[must_use]
+    pub fn speaks_for_leader(&self, position: usize, offset: i64) -> bool {
+        self.is_from_leader(position, offset)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -351,9 +369,11 @@ mod tests {
     use super::*;
     use checker_history::script::script;
 
-    /// A naive implementation of [`KeyAnswers::deleted_below`].
-    fn by_definition(key: &KeyAnswers, moment: u32) -> Option<i64> {
-        let after = |answer: &Answer| answer.invoked > moment && answer.term == key.highest_term;
+    /// A naive implementation of [`KeyResponses::deleted_below`].
+    fn by_definition(key: &KeyResponses, moment: u32) -> Option<i64> {
+        let after = |response: &ListOffsetsResponse| {
+            response.invoked > moment && response.term == key.highest_term
+        };
         if key.expires && !key.answers.iter().any(after) {
             return Some(i64::MAX);
         }
@@ -362,16 +382,16 @@ mod tests {
             false => key
                 .answers
                 .iter()
-                .position(|answer| answer.completed >= moment),
+                .position(|response| response.completed >= moment),
         };
         let known = key.answers.iter().take(until.unwrap_or(key.answers.len()));
-        known.filter_map(|answer| answer.sample.log_start).max()
+        known.filter_map(|response| response.sample.log_start).max()
     }
 
     proptest! {
         #[test]
-        fn what_may_be_deleted_is_looked_up(
-            answers in proptest::collection::vec((0usize..4, 0i64..9, 0i64..4), 0..12),
+        fn deleted_below_matches_its_definition(
+            responses in proptest::collection::vec((0usize..4, 0i64..9, 0i64..4), 0..12),
             settings in prop::sample::select(vec![
                 "{}",
                 r#"{"topic-config":{}}"#,
@@ -385,7 +405,7 @@ mod tests {
                 r#"{{"process":"sampler","type":"ok","f":"config","value":{settings}}}"#
             )];
             let mut waiting: [Option<String>; 4] = Default::default();
-            for (process, start, epoch) in answers {
+            for (process, start, epoch) in responses {
                 lines.extend(waiting[process].take().map(|value| event(process, "ok", value)));
                 lines.push(event(process, "invoke", "null".to_owned()));
                 waiting[process] = Some(format!(

@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_dealt_is_gathered_in_order() {
+    fn sharded_items_are_gathered_in_order() {
         for log2 in 0..4 {
             let shards = Shards { log2 };
             for count in 0..20 {

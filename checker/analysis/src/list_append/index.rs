@@ -83,7 +83,7 @@ impl<'h> Lists<'h> {
                         RunKind::Append | RunKind::Read | RunKind::ReadUnknown
                     );
                     if of_lists && Some(shards.shard(run.key)) == shard {
-                        keys[shards.place(run.key)].take_in(history, id, op, at);
+                        keys[shards.place(run.key)].add_run(history, id, op, at);
                     }
                 }
             }
@@ -221,7 +221,7 @@ impl KeyRecords {
     }
 
     /// Processes the operation's run at position `at`.
-    fn take_in(&mut self, history: &History, id: OpId, op: &Op, at: usize) {
+    fn add_run(&mut self, history: &History, id: OpId, op: &Op, at: usize) {
         let (runs, key) = (history.runs(op), &mut self.lists);
         let run = &runs[at];
         let numbers = arena::beside_run(&mut self.numbers, run);
@@ -253,8 +253,8 @@ impl KeyRecords {
                 element.appends += 1;
                 let possible = matches!(op.outcome, Outcome::Ok | Outcome::Info);
                 // A failed transaction wrote nothing that others can see.
-                let tells = op.outcome != Outcome::Open && (possible || !element.possible);
-                if tells || element.writer == NONE {
+                let overrides = op.outcome != Outcome::Open && (possible || !element.possible);
+                if overrides || element.writer == NONE {
                     element.writer = id.0;
                     element.possible = possible;
                     let later = runs[at + 1..].iter();

@@ -496,7 +496,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_cycle_rules_out() {
+    fn a_cycle_rules_out_models() {
         let (weakest, others) = ruled_out(["G-single-item"]);
         assert_eq!(weakest, Names::from(["consistent-view", "repeatable-read"]));
         assert!(others.contains("serializable") && !others.contains("read-committed"));
@@ -506,7 +506,7 @@ mod tests {
     }
 
     #[test]
-    fn what_still_stands() {
+    fn the_strongest_remaining_models() {
         assert_eq!(standing(&Names::new()), ["strong-serializable"]);
         let (weakest, stronger) = ruled_out(["G2-item"]);
         let left = standing(&(&weakest | &stronger));

@@ -7,18 +7,18 @@ use crate::findings::Finding;
 
 /// The offsets that an operation committed or fetched for the finding's key and group. `None` is a
 /// response without a committed offset.
-pub fn offsets_told(raw: &Lookup, op: &Op, finding: &Finding) -> Vec<Option<i64>> {
+pub fn offsets_of(raw: &Lookup, op: &Op, finding: &Finding) -> Vec<Option<i64>> {
     let group = text(finding, "group");
     let mut all = Vec::new();
-    let answers = raw.history.group_offsets.iter();
-    for answer in answers.filter(|told| told.group == group) {
-        if raw.history.op(answer.op).index != op.index {
+    let entries = raw.history.group_offsets.iter();
+    for entry in entries.filter(|entry| entry.group == group) {
+        if raw.history.op(entry.op).index != op.index {
             continue;
         }
-        let of_key = answer.offsets.iter();
+        let of_key = entry.offsets.iter();
         let of_key = of_key.filter(|(key, _)| Some(*key) == finding.key);
         all.extend(of_key.map(|&(_, offset)| offset));
-        all.extend(answer.offsets.is_empty().then_some(None));
+        all.extend(entry.offsets.is_empty().then_some(None));
     }
     let sent = raw.history.detail(op).map(|detail| &detail.sent_offsets);
     let sent = sent.into_iter().flatten().filter(|(of, _)| of == group);

@@ -20,7 +20,7 @@ pub fn samples<'r>(
 }
 
 /// Whether a message was sent to that offset, or polled there.
-pub fn stands_at(seen: &Seen, offset: i64) -> bool {
+pub fn seen_at(seen: &Seen, offset: i64) -> bool {
     let mut all = seen.sends.iter().chain(&seen.polls);
     all.any(|&(_, at)| at == Some(offset))
 }
@@ -74,9 +74,9 @@ pub fn jump_holds(raw: &Lookup, finding: &Finding, run: RunKind, wrong: fn(i64) 
 /// cover.
 pub fn uncovered_holds(raw: &Lookup, finding: &Finding, by: &str, run: RunKind) -> Claim {
     let known = raw.op(finding, by).ok_or("somebody knew the offset")?;
-    let asked = raw.op(finding, "op").ok_or("somebody was asked")?;
+    let queried = raw.op(finding, "op").ok_or("somebody was asked")?;
     claim(
-        known.precedes(asked),
+        known.precedes(queried),
         "it was known before the watermark was asked for",
     )?;
     let (offset, watermark) = (
@@ -97,16 +97,16 @@ pub fn uncovered_holds(raw: &Lookup, finding: &Finding, by: &str, run: RunKind) 
         records.any(|record| record.offset() == offset),
         "the operation has that offset",
     )?;
-    let says = samples(raw, asked, finding).any(|sample| sample.high_watermark == watermark);
-    claim(says, "that is what was answered")
+    let reports = samples(raw, queried, finding).any(|sample| sample.high_watermark == watermark);
+    claim(reports, "that is what was answered")
 }
 
-/// Confirms that the value that `said` selects decreased between two responses. If the finding
+/// Confirms that the value that `select` returns decreased between two responses. If the finding
 /// names one broker, both must come from it.
 pub fn regression_holds(
     raw: &Lookup,
     finding: &Finding,
-    said: impl Fn(&Sample) -> Option<i64>,
+    select: impl Fn(&Sample) -> Option<i64>,
 ) -> Claim {
     let [earlier, later] = raw.ops(finding, "ops")[..] else {
         return Err("it names two answers");
@@ -119,24 +119,24 @@ pub fn regression_holds(
         integer(finding, "from") > integer(finding, "to"),
         "the second is lower",
     )?;
-    let asked = integer(finding, "asked");
-    let says = |op: &Op, field: &str| {
+    let queried = integer(finding, "asked");
+    let reports = |op: &Op, field: &str| {
         let value = integer(finding, field);
         samples(raw, op, finding)
-            .any(|sample| said(sample) == value && (asked.is_none() || sample.asked == asked))
+            .any(|sample| select(sample) == value && (queried.is_none() || sample.asked == queried))
     };
     claim(
-        says(earlier, "from") && says(later, "to"),
+        reports(earlier, "from") && reports(later, "to"),
         "that is what was answered",
     )
 }
 
 /// Confirms that a topic change was acknowledged, and that one broker contradicted it twice, far
 /// enough apart.
-pub fn denial_holds(
+pub fn contradiction_holds(
     raw: &Lookup,
     finding: &Finding,
-    denies: impl Fn(&TopicState, &TopicState) -> bool,
+    contradicts: impl Fn(&TopicState, &TopicState) -> bool,
 ) -> Claim {
     let [change, first, last] = raw.ops(finding, "ops")[..] else {
         return Err("it names three operations");
@@ -151,12 +151,15 @@ pub fn denial_holds(
             .ok_or("each ended ok, about that topic")
     };
     let wanted = state(change)?;
-    for told in [state(first)?, state(last)?] {
+    for reported in [state(first)?, state(last)?] {
         claim(
-            told.asked == integer(finding, "asked"),
+            reported.asked == integer(finding, "asked"),
             "that broker answered",
         )?;
-        claim(denies(wanted, told), "the answers contradict the change")?;
+        claim(
+            contradicts(wanted, reported),
+            "the answers contradict the change",
+        )?;
     }
     let apart = last.invoked.time.saturating_sub(first.completed.time);
     claim(

@@ -28,24 +28,24 @@ pub struct Seen {
 }
 
 /// A bit filter that rejects nearly all unwanted items before the hash lookup.
-struct Sieve(Vec<u64>);
+struct BitFilter(Vec<u64>);
 
-impl Sieve {
+impl BitFilter {
     /// The filter's size in bits.
     const BITS: u64 = 1 << 16;
 
-    fn of(wanted: impl Iterator<Item = u64>) -> Sieve {
-        let mut words = vec![0; (Sieve::BITS / 64) as usize];
+    fn of(wanted: impl Iterator<Item = u64>) -> BitFilter {
+        let mut words = vec![0; (BitFilter::BITS / 64) as usize];
         for number in wanted {
-            let bit = number % Sieve::BITS;
+            let bit = number % BitFilter::BITS;
             words[(bit / 64) as usize] |= 1 << (bit % 64);
         }
-        Sieve(words)
+        BitFilter(words)
     }
 
     #[inline]
-    fn passes(&self, number: u64) -> bool {
-        let bit = number % Sieve::BITS;
+    fn may_contain(&self, number: u64) -> bool {
+        let bit = number % BitFilter::BITS;
         self.0[(bit / 64) as usize] & 1 << (bit % 64) != 0
     }
 }
@@ -78,17 +78,17 @@ impl<'h> Lookup<'h> {
         if wanted.is_empty() && raw.seen.is_empty() {
             return raw;
         }
-        let operations = Sieve::of(wanted.keys().map(|&index| index as u64));
-        let messages = Sieve::of(raw.seen.keys().map(|(_, value)| value.code()));
+        let operations = BitFilter::of(wanted.keys().map(|&index| index as u64));
+        let messages = BitFilter::of(raw.seen.keys().map(|(_, value)| value.code()));
         // Most records are read several times, and stored once.
         let wanted_records = match raw.seen.is_empty() {
             true => Marked::default(),
             false => history
                 .records
-                .marked(|record| messages.passes(record.value.code())),
+                .marked(|record| messages.may_contain(record.value.code())),
         };
         for (id, op) in history.iter() {
-            if operations.passes(op.index as u64) && wanted.contains_key(&op.index) {
+            if operations.may_contain(op.index as u64) && wanted.contains_key(&op.index) {
                 raw.by_index.insert(op.index, id);
             }
             if op.function.is_data() && !raw.seen.is_empty() {

@@ -26,7 +26,7 @@ const TEXT: &str = "
 ";
 
 #[test]
-fn what_the_analyses_find_holds() {
+fn real_findings_pass_the_recheck() {
     let history = script(TEXT);
     let facts = Facts::derive(&history, Dialect::Own);
     let (findings, _) = crate::run(&facts, &Strict, &Options::default());
@@ -35,7 +35,7 @@ fn what_the_analyses_find_holds() {
 }
 
 #[test]
-fn an_invented_finding_is_loud() {
+fn a_false_finding_is_an_error() {
     let history = script(TEXT);
     let value = |value: i64| Value::inline(value).expect("small");
     let claims = [
@@ -115,7 +115,7 @@ fn other(value: &Json) -> Json {
 }
 
 #[test]
-fn every_type_is_looked_up_and_a_witness_that_was_tampered_with_is_refused() {
+fn every_type_is_rechecked_and_a_tampered_witness_is_rejected() {
     let mut seen = 0;
     for (model, &kind) in ["kafka", "list-append"]
         .iter()

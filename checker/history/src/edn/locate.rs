@@ -15,14 +15,14 @@ pub(crate) enum PathSegment {
 }
 
 /// The path to the value at a byte of an event.
-pub(crate) fn way_to(event: &[u8], at: usize) -> Vec<PathSegment> {
-    let mut way = Vec::new();
+pub(crate) fn path_to(event: &[u8], at: usize) -> Vec<PathSegment> {
+    let mut path = Vec::new();
     // Follow it as far as it is well-formed.
-    let _ = walk(&mut Scanner::new(event), at, &mut way);
-    way
+    let _ = walk(&mut Scanner::new(event), at, &mut path);
+    path
 }
 
-fn walk(scanner: &mut Scanner, at: usize, way: &mut Vec<PathSegment>) -> Scan<()> {
+fn walk(scanner: &mut Scanner, at: usize, path: &mut Vec<PathSegment>) -> Scan<()> {
     let object = match scanner.peek() {
         Some(b'{') => true,
         Some(b'[') => false,
@@ -44,8 +44,8 @@ fn walk(scanner: &mut Scanner, at: usize, way: &mut Vec<PathSegment>) -> Scan<()
             return Ok(());
         }
         if scanner.skip().is_err() || scanner.at() > at {
-            way.push(step);
-            return walk(&mut inside, at, way);
+            path.push(step);
+            return walk(&mut inside, at, path);
         }
         if !scanner.more(close, "`,` or the closing bracket")? {
             return Ok(());
@@ -55,9 +55,9 @@ fn walk(scanner: &mut Scanner, at: usize, way: &mut Vec<PathSegment>) -> Scan<()
 }
 
 /// The position in a form's text at which a path ends, as far as the form matches the path.
-pub(crate) fn place(text: &[u8], way: &[PathSegment]) -> usize {
+pub(crate) fn place(text: &[u8], path: &[PathSegment]) -> usize {
     let mut at = 0;
-    let mut left = way.iter();
+    let mut left = path.iter();
     loop {
         let mut parser = Parser::new(&text[at..]);
         let first = parser.peek().ok().flatten();
@@ -107,15 +107,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_stands_in_an_event_stands_in_its_operation() {
+    fn event_positions_map_to_operation_positions() {
         let event = br#"{"f":"txn","value":[["append",1,1],["poll",{"7":[[0,true]]}],["w",2,2]]}"#;
         let text = b"#jepsen.history.Op{:index 1, :value [[:append 1 1]\n [:poll {7 [[0 true]]}] \
             ([:w 2 2])], :f :txn}";
         let found = |part: &str| {
             let whole = String::from_utf8_lossy(event);
             let at = whole.find(part).expect("it is there");
-            let way = way_to(event, at);
-            let place = place(text, &way);
+            let path = path_to(event, at);
+            let place = place(text, &path);
             String::from_utf8_lossy(&text[place..]).into_owned()
         };
         assert!(found("true").starts_with("true]]}"), "{}", found("true"));
@@ -123,6 +123,6 @@ mod tests {
         assert!(found("\"txn").starts_with(":txn"));
         // If the form does not match the path, the last matching position is used.
         assert!(found("2,2").starts_with("([:w 2 2])"), "{}", found("2,2"));
-        assert_eq!(way_to(event, 0), []);
+        assert_eq!(path_to(event, 0), []);
     }
 }

@@ -27,7 +27,7 @@ fn a_hash_within_a_word_is_a_part_of_it() {
 }
 
 #[test]
-fn a_key_that_stands_twice_is_an_error() {
+fn a_duplicate_key_is_an_error() {
     let many = (0..40).map(|n| format!("{n} {n} ")).collect::<String>();
     for text in ["{:type :ok :type :fail}", &format!("{{{many} 7 0}}")] {
         let fault = Parser::new(text.as_bytes())
@@ -39,7 +39,7 @@ fn a_key_that_stands_twice_is_an_error() {
 }
 
 #[test]
-fn every_sort_of_form() {
+fn every_kind_of_form() {
     let text =
         r#"{:a [1 -2 1.5 nil true], "b\n\u00e9" #{:x/y}, (f \a \newline) #inst "2026", [] 5N}"#;
     let form = parse(text);
@@ -52,7 +52,7 @@ fn every_sort_of_form() {
 }
 
 #[test]
-fn faults_say_where_and_whether_the_text_was_cut_off() {
+fn errors_report_position_and_truncation() {
     let text = "{:type :ok\n :value [[:send 0 [1 2]]";
     for cut in 1..text.len() {
         let mut parser = Parser::new(&text.as_bytes()[..cut]);
@@ -70,7 +70,7 @@ fn faults_say_where_and_whether_the_text_was_cut_off() {
 }
 
 #[test]
-fn an_operation_of_jepsen_is_an_event_of_ours() {
+fn a_jepsen_operation_converts_to_an_event() {
     let text = "#jepsen.history.Op{:index 3, :time 9, :type :ok, :process 1, :f :txn, \
                 :value [[:send 0 [5 7]] [:poll {0 [[5 7]], \"t-1\" []}] [:poll]], \
                 :error [:timeout \"x\"], :rebalance-log [{:keys [0]}], :seek-to-beginning? true}";
@@ -91,7 +91,7 @@ fn an_operation_of_jepsen_is_an_event_of_ours() {
 }
 
 #[test]
-fn lists_are_as_good_as_vectors_where_a_history_has_lists() {
+fn lists_and_vectors_are_equivalent_where_a_history_has_lists() {
     // As the client for Redpanda writes them.
     let text = "{:type :ok, :f :txn, :value ([:send 0 (5 7)] (:poll {0 ([5 7] (6 8))}) [:r 1 (2 3)]), \
                 :rebalance-log ({:type :assigned, :keys (0 1)}), :error (:x)}";
@@ -109,7 +109,7 @@ fn lists_are_as_good_as_vectors_where_a_history_has_lists() {
 }
 
 #[test]
-fn a_key_is_spelled_the_same_wherever_it_stands() {
+fn a_key_is_spelled_the_same_in_every_position() {
     let spelled = |text: &str| op(&serde_json::from_str(text).expect("JSON")).expect("an object");
     let sent = spelled(r#"{"f": "txn", "value": [["send", "7", 1], ["poll", {"7": [[0, 1]]}]]}"#);
     let shown = sent.to_string();
@@ -222,7 +222,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_written_is_read_again(form in form()) {
+    fn printed_forms_round_trip(form in form()) {
         prop_assert_eq!(parse(&form.to_string()), form);
     }
 

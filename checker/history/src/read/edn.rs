@@ -9,7 +9,7 @@ use std::io::{Cursor, Read};
 
 use checker_base::CheckError;
 
-use super::beside::Beside;
+use super::companion::Companion;
 use super::forms::{Form, Forms, shown};
 use super::printed::{Printed, is_printed};
 use super::scan::{Fault, Scanner};
@@ -17,7 +17,7 @@ use super::{FIRST_BYTES, event, unreadable};
 use crate::History;
 use crate::batch::Batch;
 use crate::build::Builder;
-use crate::edn::locate::{PathSegment, place, way_to};
+use crate::edn::locate::{PathSegment, path_to, place};
 use crate::edn::{Edn, json};
 
 /// Reads a history in EDN; `name` is used in error messages.
@@ -25,18 +25,18 @@ use crate::edn::{Edn, json};
 /// # Errors
 /// [`CheckError`] names the file and, for malformed content, the line and column.
 pub fn read_edn(reader: impl Read, name: &str) -> Result<History, CheckError> {
-    read_beside(reader, name, None)
+    read_with_companion(reader, name, None)
 }
 
 /// Like [`read_edn`], with corrections from the companion `history.txt`.
-pub(super) fn read_beside(
+pub(super) fn read_with_companion(
     reader: impl Read,
     name: &str,
-    mut beside: Option<Beside>,
+    mut companion: Option<Companion>,
 ) -> Result<History, CheckError> {
     let mut builder = Builder::default();
     let mut batch = Batch::default();
-    let whole = each_op(reader, name, beside.as_mut(), |op, place| {
+    let whole = each_op(reader, name, companion.as_mut(), |op, place| {
         let event = place.event(op)?;
         if let Err(fault) = event::event(&mut batch, Scanner::new(event.as_bytes())) {
             return Err(place.malformed(&event, *fault));
@@ -52,7 +52,7 @@ pub(super) fn read_beside(
     let mut history = builder.finish();
     history
         .remarks
-        .extend(beside.and_then(|beside| beside.remark()));
+        .extend(companion.and_then(|companion| companion.remark()));
     Ok(history)
 }
 
@@ -79,14 +79,14 @@ impl FormLocation<'_> {
 
     /// Reports an error in the converted event at the corresponding position in the operation.
     fn malformed(&self, event: &str, fault: Fault) -> CheckError {
-        let way = way_to(event.as_bytes(), fault.at);
+        let path = path_to(event.as_bytes(), fault.at);
         let value = PathSegment::Member("value".to_owned());
-        let way = match (self.at_value, way.split_first()) {
+        let path = match (self.at_value, path.split_first()) {
             (true, Some((first, rest))) if *first == value => rest,
             (true, _) => &[],
-            (false, _) => &way[..],
+            (false, _) => &path[..],
         };
-        let at = place(self.text, way);
+        let at = place(self.text, path);
         self.error(at, fault.field, fault.expected.into_owned())
     }
 
@@ -143,7 +143,7 @@ impl<R: Read> Ops<'_, R> {
 pub(super) fn each_op<R: Read>(
     mut reader: R,
     name: &str,
-    mut beside: Option<&mut Beside>,
+    mut companion: Option<&mut Companion>,
     mut take: impl FnMut(&Edn, &FormLocation) -> Result<(), CheckError>,
 ) -> Result<bool, CheckError> {
     let mut first = Vec::new();
@@ -157,8 +157,8 @@ pub(super) fn each_op<R: Read>(
     };
     let mut number = 0;
     while let Some(mut form) = ops.next()? {
-        if let Some(beside) = &mut beside {
-            beside.correct(number, &mut form.edn);
+        if let Some(companion) = &mut companion {
+            companion.correct(number, &mut form.edn);
         }
         number += 1;
         let place = FormLocation {

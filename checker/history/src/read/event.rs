@@ -151,13 +151,13 @@ fn field<'a>(batch: &mut Batch, scanner: &mut Scanner<'a>, fields: &mut Fields<'
                 (detail.rebalanced, detail.assigned) = log;
             }
         }
-        _ => return beside_value(scanner, fields, name),
+        _ => return extra_field(scanner, fields, name),
     }
     Ok(())
 }
 
 /// Parses the rarer extra fields. A field of an unexpected shape is kept as it is.
-fn beside_value<'a>(scanner: &mut Scanner<'a>, fields: &mut Fields<'a>, name: &[u8]) -> Scan<()> {
+fn extra_field<'a>(scanner: &mut Scanner<'a>, fields: &mut Fields<'a>, name: &[u8]) -> Scan<()> {
     let carries_messages = fields
         .function
         .is_some_and(|(function, _)| function.is_data());
@@ -562,7 +562,7 @@ json!({"index": at, "time": at, "process": process, "type": "ok", "f": f, "value
     }
 
     #[test]
-    fn every_order_of_fields_gives_the_history_that_the_general_way_gives() {
+    fn the_fast_and_general_paths_agree_on_every_field_order() {
         let events = events();
         let read = |order, colon| {
             let text: String = events.iter().map(|one| line(one, order, colon)).collect();
@@ -581,7 +581,7 @@ json!({"index": at, "time": at, "process": process, "type": "ok", "f": f, "value
     }
 
     #[test]
-    fn the_short_way_takes_every_order() {
+    fn the_fast_path_accepts_every_order() {
         let (events, mut batch) = (events(), Batch::default());
         for order in orders() {
             // The first line makes the key known; the last leaves room for lookahead.
@@ -602,7 +602,7 @@ json!({"index": at, "time": at, "process": process, "type": "ok", "f": f, "value
     }
 
     #[test]
-    fn a_field_that_stands_twice_is_refused() {
+    fn a_duplicate_field_is_rejected() {
         let order = orders().next().unwrap();
         let event = &events()[0];
         for name in order {

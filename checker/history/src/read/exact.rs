@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tree_as_it_stands_or_its_fault() {
+    fn a_line_parses_exactly_or_fails() {
         let text = br#"{"a": [1, {"b": null}, "\u00e9"], "": true}"#;
         assert_eq!(
             object(text).expect("a tree"),

@@ -66,7 +66,7 @@ struct Joined<R> {
     /// The number of bytes read.
     at: u64,
     /// The starts of the lines in the output.
-    given: Vec<u64>,
+    output: Vec<u64>,
     /// The starts of the lines in the file.
     lines: Vec<u64>,
 }
@@ -81,7 +81,7 @@ impl<R: Read> Joined<R> {
             in_text: false,
             escaped: false,
             at: 0,
-            given: vec![0],
+            output: vec![0],
             lines: vec![0],
         }
     }
@@ -99,7 +99,7 @@ impl<R: Read> Joined<R> {
         }
         let list_begins = byte == b'[' && !self.begun;
         self.begun |= !byte.is_ascii_whitespace();
-        let given = match byte {
+        let output = match byte {
             _ if list_begins => {
                 self.in_list = true;
                 b' '
@@ -124,17 +124,17 @@ impl<R: Read> Joined<R> {
             b'\n' if self.depth > 0 || self.in_list => b' ',
             _ => byte,
         };
-        if given == b'\n' {
-            self.given.push(self.at);
+        if output == b'\n' {
+            self.output.push(self.at);
         }
-        given
+        output
     }
 
     /// Maps an error's position back to the file.
     fn in_file(&self, error: CheckError) -> CheckError {
         let place = |line: u64, column: usize| {
             let line = usize::try_from(line).unwrap_or(usize::MAX);
-            let begins = line.checked_sub(1).and_then(|line| self.given.get(line));
+            let begins = line.checked_sub(1).and_then(|line| self.output.get(line));
             let at = begins.copied().unwrap_or(self.at) + column as u64 - 1;
             let line = self.lines.partition_point(|&begins| begins <= at);
             let begins = self.lines[line - 1];
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn events_are_read_however_they_stand() {
+    fn events_are_read_in_any_layout() {
         let [a, b] = EVENTS;
         for text in [
             format!("{a}\n{b}\n"),
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_are_told_at_their_places_in_the_file() {
+    fn errors_have_their_positions_in_the_file() {
         let bad = EVENTS[1].replace("\"poll\", {", "\"pool\", {");
         let place = |text: &str| {
             let error = read_from(text.as_bytes(), "test").expect_err("there is no `pool`");

@@ -101,7 +101,7 @@ fn plain_send(batch: &mut Batch, scanner: &mut Scanner, index: u32) -> Option<()
 #[inline(always)]
 fn plain_poll(batch: &mut Batch, scanner: &mut Scanner, index: u32) -> Option<()> {
     if scanner.eat_exact(b"[\"poll\"]") {
-        batch.note_untold();
+        batch.note_missing_result();
         return Some(());
     }
     scanner.exact(b"[\"poll\",{")?;
@@ -286,12 +286,12 @@ fn send(batch: &mut Batch, scanner: &mut Scanner, index: u32) -> Scan<()> {
 /// `["poll"]`, `["poll", null]` or `["poll", {key: [[offset, v], ...], ...}]`.
 fn poll(batch: &mut Batch, scanner: &mut Scanner, index: u32) -> Scan<()> {
     if scanner.eat(b']') {
-        batch.note_untold();
+        batch.note_missing_result();
         return Ok(());
     }
     comma(scanner)?;
     if scanner.null()? {
-        batch.note_untold();
+        batch.note_missing_result();
         return close(scanner);
     }
     scanner.expect(b'{', "an object of records by key")?;

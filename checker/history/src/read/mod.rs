@@ -10,7 +10,7 @@
 //! time, known keys in one comparison, and lists by matching earlier reads (`repeats`). Anything
 //! else takes the general path (`scan`), with the same result. Each distinct error is parsed once.
 
-mod beside;
+mod companion;
 mod control;
 mod edn;
 mod event;
@@ -38,7 +38,7 @@ use crate::batch::Batch;
 use crate::build::Builder;
 use crate::compression::decompressed;
 use crate::select::Selection;
-use beside::Beside;
+use companion::Companion;
 use pieces::{LINE_BYTES_MAX, Piece, Pieces};
 use scan::{Fault, Scanner};
 
@@ -72,14 +72,15 @@ pub fn read_part(path: &Path, selection: Selection) -> Result<(History, Selectio
     let name = &source.name;
     let (history, selection) = match source.format {
         Format::Edn => {
-            let history = edn::read_beside(source.reader, name, Beside::of(&history_file(path)?))?;
+            let history =
+                edn::read_with_companion(source.reader, name, Companion::of(&history_file(path)?))?;
             (history, Selection::default())
         }
         Format::JsonLines => read_pieces(source.reader, name, selection)?,
     };
     let history = match path == Path::new(STDIN) {
-        true => order::hold(history, name)?,
-        false => order::put_right(history, &history_file(path)?)?,
+        true => order::require_order(history, name)?,
+        false => order::reorder(history, &history_file(path)?)?,
     };
     Ok((history, selection))
 }
@@ -147,7 +148,7 @@ impl Source {
         };
         if path == Path::new(STDIN) {
             let reader = decompressed(io::stdin()).map_err(unreadable(path))?;
-            return Source::told_apart(reader, STDIN).map_err(unreadable(path));
+            return Source::detect_format(reader, STDIN).map_err(unreadable(path));
         }
         let file = history_file(path)?;
         let opened = File::open(&file).map_err(unreadable(&file))?;
@@ -159,11 +160,11 @@ impl Source {
                 format,
                 reader,
             }),
-            None => Source::told_apart(reader, &name).map_err(unreadable(&file)),
+            None => Source::detect_format(reader, &name).map_err(unreadable(&file)),
         }
     }
 
-    fn told_apart(mut reader: Box<dyn Read>, name: &str) -> io::Result<Source> {
+    fn detect_format(mut reader: Box<dyn Read>, name: &str) -> io::Result<Source> {
         let mut first = Vec::new();
         reader.by_ref().take(FIRST_BYTES).read_to_end(&mut first)?;
         Ok(Source {
@@ -189,7 +190,7 @@ pub fn read_parallel(
         reason,
     })?;
     let (history, selection) = read_pieces(reader, name, selection)?;
-    Ok((order::hold(history, name)?, selection))
+    Ok((order::require_order(history, name)?, selection))
 }
 
 fn read_pieces(

@@ -21,8 +21,8 @@ use crate::{History, KeyId, Op, Process, ProcessId, RunKind, Value};
 const BYTES_MAX: u64 = 2 << 30;
 
 /// Rereads the history in order of its times or indices, if that is more plausible than file order.
-pub(super) fn put_right(history: History, file: &Path) -> Result<History, CheckError> {
-    if !is_doubtful(&history) {
+pub(super) fn reorder(history: History, file: &Path) -> Result<History, CheckError> {
+    if !is_suspect(&history) {
         return Ok(history);
     }
     let name = file.display().to_string();
@@ -49,10 +49,10 @@ pub(super) fn put_right(history: History, file: &Path) -> Result<History, CheckE
     ))
 }
 
-/// Like [`put_right`], for input that cannot be reread: rejects a history that is impossible in its
+/// Like [`reorder`], for input that cannot be reread: rejects a history that is impossible in its
 /// given order.
-pub(super) fn hold(history: History, name: &str) -> Result<History, CheckError> {
-    if !is_doubtful(&history) {
+pub(super) fn require_order(history: History, name: &str) -> Result<History, CheckError> {
+    if !is_suspect(&history) {
         return Ok(history);
     }
     if flaws(&history) == 0 {
@@ -70,7 +70,7 @@ fn remark(mut history: History, remark: &str) -> History {
 }
 
 /// Whether the event order is suspect: it is impossible, or no index confirms it.
-fn is_doubtful(history: &History) -> bool {
+fn is_suspect(history: &History) -> bool {
     history.disordered && !history.partial && (!history.indexed || flaws(history) > 0)
 }
 
@@ -130,14 +130,14 @@ fn order(heads: &[Head]) -> Option<Vec<usize>> {
             times[at] > highest - CLOCK_JITTER
         })
     };
-    let as_it_stands: Vec<usize> = (0..heads.len()).collect();
+    let file_order: Vec<usize> = (0..heads.len()).collect();
     let timed = times.last() != Some(&-1);
-    if timed && in_time(&as_it_stands) {
+    if timed && in_time(&file_order) {
         return None;
     }
     let indices: Option<Vec<i64>> = heads.iter().map(|head| head.index).collect();
     let by_index = indices.and_then(|indices| {
-        let mut order = as_it_stands.clone();
+        let mut order = file_order.clone();
         order.sort_by_key(|&at| indices[at]);
         let unique = order
             .windows(2)
@@ -145,11 +145,11 @@ fn order(heads: &[Head]) -> Option<Vec<usize>> {
         (unique && (!timed || in_time(&order))).then_some(order)
     });
     let order = by_index.or_else(|| {
-        let mut order = as_it_stands.clone();
+        let mut order = file_order.clone();
         order.sort_by_key(|&at| times[at]);
         timed.then_some(order)
     });
-    order.filter(|order| *order != as_it_stands)
+    order.filter(|order| *order != file_order)
 }
 
 /// Counts the impossibilities in a history's order: messages read before they were sent, operations
@@ -194,17 +194,17 @@ fn flaws(history: &History) -> usize {
 mod tests {
     use super::*;
 
-    fn heads(told: &[(Option<i64>, Option<i64>)]) -> Vec<Head> {
+    fn heads(fields: &[(Option<i64>, Option<i64>)]) -> Vec<Head> {
         let text = r#"{"process":0,"type":"ok","f":"send","value":[]}"#;
         let mut batch = Batch::default();
         event::event(&mut batch, Scanner::new(text.as_bytes())).expect("an event");
         let head = batch.events[0].head;
-        let told = told.iter().map(|&(index, time)| Head {
+        let fields = fields.iter().map(|&(index, time)| Head {
             index,
             time,
             ..head
         });
-        told.collect()
+        fields.collect()
     }
 
     #[test]

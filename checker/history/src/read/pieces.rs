@@ -62,7 +62,7 @@ impl Piece {
         self.lines = 0;
         self.stop = None;
         self.too_long = None;
-        self.batch.forget_places();
+        self.batch.forget_lists();
         let mut next = 0;
         while next < self.bytes.len() {
             let rest = &self.bytes[next..];

@@ -246,7 +246,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn numbers_are_what_they_say(a in number(), b in number(), rest in "[],} ]?[0-9,]{0,20}") {
+        fn numbers_parse_to_their_values(a in number(), b in number(), rest in "[],} ]?[0-9,]{0,20}") {
             let line = format!("[{a},{b}]{rest}");
             let mut scanner = Scanner::new(line.as_bytes());
             if let Some(record) = scanner.pair() {
@@ -260,7 +260,7 @@ mod tests {
         }
 
         #[test]
-        fn whatever_stands_there_is_taken_as_the_general_way_takes_it(
+        fn the_fast_and_general_paths_agree_on_any_input(
             text in "[\\[\\],0-9.eE\"-]{0,40}",
         ) {
             let line = text.as_bytes();
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn usual_records_take_the_short_way() {
+    fn usual_records_take_the_fast_path() {
         let line = format!("[12345,1234567],{}", " ".repeat(16));
         let mut scanner = Scanner::new(line.as_bytes());
         let record = scanner.pair().expect("a pair");

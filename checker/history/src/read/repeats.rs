@@ -87,7 +87,7 @@ mod tests {
     use crate::read::read_from;
 
     #[test]
-    fn a_list_that_was_taken_back_is_not_copied() {
+    fn a_discarded_list_is_not_copied() {
         let event = |list: &str| {
             format!(
                 r#"{{"index":1,"time":1,"process":0,"type":"ok","f":"txn","value":[["r",4,{list}]]}}"#
@@ -106,7 +106,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn lists_are_what_they_say_whatever_was_read_before(
+        fn lists_parse_the_same_whatever_was_read_before(
             lists in proptest::collection::vec(
                 (0u8..2, proptest::collection::vec(0u32..30, 0..6), any::<bool>()), 1..12),
             spaces in proptest::collection::vec(any::<bool>(), 12),
@@ -129,8 +129,8 @@ mod tests {
             for (op, (_, list)) in history.ops().iter().zip(&lists) {
                 let records = history.records(&history.runs(op)[0]).iter();
                 let read: Vec<_> = records.map(|record| record.value.as_integer()).collect();
-                let said: Vec<_> = list.iter().map(|&value| Some(i64::from(value))).collect();
-                prop_assert_eq!(read, said);
+                let proceed: Vec<_> = list.iter().map(|&value| Some(i64::from(value))).collect();
+                prop_assert_eq!(read, proceed);
             }
         }
     }

@@ -462,7 +462,7 @@ mod tests {
         }
 
         #[test]
-        fn whatever_serde_accepts_is_passed_over(
+        fn any_valid_json_is_skipped(
             numbers in proptest::collection::vec(any::<i64>(), 0..8),
             text in ".*",
         ) {

@@ -49,7 +49,7 @@ fn an_operation_is_its_invocation_and_its_completion() {
 }
 
 #[test]
-fn fields_may_stand_in_any_order() {
+fn fields_may_come_in_any_order() {
     let history = read(
         r#"{"value":[["poll",{"x":[[4,"a"],[5,null,{"corrupt":"crc"}]],"y":[]}]],"error":"e","f":"poll","type":"info","process":3}"#,
     )
@@ -88,7 +88,7 @@ fn a_drain_stays_open_around_its_polls() {
 }
 
 #[test]
-fn what_never_completed_comes_last_and_keeps_its_messages() {
+fn open_operations_come_last_and_keep_their_messages() {
     let history = read(
         r#"{"process":0,"type":"invoke","f":"send","value":[["send","x",1]]}
 {"process":1,"type":"invoke","f":"poll","value":[["poll"]]}
@@ -234,7 +234,7 @@ fn an_operation_in_edn_that_does_not_end_hides_no_others() {
 }
 
 #[test]
-fn who_has_no_name_may_have_begun_when_the_oldest_did() {
+fn an_unnamed_operation_may_have_begun_when_the_oldest_did() {
     let event = |kind: &str, value: &str| {
         format!(r#"{{"process":null,"type":"{kind}","f":"txn","value":{value}}}"#)
     };

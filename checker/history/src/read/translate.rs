@@ -9,7 +9,7 @@ use std::path::Path;
 
 use checker_base::CheckError;
 
-use super::beside::Beside;
+use super::companion::Companion;
 use super::edn::each_op;
 use super::forms::shown;
 use super::pieces::LINE_BYTES_MAX;
@@ -41,17 +41,17 @@ pub fn edn_file_to_jsonl(
     name: &str,
     out: &mut impl Write,
 ) -> Result<bool, CheckError> {
-    let mut beside = Beside::of(&history_file(path)?);
-    events(reader, name, beside.as_mut(), out)
+    let mut companion = Companion::of(&history_file(path)?);
+    events(reader, name, companion.as_mut(), out)
 }
 
 fn events(
     reader: impl Read,
     name: &str,
-    beside: Option<&mut Beside>,
+    companion: Option<&mut Companion>,
     out: &mut impl Write,
 ) -> Result<bool, CheckError> {
-    each_op(reader, name, beside, |op, place| {
+    each_op(reader, name, companion, |op, place| {
         let event = place.event(op)?;
         writeln!(out, "{event}").map_err(|reason| unreadable(name, reason))
     })
@@ -133,7 +133,7 @@ fn each_line(
     take: impl FnMut(&[u8], u64, bool) -> Result<bool, CheckError>,
 ) -> Result<bool, CheckError> {
     let taken = joined::lines(reader, name, |reader| each_of(reader, name, take));
-    taken.map(|(said, whole)| said && whole)
+    taken.map(|(proceed, whole)| proceed && whole)
 }
 
 fn each_of(

@@ -97,7 +97,7 @@ impl<F: FnMut(&mut Piece) -> bool> Workers<F> {
 
     /// Reads ahead of the other threads, and helps to parse when it is far enough ahead.
     fn read_all<R: Read>(&self, mut pieces: Pieces<R>) -> io::Result<()> {
-        let _panics = EndsAll(self);
+        let _panics = StopOnPanic(self);
         let mut number = 1;
         let mut queue = self.queue();
         while !queue.ended {
@@ -127,7 +127,7 @@ impl<F: FnMut(&mut Piece) -> bool> Workers<F> {
 
     /// Parses pieces until none are left.
     fn parse_all(&self) {
-        let _panics = EndsAll(self);
+        let _panics = StopOnPanic(self);
         let mut queue = self.queue();
         while !queue.ended {
             if let Some(next) = queue.read.pop_front() {
@@ -184,9 +184,9 @@ impl Queue {
 }
 
 /// Stops all threads if one panics. They would otherwise wait forever for its piece.
-struct EndsAll<'a, F: FnMut(&mut Piece) -> bool>(&'a Workers<F>);
+struct StopOnPanic<'a, F: FnMut(&mut Piece) -> bool>(&'a Workers<F>);
 
-impl<F: FnMut(&mut Piece) -> bool> Drop for EndsAll<'_, F> {
+impl<F: FnMut(&mut Piece) -> bool> Drop for StopOnPanic<'_, F> {
     fn drop(&mut self) {
         if thread::panicking() {
             self.0.queue().ended = true;
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_taken_after_no() {
+    fn reading_stops_when_take_returns_false() {
         let text = text();
         let mut taken = 0;
         let read = each(Pieces::new(text.as_bytes()), |piece| {
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_reader_says_is_handed_on() {
+    fn reader_errors_are_propagated() {
         struct Fails;
         impl Read for Fails {
             fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {

@@ -12,9 +12,9 @@ use std::collections::BTreeSet;
 use checker_history::{Audit, History, KeyId, Outcome, RunKind};
 use rustc_hash::FxHashSet;
 
-use crate::evidence::claims::Claims;
+use crate::evidence::losses::ProvenLosses;
 use crate::evidence::presence::{about, known_since, proven_at};
-use crate::evidence::watermarks::{KeyAnswers, Watermarks};
+use crate::evidence::watermarks::{KeyResponses, Watermarks};
 use crate::facts::{Facts, Message};
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
@@ -23,7 +23,7 @@ use crate::kind::Kind;
 pub(super) fn find(
     facts: &Facts,
     watermarks: &Watermarks,
-    claims: &mut Claims,
+    losses: &mut ProvenLosses,
     findings: &mut Findings,
 ) {
     if facts.history.audits.is_empty() {
@@ -33,10 +33,10 @@ pub(super) fn find(
     for key in &facts.keys {
         let audits = facts.history.audits.iter();
         let audits: Vec<&Audit> = audits.filter(|audit| audit.key == key.key).collect();
-        let answers = watermarks.of(key.key);
-        let given_later = LazyCell::new(|| given_after(facts, key.key, &audits));
+        let responses = watermarks.of(key.key);
+        let delivered_later = LazyCell::new(|| delivered_after(facts, key.key, &audits));
         for (number, message) in (0..).zip(&key.messages) {
-            if audits.is_empty() || claims.holds(key.key, number) {
+            if audits.is_empty() || losses.holds(key.key, number) {
                 continue;
             }
             let Some(offset) = proven_at(facts, key, (number, message)) else {
@@ -47,12 +47,12 @@ pub(super) fn find(
                 read > known_since(facts, message)
             });
             let later: Vec<&Audit> = later.collect();
-            if !is_missing(&run, answers, &later, (offset, message))
-                || run.replicas.is_none() && given_later.contains(&number)
+            if !is_missing(&run, responses, &later, (offset, message))
+                || run.replicas.is_none() && delivered_later.contains(&number)
             {
                 continue;
             }
-            claims.add(key.key, number);
+            losses.add(key.key, number);
             findings.add(Kind::Vanished, about(facts, key.key, message), || {
                 let brokers: BTreeSet<i64> = later.iter().map(|audit| audit.broker).collect();
                 Details::new(facts.history)
@@ -95,7 +95,7 @@ impl Run {
 }
 
 /// The messages of a key that were returned by polls invoked after these audits.
-fn given_after(facts: &Facts, key: KeyId, audits: &[&Audit]) -> FxHashSet<u32> {
+fn delivered_after(facts: &Facts, key: KeyId, audits: &[&Audit]) -> FxHashSet<u32> {
     let read = audits.iter().map(|audit| facts.history.op(audit.op));
     let read = read.map(|op| op.completed.seq).max().unwrap_or(u32::MAX);
     let polls = facts.history.iter().filter(|(_, op)| {
@@ -103,20 +103,20 @@ fn given_after(facts: &Facts, key: KeyId, audits: &[&Audit]) -> FxHashSet<u32> {
     });
     let runs = polls.flat_map(|(_, op)| facts.history.runs(op));
     let runs = runs.filter(|run| run.kind == RunKind::Poll && run.key == key);
-    let given = runs.flat_map(|run| facts.messages_of(run));
-    given.map(|(_, number)| number).collect()
+    let delivered = runs.flat_map(|run| facts.messages_of(run));
+    delivered.map(|(_, number)| number).collect()
 }
 
 fn is_missing(
     run: &Run,
-    answers: &KeyAnswers,
+    responses: &KeyResponses,
     audits: &[&Audit],
     (offset, message): (i64, &Message),
 ) -> bool {
     let begins = audits.iter().filter_map(|audit| audit.records.first());
     let begins = begins.map(|first| first.offset).min();
     let deleted = begins.is_none_or(|begins| offset < begins)
-        || answers.log_start.is_some_and(|start| offset < start);
+        || responses.log_start.is_some_and(|start| offset < start);
     let holds = |audit: &&Audit| {
         let at = audit
             .records
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_read_is_on_no_replica() {
+    fn a_delivered_message_is_on_no_replica() {
         let gone = "[[0,1,1],[1,1,2],[2,1,7]]";
         let findings = own(&audited(3, &[gone, gone]));
         let found = &findings.get(Kind::Vanished).expect("found").listed[0].details;
@@ -176,17 +176,17 @@ mod tests {
     }
 
     #[test]
-    fn nobody_says_how_many_replicas_there_are() {
+    fn the_replication_factor_is_unknown() {
         let short = "[[0,1,1],[1,1,2]]";
-        let told = audited(2, &[short, short]).replace(r#","replication-factor":2"#, "");
-        assert_eq!(own(&told).total(Kind::Vanished), 1);
+        let known = audited(2, &[short, short]).replace(r#","replication-factor":2"#, "");
+        assert_eq!(own(&known).total(Kind::Vanished), 1);
         // A later delivery proves that there was a third replica.
-        let findings = own(&format!("{told}\n2 ok poll x:1@0,2@1,3@2"));
+        let findings = own(&format!("{known}\n2 ok poll x:1@0,2@1,3@2"));
         assert!(names(&findings).is_empty(), "{:?}", names(&findings));
     }
 
     #[test]
-    fn one_replica_has_it_or_not_all_were_asked() {
+    fn one_replica_has_it_or_not_all_were_audited() {
         let whole = "[[0,1,1],[1,1,2],[2,1,3]]";
         for (watermark, logs) in [
             (2, vec!["[[0,1,1],[1,1,2]]", whole]),

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use super::tangle::Tangle;
+use super::subgraph::Subgraph;
 use crate::cycles::graph::{GraphBuilder, Rels};
 use crate::cycles::scc::Components;
 use crate::cycles::search::Cycle;
@@ -105,14 +105,14 @@ pub struct Known {
 
 /// Looks for cycles in each model's subgraph.
 #[must_use]
-pub fn look(tangle: &Tangle) -> Known {
+pub fn look(subgraph: &Subgraph) -> Known {
     let mut cycles = Vec::new();
     let mut broken: BTreeSet<&'static str> = BTreeSet::new();
     for claim in &CLAIMS {
         if broken.contains(claim.model) {
             continue;
         }
-        if let Some(steps) = cycle(tangle, claim) {
+        if let Some(steps) = cycle(subgraph, claim) {
             broken.extend(models::stronger(claim.model));
             cycles.push(Cycle {
                 kind: claim.kind,
@@ -134,10 +134,10 @@ pub fn look(tangle: &Tangle) -> Known {
 /// Finds a cycle over the claim's relations, where an rw edge may follow each edge if `jumps` is
 /// set. The graph is doubled: each node exists once as reached by such an edge, and once as reached
 /// by an rw edge, which another rw edge may not follow.
-fn cycle(tangle: &Tangle, claim: &Acyclic) -> Option<Vec<(u32, Rels)>> {
-    let count = tangle.nodes.len() as u32;
+fn cycle(subgraph: &Subgraph, claim: &Acyclic) -> Option<Vec<(u32, Rels)>> {
+    let count = subgraph.nodes.len() as u32;
     let mut builder = GraphBuilder::new(count * 2);
-    for (from, row) in (0..).zip(&tangle.out) {
+    for (from, row) in (0..).zip(&subgraph.out) {
         for &(to, rels) in row {
             if rels.meets(claim.rels) {
                 builder.link(from, to, Rels::WW);
@@ -153,16 +153,16 @@ fn cycle(tangle: &Tangle, claim: &Acyclic) -> Option<Vec<(u32, Rels)>> {
     let smallest = components.iter().min_by_key(|nodes| nodes.len())?;
     let within: BTreeSet<u32> = smallest.iter().copied().collect();
     let start = *within.first()?;
-    let mut came = vec![u32::MAX; graph.nodes() as usize];
+    let mut predecessors = vec![u32::MAX; graph.nodes() as usize];
     let mut queue = VecDeque::from([start]);
     while let Some(at) = queue.pop_front() {
         for (to, _) in graph.out(at).filter(|(to, _)| within.contains(to)) {
-            if came[to as usize] != u32::MAX {
+            if predecessors[to as usize] != u32::MAX {
                 continue;
             }
-            came[to as usize] = at;
+            predecessors[to as usize] = at;
             if to == start {
-                return Some(steps(tangle, claim, &came, start));
+                return Some(steps(subgraph, claim, &predecessors, start));
             }
             queue.push_back(to);
         }
@@ -171,15 +171,20 @@ fn cycle(tangle: &Tangle, claim: &Acyclic) -> Option<Vec<(u32, Rels)>> {
 }
 
 /// Reconstructs a cycle through `start` from each node's predecessor in the doubled graph.
-fn steps(tangle: &Tangle, claim: &Acyclic, came: &[u32], start: u32) -> Vec<(u32, Rels)> {
-    let count = tangle.nodes.len() as u32;
+fn steps(
+    subgraph: &Subgraph,
+    claim: &Acyclic,
+    predecessors: &[u32],
+    start: u32,
+) -> Vec<(u32, Rels)> {
+    let count = subgraph.nodes.len() as u32;
     let mut steps = Vec::new();
     let mut to = start;
     loop {
-        let from = came[to as usize];
-        let rels = tangle.rels(from % count, to % count);
+        let from = predecessors[to as usize];
+        let rels = subgraph.rels(from % count, to % count);
         let taken = if to >= count { Rels::RW } else { claim.rels };
-        let op = tangle.nodes[(from % count) as usize];
+        let op = subgraph.nodes[(from % count) as usize];
         steps.push((op, rels.common(taken).strongest()));
         to = from;
         if to == start {

@@ -6,16 +6,16 @@
 //! so the number of paths can grow exponentially and needs a bound.
 
 use super::path::{Rules, State};
-use super::tangle::Tangle;
+use super::subgraph::Subgraph;
 use super::trie;
 use crate::cycles::graph::Rels;
 
 /// The path budget is exhausted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Spent;
+pub struct BudgetExhausted;
 
 /// The edges of one class, with each row in traversal order.
-struct Net {
+struct ClassGraph {
     rows: Vec<Vec<(u32, Rels)>>,
 }
 
@@ -32,60 +32,64 @@ const ROOT: u32 = u32::MAX;
 /// Returns the first cycle that meets the rules, as distinct nodes in order.
 ///
 /// # Errors
-/// [`Spent`] once `budget` paths have been examined.
-pub fn walk(tangle: &Tangle, rules: &Rules, budget: &mut usize) -> Result<Option<Vec<u32>>, Spent> {
-    let net = Net::of(tangle, rules.rels);
-    let mut touched = vec![false; net.rows.len()];
-    for (from, row) in net.rows.iter().enumerate() {
+/// [`BudgetExhausted`] once `budget` paths have been examined.
+pub fn walk(
+    subgraph: &Subgraph,
+    rules: &Rules,
+    budget: &mut usize,
+) -> Result<Option<Vec<u32>>, BudgetExhausted> {
+    let class_graph = ClassGraph::of(subgraph, rules.rels);
+    let mut touched = vec![false; class_graph.rows.len()];
+    for (from, row) in class_graph.rows.iter().enumerate() {
         for &(to, _) in row {
             touched[from] = true;
             touched[to as usize] = true;
         }
     }
-    let mut starts: Vec<u32> = (0..net.rows.len() as u32)
+    let mut starts: Vec<u32> = (0..class_graph.rows.len() as u32)
         .filter(|&node| touched[node as usize])
         .collect();
-    trie::arrange(&mut starts, &|node| tangle.places[node as usize]);
+    trie::arrange(&mut starts, &|node| subgraph.places[node as usize]);
     for start in starts {
-        if let Some(cycle) = net.from(tangle, rules, start, budget)? {
+        if let Some(cycle) = class_graph.from(subgraph, rules, start, budget)? {
             return Ok(Some(cycle));
         }
     }
     Ok(None)
 }
 
-impl Net {
-    fn of(tangle: &Tangle, rels: Rels) -> Net {
-        let rows = tangle.out.iter().map(|row| {
+impl ClassGraph {
+    fn of(subgraph: &Subgraph, rels: Rels) -> ClassGraph {
+        let rows = subgraph.out.iter().map(|row| {
             let edges = row.iter().map(|&(to, all)| (to, all.common(rels)));
             let mut row: Vec<_> = edges.filter(|&(_, rels)| rels != Rels::NONE).collect();
-            arrange(tangle, &mut row);
+            arrange(subgraph, &mut row);
             row
         });
-        Net {
+        ClassGraph {
             rows: rows.collect(),
         }
     }
 
     /// The subgraph induced by `nodes`.
-    fn within(&self, tangle: &Tangle, nodes: &[u32]) -> Net {
+    fn within(&self, subgraph: &Subgraph, nodes: &[u32]) -> ClassGraph {
         let mut rows = vec![Vec::new(); self.rows.len()];
         for &node in nodes {
             let row = self.rows[node as usize].iter().copied();
             let mut row: Vec<_> = row.filter(|(to, _)| nodes.contains(to)).collect();
-            arrange(tangle, &mut row);
+            arrange(subgraph, &mut row);
             rows[node as usize] = row;
         }
-        Net { rows }
+        ClassGraph { rows }
     }
 
     fn from(
         &self,
-        tangle: &Tangle,
+        subgraph: &Subgraph,
         rules: &Rules,
         start: u32,
         budget: &mut usize,
-    ) -> Result<Option<Vec<u32>>, Spent> {
+    ) -> Result<Option<Vec<u32>>, BudgetExhausted> {
         let mut steps = vec![PathNode {
             from: ROOT,
             node: start,
@@ -107,9 +111,9 @@ impl Net {
                 if end.node == start {
                     return Ok(Some(nodes));
                 }
-                let net = self.within(tangle, &nodes);
+                let class_graph = self.within(subgraph, &nodes);
                 for &node in &nodes {
-                    if let Some(cycle) = net.from(tangle, rules, node, budget)? {
+                    if let Some(cycle) = class_graph.from(subgraph, rules, node, budget)? {
                         return Ok(Some(cycle));
                     }
                 }
@@ -126,12 +130,12 @@ impl Net {
         open: &[u32],
         rules: &Rules,
         budget: &mut usize,
-    ) -> Result<Vec<u32>, Spent> {
+    ) -> Result<Vec<u32>, BudgetExhausted> {
         let mut shell = Vec::new();
         for &path in open {
             let PathNode { from, node, state } = steps[path as usize];
             for &(to, rels) in &self.rows[node as usize] {
-                *budget = budget.checked_sub(1).ok_or(Spent)?;
+                *budget = budget.checked_sub(1).ok_or(BudgetExhausted)?;
                 rules.step(state, rels, from == ROOT, |state| {
                     shell.push(steps.len() as u32);
                     steps.push(PathNode {
@@ -146,10 +150,10 @@ impl Net {
     }
 }
 
-fn arrange(tangle: &Tangle, row: &mut [(u32, Rels)]) {
+fn arrange(subgraph: &Subgraph, row: &mut [(u32, Rels)]) {
     row.sort_unstable_by_key(|&(to, _)| to);
     let mut order: Vec<u32> = row.iter().map(|&(to, _)| to).collect();
-    trie::arrange(&mut order, &|node| tangle.places[node as usize]);
+    trie::arrange(&mut order, &|node| subgraph.places[node as usize]);
     let rels: Vec<_> = order
         .iter()
         .map(|&to| {

@@ -11,12 +11,12 @@ use std::sync::OnceLock;
 use checker_history::{Acks, KeyId, Outcome, RunKind};
 
 use super::presence::known_since;
-use super::watermarks::{KeyAnswers, Watermarks};
+use super::watermarks::{KeyResponses, Watermarks};
 use crate::facts::{Facts, KeyFacts, Message, NONE};
 
 /// Reported high watermarks, compared with reads.
 #[derive(Debug)]
-pub struct NamedEnds<'f> {
+pub struct ReportedWatermarks<'f> {
     facts: &'f Facts<'f>,
     watermarks: &'f Watermarks,
     keys: OnceLock<Vec<Key>>,
@@ -25,15 +25,15 @@ pub struct NamedEnds<'f> {
 #[derive(Debug)]
 struct Key {
     /// By message: the invocation of the last ok poll that returned it; 0 if none did.
-    given: Vec<u32>,
+    delivered: Vec<u32>,
     lag: bool,
 }
 
-impl<'f> NamedEnds<'f> {
+impl<'f> ReportedWatermarks<'f> {
     /// Creates the comparison without computing anything yet.
     #[must_use]
-    pub fn new(facts: &'f Facts<'f>, watermarks: &'f Watermarks) -> NamedEnds<'f> {
-        NamedEnds {
+    pub fn new(facts: &'f Facts<'f>, watermarks: &'f Watermarks) -> ReportedWatermarks<'f> {
+        ReportedWatermarks {
             facts,
             watermarks,
             keys: OnceLock::new(),
@@ -48,19 +48,19 @@ impl<'f> NamedEnds<'f> {
 
     /// Whether a poll that began at that moment or later returned the message.
     #[must_use]
-    pub fn given_since(&self, moment: u32, key: KeyId, number: u32) -> bool {
-        let given = self.key(key).given[number as usize];
-        given != 0 && given >= moment
+    pub fn delivered_since(&self, moment: u32, key: KeyId, number: u32) -> bool {
+        let delivered = self.key(key).delivered[number as usize];
+        delivered != 0 && delivered >= moment
     }
 
     fn key(&self, key: KeyId) -> &Key {
         let keys = self.keys.get_or_init(|| {
             let facts = self.facts;
-            let given = last_given(facts).into_iter();
-            let keys = facts.keys.iter().zip(given).map(|(key, given)| {
-                let answers = self.watermarks.of(key.key);
-                let lag = facts.acks == Acks::All && lags(facts, key, &given, answers);
-                Key { given, lag }
+            let delivered = last_deliveries(facts).into_iter();
+            let keys = facts.keys.iter().zip(delivered).map(|(key, delivered)| {
+                let responses = self.watermarks.of(key.key);
+                let lag = facts.acks == Acks::All && lags(facts, key, &delivered, responses);
+                Key { delivered, lag }
             });
             keys.collect()
         });
@@ -68,9 +68,9 @@ impl<'f> NamedEnds<'f> {
     }
 }
 
-fn last_given(facts: &Facts) -> Vec<Vec<u32>> {
+fn last_deliveries(facts: &Facts) -> Vec<Vec<u32>> {
     let messages = facts.keys.iter().map(|key| vec![0; key.messages.len()]);
-    let mut given: Vec<Vec<u32>> = messages.collect();
+    let mut delivered: Vec<Vec<u32>> = messages.collect();
     for (_, op) in facts.data_ops().filter(|(_, op)| op.outcome == Outcome::Ok) {
         // A poll without an invocation may have begun late.
         let began = match op.invoked.seq {
@@ -80,15 +80,15 @@ fn last_given(facts: &Facts) -> Vec<Vec<u32>> {
         let runs = facts.history.runs(op).iter();
         for run in runs.filter(|run| run.kind == RunKind::Poll) {
             for (_, number) in facts.messages_of(run).filter(|&(_, n)| n != NONE) {
-                let last = &mut given[run.key.at()][number as usize];
+                let last = &mut delivered[run.key.at()][number as usize];
                 *last = began.max(*last);
             }
         }
     }
-    given
+    delivered
 }
 
-fn lags(facts: &Facts, key: &KeyFacts, given: &[u32], answers: &KeyAnswers) -> bool {
+fn lags(facts: &Facts, key: &KeyFacts, delivered: &[u32], responses: &KeyResponses) -> bool {
     let known = (0..)
         .zip(&key.messages)
         .filter_map(|(number, message): (u32, &Message)| {
@@ -107,20 +107,29 @@ fn lags(facts: &Facts, key: &KeyFacts, given: &[u32], answers: &KeyAnswers) -> b
         highest = highest.max((*offset, *number));
         (*offset, *number) = highest;
     }
-    answers
+    responses
         .answers
         .iter()
         .enumerate()
-        .any(|(position, answer)| {
-            let before = known.partition_point(|&(since, ..)| since < answer.invoked);
+        .any(|(position, response)| {
+            let before = known.partition_point(|&(since, ..)| since < response.invoked);
             let last = before.checked_sub(1).map(|at| known[at]);
-            last.zip(answer.sample.high_watermark)
+            last.zip(response.sample.high_watermark)
                 .is_some_and(|((_, offset, number), end)| {
                     end <= offset
-                        && given[number as usize] > answer.completed
-                        && answers.speaks_for_leader(position, offset)
+                        && delivered[number as usize] > response.completed
+                        && responses.is_from_leader(position, offset)
                 })
         })
+}
+
+impl ReportedWatermarks<'_> {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `delivered_since`"]
+    #[must_use]
+    pub fn given_since(&self, moment: u32, key: KeyId, number: u32) -> bool {
+        self.delivered_since(moment, key, number)
+    }
 }
 
 #[cfg(test)]
@@ -133,11 +142,11 @@ mod tests {
         let history = script(text);
         let facts = Facts::derive(&history, Dialect::Own);
         let watermarks = Watermarks::collect(&history);
-        NamedEnds::new(&facts, &watermarks).lag(facts.keys[0].key)
+        ReportedWatermarks::new(&facts, &watermarks).lag(facts.keys[0].key)
     }
 
     #[test]
-    fn an_end_lags_where_more_was_acknowledged_before_and_read_after() {
+    fn a_watermark_lags_if_more_was_acknowledged_before_and_read_after() {
         let lagging = "
             0 ok send x=1@0 x=2@1
             sample x hw=1 epoch=0 asked=1

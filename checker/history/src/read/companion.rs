@@ -19,7 +19,7 @@ use crate::edn::Edn;
 const USUAL: [&str; 6] = ["index", "time", "type", "process", "f", "value"];
 
 /// The `history.txt` that accompanies a `history.edn`.
-pub(super) struct Beside {
+pub(super) struct Companion {
     path: PathBuf,
     printed: Option<Printed<Box<dyn Read>>>,
     /// The number of operations read so far.
@@ -30,9 +30,9 @@ pub(super) struct Beside {
     useless: Option<String>,
 }
 
-impl Beside {
+impl Companion {
     /// Finds the companion file of a history, if there is one.
-    pub fn of(history: &Path) -> Option<Beside> {
+    pub fn of(history: &Path) -> Option<Companion> {
         let name = history.file_name()?.to_str()?;
         let name = name.strip_suffix(".gz").unwrap_or(name);
         let stem = name
@@ -41,7 +41,7 @@ impl Beside {
             .strip_suffix(".edn")?;
         let all = ["", ".zst", ".gz"].map(|end| history.with_file_name(format!("{stem}.txt{end}")));
         let path = all.into_iter().find(|path| path.is_file())?;
-        Some(Beside {
+        Some(Companion {
             path,
             printed: None,
             passed: 0,
@@ -53,7 +53,7 @@ impl Beside {
     /// Sets the value of the operation at position `place` to its completion value.
     pub fn correct(&mut self, place: u64, op: &mut Edn) {
         if self.useless.is_none()
-            && may_be_as_asked(op)
+            && may_have_invocation_value(op)
             && let Err(why) = self.look_up(place, op)
         {
             self.useless = Some(why);
@@ -119,10 +119,10 @@ impl Beside {
 }
 
 /// Whether a client's completion has extra fields, and so may carry its invocation's value.
-fn may_be_as_asked(op: &Edn) -> bool {
+fn may_have_invocation_value(op: &Edn) -> bool {
     let entries = match op {
         Edn::Map(entries) => entries,
-        Edn::Tagged(_, form) => return may_be_as_asked(form),
+        Edn::Tagged(_, form) => return may_have_invocation_value(form),
         _ => return false,
     };
     let ended = op.get("type") != Some(&Edn::keyword("invoke"));

@@ -14,7 +14,7 @@ use crate::cycles::graph::{Graph, Rels};
 
 /// A component; nodes are numbered from 0, in the order of their operations.
 #[derive(Debug)]
-pub struct Tangle {
+pub struct Subgraph {
     /// The operations.
     pub nodes: Vec<u32>,
     /// Each operation's sort key in Elle's hash sets.
@@ -23,7 +23,7 @@ pub struct Tangle {
     pub out: Vec<Vec<(u32, Rels)>>,
 }
 
-impl Tangle {
+impl Subgraph {
     /// The relations between two nodes.
     #[must_use]
     pub fn rels(&self, from: u32, to: u32) -> Rels {
@@ -49,15 +49,15 @@ impl Tangle {
 
 /// Converts components, given as node lists that include barriers, to Elle's form. `timed` lists
 /// the operations that take part in real-time order, if that applies.
-pub fn untangle<'h>(
+pub fn expand<'h>(
     ops: &[Op],
     graph: &Graph,
     components: &[Vec<u32>],
     timed: Option<impl Iterator<Item = (u32, &'h Op)>>,
-) -> Vec<Tangle> {
+) -> Vec<Subgraph> {
     // Operation -> (component, node).
     let mut places: FxHashMap<u32, (u32, u32)> = FxHashMap::default();
-    let mut tangles = Vec::with_capacity(components.len());
+    let mut subgraphs = Vec::with_capacity(components.len());
     for (at, component) in (0..).zip(components) {
         let mut nodes: Vec<u32> = component
             .iter()
@@ -66,7 +66,7 @@ pub fn untangle<'h>(
             .collect();
         nodes.sort_unstable();
         places.extend((0..).zip(&nodes).map(|(node, &op)| (op, (at, node))));
-        tangles.push(Tangle {
+        subgraphs.push(Subgraph {
             places: nodes
                 .iter()
                 .map(|&op| trie::place(ops[op as usize].index))
@@ -78,7 +78,7 @@ pub fn untangle<'h>(
     for (&op, &(at, node)) in &places {
         for (to, rels) in graph.out(op) {
             if let Some(&(_, to)) = places.get(&to).filter(|&&(of, _)| of == at) {
-                tangles[at as usize].link(node, to, rels);
+                subgraphs[at as usize].link(node, to, rels);
             }
         }
     }
@@ -87,11 +87,11 @@ pub fn untangle<'h>(
             if let (Some(&(a, from)), Some(&(b, to))) = (places.get(&from), places.get(&to))
                 && a == b
             {
-                tangles[a as usize].link(from, to, Rels::REALTIME);
+                subgraphs[a as usize].link(from, to, Rels::REALTIME);
             }
         });
     }
-    tangles
+    subgraphs
 }
 
 /// Visits each real-time edge that no others imply.

@@ -5,9 +5,9 @@ use rustc_hash::FxHashSet;
 
 /// The messages that an analysis has proven lost, as (key, message number).
 #[derive(Debug, Default)]
-pub struct Claims(FxHashSet<(KeyId, u32)>);
+pub struct ProvenLosses(FxHashSet<(KeyId, u32)>);
 
-impl Claims {
+impl ProvenLosses {
     /// Records that a message is proven lost.
     pub fn add(&mut self, key: KeyId, number: u32) {
         self.0.insert((key, number));

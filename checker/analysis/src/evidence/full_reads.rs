@@ -13,7 +13,7 @@ use crate::facts::{Facts, NONE, acknowledged};
 
 /// One full read of one key.
 #[derive(Debug)]
-pub struct Pass {
+pub struct FullRead {
     /// Its entry in the history.
     pub drain: Drain,
     /// When it was invoked.
@@ -25,7 +25,7 @@ pub struct Pass {
     returned: Vec<bool>,
 }
 
-impl Pass {
+impl FullRead {
     /// Whether it returned that message.
     #[must_use]
     pub fn returned(&self, number: u32) -> bool {
@@ -35,9 +35,9 @@ impl Pass {
 
 /// All full reads, and the evidence to compare them with.
 #[derive(Debug, Default)]
-pub struct Passes {
+pub struct FullReads {
     /// By key, in the order of their completions.
-    by_key: FxHashMap<KeyId, Vec<Pass>>,
+    by_key: FxHashMap<KeyId, Vec<FullRead>>,
     /// By key: the moment from which each message is known to have existed.
     proven: FxHashMap<KeyId, Vec<u32>>,
 }
@@ -45,11 +45,11 @@ pub struct Passes {
 /// Marks a message that is not proven to have existed.
 pub const UNPROVEN: u32 = u32::MAX;
 
-impl Passes {
+impl FullReads {
     /// Collects the full reads. Costs nothing if the history has none.
     #[must_use]
-    pub fn collect(facts: &Facts) -> Passes {
-        let mut passes = Passes::default();
+    pub fn collect(facts: &Facts) -> FullReads {
+        let mut full_reads = FullReads::default();
         let mut by_process: FxHashMap<ProcessId, Vec<(u32, u32, KeyId, usize)>> =
             FxHashMap::default();
         for &drain in &facts.history.drains {
@@ -58,35 +58,40 @@ impl Passes {
                 continue;
             }
             let messages = facts.key(drain.key).messages.len();
-            let pass = Pass {
+            let full_read = FullRead {
                 drain,
                 invoked: op.invoked.seq,
                 completed: op.completed.seq,
                 asked_on: false,
                 returned: vec![false; messages],
             };
-            let of_key = passes.by_key.entry(drain.key).or_default();
-            let slot = (pass.invoked, pass.completed, drain.key, of_key.len());
+            let of_key = full_reads.by_key.entry(drain.key).or_default();
+            let slot = (
+                full_read.invoked,
+                full_read.completed,
+                drain.key,
+                of_key.len(),
+            );
             by_process.entry(op.process).or_default().push(slot);
-            of_key.push(pass);
-            passes
+            of_key.push(full_read);
+            full_reads
                 .proven
                 .entry(drain.key)
                 .or_insert_with(|| vec![UNPROVEN; messages]);
         }
-        if passes.by_key.is_empty() {
-            return passes;
+        if full_reads.by_key.is_empty() {
+            return full_reads;
         }
         for (_, op) in facts
             .data_ops()
             .filter(|(_, op)| op.outcome != Outcome::Open)
         {
-            passes.prove(facts, op);
+            full_reads.prove(facts, op);
             if let Some(slots) = by_process.get(&op.process) {
-                passes.fill(facts, op, slots);
+                full_reads.fill(facts, op, slots);
             }
         }
-        passes
+        full_reads
     }
 
     /// Records the messages that this operation proves to exist: acknowledged, or returned by an ok
@@ -125,18 +130,18 @@ impl Passes {
             if began < invoked || op.completed.seq > completed {
                 continue;
             }
-            let pass = &mut self.by_key.get_mut(&key).expect("slots are made of passes")[at];
+            let full_read = &mut self.by_key.get_mut(&key).expect("slots are made of passes")[at];
             let runs = facts.history.runs(op).iter();
             // Records of another key do not prove that this key was fetched.
             let nothing_came = runs
                 .clone()
                 .all(|run| facts.history.records(run).is_empty());
             let asked = op.function == Function::Poll && op.outcome == Outcome::Ok && !op.untold;
-            pass.asked_on |= asked && nothing_came;
+            full_read.asked_on |= asked && nothing_came;
             for run in runs.filter(|run| run.kind == RunKind::Poll && run.key == key) {
-                pass.asked_on &= facts.history.records(run).is_empty();
+                full_read.asked_on &= facts.history.records(run).is_empty();
                 for (_, number) in facts.messages_of(run).filter(|&(_, n)| n != NONE) {
-                    pass.returned[number as usize] = true;
+                    full_read.returned[number as usize] = true;
                 }
             }
         }
@@ -144,7 +149,7 @@ impl Passes {
 
     /// The full reads of a key, in order of completion.
     #[must_use]
-    pub fn of(&self, key: KeyId) -> &[Pass] {
+    pub fn of(&self, key: KeyId) -> &[FullRead] {
         self.by_key.get(&key).map_or(&[], Vec::as_slice)
     }
 

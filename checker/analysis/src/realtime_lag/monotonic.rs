@@ -11,7 +11,7 @@ use rustc_hash::FxHashMap;
 use super::{Known, RealtimeLag};
 
 /// Whether time never goes back from one completion to the next, nor from an invocation to its own.
-fn is_in_time(history: &History) -> bool {
+fn is_monotonic(history: &History) -> bool {
     let mut last = i64::MIN;
     let mut closed = history
         .ops()
@@ -26,18 +26,18 @@ fn is_in_time(history: &History) -> bool {
 
 /// Tracks the worst lag so far.
 #[derive(Default)]
-pub(crate) struct WorstInTime {
+pub(crate) struct WorstLag {
     known: Vec<Known>,
     positions: FxHashMap<ProcessId, Tracked>,
     worst: Option<RealtimeLag>,
 }
 
-impl WorstInTime {
+impl WorstLag {
     /// Returns `None` unless the history's time is monotonic.
-    pub fn new(history: &History) -> Option<WorstInTime> {
-        let mut lag = WorstInTime::default();
+    pub fn new(history: &History) -> Option<WorstLag> {
+        let mut lag = WorstLag::default();
         lag.known.resize_with(history.keys().len(), Known::default);
-        is_in_time(history).then_some(lag)
+        is_monotonic(history).then_some(lag)
     }
 
     /// The worst lag so far. Operations must be processed in order.
@@ -76,8 +76,8 @@ impl WorstInTime {
         // An empty poll leaves the position before the start of the log.
         let runs = || {
             let lowest = |run: &Reach| if run.sent { 0 } else { -1 };
-            let told = runs.iter().filter(|run| !run.sent || run.offset.is_some());
-            told.map(move |run| (run.key, run.offset.unwrap_or(-1).max(lowest(run))))
+            let with_offsets = runs.iter().filter(|run| !run.sent || run.offset.is_some());
+            with_offsets.map(move |run| (run.key, run.offset.unwrap_or(-1).max(lowest(run))))
         };
         for (key, offset) in runs().filter(|&(_, offset)| offset >= 0) {
             self.known[key.at()].note(offset, id);
@@ -211,7 +211,7 @@ mod tests {
             let mut text = Vec::new();
             generate(&plan, &mut text).expect("written to memory");
             let history = read_from(&text[..], "a generated history").expect("it is well formed");
-            let mut lag = WorstInTime::new(&history);
+            let mut lag = WorstLag::new(&history);
             assert!(lag.is_some(), "time does not go back");
             reach::walk(&history, &mut lag, |_, _, _| ());
             let each = worst(&history, Dialect::Own);
