@@ -1,12 +1,13 @@
-//! What a history must contain for an anomaly to show. [`crate::coverage`] looks for it.
+//! The data that a history must contain for an anomaly to be detectable. [`crate::coverage`] checks
+//! for it.
 
-/// Something that a history must contain for an anomaly to show.
+/// A precondition for detecting an anomaly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Need {
     Acknowledgements,
     Deliveries,
     FailedSends,
-    CompletePass,
+    FullRead,
     SeveralReplicas,
     ReplicaLogs,
     ListOffsets,
@@ -25,18 +26,18 @@ pub(crate) enum Need {
     Generations,
     HealedFault,
     RecoveryCheck,
-    RecoveryCheckOrPass,
+    RecoveryCheckOrFullRead,
     BrokerProcesses,
 }
 
 impl Need {
-    /// Why a check with this need could not have failed without it.
+    /// The reason to report when this need is not met.
     pub(crate) fn lacking(self) -> &'static str {
         match self {
             Need::Acknowledgements => "no message was acknowledged",
             Need::Deliveries => "no message was read",
             Need::FailedSends => "no send failed for certain",
-            Need::CompletePass => "the logs were not read again from start to end",
+            Need::FullRead => "the logs were not read again from start to end",
             Need::SeveralReplicas => "each partition has one replica",
             Need::ReplicaLogs => "the replicas' logs were not read from disk",
             Need::ListOffsets => "no ListOffsets response was recorded",
@@ -54,7 +55,7 @@ impl Need {
             Need::Commits => "no consumer group committed offsets",
             Need::Generations => "the clients do not record group generations",
             Need::HealedFault => "no fault was injected and healed",
-            Need::RecoveryCheck | Need::RecoveryCheckOrPass => {
+            Need::RecoveryCheck | Need::RecoveryCheckOrFullRead => {
                 "no check of the cluster's recovery was recorded"
             }
             Need::BrokerProcesses => "the run did not control the broker processes",

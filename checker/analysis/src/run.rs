@@ -1,44 +1,44 @@
 //! Runs the analyses of logs.
 //!
-//! Each is a walk through the operations, and what limits it is memory. Records are most of a
-//! history, so walks avoid them: a bit beside each stored record says that it follows the one
-//! before ([`checker_base::marks`]), and one walk serves all who need the same evidence. Those that
-//! need different evidence run at the same time.
+//! Each analysis scans the operations and is memory-bound. Records make up most of a history, so
+//! scans avoid them: one bit per stored record marks that it follows the previous one
+//! ([`checker_base::marks`]), and one scan serves all analyses that need the same evidence.
+//! Analyses that need different evidence run in parallel.
 
 use checker_base::Options;
 use checker_base::parallel::both_if;
 
 use crate::cycles;
-use crate::cycles::read_skew::{self, Looked};
+use crate::cycles::read_skew::{self, SearchExtent};
 use crate::definition::{
     Context, FindAlone, FindInGroups, FindInJumps, FindInMessages, FindInReach, Search,
 };
-use crate::evidence::claims::Claims;
+use crate::evidence::full_reads::FullReads;
 use crate::evidence::group_offsets::GroupOffsets;
 use crate::evidence::jumps::Jumps;
-use crate::evidence::named_ends::NamedEnds;
-use crate::evidence::passes::Passes;
+use crate::evidence::losses::ProvenLosses;
 use crate::evidence::reach;
 use crate::evidence::rebalances::Rebalances;
+use crate::evidence::reported_watermarks::ReportedWatermarks;
 use crate::evidence::watermarks::Watermarks;
 use crate::facts::{Dialect, Facts};
 use crate::findings::{Findings, Judge};
 use crate::kind::Kind;
 use crate::realtime_lag::RealtimeLag;
 
-/// The evidence beside the facts, collected once.
+/// The evidence besides the facts, collected once.
 #[derive(Debug)]
 pub struct Evidence {
-    /// Answers to `list-offsets`.
+    /// The ListOffsets responses.
     pub watermarks: Watermarks,
-    /// Complete passes.
-    pub passes: Passes,
+    /// The full reads.
+    pub passes: FullReads,
     /// Messages whose loss is proven.
-    pub claims: Claims,
-    /// How far behind a consumer was at worst.
+    pub claims: ProvenLosses,
+    /// The worst realtime lag of any consumer.
     pub worst_lag: Option<RealtimeLag>,
-    /// How far rw cycles on polls were looked for.
-    pub read_skew: Looked,
+    /// The extent of the search for rw cycles on polls.
+    pub read_skew: SearchExtent,
 }
 
 /// Runs every analysis of the dialect.
@@ -48,7 +48,7 @@ pub fn run<'j>(facts: &Facts, judge: &'j dyn Judge, options: &Options) -> (Findi
     let context = &Context {
         facts,
         watermarks: &watermarks,
-        ends: &NamedEnds::new(facts, &watermarks),
+        ends: &ReportedWatermarks::new(facts, &watermarks),
         options,
     };
     let searches = Searches::of(facts.dialect);
@@ -59,7 +59,7 @@ pub fn run<'j>(facts: &Facts, judge: &'j dyn Judge, options: &Options) -> (Findi
     let reach = || searches.reach(context, &mut of_reach);
     let others = || searches.others(context, &mut of_others);
     let threads = facts.history.is_worth_threads();
-    let (((), worst_lag), (read_skew, (passes, claims))) = both_if(
+    let (((), worst_lag), (read_skew, (full_reads, losses))) = both_if(
         threads,
         || both_if(threads, jumps, reach),
         || both_if(threads, others, messages),
@@ -69,15 +69,15 @@ pub fn run<'j>(facts: &Facts, judge: &'j dyn Judge, options: &Options) -> (Findi
     }
     let evidence = Evidence {
         watermarks,
-        passes,
-        claims,
+        passes: full_reads,
+        claims: losses,
         worst_lag,
         read_skew,
     };
     (findings, evidence)
 }
 
-/// The analyses of a dialect by the evidence that they need, each in the order of the list.
+/// A dialect's analyses, grouped by the evidence that they need, each group in list order.
 #[derive(Default)]
 struct Searches {
     alone: Vec<FindAlone>,
@@ -104,20 +104,20 @@ impl Searches {
         all
     }
 
-    /// What became of each message.
-    fn messages(&self, context: &Context, findings: &mut Findings) -> (Passes, Claims) {
-        let passes = match context.facts.dialect {
-            Dialect::Own => Passes::collect(context.facts),
-            Dialect::Jepsen => Passes::default(),
+    /// Runs the analyses of lost and unseen messages.
+    fn messages(&self, context: &Context, findings: &mut Findings) -> (FullReads, ProvenLosses) {
+        let full_reads = match context.facts.dialect {
+            Dialect::Own => FullReads::collect(context.facts),
+            Dialect::Jepsen => FullReads::default(),
         };
-        let mut claims = Claims::default();
+        let mut losses = ProvenLosses::default();
         for find in &self.messages {
-            find(context, &passes, &mut claims, findings);
+            find(context, &full_reads, &mut losses, findings);
         }
-        (passes, claims)
+        (full_reads, losses)
     }
 
-    /// In which order clients read and wrote.
+    /// Runs the analyses of poll and send order.
     fn jumps(&self, context: &Context, findings: &mut Findings) {
         let jumps = Jumps::walk(context.facts, context.watermarks);
         let rebalances = match context.facts.dialect {
@@ -129,7 +129,8 @@ impl Searches {
         }
     }
 
-    /// How far clients had come when brokers were asked, and how far behind they were at worst.
+    /// Runs the analyses that compare clients' offsets with ListOffsets responses. Returns the
+    /// worst lag.
     fn reach(&self, context: &Context, findings: &mut Findings) -> Option<RealtimeLag> {
         let (reached, worst_lag) = reach::collect(context.facts, context.watermarks);
         for find in &self.reach {
@@ -138,8 +139,8 @@ impl Searches {
         worst_lag
     }
 
-    /// Cycles, groups, and whatever needs no evidence.
-    fn others(&self, context: &Context, findings: &mut Findings) -> Looked {
+    /// Runs the analyses of cycles and groups, and those that need no further evidence.
+    fn others(&self, context: &Context, findings: &mut Findings) -> SearchExtent {
         let (facts, options) = (context.facts, context.options);
         cycles::find(facts, options.ww_deps, findings);
         for find in &self.alone {
@@ -153,8 +154,8 @@ impl Searches {
         }
         match facts.dialect {
             Dialect::Own => read_skew::find(facts, options.strict_reads, findings),
-            // That one knows no rw cycles on polls.
-            Dialect::Jepsen => Looked::Throughout,
+            // jepsen.tests.kafka does not check rw cycles on polls.
+            Dialect::Jepsen => SearchExtent::Throughout,
         }
     }
 }

@@ -1,56 +1,46 @@
-//! Puts events together into a [`History`]: takes batches in order, pairs completions with
-//! invocations, fills the arenas.
+//! Assembles events into a [`History`]: takes batches in order, pairs completions with invocations,
+//! and fills the arenas.
 //!
-//! Pairing is by process and function, so that a `drain` may stay open around the polls that it
-//! is made of. The micro-ops of an invocation are kept only while it is open: a completion repeats
-//! them. Where an imported completion has no value, it inherits its invocation's.
+//! Pairing is by process and function, so that a `drain` can stay open around its polls. An
+//! invocation's micro-ops are kept only while it is open, because the completion repeats them. An
+//! imported completion without a value inherits its invocation's.
+
+mod pending;
+mod renumber;
+mod tables;
 
 use std::mem;
 
 use rustc_hash::{FxHashMap, FxHashSet};
-use serde_json::Value as Json;
 
-use crate::batch::{AuditValue, Batch, CLOCK_JITTER, Event, EventType, Head, NO_ERROR, Payload};
-use crate::events::{Audit, Detail, Drain, FaultStage, GroupOffsets, NemesisStep, Phase, Sample};
-use crate::select::{Selection, keeps_operation, strip};
+use self::pending::{Pending, inherit, push_open, sorted};
+use self::renumber::Renumbering;
+use crate::batch::{Batch, CLOCK_JITTER, Event, EventType, Head, NO_ERROR, Payload};
+use crate::select::{Selection, keeps_operation};
 use crate::{
-    Function, History, KeyId, Moment, NO_DETAIL, Op, OpId, Outcome, Process, ProcessId, Record,
+    Detail, Function, History, KeyId, Moment, NO_DETAIL, Op, Outcome, Process, ProcessId, Record,
     Run, RunKind, Totals, Value,
 };
 
-/// Processes that are found again without a search.
-const PROCESSES_AT_HAND: usize = 256;
-
-/// An invocation that has not completed.
-struct Pending {
-    index: i64,
-    invoked: Moment,
-    /// It has a poll.
-    untold: bool,
-    runs: Vec<Run>,
-    records: Vec<Record>,
-    /// What its runs count their records from.
-    base: u32,
-    detail: Option<Box<Detail>>,
-}
+/// The size of the cache of process ids.
+const RECENT_PROCESSES: usize = 256;
 
 /// A history under construction.
 #[derive(Default)]
 pub struct Builder {
     pub history: History,
     process_ids: FxHashMap<Process, ProcessId>,
-    /// Those that acted lately, by their last digits.
-    at_hand: Vec<Option<(Process, ProcessId)>>,
+    /// A cache of recently active processes, indexed by their low bits.
+    recent_processes: Vec<Option<(Process, ProcessId)>>,
     pending: FxHashMap<(ProcessId, Function), Pending>,
     /// Invocations replaced by a second one of the same process and function.
     abandoned: FxHashMap<(ProcessId, Function), Vec<Pending>>,
-    /// When the oldest of several that cannot be told apart was invoked, see
-    /// [`Builder::begin_with_the_oldest`].
+    /// The oldest of several indistinguishable invocations: see [`Builder::backdate_to_oldest`].
     oldest: FxHashMap<(ProcessId, Function), Moment>,
     last_index: Option<i64>,
     /// An event's index was not above the one before.
     disordered: bool,
-    /// The highest time so far, and whether one went back by more than is ordinary.
+    /// The highest time so far, and whether a time went back by more than the clock jitter.
     latest: Option<i64>,
     went_back: bool,
     /// An event has no index.
@@ -62,64 +52,13 @@ pub struct Builder {
     pub selection: Selection,
 }
 
-/// How a batch's numbers are written in the history.
-struct Renumbering {
-    keys: Vec<KeyId>,
-    values: Vec<Value>,
-    /// The detail that holds each error alone.
-    errors: Vec<u32>,
-}
-
-impl Renumbering {
-    fn key(&self, key: &mut KeyId) {
-        *key = self.keys[key.at()];
-    }
-
-    fn value(&self, value: &mut Value) {
-        if let Some(number) = value.interned() {
-            *value = self.values[number];
-        }
-    }
-
-    fn payload(&self, payload: &mut Payload) {
-        match payload {
-            Payload::Samples(samples) => samples.iter_mut().for_each(|s| self.key(&mut s.key)),
-            Payload::Ranges(ranges) => ranges.iter_mut().for_each(|(key, ..)| self.key(key)),
-            Payload::Audits(audits) => {
-                for audit in audits {
-                    self.key(&mut audit.key);
-                    let records = audit.records.iter_mut();
-                    records.for_each(|record| self.value(&mut record.value));
-                }
-            }
-            Payload::Offsets { offsets, .. } => {
-                offsets.iter_mut().for_each(|(key, _)| self.key(key));
-            }
-            Payload::None
-            | Payload::Data
-            | Payload::Json(_)
-            | Payload::Nemesis { .. }
-            | Payload::Phase(_)
-            | Payload::Config(_) => {}
-        }
-    }
-
-    fn detail(&self, detail: &mut Detail) {
-        let keys = detail.rebalanced.iter_mut().chain(&mut detail.assigned);
-        keys.for_each(|key| self.key(key));
-        for (_, offsets) in &mut detail.sent_offsets {
-            offsets.iter_mut().for_each(|(key, _)| self.key(key));
-        }
-    }
-}
-
 /// One event's part of a batch's arenas.
 struct Slice<'b> {
     runs: &'b [Run],
     records: &'b [Record],
     /// Where its records begin in the batch.
     base: u32,
-    /// One of its polls does not say what it returned.
+    /// One of its polls does not record its result.
     untold: bool,
 }
 
@@ -170,37 +109,13 @@ impl Builder {
         self.selection.fit(&mut self.history);
     }
 
-    fn renumber(&mut self, batch: &mut Batch) -> Renumbering {
-        let history = &mut self.history;
-        let names = batch.keys.iter().map(|key| batch.keys.name(key));
-        let keys = names.map(|name| history.keys.intern(name)).collect();
-        self.selection.learn(history);
-        let scalars = mem::take(&mut batch.values).into_scalars().into_iter();
-        let values = scalars.map(|json| history.values.scalar(json)).collect();
-        let errors = mem::take(&mut batch.errors).into_iter();
-        let errors = errors.map(|error| {
-            *self.errors.entry(error.to_string()).or_insert_with(|| {
-                history.details.push(Detail {
-                    error: Some(error),
-                    ..Detail::default()
-                });
-                history.details.len() as u32 - 1
-            })
-        });
-        Renumbering {
-            keys,
-            values,
-            errors: errors.collect(),
-        }
-    }
-
     fn process_id(&mut self, process: Process) -> ProcessId {
         let slot = match process {
-            Process::Client(number) => number as usize % PROCESSES_AT_HAND,
-            Process::Nemesis | Process::Sampler | Process::Unknown => PROCESSES_AT_HAND,
+            Process::Client(number) => number as usize % RECENT_PROCESSES,
+            Process::Nemesis | Process::Sampler | Process::Unknown => RECENT_PROCESSES,
         };
-        // There may be a million processes, but few are at work at a time.
-        if let Some(&Some((known, id))) = self.at_hand.get(slot)
+        // There may be a million processes, but few are active at a time.
+        if let Some(&Some((known, id))) = self.recent_processes.get(slot)
             && known == process
         {
             return id;
@@ -210,8 +125,8 @@ impl Builder {
             processes.push(process);
             ProcessId(processes.len() as u32 - 1)
         });
-        self.at_hand.resize(PROCESSES_AT_HAND + 1, None);
-        self.at_hand[slot] = Some((process, id));
+        self.recent_processes.resize(RECENT_PROCESSES + 1, None);
+        self.recent_processes[slot] = Some((process, id));
         id
     }
 
@@ -221,7 +136,7 @@ impl Builder {
         index
     }
 
-    /// An invocation is set aside, a completion becomes an operation.
+    /// Stores an invocation as pending, or turns a completion into an operation.
     fn event(&mut self, event: Event, slice: &Slice, renumbering: &Renumbering) {
         let Event {
             head, has_value, ..
@@ -250,10 +165,10 @@ impl Builder {
         }
         if head.kind == EventType::Invoke {
             if head.function == Function::Nemesis {
-                self.asked(at, payload);
+                self.nemesis_invoked(at, payload);
             } else if head.function != Function::Other {
                 let detail = detail.or_else(|| self.detail_of(error));
-                self.set_aside((process, head.function), index, at, detail, slice);
+                self.add_pending((process, head.function), index, at, detail, slice);
             }
             return;
         }
@@ -264,9 +179,12 @@ impl Builder {
             self.history.has_observations = true;
         }
         let mut pending = self.take_pending((process, head.function), slice);
-        let told = pending.as_mut().and_then(|pending| pending.detail.take());
-        if detail.is_some() || told.is_some() {
-            detail = Some(inherit(detail.or_else(|| self.detail_of(error)), told));
+        let invoked_with = pending.as_mut().and_then(|pending| pending.detail.take());
+        if detail.is_some() || invoked_with.is_some() {
+            detail = Some(inherit(
+                detail.or_else(|| self.detail_of(error)),
+                invoked_with,
+            ));
         }
         let runs = self.history.runs.len() as u32;
         let (kept, untold) = match pending.as_ref().filter(|_| !has_value) {
@@ -280,7 +198,7 @@ impl Builder {
             self.recycle(pending);
             return;
         }
-        // Without an invocation nothing says when it began: no operation can precede it.
+        // Without an invocation the start is unknown, so no operation can precede it.
         let unknown = Moment { seq: 0, ..at };
         let invoked = pending.as_ref().map_or(unknown, |p| p.invoked);
         let op = Op {
@@ -300,51 +218,7 @@ impl Builder {
         self.push_op(op, payload, detail);
     }
 
-    /// The invocation that completes. Whoever had no name may have been several, and clients that
-    /// should have done one thing at a time may not have: then the one that sent the same (of those
-    /// without a name the oldest).
-    fn take_pending(&mut self, who: (ProcessId, Function), slice: &Slice) -> Option<Pending> {
-        let known = self.history.process(who.0) != Process::Unknown;
-        if known && !self.abandoned.contains_key(&who) {
-            return self.pending.remove(&who);
-        }
-        fn sent<'s>(slice: &'s Slice<'s>) -> impl Iterator<Item = (KeyId, Value)> + 's {
-            let writes = |run: &&Run| matches!(run.kind, RunKind::Send | RunKind::Append);
-            let runs = slice.runs.iter().filter(writes);
-            runs.flat_map(|run| {
-                let from = (run.start - slice.base) as usize;
-                let records = &slice.records[from..from + run.len as usize];
-                records.iter().map(|record| (run.key, record.value))
-            })
-        }
-        let alike = |pending: &Pending| sent(&pending.slice()).eq(sent(slice));
-        if known && self.pending.get(&who).is_some_and(alike) {
-            return self.pending.remove(&who);
-        }
-        let abandoned = self.abandoned.get_mut(&who);
-        let mut taken = abandoned
-            .and_then(|all| Some(all.remove(all.iter().position(alike)?)))
-            .or_else(|| self.pending.remove(&who))?;
-        if !known && sent(slice).next().is_none() {
-            self.begin_with_the_oldest(who, &mut taken);
-        }
-        Some(taken)
-    }
-
-    /// Operations without a name that wrote nothing cannot be told apart: as long as others go on,
-    /// each may have begun when the oldest did.
-    fn begin_with_the_oldest(&mut self, who: (ProcessId, Function), taken: &mut Pending) {
-        let oldest = self.oldest.remove(&who);
-        if let Some(oldest) = oldest.filter(|oldest| oldest.seq < taken.invoked.seq) {
-            taken.invoked = oldest;
-        }
-        let others = self.abandoned.get(&who).is_some_and(|all| !all.is_empty());
-        if others || self.pending.contains_key(&who) {
-            self.oldest.insert(who, taken.invoked);
-        }
-    }
-
-    /// What the sampler and the nemesis note is no operation of a client.
+    /// Counts a client's event. Events of the sampler and the nemesis are not counted.
     fn count(&mut self, head: &Head) {
         if matches!(head.process, Process::Nemesis | Process::Sampler) {
             return;
@@ -358,7 +232,8 @@ impl Builder {
         }
     }
 
-    /// Puts micro-ops into the arenas for good; `false` if they are all of keys that are not kept.
+    /// Stores micro-ops in the arenas. Returns `false` if they all belong to keys that are not
+    /// kept.
     fn keep(&mut self, function: Function, slice: &Slice) -> bool {
         for run in slice.runs {
             self.selection.weights[run.key.at()] += u64::from(run.len);
@@ -377,168 +252,12 @@ impl Builder {
         (id != NO_DETAIL).then(|| Box::new(self.history.details[id as usize].clone()))
     }
 
-    fn recycle(&mut self, pending: Option<Pending>) {
-        if let Some(pending) = pending.filter(|_| self.spare.len() < 1024) {
-            self.spare.push(pending);
-        }
-    }
-
-    fn set_aside(
-        &mut self,
-        who: (ProcessId, Function),
-        index: i64,
-        invoked: Moment,
-        detail: Option<Box<Detail>>,
-        slice: &Slice,
-    ) {
-        let mut pending = self.spare.pop().unwrap_or_else(|| Pending {
-            index,
-            invoked,
-            untold: false,
-            runs: Vec::new(),
-            records: Vec::new(),
-            base: 0,
-            detail: None,
-        });
-        pending.index = index;
-        pending.invoked = invoked;
-        pending.untold = slice.untold;
-        pending.detail = detail;
-        pending.base = slice.base;
-        pending.runs.clear();
-        pending.runs.extend_from_slice(slice.runs);
-        pending.records.clear();
-        pending.records.extend_from_slice(slice.records);
-        if let Some(replaced) = self.pending.insert(who, pending) {
-            self.abandoned.entry(who).or_default().push(replaced);
-        }
-    }
-
-    /// A nemesis writes one event for each step; where it writes an invocation first, that counts
-    /// as the asking and nothing else.
-    fn asked(&mut self, at: Moment, payload: Payload) {
-        if let Payload::Nemesis {
-            step: FaultStage::Asked,
-            ..
-        } = payload
-        {
-            self.push_step(at, payload, false, None);
-        }
-    }
-
-    fn push_step(&mut self, at: Moment, payload: Payload, failed: bool, error: Option<Json>) {
-        let Payload::Nemesis {
-            fault,
-            id,
-            step,
-            value,
-        } = payload
-        else {
-            return;
-        };
-        let targets = value.get("targets").cloned().unwrap_or(Json::Null);
-        let step = NemesisStep {
-            at,
-            fault,
-            id,
-            step,
-            failed,
-            targets,
-            value,
-            error,
-        };
-        self.history.nemesis.push(step);
-    }
-
-    fn push_op(&mut self, mut op: Op, payload: Payload, detail: Option<Box<Detail>>) {
-        let id = OpId(self.history.ops.len() as u32);
-        if let Some(detail) = detail {
-            self.history.details.push(*detail);
-            op.detail = self.history.details.len() as u32 - 1;
-        }
-        let history = &mut self.history;
-        let error = || history.detail(&op).and_then(|detail| detail.error.clone());
-        match payload {
-            Payload::Samples(samples) => {
-                history
-                    .samples
-                    .extend(samples.into_iter().map(|sample| Sample {
-                        op: id,
-                        key: sample.key,
-                        log_start: sample.log_start,
-                        last_stable: sample.last_stable,
-                        high_watermark: sample.high_watermark,
-                        leader: sample.leader,
-                        epoch: sample.epoch,
-                        asked: sample.asked,
-                    }));
-            }
-            Payload::Ranges(ranges) => {
-                history
-                    .drains
-                    .extend(ranges.into_iter().map(|(key, from, to)| Drain {
-                        op: id,
-                        key,
-                        from,
-                        to,
-                    }))
-            }
-            Payload::Audits(audits) => {
-                let audits = audits.into_iter().map(|told| audit(id, told));
-                history.audits.extend(audits);
-            }
-            Payload::Phase(name) => history.phases.push(Phase {
-                at: op.completed,
-                name,
-            }),
-            Payload::Config(config) if history.config.is_empty() => {
-                let workload = config.get("workload").and_then(Json::as_str);
-                history.in_transactions = workload == Some("txn");
-                history.config = config;
-            }
-            Payload::Offsets { group, offsets } => {
-                history.group_offsets.push(GroupOffsets {
-                    op: id,
-                    group,
-                    offsets,
-                });
-            }
-            Payload::Nemesis { .. } => {
-                let error = error();
-                let failed = op.outcome == Outcome::Fail || error.is_some();
-                self.push_step(op.completed, payload, failed, error);
-            }
-            Payload::Config(_) | Payload::Json(_) | Payload::Data | Payload::None => {}
-        }
-        self.history.ops.push(op);
-    }
-
-    /// Takes out what is about keys that are not kept.
-    fn select(&self, payload: &mut Payload, detail: Option<&mut Detail>) {
-        let keeps = |key: KeyId| self.selection.keeps(key);
-        if let Some(detail) = detail {
-            strip(detail, keeps);
-        }
-        match payload {
-            Payload::Samples(samples) => samples.retain(|sample| keeps(sample.key)),
-            Payload::Ranges(ranges) => ranges.retain(|&(key, ..)| keeps(key)),
-            Payload::Audits(audits) => audits.retain(|audit| keeps(audit.key)),
-            Payload::Offsets { offsets, .. } => offsets.retain(|&(key, _)| keeps(key)),
-            Payload::None
-            | Payload::Data
-            | Payload::Json(_)
-            | Payload::Nemesis { .. }
-            | Payload::Phase(_)
-            | Payload::Config(_) => {}
-        }
-    }
-
-    /// The history ends here. Invocations still open become operations without a completion.
+    /// Finishes the history. Pending invocations become operations without a completion.
     pub fn finish(self) -> History {
         self.finish_part().0
     }
 
-    /// The same, and which of its keys it holds.
+    /// Like [`Builder::finish`], but also returns the selection of keys.
     pub fn finish_part(self) -> (History, Selection) {
         let mut history = self.history;
         for open in sorted(&self.pending, &self.abandoned) {
@@ -547,7 +266,7 @@ impl Builder {
         history.disordered = self.disordered || self.went_back;
         history.indexed = !self.disordered && !self.unnumbered;
         if self.disordered {
-            number_by_place(&mut history);
+            number_by_position(&mut history);
         }
         history.partial = !self.selection.whole();
         (history, self.selection)
@@ -562,7 +281,7 @@ impl Builder {
         history
     }
 
-    /// The messages that operations send which have not completed.
+    /// The messages sent by operations that have not completed.
     pub fn in_flight(&self) -> FxHashSet<(KeyId, Value)> {
         let mut messages = FxHashSet::default();
         for (_, _, pending) in sorted(&self.pending, &self.abandoned) {
@@ -575,7 +294,7 @@ impl Builder {
         messages
     }
 
-    /// Keeps names and what is in flight, and none of the operations that have completed.
+    /// Drops all completed operations, keeping names and pending invocations.
     pub fn forget_operations(&mut self) {
         self.errors.clear();
         let history = &mut self.history;
@@ -591,39 +310,6 @@ impl Builder {
     }
 }
 
-fn audit(op: OpId, told: AuditValue) -> Audit {
-    Audit {
-        op,
-        key: told.key,
-        broker: told.broker,
-        high_watermark: told.high_watermark,
-        log_start: told.log_start,
-        log_end: told.log_end,
-        records: told.records,
-    }
-}
-
-/// What stands beside a completion, and what only its invocation said.
-fn inherit(completion: Option<Box<Detail>>, invocation: Option<Box<Detail>>) -> Box<Detail> {
-    let Some(mut detail) = completion else {
-        return invocation.unwrap_or_default();
-    };
-    let Some(told) = invocation else {
-        detail.producer_told_late = detail.producer.is_some();
-        return detail;
-    };
-    detail.producer_told_late = detail.producer.is_some() && told.producer.is_none();
-    detail.seek_to_beginning |= told.seek_to_beginning;
-    detail.epoch_bumped |= told.epoch_bumped;
-    detail.group = detail.group.or(told.group);
-    detail.topic = detail.topic.or(told.topic);
-    detail.member = detail.member.or(told.member);
-    detail.generation = detail.generation.or(told.generation);
-    detail.transactional_id = detail.transactional_id.or(told.transactional_id);
-    detail.producer = detail.producer.or(told.producer);
-    detail
-}
-
 fn outcome(completion: EventType) -> Outcome {
     match completion {
         EventType::Ok => Outcome::Ok,
@@ -632,9 +318,9 @@ fn outcome(completion: EventType) -> Outcome {
     }
 }
 
-/// Operations are told apart by their index. Where it is not unique (two histories one after the
-/// other, say) the place of the event takes its part.
-fn number_by_place(history: &mut History) {
+/// Operations are identified by their index. If indices are not unique (in two concatenated
+/// histories, for example), the event's position replaces them.
+fn number_by_position(history: &mut History) {
     let mut indices: Vec<i64> = history.ops.iter().map(|op| op.index).collect();
     indices.sort_unstable();
     history.renumbered = indices.windows(2).any(|pair| pair[0] == pair[1]);
@@ -649,63 +335,15 @@ fn number_by_place(history: &mut History) {
     }
 }
 
-type Open<'p> = (ProcessId, Function, &'p Pending);
-
-/// Invocations that have not completed, in order.
-fn sorted<'p>(
-    pending: &'p FxHashMap<(ProcessId, Function), Pending>,
-    abandoned: &'p FxHashMap<(ProcessId, Function), Vec<Pending>>,
-) -> Vec<Open<'p>> {
-    let pending = pending
-        .iter()
-        .map(|(&(process, function), pending)| (process, function, pending));
-    let abandoned = abandoned.iter().flat_map(|(&(process, function), all)| {
-        all.iter().map(move |pending| (process, function, pending))
-    });
-    let mut open: Vec<_> = pending.chain(abandoned).collect();
-    open.sort_by_key(|(_, _, pending)| pending.invoked.seq);
-    open
-}
-
-fn push_open(
-    history: &mut History,
-    (process, function, pending): Open,
-    keeps: impl Fn(KeyId) -> bool,
-) {
-    let mut detail = NO_DETAIL;
-    if let Some(of_invocation) = &pending.detail {
-        detail = history.details.len() as u32;
-        history.details.push((**of_invocation).clone());
-    }
-    let runs = history.runs.len() as u32;
-    keep(history, &pending.slice(), keeps);
-    let kept = history.runs.len() - runs as usize;
-    if !keeps_operation(function, pending.runs.len(), kept) {
-        return;
-    }
-    history.ops.push(Op {
-        index: pending.index,
-        invoked: pending.invoked,
-        completed: Moment::NEVER,
-        process,
-        outcome: Outcome::Open,
-        function,
-        transactional: in_transaction(history, function, pending.detail.as_deref()),
-        untold: false,
-        runs: (runs, history.runs.len() as u32 - runs),
-        detail,
-    });
-}
-
-/// Whether all that an operation sends is there, or nothing. Where everything is done in
-/// transactions (Jepsen's `--txn`), operations that only send are called `send` all the same.
+/// Whether an operation's sends are atomic. If everything runs in transactions (Jepsen's `--txn`),
+/// operations that only send are still called `send`.
 fn in_transaction(history: &History, function: Function, detail: Option<&Detail>) -> bool {
     let named = || detail.is_some_and(|detail| detail.transactional_id.is_some());
     function == Function::Txn
         || (function == Function::Send && (history.in_transactions || named()))
 }
 
-/// Puts micro-ops into the arenas for good.
+/// Stores micro-ops in the arenas.
 fn keep(history: &mut History, slice: &Slice, keeps: impl Fn(KeyId) -> bool) {
     let History { runs, records, .. } = history;
     for run in slice.runs.iter().filter(|run| keeps(run.key)) {
@@ -713,16 +351,5 @@ fn keep(history: &mut History, slice: &Slice, keeps: impl Fn(KeyId) -> bool) {
         let mut kept = *run;
         kept.start = records.store(run, &slice.records[from..from + run.len as usize]);
         runs.push(kept);
-    }
-}
-
-impl Pending {
-    fn slice(&self) -> Slice<'_> {
-        Slice {
-            runs: &self.runs,
-            records: &self.records,
-            base: self.base,
-            untold: self.untold,
-        }
     }
 }

@@ -1,4 +1,4 @@
-//! Producers and consumers, each doing one thing at a time, all at the same time.
+//! Simulated producers and consumers. Each is sequential, and all run concurrently.
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
@@ -7,19 +7,19 @@ use rand::Rng;
 
 use crate::damage::{damage, swap_two_sends};
 use crate::partition::State;
-use crate::record::{Fate, MicroOp, Polled, Recorder};
+use crate::record::{MicroOp, Outcome, Polled, Recorder};
 use crate::{Injection, Plan, World, tick};
 
-/// What a client is in the middle of.
+/// The state of a client's current operation.
 #[derive(Debug)]
-enum Doing {
+enum Stage {
     Nothing,
-    /// Invoked; its effect is still to come.
-    Invoked(Fate),
-    /// Its effect has come; waits until its messages are committed.
-    Effected(Fate),
+    /// Invoked, but not yet in effect.
+    Invoked(Outcome),
+    /// In effect, and waiting for its messages to be committed.
+    Effected(Outcome),
     /// A transaction whose records are in the log, not yet decided.
-    Undecided(Fate),
+    Undecided(Outcome),
 }
 
 /// One producer or consumer.
@@ -27,8 +27,8 @@ enum Doing {
 struct Client {
     process: u64,
     consumer: bool,
-    doing: Doing,
-    /// What it asked, filled in as far as it got.
+    stage: Stage,
+    /// The current operation's micro-ops, with the results so far.
     mops: Vec<MicroOp>,
     transactional: bool,
     assigned: Vec<u32>,
@@ -61,17 +61,18 @@ pub struct Clients {
     plan: Plan,
     clients: Vec<Client>,
     late: VecDeque<Late>,
-    /// By partition: where a consumer that takes it over goes on, as from a group's offsets.
+    /// By partition: where a newly assigned consumer resumes, like a group's committed offsets.
     group: Vec<i64>,
-    /// By partition: the highest offset that anybody has polled.
+    /// By partition: the highest offset polled.
     polled: Vec<i64>,
     next_process: u64,
-    /// Operations begun.
+    /// The number of operations invoked.
     pub started: u64,
 }
 
 impl Clients {
-    /// Two thirds produce, one third consumes; with transactions everybody does both.
+    /// Two thirds of the clients produce and one third consume. In transactions every client does
+    /// both.
     pub fn new(plan: &Plan, world: &mut World) -> Clients {
         let mut clients = Clients {
             plan: plan.clone(),
@@ -95,7 +96,7 @@ impl Clients {
         Client {
             process,
             consumer,
-            doing: Doing::Nothing,
+            stage: Stage::Nothing,
             mops: Vec::new(),
             transactional: false,
             assigned: Vec::new(),
@@ -105,17 +106,17 @@ impl Clients {
         }
     }
 
-    /// So many process numbers that nobody has; the first of them.
+    /// Reserves `count` unused process numbers, and returns the first.
     pub fn processes(&mut self, count: u64) -> u64 {
         self.next_process += count;
         self.next_process - count
     }
 
-    /// Whether anybody is in the middle of something.
+    /// Whether any client has an operation in progress.
     pub fn busy(&self) -> bool {
         self.clients
             .iter()
-            .any(|client| !matches!(client.doing, Doing::Nothing))
+            .any(|client| !matches!(client.stage, Stage::Nothing))
     }
 
     /// One client takes one step.
@@ -127,22 +128,23 @@ impl Clients {
     ) -> io::Result<()> {
         self.deliver_late(world, 0.05);
         let at = world.pick(self.clients.len());
-        match self.clients[at].doing {
-            Doing::Nothing if more => self.invoke(at, world, recorder),
-            Doing::Nothing => Ok(()),
-            Doing::Invoked(fate) => {
-                self.take_effect(at, fate, world);
+        match self.clients[at].stage {
+            Stage::Nothing if more => self.invoke(at, world, recorder),
+            Stage::Nothing => Ok(()),
+            Stage::Invoked(outcome) => {
+                self.take_effect(at, outcome, world);
                 Ok(())
             }
-            Doing::Undecided(fate) => {
-                self.decide(at, fate, world);
+            Stage::Undecided(outcome) => {
+                self.decide(at, outcome, world);
                 Ok(())
             }
-            Doing::Effected(fate) => self.complete(at, fate, world, recorder),
+            Stage::Effected(outcome) => self.complete(at, outcome, world, recorder),
         }
     }
 
-    /// Messages given up on appear, each with this probability; nobody is told.
+    /// Writes messages that producers gave up on, each with this probability, without an
+    /// acknowledgement.
     pub fn deliver_late(&mut self, world: &mut World, probability: f64) {
         while !self.late.is_empty() && world.chance(probability) {
             // In the order in which they were sent.
@@ -165,10 +167,10 @@ impl Clients {
             return self.reassign(at, world, recorder);
         }
         let trouble = self.plan.trouble;
-        let fate = match () {
-            () if world.chance(trouble) => Fate::Info,
-            () if world.chance(trouble) => Fate::Fail,
-            () => Fate::Ok,
+        let outcome = match () {
+            () if world.chance(trouble) => Outcome::Info,
+            () if world.chance(trouble) => Outcome::Fail,
+            () => Outcome::Ok,
         };
         let mut mops = Vec::new();
         if transactional {
@@ -191,7 +193,7 @@ impl Clients {
         client.mops = mops;
         client.transactional = transactional;
         client.saved.clone_from(&client.positions);
-        client.doing = Doing::Invoked(fate);
+        client.stage = Stage::Invoked(outcome);
         self.started += 1;
         tick(world);
         recorder.data(client.process, "invoke", client.function(), &client.mops)
@@ -209,7 +211,7 @@ impl Clients {
         world: &mut World,
         recorder: &mut Recorder<impl Write>,
     ) -> io::Result<()> {
-        // The further the logs go, the rarer somebody starts over.
+        // The longer the logs, the more rarely a consumer seeks to the beginning.
         let longest = self.group.iter().max().copied().unwrap_or(0);
         let seek = world.chance(0.2 / (1.0 + longest as f64 / 1000.0));
         let mut partitions: Vec<u32> = Vec::new();
@@ -239,8 +241,8 @@ impl Clients {
         recorder.assign(client.process, "ok", &partitions, seek)
     }
 
-    /// The brokers carry out what was asked.
-    fn take_effect(&mut self, at: usize, fate: Fate, world: &mut World) {
+    /// Executes the operation on the brokers.
+    fn take_effect(&mut self, at: usize, outcome: Outcome, world: &mut World) {
         let mut mops = std::mem::take(&mut self.clients[at].mops);
         let transactional = self.clients[at].transactional;
         for mop in mops
@@ -249,20 +251,20 @@ impl Clients {
         {
             *mop = MicroOp::Poll(Some(self.poll(at, world)));
         }
-        // Without an answer: some prefix of the batch is written now, some of the rest later.
+        // Without a response, a prefix of the batch is written now, and the rest perhaps later.
         let sends = mops
             .iter()
             .filter(|mop| matches!(mop, MicroOp::Send(..)))
             .count();
-        let written = match fate {
-            Fate::Ok => sends,
-            Fate::Fail if transactional => sends,
-            Fate::Fail if sends > 0 && world.injector.take(Injection::AbortedRead) => sends,
-            Fate::Fail => 0,
-            Fate::Info if transactional => sends,
-            Fate::Info => world.pick(sends + 1),
+        let written = match outcome {
+            Outcome::Ok => sends,
+            Outcome::Fail if transactional => sends,
+            Outcome::Fail if sends > 0 && world.injector.take(Injection::AbortedRead) => sends,
+            Outcome::Fail => 0,
+            Outcome::Info if transactional => sends,
+            Outcome::Info => world.pick(sends + 1),
         };
-        let comes_late = fate == Fate::Info && world.chance(0.5);
+        let comes_late = outcome == Outcome::Info && world.chance(0.5);
         let sent = mops.iter_mut().filter_map(|mop| match mop {
             MicroOp::Send(partition, value, offset) => Some((*partition, *value, offset)),
             MicroOp::Poll(_) => None,
@@ -284,9 +286,9 @@ impl Clients {
         }
         let client = &mut self.clients[at];
         client.mops = mops;
-        client.doing = match transactional && sends > 0 {
-            true => Doing::Undecided(fate),
-            false => Doing::Effected(fate),
+        client.stage = match transactional && sends > 0 {
+            true => Stage::Undecided(outcome),
+            false => Stage::Effected(outcome),
         };
     }
 
@@ -294,7 +296,7 @@ impl Clients {
         let mut polled = Vec::new();
         let mut left = self.plan.poll.max(1) as usize;
         let client = &mut self.clients[at];
-        // Nobody is passed over for long: the first in line changes.
+        // Start at a random partition, so that none is starved.
         let first = world.pick(client.assigned.len());
         let (head, tail) = client.assigned.split_at(first);
         for &number in tail.iter().chain(head) {
@@ -313,12 +315,12 @@ impl Clients {
         polled
     }
 
-    /// The transaction ends: a marker in each partition, and its records are readable or never.
-    fn decide(&mut self, at: usize, fate: Fate, world: &mut World) {
-        let commits = match fate {
-            Fate::Ok => true,
-            Fate::Fail => world.injector.take(Injection::AbortedRead),
-            Fate::Info => world.chance(0.5),
+    /// Commits or aborts the transaction, and writes a marker to each of its partitions.
+    fn decide(&mut self, at: usize, outcome: Outcome, world: &mut World) {
+        let commits = match outcome {
+            Outcome::Ok => true,
+            Outcome::Fail => world.injector.take(Injection::AbortedRead),
+            Outcome::Info => world.chance(0.5),
         };
         let state = if commits {
             State::Plain
@@ -335,13 +337,13 @@ impl Clients {
                 }
             }
         }
-        self.clients[at].doing = Doing::Effected(fate);
+        self.clients[at].stage = Stage::Effected(outcome);
     }
 
     fn complete(
         &mut self,
         at: usize,
-        fate: Fate,
+        outcome: Outcome,
         world: &mut World,
         recorder: &mut Recorder<impl Write>,
     ) -> io::Result<()> {
@@ -355,33 +357,33 @@ impl Clients {
                 lost |= !committed && offset >= partition.end;
             }
         }
-        if !all && !lost && fate != Fate::Fail {
-            return Ok(()); // Replication has not got that far: it waits.
+        if !all && !lost && outcome != Outcome::Fail {
+            return Ok(()); // Wait until the messages are replicated.
         }
-        let fate = if all || fate == Fate::Fail {
-            fate
+        let outcome = if all || outcome == Outcome::Fail {
+            outcome
         } else {
-            Fate::Info
+            Outcome::Info
         };
-        if fate == Fate::Ok && !world.injector.idle() {
+        if outcome == Outcome::Ok && !world.injector.idle() {
             let client = &mut self.clients[at];
             damage(&mut client.mops, &client.last, world, &self.polled);
         }
         let client = &mut self.clients[at];
-        if fate != Fate::Ok {
-            withhold(client, world, fate);
+        if outcome != Outcome::Ok {
+            hide_offsets(client, world, outcome);
         }
-        let kind = match fate {
-            Fate::Ok => "ok",
-            Fate::Fail => "fail",
-            Fate::Info => "info",
+        let kind = match outcome {
+            Outcome::Ok => "ok",
+            Outcome::Fail => "fail",
+            Outcome::Info => "info",
         };
         recorder.data(client.process, kind, client.function(), &client.mops)?;
-        client.doing = Doing::Nothing;
-        if fate == Fate::Fail {
-            // An aborted transaction, or a poll that failed: read again.
+        client.stage = Stage::Nothing;
+        if outcome == Outcome::Fail {
+            // After an aborted transaction or a failed poll, rewind.
             client.positions.clone_from(&client.saved);
-        } else if fate == Fate::Info {
+        } else if outcome == Outcome::Info {
             let consumer = client.consumer;
             self.clients[at] = self.fresh(consumer);
         } else {
@@ -394,7 +396,7 @@ impl Clients {
         Ok(())
     }
 
-    /// Everything that is there is read once more, by fresh consumers, up to the watermark.
+    /// Performs a full read of every partition with fresh consumers, up to the high watermark.
     pub fn drain(
         &mut self,
         world: &mut World,
@@ -414,7 +416,7 @@ impl Clients {
         Ok(())
     }
 
-    /// What nobody has read yet is read.
+    /// Reads the messages that have not been read yet.
     pub fn catch_up(
         &mut self,
         world: &mut World,
@@ -451,7 +453,7 @@ impl Clients {
     }
 }
 
-/// What it has read last, by partition.
+/// Remembers the last record that a client read from each partition.
 fn remember(client: &mut Client) {
     for mop in &client.mops {
         if let MicroOp::Poll(Some(polled)) = mop {
@@ -462,16 +464,17 @@ fn remember(client: &mut Client) {
     }
 }
 
-/// What a client that got no good answer does not know: offsets of messages that are not committed,
-/// and some of the others.
-fn withhold(client: &mut Client, world: &mut World, fate: Fate) {
+/// Hides the offsets that a client without a successful response does not know: those of
+/// uncommitted messages, and some of the others.
+fn hide_offsets(client: &mut Client, world: &mut World, outcome: Outcome) {
     let transactional = client.transactional;
     for mop in &mut client.mops {
         if let MicroOp::Send(partition, value, offset) = mop {
             let committed = offset
                 .is_some_and(|o| world.partitions[*partition as usize].is_committed(o, *value));
-            let told = fate == Fate::Info && committed && !transactional && world.chance(0.5);
-            if !told {
+            let known =
+                outcome == Outcome::Info && committed && !transactional && world.chance(0.5);
+            if !known {
                 *offset = None;
             }
         }

@@ -1,6 +1,7 @@
-//! `deleted-topic-returned`: a topic is there although its deletion was acknowledged.
+//! `deleted-topic-returned`: a topic exists although its deletion was acknowledged.
 //!
-//! When a change is settled, and how long a broker must deny it: [`crate::evidence::topics`].
+//! [`crate::evidence::topics`] defines when a change is final, and how long a broker must
+//! contradict it.
 
 use serde_json::Value as Json;
 
@@ -8,7 +9,7 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag}
 use crate::evidence::topics;
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
-use crate::lookup::logs::denial_holds;
+use crate::lookup::logs::contradiction_holds;
 use crate::lookup::{Claim, Lookup};
 use crate::promise::{Allowed, rule};
 use crate::wording::{field, operations_of};
@@ -42,24 +43,25 @@ const IN_LOGS: InLogs = InLogs {
     recheck,
 };
 
-/// One finding for each change, by the first broker that shows it.
+/// Reports one finding per change, for the first broker that contradicts it.
 fn find(context: &Context, findings: &mut Findings) {
     let history = context.facts.history;
     for (name, topic) in topics::collect(history).unwrap_or_default() {
         if let Some((change, state)) = topic.last(history, |state| state.exists.is_some())
             && state.exists == Some(false)
-            && let Some(denial) = topic.denial(history, change, |told| told.exists == Some(true))
+            && let Some(contradiction) =
+                topic.contradiction(history, change, |reported| reported.exists == Some(true))
         {
             findings.add_whole(Kind::DeletedTopicReturned, 1, || {
-                topics::details(history, name, denial).finish()
+                topics::details(history, name, contradiction).finish()
             });
         }
     }
 }
 
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
-    denial_holds(raw, finding, |wanted, told| {
-        (wanted.exists, told.exists) == (Some(false), Some(true))
+    contradiction_holds(raw, finding, |wanted, reported| {
+        (wanted.exists, reported.exists) == (Some(false), Some(true))
     })
 }
 

@@ -1,7 +1,8 @@
 //! `nonmonotonic-poll`: a consumer went back, or read a message again.
 //!
-//! As `poll-skip`, but the later message stands at or before the earlier one. Polls that did not
-//! end ok are judged and move nothing: the consumer of an aborted transaction rewinds.
+//! Like `poll-skip`, but the later message is at or before the earlier one in the log. Polls that
+//! did not complete ok are checked but do not advance the position: the consumer of an aborted
+//! transaction rewinds.
 
 use checker_history::RunKind;
 use serde_json::Value as Json;
@@ -62,7 +63,7 @@ const IN_LOGS: InLogs = InLogs {
     recheck,
 };
 
-/// Finds them among the jumps.
+/// Reports backward jumps between consecutive polls.
 fn find<'h>(
     context: &Context<'h>,
     jumps: &Jumps,
@@ -72,7 +73,7 @@ fn find<'h>(
     let (facts, watermarks) = (context.facts, context.watermarks);
     for jump in jumps.across_polls.iter().filter(|jump| jump.delta() < 1) {
         let about =
-            About::from(jump.key).inexcusable(rebalances.excuse_nothing(facts, watermarks, jump));
+            About::from(jump.key).inexcusable(rebalances.is_inexcusable(facts, watermarks, jump));
         findings.add(Kind::NonmonotonicPoll, about, || jump.across(facts));
     }
 }

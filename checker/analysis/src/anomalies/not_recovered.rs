@@ -1,11 +1,11 @@
 //! `not-recovered`: the cluster made no progress after the last fault was healed.
 //!
-//! From the moment at which the last fault was verified as healed, or the first attempt to send to
-//! a key that was not over by then if that began later, an acknowledgement for that key must
-//! complete within the limit: the one that is asked for, or that the run itself was held to. Judged
-//! only where somebody was still trying when that was over, or began again later in vain: a run
-//! that ended earlier, and a key that was left alone, may have been about to recover. What a client
-//! aborted on purpose is no attempt.
+//! A send to each key must be acknowledged within the recovery limit, which comes from the options
+//! or else from the run's configuration. The clock starts when the last fault is verified as
+//! healed, or at the first send to the key that had not completed by then, whichever is later. A
+//! key is checked only if a producer was still trying at the deadline, or tried again later without
+//! success: a run that ended earlier, or an idle key, may have been about to recover. A deliberate
+//! abort is not an attempt.
 
 use std::time::Duration;
 
@@ -54,28 +54,28 @@ const IN_LOGS: InLogs = InLogs {
     recheck,
 };
 
-/// What the run was held to where nobody says.
-const USUAL: Duration = Duration::from_secs(30);
+/// The recovery limit if neither the options nor the run specify one.
+const DEFAULT_LIMIT: Duration = Duration::from_secs(30);
 
-/// An attempt to send to a key that was not over when the last fault was healed.
+/// A send to a key that had not completed when the last fault was healed.
 struct Attempt {
     key: KeyId,
-    /// When it began and when it was over, in nanoseconds since the run began.
+    /// Its start and end, in nanoseconds since the run began.
     began: i64,
-    over: i64,
-    /// Whether anything of it was acknowledged.
+    ended: i64,
+    /// Whether any of its messages was acknowledged.
     acknowledged: bool,
 }
 
-/// What became of a key after the healing.
+/// A key's progress after the last fault was healed.
 #[derive(Clone, Copy, Default)]
 struct Key {
-    /// Since when somebody tried to send to it.
+    /// The start of the first attempt.
     first: Option<i64>,
-    /// When the first message was acknowledged, of whatever attempt.
+    /// The time of the first acknowledgement, of any attempt.
     recovered: Option<i64>,
-    /// Until when somebody tried in vain beyond the limit.
-    in_vain: Option<i64>,
+    /// The end of the last attempt that missed the deadline.
+    failing_until: Option<i64>,
 }
 
 impl Key {
@@ -95,7 +95,7 @@ fn find(context: &Context, findings: &mut Findings) {
     };
     let own = facts.history.config.get("recovery-limit-seconds");
     let own = own.and_then(|limit| Duration::try_from_secs_f64(limit.as_f64()?).ok());
-    let limit = limit.or(own).unwrap_or(USUAL);
+    let limit = limit.or(own).unwrap_or(DEFAULT_LIMIT);
     let limit = i64::try_from(limit.as_nanos()).unwrap_or(i64::MAX);
     let mut keys = vec![Key::default(); facts.keys.len()];
     let earlier = |known: Option<i64>, time: i64| Some(known.map_or(time, |known| known.min(time)));
@@ -103,7 +103,7 @@ fn find(context: &Context, findings: &mut Findings) {
         let key = &mut keys[attempt.key.at()];
         key.first = earlier(key.first, attempt.began.max(healed));
         if attempt.acknowledged {
-            key.recovered = earlier(key.recovered, attempt.over);
+            key.recovered = earlier(key.recovered, attempt.ended);
         }
     });
     if keys.iter().all(|key| key.deadline(limit).is_none()) {
@@ -111,16 +111,16 @@ fn find(context: &Context, findings: &mut Findings) {
     }
     each_attempt(facts, healed, |attempt| {
         let key = &mut keys[attempt.key.at()];
-        // Whoever begins after the deadline and is heard says nothing of the time before.
-        let in_vain = key.deadline(limit).is_some_and(|deadline| {
-            attempt.over > deadline && !(attempt.acknowledged && attempt.began > deadline)
+        // An acknowledged send that began after the deadline proves nothing about the time before.
+        let failing_until = key.deadline(limit).is_some_and(|deadline| {
+            attempt.ended > deadline && !(attempt.acknowledged && attempt.began > deadline)
         });
-        if in_vain {
-            key.in_vain = key.in_vain.max(Some(attempt.over));
+        if failing_until {
+            key.failing_until = key.failing_until.max(Some(attempt.ended));
         }
     });
     for (about, key) in facts.keys.iter().zip(keys) {
-        let (Some(first), Some(until)) = (key.first, key.in_vain) else {
+        let (Some(first), Some(until)) = (key.first, key.failing_until) else {
             continue;
         };
         findings.add(Kind::NotRecovered, about.key, || {
@@ -139,24 +139,24 @@ fn find(context: &Context, findings: &mut Findings) {
     }
 }
 
-fn each_attempt(facts: &Facts, healed: i64, mut tell: impl FnMut(&Attempt)) {
+fn each_attempt(facts: &Facts, healed: i64, mut visit: impl FnMut(&Attempt)) {
     let ops = facts.history.ops().iter();
     let end = ops.map(|op| op.completed.time).max().unwrap_or(-1);
     for (_, op) in facts.data_ops() {
-        let over = match op.outcome {
+        let ended = match op.outcome {
             Outcome::Open => end,
             Outcome::Ok | Outcome::Fail | Outcome::Info => op.completed.time,
         };
-        if over < healed || facts.history.aborted_on_purpose(op) {
+        if ended < healed || facts.history.aborted_on_purpose(op) {
             continue;
         }
         let runs = facts.history.runs(op).iter();
         for run in runs.filter(|run| run.kind == RunKind::Send) {
             let mut records = facts.history.records(run).iter();
-            tell(&Attempt {
+            visit(&Attempt {
                 key: run.key,
                 began: op.invoked.time,
-                over,
+                ended,
                 acknowledged: op.outcome != Outcome::Open
                     && records.any(|&record| acknowledged(op, record)),
             });
@@ -164,7 +164,7 @@ fn each_attempt(facts: &Facts, healed: i64, mut tell: impl FnMut(&Attempt)) {
     }
 }
 
-/// When the last fault was verified as healed; `None` while one is not, or where there was none.
+/// When the last fault was verified as healed; `None` if one was not, or if there were no faults.
 fn last_verified(history: &History) -> Option<i64> {
     let skipped: Vec<_> = history
         .nemesis
@@ -195,7 +195,7 @@ fn last_verified(history: &History) -> Option<i64> {
         .max()
 }
 
-/// Nothing was acknowledged between the first attempt and the limit after it.
+/// Confirms that nothing was acknowledged within the limit after the first attempt.
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     let field = |name: &str| integer(finding, name);
     let first = field("first-attempt").ok_or("somebody tried")?;
@@ -206,9 +206,9 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     let ops = || raw.history.ops().iter().filter(sends);
     claim(
         ops().any(|op| {
-            let under_way = first == healed && op.invoked.time < first;
+            let in_flight = first == healed && op.invoked.time < first;
             op.invoked.time == first
-                || (under_way && (op.outcome == Outcome::Open || op.completed.time >= first))
+                || (in_flight && (op.outcome == Outcome::Open || op.completed.time >= first))
         }),
         "the first attempt is in the history",
     )?;
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_sent_before_the_healing_may_show_it() {
+    fn a_send_from_before_the_healing_counts() {
         let findings = own(r#"
             {"process":"nemesis","time":1000000000,"type":"info","f":"kill","value":{"fault":"kill","id":"1","step":"asked"}}
             {"process":0,"time":1500000000,"type":"invoke","f":"send","value":[["send","x",1]]}

@@ -1,11 +1,10 @@
-//! `stale-watermark`: a high watermark does not cover a message acknowledged before it was asked.
+//! `stale-watermark`: a high watermark does not cover a message acknowledged before the request.
 //!
-//! With `acks=all` a leader acknowledges offset `o` only when its high watermark is above `o`;
-//! every later leader knows at least that much before it answers. So an acknowledgement of `o` that
-//! completed before the invocation of a `list-offsets` whose answer is at most `o` proves that the
-//! broker answered with an old watermark, or acknowledged too early. Excused: an answer that may
-//! come from a deposed leader (see [`crate::evidence::watermarks`]). No threshold of time is
-//! involved.
+//! With `acks=all` a leader acknowledges offset `o` only once its high watermark is above `o`, and
+//! every later leader knows at least that much before it responds. So if `o` was acknowledged
+//! before a `list-offsets` was invoked, and the response is at most `o`, the broker returned a
+//! stale high watermark or acknowledged too early. A response that may come from a deposed leader
+//! is excused (see [`crate::evidence::watermarks`]). No time threshold is involved.
 
 use checker_history::{Acks, RunKind};
 use serde_json::Value as Json;
@@ -18,7 +17,7 @@ use crate::lookup::logs::uncovered_holds;
 use crate::lookup::{Claim, Lookup};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
-use crate::wording::{field, readable_only};
+use crate::wording::{field, low_watermark_response};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "stale-watermark",
@@ -77,14 +76,14 @@ const IN_LOGS: InLogs = InLogs {
     recheck,
 };
 
-/// Finds stale watermarks; nothing where producers did not ask for all acknowledgements.
+/// Finds stale high watermarks. Applies only with `acks=all`.
 fn find(context: &Context, reached: &Reached, findings: &mut Findings) {
     if context.facts.acks != Acks::All {
         return;
     }
-    for answer in uncovered(context.watermarks, &reached.acknowledged) {
-        findings.add(Kind::StaleWatermark, answer.sample.key, || {
-            answer.finding(context.facts.history, "writer")
+    for response in uncovered(context.watermarks, &reached.acknowledged) {
+        findings.add(Kind::StaleWatermark, response.sample.key, || {
+            response.finding(context.facts.history, "writer")
         });
     }
 }
@@ -99,7 +98,7 @@ fn describe(witness: &Json) -> String {
         "offset {} was acknowledged (operation {}), and after that {}.",
         is("offset"),
         is("writer"),
-        readable_only(witness)
+        low_watermark_response(witness)
     )
 }
 
@@ -142,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_in_flight_proves_nothing() {
+    fn a_response_in_flight_proves_nothing() {
         let findings = own(r#"
             {"process":"sampler","type":"invoke","f":"list-offsets","value":null}
             0 ok send x=1@0

@@ -1,16 +1,17 @@
-//! `unseen`: acknowledged, and never read.
+//! `unseen`: a message was acknowledged and never read.
 //!
-//! In our own dialect what is left when nothing else can be proven: the message was acknowledged,
-//! no poll of any outcome returned it, it is neither lost-write nor lost-tail nor vanished, and it
-//! was not deleted. Slow, not lost: alone it makes a run `stalled`.
-//! jepsen.tests.kafka counts, at the last ok operation, what ok operations sent and no ok operation
-//! polled.
+//! In the checker's own dialect this is the fallback when no loss can be proven: the message was
+//! acknowledged, no poll of any outcome returned it, it is not `lost-write`, `lost-tail` or
+//! `vanished`, and it was not deleted. It may be merely slow, so by itself it makes a run
+//! `stalled`. jepsen.tests.kafka counts, at the last ok operation, what ok operations sent and no
+//! ok operation polled.
 //!
-//! Where a poll that ended ok does not say what it returned, nobody knows what was not read:
-//! neither this nor any other type that rests on it is found then.
+//! If an ok poll does not record its result, it is unknown which messages went unread. Neither this
+//! type nor any other that depends on that is reported then.
 //!
-//! (That checker's sets are merged in a way that counts all messages of a key whose first ok poll
-//! is the very last ok operation, and which no ok operation sent. The dialect keeps the quirk.)
+//! (jepsen.tests.kafka merges its sets so that it counts all messages of a key whose first ok poll
+//! is the very last ok operation, and to which no ok operation sent. The Jepsen dialect keeps this
+//! quirk.)
 
 use std::collections::BTreeMap;
 
@@ -19,8 +20,8 @@ use checker_history::{KeyId, OpId, Outcome, RunKind, Value};
 use serde_json::{Map, Value as Json};
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
-use crate::evidence::claims::Claims;
-use crate::evidence::passes::Passes;
+use crate::evidence::full_reads::FullReads;
+use crate::evidence::losses::ProvenLosses;
 use crate::facts::{Dialect, Facts, Message, NONE};
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
@@ -72,8 +73,8 @@ const IN_LOGS: InLogs = InLogs {
     recheck,
 };
 
-/// Types that rest on it that nobody was given a message.
-const NOT_GIVEN: [Kind; 10] = [
+/// The types that depend on knowing that a message was not delivered.
+const NEED_POLL_RESULTS: [Kind; 10] = [
     Kind::LostWrite,
     Kind::LostTail,
     Kind::Vanished,
@@ -86,12 +87,12 @@ const NOT_GIVEN: [Kind; 10] = [
     Kind::Unseen,
 ];
 
-/// Finds unseen messages; one finding for all of them.
-fn find(context: &Context, _: &Passes, claims: &mut Claims, findings: &mut Findings) {
+/// Finds unseen messages, and reports them all in one finding.
+fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &mut Findings) {
     let (facts, watermarks) = (context.facts, context.watermarks);
     let limit = context.options.limit;
     if facts.history.untold > 0 {
-        findings.forget(&NOT_GIVEN);
+        findings.forget(&NEED_POLL_RESULTS);
         return;
     }
     let last = facts
@@ -116,7 +117,7 @@ fn find(context: &Context, _: &Passes, claims: &mut Claims, findings: &mut Findi
                     message.acknowledged()
                         && !message.read()
                         && !deleted(message)
-                        && !claims.holds(key.key, number as u32)
+                        && !losses.holds(key.key, number as u32)
                 }
             });
         let values: Vec<Value> = start.map(|(_, message)| message.value).collect();
@@ -133,9 +134,9 @@ fn find(context: &Context, _: &Passes, claims: &mut Claims, findings: &mut Findi
     let time = last.map_or(-1, |(_, op)| op.completed.time);
     let total = unseen.values().map(|values| values.len() as u64).sum();
     let mut keys = unseen.keys().map(|&key| About::from(key));
-    let gravest = keys.find(|&about| !findings.allows(Kind::Unseen, about));
+    let most_severe = keys.find(|&about| !findings.allows(Kind::Unseen, about));
     let (counts, messages) = detail(facts, unseen, limit);
-    findings.add_several(Kind::Unseen, total, gravest, || {
+    findings.add_several(Kind::Unseen, total, most_severe, || {
         Details::new(facts.history)
             .json("time", time)
             .json("unseen", counts)
@@ -166,7 +167,7 @@ fn detail(
     (counts, messages)
 }
 
-/// Keys that the last ok operation polled, and no ok operation sent or polled before.
+/// Adds the keys that the last ok operation polled, and that no ok operation sent or polled before.
 fn quirk(facts: &Facts, last: OpId, unseen: &mut BTreeMap<KeyId, Vec<Value>>) {
     let mut touched = vec![false; facts.keys.len()];
     for (id, op) in facts.data_ops().filter(|(_, op)| op.outcome == Outcome::Ok) {
@@ -188,8 +189,8 @@ fn quirk(facts: &Facts, last: OpId, unseen: &mut BTreeMap<KeyId, Vec<Value>>) {
     unseen.retain(|_, values| !values.is_empty());
 }
 
-/// Each message listed was sent, and no ok poll returned it. (jepsen.tests.kafka counts what the
-/// last operation was the first to read: that one is left out.)
+/// Confirms that each listed message was sent, and that no ok poll returned it. The last operation
+/// is excluded, because jepsen.tests.kafka counts messages that it was the first to read.
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     let ok = |id: OpId| raw.history.op(id).outcome == Outcome::Ok;
     let data = raw
@@ -252,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_poll_that_does_not_say_what_it_returned_may_have_returned_anything() {
+    fn a_poll_without_a_recorded_result_may_have_returned_anything() {
         let script = |poll: &str| {
             own(&format!(
                 r#"
@@ -263,8 +264,8 @@ mod tests {
             "#
             ))
         };
-        let told = script(r#"[["poll",{}]]"#);
-        assert_eq!(names(&told), ["lost-write", "poll-skip", "unseen"]);
+        let known = script(r#"[["poll",{}]]"#);
+        assert_eq!(names(&known), ["lost-write", "poll-skip", "unseen"]);
         for poll in [r#"[["poll"]]"#, r#"[ ["poll", null] ]"#, "null"] {
             let findings = script(poll);
             assert!(
@@ -276,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn what_retention_took_away_is_not_waited_for() {
+    fn expired_messages_are_not_unseen() {
         let findings = own(r#"
             {"process":"sampler","type":"ok","f":"config","value":{"topic-config":{"retention.ms":1000}}}
             0 ok send x=1@0 x=2@1
@@ -298,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_never_acknowledged_may_stay_away() {
+    fn unacknowledged_messages_may_stay_unread() {
         let findings = own("
             0 info send x=1
             1 fail send x=2

@@ -1,20 +1,20 @@
-//! Cycles as Elle finds and names them, to the letter.
+//! Finds and names cycles exactly as Elle does.
 //!
-//! In each component Elle searches for a cycle of each class in turn, takes the first that it comes
-//! across (`walk`), and then *names it by its explanation*: of several relations between two
-//! operations the strongest explains an edge, however the search took it. So a search for
-//! `G1c-realtime` may find, and report, a `G0-realtime`, and stands for both; and a class whose
-//! first cycle turns out to be another is not looked for again. Which classes are named therefore
-//! depends on the order of the search. This follows it, so that the names agree, and then shows the
-//! shortest cycle of each name ([`super::search`]).
+//! In each component Elle searches for each class in turn, takes the first cycle it finds (`walk`),
+//! and then *names it by its explanation*: of several relations between two operations, the
+//! strongest explains the edge, whichever one the search followed. So a search for `G1c-realtime`
+//! may find and report a `G0-realtime`, which covers both. A class whose first cycle turns out to
+//! belong to another class is not searched again. The reported names therefore depend on the search
+//! order. This module follows that order so that the names agree, and then shows the shortest cycle
+//! for each name ([`super::search`]).
 //!
-//! The search looks at every path. `PATHS_MAX` of them for a component and `PATHS_ALL` for a
-//! history are looked at; from there on each class is looked for by itself, by [`super::search`].
-//! (Elle gives up after a second: `cycle-search-timeout`.)
+//! The search enumerates paths, up to `PATHS_MAX` per component and `PATHS_ALL` per history. Beyond
+//! that, [`super::search`] handles each class separately. (Elle gives up after a second:
+//! `cycle-search-timeout`.)
 
 pub mod exists;
 mod path;
-mod tangle;
+mod subgraph;
 mod trie;
 mod walk;
 
@@ -27,26 +27,26 @@ use super::search::{Cycle, shortest};
 use crate::kind::Kind;
 use crate::list_append::models;
 use path::Rules;
-use tangle::Tangle;
+use subgraph::Subgraph;
 
-/// Paths looked at in one component.
+/// The maximum number of paths examined per component.
 const PATHS_MAX: usize = 2_000_000;
-/// Paths looked at in one history.
+/// The maximum number of paths examined per history.
 const PATHS_ALL: usize = 20_000_000;
-/// Edges of a component whose paths are looked at.
+/// The paths of a component with more edges than this are not enumerated.
 const EDGES_MAX: usize = 2_000_000;
 
-/// What was found.
+/// The cycles that a search found.
 #[derive(Debug, Default)]
 pub struct Cycles {
-    /// One of each class in each component, under the name that Elle gives it.
+    /// One cycle per class and component, under the name that Elle gives it.
     pub named: Vec<Cycle>,
-    /// For each component, one for each model that it contradicts (`*-cycle-exists`).
+    /// One cycle per component and violated model (`*-cycle-exists`).
     pub exist: Vec<Cycle>,
 }
 
-/// Finds cycles of these classes, which stand in Elle's order. `timed` are the operations that take
-/// part in the order of real time, if the graph has it.
+/// Finds cycles of the given classes, which must be in Elle's order. `timed` lists the operations
+/// that take part in real-time order, if the graph includes it.
 #[must_use]
 pub fn search<'h>(
     ops: &[Op],
@@ -60,13 +60,13 @@ pub fn search<'h>(
     if components.is_empty() {
         return cycles;
     }
-    let tangles = tangle::untangle(ops, graph, &components, timed);
+    let subgraphs = subgraph::expand(ops, graph, &components, timed);
     let mut left = PATHS_ALL;
-    for (component, tangle) in components.iter().zip(&tangles) {
-        let known = exists::look(tangle);
+    for (component, subgraph) in components.iter().zip(&subgraphs) {
+        let known = exists::look(subgraph);
         cycles.exist.extend(known.cycles);
         let mut redundant = known.impossible;
-        let mut budget = match tangle.edges() {
+        let mut budget = match subgraph.edges() {
             0..=EDGES_MAX => left.min(PATHS_MAX),
             _ => 0,
         };
@@ -76,7 +76,7 @@ pub fn search<'h>(
             if redundant.contains(class.kind.name()) {
                 continue;
             }
-            let found = match first(tangle, class, &mut budget) {
+            let found = match first(subgraph, class, &mut budget) {
                 Ok(found) => found.map(|cycle| {
                     let other = classes.iter().find(|class| class.kind == cycle.kind);
                     let shorter = other
@@ -84,7 +84,7 @@ pub fn search<'h>(
                         .filter(|other| other.steps.len() < cycle.steps.len());
                     shorter.unwrap_or(cycle)
                 }),
-                Err(walk::Spent) => {
+                Err(walk::BudgetExhausted) => {
                     budget = 0;
                     shortest(graph, &mut finder, component, class)
                 }
@@ -102,14 +102,18 @@ pub fn search<'h>(
     cycles
 }
 
-/// The first cycle that Elle's search for a class comes across, under the name that its explanation
-/// gives it; none if that is a name that the class does not admit.
-fn first(tangle: &Tangle, class: &Class, budget: &mut usize) -> Result<Option<Cycle>, walk::Spent> {
+/// The first cycle that Elle's search for a class finds, named by its explanation; `None` if the
+/// class does not admit that name.
+fn first(
+    subgraph: &Subgraph,
+    class: &Class,
+    budget: &mut usize,
+) -> Result<Option<Cycle>, walk::BudgetExhausted> {
     let rules = Rules::of(class);
-    if !possible(tangle, class, rules.rels) {
+    if !possible(subgraph, class, rules.rels) {
         return Ok(None);
     }
-    let Some(nodes) = walk::walk(tangle, &rules, budget)? else {
+    let Some(nodes) = walk::walk(subgraph, &rules, budget)? else {
         return Ok(None);
     };
     let next = nodes.iter().cycle().skip(1);
@@ -117,8 +121,8 @@ fn first(tangle: &Tangle, class: &Class, budget: &mut usize) -> Result<Option<Cy
         .iter()
         .zip(next)
         .map(|(&from, &to)| {
-            let rels = tangle.rels(from, to);
-            (tangle.nodes[from as usize], rels.strongest())
+            let rels = subgraph.rels(from, to);
+            (subgraph.nodes[from as usize], rels.strongest())
         })
         .collect();
     let kind = name(&steps);
@@ -130,11 +134,11 @@ fn first(tangle: &Tangle, class: &Class, budget: &mut usize) -> Result<Option<Cy
     Ok(cycle)
 }
 
-/// Whether any component of the class's edges has what its cycles require: else there is nothing to
-/// be found, and no need to look at every path.
-fn possible(tangle: &Tangle, class: &Class, rels: Rels) -> bool {
-    let mut builder = super::graph::GraphBuilder::new(tangle.nodes.len() as u32);
-    for (from, row) in (0..).zip(&tangle.out) {
+/// Whether any component over the class's edges has the relations that the class requires. If not,
+/// there is no need to enumerate paths.
+fn possible(subgraph: &Subgraph, class: &Class, rels: Rels) -> bool {
+    let mut builder = super::graph::GraphBuilder::new(subgraph.nodes.len() as u32);
+    for (from, row) in (0..).zip(&subgraph.out) {
         for &(to, all) in row {
             builder.link(from, to, all.common(rels));
         }
@@ -144,7 +148,7 @@ fn possible(tangle: &Tangle, class: &Class, rels: Rels) -> bool {
         Turns::None => None,
         Turns::Single | Turns::Nonadjacent | Turns::Multiple => Some(Rels::RW),
     };
-    let mut member = vec![false; tangle.nodes.len()];
+    let mut member = vec![false; subgraph.nodes.len()];
     Components::of(&graph).whole(rels).iter().any(|component| {
         component
             .iter()

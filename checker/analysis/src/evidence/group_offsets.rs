@@ -1,83 +1,86 @@
-//! Offsets of consumer groups: what was attempted, and what is known to have been in force.
+//! Consumer group offsets: commit attempts, and the offsets known to have been committed.
 //!
-//! Shared by `committed-offset-regression` and `committed-offset-overrun`. A commit that ended ok,
-//! a transaction that ended ok and had sent offsets, and an answer to `fetch-offsets` each prove
-//! an offset; a commit that ended info may take effect at any later time, or never; one that failed
-//! does not. Consumers that may see uncommitted records may be told an offset from before a
-//! transaction, so there transactions prove nothing.
+//! Shared by `committed-offset-regression` and `committed-offset-overrun`. An ok commit, an ok
+//! transaction that sent offsets, and a `fetch-offsets` response each prove an offset. An info
+//! commit may take effect at any later time, or never; a failed one never does. A read_uncommitted
+//! consumer may fetch an offset from before a transaction, so transactions prove nothing at that
+//! isolation level.
 //!
-//! Where a subscribed consumer went on after it joined its group, or was given a key by a
-//! rebalance, tells as well: at the committed offset, or at the first record behind it.
+//! The position at which a subscribed consumer resumes, after joining its group or being assigned a
+//! key, is evidence too: it is the committed offset, or the first record after it.
 
 use std::collections::BTreeMap;
 
 use checker_history::{
-    Detail, Function, GroupOffsets as Told, History, KeyId, Op, OpId, Outcome, ProcessId, RunKind,
+    Detail, Function, GroupOffsets as RecordedOffsets, History, KeyId, Op, OpId, Outcome,
+    ProcessId, RunKind,
 };
 use rustc_hash::FxHashMap;
 
 use crate::facts::Facts;
 
-/// One attempt to commit an offset, or one answer.
+/// One commit attempt, fetched offset or resume position.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Entry {
-    /// By which operation.
+    /// The operation.
     pub op: OpId,
-    /// The offset; -1 for an answer that there is none.
+    /// The offset; -1 for a response that reports no committed offset.
     pub offset: i64,
     /// When the operation was invoked.
     pub invoked: u32,
-    /// When it was over; never, for an attempt that may take effect later.
-    pub over: u32,
-    /// What it is.
+    /// When the operation completed; `u32::MAX` for an attempt that may still take effect.
+    pub completed: u32,
+    /// The kind of evidence.
     pub source: Source,
-    /// The offset is known to have been in force between `invoked` and `over`.
+    /// The offset is known to have been the committed one at some time between `invoked` and
+    /// `completed`.
     pub proven: bool,
-    /// For a consumer that went on: the offset after the last record that it had been given.
+    /// For a consumer that resumed: the offset after the last record it had received before.
     pub reached: Option<i64>,
 }
 
 /// Where an [`Entry`] comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Source {
-    /// Somebody tried to commit the offset, and may have.
+    /// A commit that succeeded or may have succeeded.
     Attempt,
-    /// Somebody tried, and certainly did not.
-    Refused,
-    /// An answer to `fetch-offsets`.
-    Answer,
-    /// The first record that a consumer was given after it was given the key.
+    /// A commit that definitely failed.
+    Failed,
+    /// A `fetch-offsets` response.
+    Fetched,
+    /// The first record that a consumer received after it was assigned the key.
     Resumed,
-    /// The same, where that consumer had stopped just there: it may never have asked.
+    /// Like `Resumed`, but the consumer had stopped exactly there, so it may not have fetched the
+    /// committed offset.
     Continued,
 }
 
 impl Entry {
-    /// Whether the offset may have been committed by this, between two moments.
+    /// Whether this entry may have committed its offset between the two moments.
     pub fn may_commit(&self, from: u32, to: u32) -> bool {
-        self.source == Source::Attempt && self.over > from && self.invoked < to
+        self.source == Source::Attempt && self.completed > from && self.invoked < to
     }
 }
 
-/// A poll of a group that returned records of a key.
+/// A poll by a group member that returned records of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Given {
+pub(crate) struct Delivery {
     /// When it was invoked.
     pub invoked: u32,
     /// The first offset.
     pub first: i64,
     /// The offset after the last.
     pub next: i64,
-    /// To whom.
+    /// The consumer.
     pub process: ProcessId,
 }
 
-impl Given {
-    /// No records: a rebalance gave the key to that consumer, or took it, and where it was before
-    /// is forgotten.
-    fn anew(op: &Op) -> Given {
+impl Delivery {
+    /// A marker without records: a rebalance assigned or revoked the key, which resets the
+    /// consumer's position.
+    fn rebalance(op: &Op) -> Delivery {
         let known = Some(op.invoked.seq).filter(|&invoked| invoked > 0);
-        Given {
+        Delivery {
             invoked: known.unwrap_or(op.completed.seq),
             first: -1,
             next: -1,
@@ -85,8 +88,8 @@ impl Given {
         }
     }
 
-    /// Whether it is a rebalance.
-    pub fn begins_anew(&self) -> bool {
+    /// Whether this is a rebalance marker.
+    pub fn is_rebalance(&self) -> bool {
         self.next < 0
     }
 }
@@ -95,39 +98,43 @@ impl Given {
 #[derive(Default)]
 pub(crate) struct GroupOffsets<'h> {
     by_group: BTreeMap<(&'h str, KeyId), Vec<Entry>>,
-    /// What each group was given, in the order of the polls' invocations.
-    given: FxHashMap<(&'h str, KeyId), Vec<Given>>,
-    /// When polls of each group were invoked of which nobody knows what they returned, ascending.
-    doubt: FxHashMap<&'h str, Vec<u32>>,
-    /// Attempts of which the history does not say what they committed: (invoked, over).
+    /// The deliveries to each group, in the order of the polls' invocations.
+    delivered: FxHashMap<(&'h str, KeyId), Vec<Delivery>>,
+    /// By group, the invocations of polls with an unknown result, ascending.
+    unknown_polls: FxHashMap<&'h str, Vec<u32>>,
+    /// Commit attempts whose offsets are not recorded, as (invocation, completion).
     unknown: Vec<(u32, u32)>,
-    /// The run says that its clients commit by hand.
-    by_hand: bool,
-    /// The run says that they commit by themselves.
-    by_itself: bool,
-    /// By process, the group for which it acts.
+    /// The run's configuration disables auto-commit.
+    manual_commit: bool,
+    /// The run's configuration enables auto-commit.
+    auto_commit: bool,
+    /// The group of each process.
     groups: Vec<Option<&'h str>>,
 }
 
 impl<'h> GroupOffsets<'h> {
-    /// Collects them.
+    /// Collects the entries and deliveries of all groups.
     pub fn collect(history: &'h History) -> GroupOffsets<'h> {
         let mut all = GroupOffsets {
-            by_hand: history.auto_commits() == Some(false),
-            by_itself: history.auto_commits() == Some(true),
+            manual_commit: history.auto_commits() == Some(false),
+            auto_commit: history.auto_commits() == Some(true),
             ..GroupOffsets::default()
         };
         let mut sent = history.details.iter().map(|detail| &detail.sent_offsets);
         if history.group_offsets.is_empty() && sent.all(Vec::is_empty) {
             return all;
         }
-        let mut told = history.group_offsets.iter().peekable();
+        let mut recorded = history.group_offsets.iter().peekable();
         let groups = groups_of_processes(history);
         let mut resumed = Resumed::default();
         for (id, op) in history.iter() {
             match op.function {
                 Function::CommitOffsets | Function::FetchOffsets => {
-                    all.note_told(history, (id, op), told.next_if(|told| told.op == id));
+                    all.note_offsets(
+                        history,
+                        (id, op),
+                        recorded.next_if(|recorded| recorded.op == id),
+                    );
                 }
                 Function::Txn => all.note_sent(history, (id, op)),
                 _ => {}
@@ -137,17 +144,17 @@ impl<'h> GroupOffsets<'h> {
             let Some(group) = own.or(groups[op.process.at()]) else {
                 continue;
             };
-            all.note_given(history, op, group);
-            resumed.look(history, op, |(source, reached), key, offset, since| {
+            all.note_deliveries(history, op, group);
+            resumed.scan(history, op, |(source, reached), key, offset, since| {
                 let mut entry = entry(id, op, offset, source);
                 (entry.invoked, entry.proven, entry.reached) = (since, false, reached);
                 all.add((group, key), entry);
             });
         }
-        all.given
+        all.delivered
             .values_mut()
             .for_each(|polls| polls.sort_unstable());
-        all.doubt
+        all.unknown_polls
             .values_mut()
             .for_each(|polls| polls.sort_unstable());
         all.groups = groups;
@@ -157,27 +164,33 @@ impl<'h> GroupOffsets<'h> {
         all
     }
 
-    /// What an operation committed, or was told that was.
-    fn note_told(&mut self, history: &History, (id, op): (OpId, &Op), told: Option<&'h Told>) {
+    /// Records the offsets that an operation committed or fetched.
+    fn note_offsets(
+        &mut self,
+        history: &History,
+        (id, op): (OpId, &Op),
+        recorded: Option<&'h RecordedOffsets>,
+    ) {
         let source = source(op);
         let attempt = source == Source::Attempt;
-        let Some(told) = told.filter(|told| !attempt || !told.offsets.is_empty()) else {
-            // Nobody knows what it committed.
+        let Some(recorded) = recorded.filter(|recorded| !attempt || !recorded.offsets.is_empty())
+        else {
+            // The committed offsets are unknown.
             self.unknown
-                .extend(attempt.then_some((op.invoked.seq, over(op))));
+                .extend(attempt.then_some((op.invoked.seq, completed(op))));
             return;
         };
-        // Of a part of a history, what is not there may be in another one.
-        if told.offsets.is_empty() && source == Source::Answer && !history.partial {
-            self.nothing(&told.group, entry(id, op, -1, source));
+        // In a partial history, the missing offsets may be in another part.
+        if recorded.offsets.is_empty() && source == Source::Fetched && !history.partial {
+            self.note_no_offsets(&recorded.group, entry(id, op, -1, source));
         }
-        for &(key, offset) in &told.offsets {
+        for &(key, offset) in &recorded.offsets {
             let entry = entry(id, op, offset.unwrap_or(-1), source);
-            self.add((&told.group, key), entry);
+            self.add((&recorded.group, key), entry);
         }
     }
 
-    /// What a transaction commits with its messages.
+    /// Records the offsets that a transaction commits with its messages.
     fn note_sent(&mut self, history: &'h History, (id, op): (OpId, &Op)) {
         let source = source(op);
         let Some(detail) = history.detail(op) else {
@@ -185,7 +198,7 @@ impl<'h> GroupOffsets<'h> {
         };
         let mut groups = detail.sent_offsets.iter();
         if source == Source::Attempt && groups.any(|(_, offsets)| offsets.is_empty()) {
-            self.unknown.push((op.invoked.seq, over(op)));
+            self.unknown.push((op.invoked.seq, completed(op)));
         }
         for (group, key, offset) in detail.offsets_to_commit() {
             let mut entry = entry(id, op, offset, source);
@@ -194,7 +207,7 @@ impl<'h> GroupOffsets<'h> {
         }
     }
 
-    fn note_given(&mut self, history: &History, op: &Op, group: &'h str) {
+    fn note_deliveries(&mut self, history: &History, op: &Op, group: &'h str) {
         if !op.function.is_data() {
             return;
         }
@@ -204,79 +217,85 @@ impl<'h> GroupOffsets<'h> {
         };
         let undecided = matches!(op.outcome, Outcome::Info | Outcome::Open);
         if undecided && op.function != Function::Send && polls().next().is_none() {
-            self.doubt.entry(group).or_default().push(op.invoked.seq);
+            self.unknown_polls
+                .entry(group)
+                .or_default()
+                .push(op.invoked.seq);
         }
         let moved = history.detail(op).map(|detail| &detail.rebalanced);
         for &key in moved.into_iter().flatten() {
-            if let Some(polls) = self.given.get_mut(&(group, key)) {
-                polls.push(Given::anew(op));
+            if let Some(polls) = self.delivered.get_mut(&(group, key)) {
+                polls.push(Delivery::rebalance(op));
             }
         }
         for run in polls() {
             let offsets = history.records(run).iter().map(|record| record.offset);
             let (first, last) = (offsets.clone().min(), offsets.max());
             if let (Some(first), Some(last)) = (first, last.filter(|&last| last >= 0)) {
-                self.given.entry((group, run.key)).or_default().push(Given {
-                    invoked: op.invoked.seq,
-                    first: first.max(0),
-                    next: last.saturating_add(1),
-                    process: op.process,
-                });
+                self.delivered
+                    .entry((group, run.key))
+                    .or_default()
+                    .push(Delivery {
+                        invoked: op.invoked.seq,
+                        first: first.max(0),
+                        next: last.saturating_add(1),
+                        process: op.process,
+                    });
             }
         }
     }
 
-    /// What a group was given of a key.
-    pub fn given(&self, group: &'h str, key: KeyId) -> &[Given] {
-        self.given.get(&(group, key)).map_or(&[], Vec::as_slice)
+    /// The deliveries of a key to a group.
+    pub fn delivered(&self, group: &'h str, key: KeyId) -> &[Delivery] {
+        self.delivered.get(&(group, key)).map_or(&[], Vec::as_slice)
     }
 
-    /// From which event on it is not known what a group was given.
-    pub fn doubt(&self, group: &str) -> u32 {
-        let polls = self.doubt.get(group);
+    /// The first event from which the deliveries to a group are unknown.
+    pub fn unknown_polls(&self, group: &str) -> u32 {
+        let polls = self.unknown_polls.get(group);
         polls
             .and_then(|polls| polls.first().copied())
             .unwrap_or(u32::MAX)
     }
 
-    /// Whether a consumer may have committed an offset by itself (`enable.auto.commit`) after one
-    /// moment and before another: it had come that far, or nobody knows how far.
+    /// Whether a consumer may have auto-committed an offset (`enable.auto.commit`) between two
+    /// moments: it had reached that offset, or its position is unknown.
     pub fn may_auto_commit(
         &self,
         (group, key): (&'h str, KeyId),
         (from, to): (u32, u32),
         offset: impl Fn(i64) -> bool,
     ) -> bool {
-        if self.by_hand {
+        if self.manual_commit {
             return false;
         }
-        let unknown = self.doubt.get(group).map_or(&[][..], Vec::as_slice);
+        let unknown = self.unknown_polls.get(group).map_or(&[][..], Vec::as_slice);
         let next = unknown.partition_point(|&invoked| invoked <= from);
-        let polls = self.given(group, key).iter();
-        let mut polls = polls.filter(|poll| !poll.begins_anew());
+        let polls = self.delivered(group, key).iter();
+        let mut polls = polls.filter(|poll| !poll.is_rebalance());
         unknown.get(next).is_some_and(|&invoked| invoked < to)
             || polls.any(|poll| poll.invoked > from && poll.invoked < to && offset(poll.next))
     }
 
-    /// Whether consumers are known to commit by themselves.
-    pub fn commits_by_itself(&self) -> bool {
-        self.by_itself
+    /// Whether auto-commit is known to be enabled.
+    pub fn auto_commit_enabled(&self) -> bool {
+        self.auto_commit
     }
 
-    /// Whether consumers may commit by themselves, as far as is known.
-    pub fn may_commit_by_itself(&self) -> bool {
-        !self.by_hand
+    /// Whether auto-commit may be enabled.
+    pub fn auto_commit_possible(&self) -> bool {
+        !self.manual_commit
     }
 
     fn add(&mut self, of: (&'h str, KeyId), entry: Entry) {
-        // What was not answered says nothing.
-        if entry.proven || entry.source != Source::Answer {
+        // An offset fetch without a response proves nothing.
+        if entry.proven || entry.source != Source::Fetched {
             self.by_group.entry(of).or_default().push(entry);
         }
     }
 
-    /// An answer that a group has no offsets at all.
-    fn nothing(&mut self, group: &str, entry: Entry) {
+    /// Records a response that a group has no committed offsets at all.
+    fn note_no_offsets(&mut self, group: &str, entry: Entry) {
         let of_group = self.by_group.iter_mut().filter(|((of, _), _)| *of == group);
         for (_, entries) in of_group.filter(|_| entry.proven) {
             entries.push(entry);
@@ -294,9 +313,9 @@ impl<'h> GroupOffsets<'h> {
         self.by_group.get(&(group, key)).map_or(&[], Vec::as_slice)
     }
 
-    /// Whether a consumer that was given a key anew cannot have been led to `first`: its group is
-    /// known to have committed before the rebalance began, and whatever may have been committed
-    /// until the consumer went on leads elsewhere. `between`: those two moments.
+    /// Whether a consumer that was assigned a key cannot legally have resumed at `first`. Its group
+    /// is known to have committed before the rebalance began, and every offset that may have been
+    /// committed before the consumer resumed leads elsewhere. `between` holds those two moments.
     pub fn lead_elsewhere(
         &self,
         facts: &Facts,
@@ -308,48 +327,50 @@ impl<'h> GroupOffsets<'h> {
         let Some(group) = group else {
             return false;
         };
-        let told = self.of(group, key).iter();
-        let told = told.filter(|entry| matches!(entry.source, Source::Attempt | Source::Answer));
-        let known = |entry: &Entry| entry.proven && entry.offset >= 0 && entry.over < between.0;
-        let untold = |entry: &Entry| entry.source == Source::Attempt && entry.offset < 0;
-        if !told.clone().any(known)
-            || told.clone().any(untold)
+        let recorded = self.of(group, key).iter();
+        let recorded =
+            recorded.filter(|entry| matches!(entry.source, Source::Attempt | Source::Fetched));
+        let known =
+            |entry: &Entry| entry.proven && entry.offset >= 0 && entry.completed < between.0;
+        let unknown_offset = |entry: &Entry| entry.source == Source::Attempt && entry.offset < 0;
+        if !recorded.clone().any(known)
+            || recorded.clone().any(unknown_offset)
             || self.unknown_between(0, between.1)
-            || self.doubt(group) < between.1
+            || self.unknown_polls(group) < between.1
         {
             return false;
         }
-        // A consumer goes on at the first record behind what was committed.
+        // A consumer resumes at the first record at or after the committed offset.
         let offsets = &facts.key(key).log.offsets;
         let leads = |at: i64| at <= first && offsets.after(at - 1) == Some(first);
-        let mut told = told.filter(|entry| entry.invoked < between.1);
-        // Who commits by itself does so in the middle of what it was given, too.
-        let within = |poll: &Given| {
+        let mut recorded = recorded.filter(|entry| entry.invoked < between.1);
+        // Auto-commit may also commit a position in the middle of a poll's records.
+        let within = |poll: &Delivery| {
             let last = offsets.before(first).map_or(0, |last| last + 1);
             poll.invoked < between.1 && poll.first < first && poll.next >= last
         };
-        let mut given = self.given(group, key).iter();
-        let by_itself = !self.by_hand && given.any(within);
-        !by_itself && !told.any(|entry| leads(entry.offset))
+        let mut delivered = self.delivered(group, key).iter();
+        let auto_commit = !self.manual_commit && delivered.any(within);
+        !auto_commit && !recorded.any(|entry| leads(entry.offset))
     }
 
-    /// Whether something unknown may have been committed after one moment and before another.
+    /// Whether an unknown offset may have been committed between two moments.
     pub fn unknown_between(&self, from: u32, to: u32) -> bool {
         self.unknown
             .iter()
-            .any(|&(invoked, over)| over > from && invoked < to)
+            .any(|&(invoked, completed)| completed > from && invoked < to)
     }
 }
 
 fn source(op: &Op) -> Source {
     match (op.function, op.outcome) {
-        (Function::FetchOffsets, _) => Source::Answer,
-        (_, Outcome::Fail) => Source::Refused,
+        (Function::FetchOffsets, _) => Source::Fetched,
+        (_, Outcome::Fail) => Source::Failed,
         _ => Source::Attempt,
     }
 }
 
-fn over(op: &Op) -> u32 {
+fn completed(op: &Op) -> u32 {
     match op.outcome {
         Outcome::Ok | Outcome::Fail => op.completed.seq,
         Outcome::Info | Outcome::Open => u32::MAX,
@@ -361,35 +382,37 @@ fn entry(id: OpId, op: &Op, offset: i64, source: Source) -> Entry {
         op: id,
         offset,
         invoked: op.invoked.seq,
-        over: over(op),
+        completed: completed(op),
         source,
         proven: op.outcome == Outcome::Ok,
         reached: None,
     }
 }
 
-/// Where subscribed consumers went on.
+/// Tracks where subscribed consumers resumed.
 #[derive(Default)]
 struct Resumed {
     /// By process, when it subscribed.
     subscribed: FxHashMap<ProcessId, u32>,
-    /// When a rebalance gave it a key, or took it.
+    /// When a rebalance last assigned or revoked a key of a process.
     moved: FxHashMap<(ProcessId, KeyId), u32>,
-    /// The last of those moments after which it was given records, and the offset after the last.
+    /// The last such moment after which the process received records, and the offset after the last
+    /// record.
     known: FxHashMap<(ProcessId, KeyId), (u32, i64)>,
 }
 
 impl Resumed {
-    /// Calls `tell` with what it was and how far the consumer had come, the key, the first offset
-    /// and since when the consumer may have asked where to go on.
-    fn look(
+    /// Calls `visit` for each resume position, with its source and the consumer's previous
+    /// position, the key, the first offset, and the earliest moment at which the consumer may have
+    /// fetched the committed offset.
+    fn scan(
         &mut self,
         history: &History,
         op: &Op,
-        mut tell: impl FnMut((Source, Option<i64>), KeyId, i64, u32),
+        mut visit: impl FnMut((Source, Option<i64>), KeyId, i64, u32),
     ) {
         let (process, detail) = (op.process, history.detail(op));
-        // Whoever seeks, or takes keys by hand, goes on where it likes.
+        // A consumer that seeks or assigns keys manually may resume anywhere.
         let seeks = detail.is_some_and(|detail| detail.seek_to_beginning);
         match op.function {
             Function::Subscribe if op.outcome != Outcome::Fail && !seeks => {
@@ -405,11 +428,11 @@ impl Resumed {
             return;
         }
         let rebalanced = detail.map_or(&[][..], |detail| &detail.rebalanced);
-        // Its records may be from before, unless this is how it was given the key at first.
-        let mut given_now = Vec::new();
+        // The records may predate the rebalance, unless it is the key's first assignment.
+        let mut first_assigned = Vec::new();
         for &key in rebalanced {
             if self.moved.insert((process, key), op.invoked.seq).is_none() {
-                given_now.push(key);
+                first_assigned.push(key);
             }
         }
         let polls = history.runs(op).iter();
@@ -426,29 +449,30 @@ impl Resumed {
                 .last()
                 .map_or(0, |last| last.offset + 1);
             let before = self.known.get(&of).copied();
-            // Whoever had the key before may have been given these records before it was moved.
-            let doubtful = now && before.is_some();
-            let known = if doubtful { 0 } else { since };
+            // A consumer that already had the key may have received these records before the
+            // rebalance.
+            let ambiguous = now && before.is_some();
+            let known = if ambiguous { 0 } else { since };
             self.known.insert(of, (known, next));
-            if doubtful || before.is_some_and(|(known, _)| known == since) {
+            if ambiguous || before.is_some_and(|(known, _)| known == since) {
                 continue;
             }
             let source = match before {
                 Some((_, reached)) if reached == first.offset => Source::Continued,
                 _ => Source::Resumed,
             };
-            let since = if now && !given_now.contains(&run.key) {
+            let since = if now && !first_assigned.contains(&run.key) {
                 subscribed
             } else {
                 since
             };
             let reached = before.map(|(_, reached)| reached);
-            tell((source, reached), run.key, first.offset, since);
+            visit((source, reached), run.key, first.offset, since);
         }
     }
 }
 
-/// The group that an operation acts for: its own, or the one its process acted for otherwise.
+/// By process, the group that applies to operations that do not name their own.
 fn groups_of_processes(history: &History) -> Vec<Option<&str>> {
     let mut groups = vec![None; history.process_count()];
     for (_, op) in history.iter() {
@@ -459,14 +483,14 @@ fn groups_of_processes(history: &History) -> Vec<Option<&str>> {
             groups[op.process.at()].get_or_insert(group);
         }
     }
-    for told in &history.group_offsets {
-        let process = history.op(told.op).process;
-        groups[process.at()].get_or_insert(told.group.as_str());
+    for recorded in &history.group_offsets {
+        let process = history.op(recorded.op).process;
+        groups[process.at()].get_or_insert(recorded.group.as_str());
     }
     groups
 }
 
-/// Processes that acted for more than one group: which of them when is hard to say.
+/// The processes that acted for more than one group, whose group at a given time is unclear.
 fn several(history: &History, groups: &[Option<&str>]) -> Vec<ProcessId> {
     let ops = history.iter().filter(|(_, op)| {
         let detail = history.detail(op);

@@ -1,4 +1,4 @@
-//! What the second looks at several anomalies of logs have in common.
+//! Helpers shared by the rechecks of log anomalies.
 
 use checker_history::{Op, OpId, Outcome, RunKind, Sample, TopicState};
 use serde_json::Value as Json;
@@ -7,7 +7,7 @@ use super::{Claim, Lookup, Seen, claim, integer, text};
 use crate::evidence::topics::SETTLED;
 use crate::findings::Finding;
 
-/// What an operation was answered about the key of a finding.
+/// An operation's ListOffsets samples for the finding's key.
 pub fn samples<'r>(
     raw: &'r Lookup,
     op: &'r Op,
@@ -20,7 +20,7 @@ pub fn samples<'r>(
 }
 
 /// Whether a message was sent to that offset, or polled there.
-pub fn stands_at(seen: &Seen, offset: i64) -> bool {
+pub fn seen_at(seen: &Seen, offset: i64) -> bool {
     let mut all = seen.sends.iter().chain(&seen.polls);
     all.any(|&(_, at)| at == Some(offset))
 }
@@ -33,7 +33,7 @@ pub fn among(raw: &Lookup, op: Option<&Op>, all: &[(OpId, Option<i64>)]) -> bool
     })
 }
 
-/// One process went from one record to the next by a distance that is `wrong`.
+/// Confirms that one process stepped from one record to the next by a `wrong` distance.
 pub fn jump_holds(raw: &Lookup, finding: &Finding, run: RunKind, wrong: fn(i64) -> bool) -> Claim {
     let delta = integer(finding, "delta").ok_or("it has a delta")?;
     claim(wrong(delta), "its delta is of its type")?;
@@ -70,12 +70,13 @@ pub fn jump_holds(raw: &Lookup, finding: &Finding, run: RunKind, wrong: fn(i64) 
     )
 }
 
-/// The operation in the field `by` knew an offset that a later watermark does not cover.
+/// Confirms that the operation in field `by` knew an offset that a later high watermark does not
+/// cover.
 pub fn uncovered_holds(raw: &Lookup, finding: &Finding, by: &str, run: RunKind) -> Claim {
     let known = raw.op(finding, by).ok_or("somebody knew the offset")?;
-    let asked = raw.op(finding, "op").ok_or("somebody was asked")?;
+    let queried = raw.op(finding, "op").ok_or("somebody was asked")?;
     claim(
-        known.precedes(asked),
+        known.precedes(queried),
         "it was known before the watermark was asked for",
     )?;
     let (offset, watermark) = (
@@ -96,15 +97,16 @@ pub fn uncovered_holds(raw: &Lookup, finding: &Finding, by: &str, run: RunKind) 
         records.any(|record| record.offset() == offset),
         "the operation has that offset",
     )?;
-    let says = samples(raw, asked, finding).any(|sample| sample.high_watermark == watermark);
-    claim(says, "that is what was answered")
+    let reports = samples(raw, queried, finding).any(|sample| sample.high_watermark == watermark);
+    claim(reports, "that is what was answered")
 }
 
-/// What two answers `said` went back; where the finding names one broker, that one gave both.
+/// Confirms that the value that `select` returns decreased between two responses. If the finding
+/// names one broker, both must come from it.
 pub fn regression_holds(
     raw: &Lookup,
     finding: &Finding,
-    said: impl Fn(&Sample) -> Option<i64>,
+    select: impl Fn(&Sample) -> Option<i64>,
 ) -> Claim {
     let [earlier, later] = raw.ops(finding, "ops")[..] else {
         return Err("it names two answers");
@@ -117,23 +119,24 @@ pub fn regression_holds(
         integer(finding, "from") > integer(finding, "to"),
         "the second is lower",
     )?;
-    let asked = integer(finding, "asked");
-    let says = |op: &Op, field: &str| {
+    let queried = integer(finding, "asked");
+    let reports = |op: &Op, field: &str| {
         let value = integer(finding, field);
         samples(raw, op, finding)
-            .any(|sample| said(sample) == value && (asked.is_none() || sample.asked == asked))
+            .any(|sample| select(sample) == value && (queried.is_none() || sample.asked == queried))
     };
     claim(
-        says(earlier, "from") && says(later, "to"),
+        reports(earlier, "from") && reports(later, "to"),
         "that is what was answered",
     )
 }
 
-/// A change of a topic was acknowledged, and one broker denied it twice, long apart.
-pub fn denial_holds(
+/// Confirms that a topic change was acknowledged, and that one broker contradicted it twice, far
+/// enough apart.
+pub fn contradiction_holds(
     raw: &Lookup,
     finding: &Finding,
-    denies: impl Fn(&TopicState, &TopicState) -> bool,
+    contradicts: impl Fn(&TopicState, &TopicState) -> bool,
 ) -> Claim {
     let [change, first, last] = raw.ops(finding, "ops")[..] else {
         return Err("it names three operations");
@@ -148,12 +151,15 @@ pub fn denial_holds(
             .ok_or("each ended ok, about that topic")
     };
     let wanted = state(change)?;
-    for told in [state(first)?, state(last)?] {
+    for reported in [state(first)?, state(last)?] {
         claim(
-            told.asked == integer(finding, "asked"),
+            reported.asked == integer(finding, "asked"),
             "that broker answered",
         )?;
-        claim(denies(wanted, told), "the answers contradict the change")?;
+        claim(
+            contradicts(wanted, reported),
+            "the answers contradict the change",
+        )?;
     }
     let apart = last.invoked.time.saturating_sub(first.completed.time);
     claim(

@@ -1,4 +1,4 @@
-//! Witnesses that do not hold are found out.
+//! Tests that the recheck rejects false witnesses.
 
 use checker_base::{CheckError, Options};
 use checker_history::script::script;
@@ -26,7 +26,7 @@ const TEXT: &str = "
 ";
 
 #[test]
-fn what_the_analyses_find_holds() {
+fn real_findings_pass_the_recheck() {
     let history = script(TEXT);
     let facts = Facts::derive(&history, Dialect::Own);
     let (findings, _) = crate::run(&facts, &Strict, &Options::default());
@@ -35,11 +35,11 @@ fn what_the_analyses_find_holds() {
 }
 
 #[test]
-fn an_invented_finding_is_loud() {
+fn a_false_finding_is_an_error() {
     let history = script(TEXT);
     let value = |value: i64| Value::inline(value).expect("small");
     let claims = [
-        // 1 was read; 4 was read by nobody; 2 stands at one offset; no cycle leads back.
+        // 1 was read; 4 was never read; 2 is at one offset; there is no cycle.
         (
             Kind::LostWrite,
             Details::new(&history).key(KeyId(0)).value(value(1)),
@@ -100,7 +100,7 @@ fn looked_up(model: &str, history: &History, kind: Kind, finding: &Finding) -> b
     }
 }
 
-/// Another value of the same sort.
+/// A different value of the same JSON type.
 fn other(value: &Json) -> Json {
     match value {
         Json::Array(all) => all.iter().map(other).collect(),
@@ -115,7 +115,7 @@ fn other(value: &Json) -> Json {
 }
 
 #[test]
-fn every_type_is_looked_up_and_a_witness_that_was_tampered_with_is_refused() {
+fn every_type_is_rechecked_and_a_tampered_witness_is_rejected() {
     let mut seen = 0;
     for (model, &kind) in ["kafka", "list-append"]
         .iter()

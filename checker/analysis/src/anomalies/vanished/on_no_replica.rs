@@ -1,10 +1,10 @@
-//! `vanished`, by what replicas hold: a message that was there is on none of them.
+//! `vanished`, proven from the replicas' logs: a message that was in the log is on no replica.
 //!
-//! It was acknowledged, or an ok poll returned it, before the replicas' logs were read (`audit`),
-//! and none of those holds it at its offset. Every replica must have been read: where the run does
-//! not say how many there are, all brokers that the history names, or several, one of which takes
-//! the offset for committed; and whoever was given the message later proves that another one has
-//! it. What may have been deleted is not missed.
+//! The message was acknowledged, or returned by an ok poll, before the replicas' logs were read
+//! (`audit`), and no replica holds it at its offset. Every replica must have been read. If the
+//! replication factor is unknown, that means every broker that the history names, or several of
+//! which one considers the offset committed; a later delivery of the message then proves that
+//! another replica has it. Messages that may have been deleted are not reported.
 
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
@@ -12,18 +12,18 @@ use std::collections::BTreeSet;
 use checker_history::{Audit, History, KeyId, Outcome, RunKind};
 use rustc_hash::FxHashSet;
 
-use crate::evidence::claims::Claims;
+use crate::evidence::losses::ProvenLosses;
 use crate::evidence::presence::{about, known_since, proven_at};
-use crate::evidence::watermarks::{KeyAnswers, Watermarks};
+use crate::evidence::watermarks::{KeyResponses, Watermarks};
 use crate::facts::{Facts, Message};
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 
-/// Finds messages that are on no replica, and that no other analysis has missed.
+/// Finds messages that are on no replica, and that no other analysis has reported as lost.
 pub(super) fn find(
     facts: &Facts,
     watermarks: &Watermarks,
-    claims: &mut Claims,
+    losses: &mut ProvenLosses,
     findings: &mut Findings,
 ) {
     if facts.history.audits.is_empty() {
@@ -33,10 +33,10 @@ pub(super) fn find(
     for key in &facts.keys {
         let audits = facts.history.audits.iter();
         let audits: Vec<&Audit> = audits.filter(|audit| audit.key == key.key).collect();
-        let answers = watermarks.of(key.key);
-        let given_later = LazyCell::new(|| given_after(facts, key.key, &audits));
+        let responses = watermarks.of(key.key);
+        let delivered_later = LazyCell::new(|| delivered_after(facts, key.key, &audits));
         for (number, message) in (0..).zip(&key.messages) {
-            if audits.is_empty() || claims.holds(key.key, number) {
+            if audits.is_empty() || losses.holds(key.key, number) {
                 continue;
             }
             let Some(offset) = proven_at(facts, key, (number, message)) else {
@@ -47,12 +47,12 @@ pub(super) fn find(
                 read > known_since(facts, message)
             });
             let later: Vec<&Audit> = later.collect();
-            if !is_missing(&run, answers, &later, (offset, message))
-                || run.replicas.is_none() && given_later.contains(&number)
+            if !is_missing(&run, responses, &later, (offset, message))
+                || run.replicas.is_none() && delivered_later.contains(&number)
             {
                 continue;
             }
-            claims.add(key.key, number);
+            losses.add(key.key, number);
             findings.add(Kind::Vanished, about(facts, key.key, message), || {
                 let brokers: BTreeSet<i64> = later.iter().map(|audit| audit.broker).collect();
                 Details::new(facts.history)
@@ -69,13 +69,13 @@ pub(super) fn find(
     }
 }
 
-/// What the history says of the whole run.
+/// Properties of the whole run.
 struct Run {
     /// Records may have been deleted.
     deletes: bool,
-    /// Replicas of each partition, if it says.
+    /// The replication factor, if recorded.
     replicas: Option<u64>,
-    /// Brokers that answers name.
+    /// The brokers named in ListOffsets responses.
     brokers: BTreeSet<i64>,
 }
 
@@ -94,8 +94,8 @@ impl Run {
     }
 }
 
-/// Messages of a key that somebody asked for after these audits, and was given.
-fn given_after(facts: &Facts, key: KeyId, audits: &[&Audit]) -> FxHashSet<u32> {
+/// The messages of a key that were returned by polls invoked after these audits.
+fn delivered_after(facts: &Facts, key: KeyId, audits: &[&Audit]) -> FxHashSet<u32> {
     let read = audits.iter().map(|audit| facts.history.op(audit.op));
     let read = read.map(|op| op.completed.seq).max().unwrap_or(u32::MAX);
     let polls = facts.history.iter().filter(|(_, op)| {
@@ -103,20 +103,20 @@ fn given_after(facts: &Facts, key: KeyId, audits: &[&Audit]) -> FxHashSet<u32> {
     });
     let runs = polls.flat_map(|(_, op)| facts.history.runs(op));
     let runs = runs.filter(|run| run.kind == RunKind::Poll && run.key == key);
-    let given = runs.flat_map(|run| facts.messages_of(run));
-    given.map(|(_, number)| number).collect()
+    let delivered = runs.flat_map(|run| facts.messages_of(run));
+    delivered.map(|(_, number)| number).collect()
 }
 
 fn is_missing(
     run: &Run,
-    answers: &KeyAnswers,
+    responses: &KeyResponses,
     audits: &[&Audit],
     (offset, message): (i64, &Message),
 ) -> bool {
     let begins = audits.iter().filter_map(|audit| audit.records.first());
     let begins = begins.map(|first| first.offset).min();
     let deleted = begins.is_none_or(|begins| offset < begins)
-        || answers.log_start.is_some_and(|start| offset < start);
+        || responses.log_start.is_some_and(|start| offset < start);
     let holds = |audit: &&Audit| {
         let at = audit
             .records
@@ -164,29 +164,29 @@ mod tests {
     }
 
     #[test]
-    fn what_was_read_is_on_no_replica() {
+    fn a_delivered_message_is_on_no_replica() {
         let gone = "[[0,1,1],[1,1,2],[2,1,7]]";
         let findings = own(&audited(3, &[gone, gone]));
         let found = &findings.get(Kind::Vanished).expect("found").listed[0].details;
         assert_eq!((&found["value"], &found["offset"]), (&json!(3), &json!(2)));
         assert_eq!(found["brokers"], json!([1, 2]));
-        // Every replica was read, whatever they take for committed.
+        // Every replica was read, so their high watermarks do not matter.
         let findings = own(&audited(1, &[gone, "[[0,1,1]]"]));
         assert_eq!(findings.total(Kind::Vanished), 1);
     }
 
     #[test]
-    fn nobody_says_how_many_replicas_there_are() {
+    fn the_replication_factor_is_unknown() {
         let short = "[[0,1,1],[1,1,2]]";
-        let told = audited(2, &[short, short]).replace(r#","replication-factor":2"#, "");
-        assert_eq!(own(&told).total(Kind::Vanished), 1);
-        // There was a third one, then.
-        let findings = own(&format!("{told}\n2 ok poll x:1@0,2@1,3@2"));
+        let known = audited(2, &[short, short]).replace(r#","replication-factor":2"#, "");
+        assert_eq!(own(&known).total(Kind::Vanished), 1);
+        // A later delivery proves that there was a third replica.
+        let findings = own(&format!("{known}\n2 ok poll x:1@0,2@1,3@2"));
         assert!(names(&findings).is_empty(), "{:?}", names(&findings));
     }
 
     #[test]
-    fn one_replica_has_it_or_not_all_were_asked() {
+    fn one_replica_has_it_or_not_all_were_audited() {
         let whole = "[[0,1,1],[1,1,2],[2,1,3]]";
         for (watermark, logs) in [
             (2, vec!["[[0,1,1],[1,1,2]]", whole]),
