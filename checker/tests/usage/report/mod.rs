@@ -411,12 +411,11 @@ fn the_words_of_a_report_are_as_they_were() {
     assert!(now == then, "the first difference: {difference:#?}");
 }
 
-/// `KEEP_REPORTS=DIR` keeps made-up runs with their reports, to be looked at.
+/// `KEEP_REPORTS=DIR cargo test -p checker --test usage write_sample_reports -- --ignored`
 #[test]
-fn made_up_runs_can_be_kept() {
-    let Some(base) = std::env::var_os("KEEP_REPORTS") else {
-        return;
-    };
+#[ignore = "writes sample reports to $KEEP_REPORTS for inspection by eye"]
+fn write_sample_reports() {
+    let base = std::env::var_os("KEEP_REPORTS").expect("KEEP_REPORTS names a directory");
     let plots = [
         ("valid", Plot::default()),
         (
