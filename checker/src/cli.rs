@@ -216,10 +216,10 @@ pub struct Generate {
 }
 
 impl Generate {
-    /// What the library is asked.
+    /// The plan for the history generator.
     pub fn plan(&self) -> Plan {
         let mut plan = self.wanted();
-        // What it takes to be found is put in with it, where only one is asked for.
+        // If only one anomaly is requested, adjust the plan so that it can be detected.
         if let [named] = &self.inject[..]
             && let [one] = named.0[..]
         {
@@ -228,7 +228,7 @@ impl Generate {
         plan
     }
 
-    /// Why a fault is not in the history.
+    /// Explains why an anomaly was not injected.
     pub fn why_not(&self, injection: Injection) -> String {
         let name = injection.name();
         match injection.shown_by(self.model.model()) {
@@ -265,7 +265,7 @@ impl Generate {
     }
 }
 
-/// One or all of them.
+/// The value of one `--inject`: one injection, or all of them.
 #[derive(Clone, Debug)]
 pub struct Injections(pub Vec<Injection>);
 
@@ -322,7 +322,7 @@ pub enum Via {
 
 fn megabytes(text: &str) -> Result<usize, String> {
     match text.parse::<f64>() {
-        // Browsers hold no longer text than about 500 MB.
+        // Browsers cannot hold a string longer than about 500 MB.
         Ok(size) if (0.0..=400.0).contains(&size) => Ok((size * 1e6) as usize),
         _ => Err("give a number of megabytes from 0 to 400".to_owned()),
     }
@@ -347,7 +347,7 @@ fn seconds(text: &str) -> Result<f64, String> {
 }
 
 impl By {
-    /// Options that say nothing about the model in use, in words; none if all are used.
+    /// A warning about options that do not apply to the selected model, if any were given.
     pub fn of_the_other_model(&self) -> Option<String> {
         let (model, given) = match self.model {
             ModelName::Kafka => (
@@ -369,7 +369,7 @@ impl By {
         (!idle.is_empty()).then(|| format!("{names}: not used with --model {model}"))
     }
 
-    /// What the library is asked.
+    /// The options for the library.
     pub fn options(&self) -> Options {
         Options {
             model: self.model.model(),

@@ -1,5 +1,5 @@
-//! Reads a history, proves what went wrong, says so in plain words. Black box: a history is all
-//! it sees; no cluster, no network.
+//! Finds anomalies in a history and explains them. The checker is a black box: it sees only the
+//! history, never the cluster or the network.
 //!
 //! ```
 //! use checker::{Options, check, history::read::read_from};
@@ -13,37 +13,37 @@
 //! # Ok::<(), checker::CheckError>(())
 //! ```
 //!
-//! `examples/check_in_code.rs` records a history in a test and has the finding explained;
+//! `examples/check_in_code.rs` records a history in a test and explains the finding;
 //! `examples/while_it_runs.rs` feeds events as they come, and stops at the first alarm.
 //!
 //! # Layout
 //!
-//! This crate is the command line, and the public face of the crates in the folders beside it. Each
-//! of them knows only those above it in this table.
+//! This crate is the command line, and the public API of the crates in its subfolders. Each of
+//! them depends only on those above it in this table.
 //!
 //! | folder | what it does | here |
 //! |---|---|---|
-//! | `base` | options, errors, words, threads, memory | [`options`], [`error`], [`memory`] |
-//! | `simulate` | histories of a correct cluster, and faults put into them | [`simulate`] |
+//! | `base` | options, errors, text, threads, memory | [`options`], [`error`], [`memory`] |
+//! | `simulate` | histories of a correct cluster, with injected anomalies | [`simulate`] |
 //! | `draw` | scenes, as SVG and PNG | [`report::scene`] |
 //! | `history` | the history in memory; reading and writing it | [`history`], [`compression`] |
-//! | `analysis` | what is wrong with it, one file an anomaly; profiles | [`analysis`] |
+//! | `analysis` | anomaly detection, one file per anomaly; profiles | [`analysis`] |
 //! | `verdict` | a check from end to end, and its result | [`verdict`], [`online`] |
 //! | `explain` | one finding, or one message, step by step | [`explain`] |
 //! | `report` | a run's folder as a page and pictures | [`report`] |
 //!
-//! # What looks dispensable, and why it is there
+//! # Code that looks unnecessary but is not
 //!
-//! * Clojure's hash order and Elle's order of search (in `analysis`: `facts/clojure.rs`,
-//!   `cycles/elle/`). Where several names fit a cycle, Elle reports the one that it meets first.
+//! * Clojure's hash order and Elle's search order (in `analysis`: `facts/clojure.rs`,
+//!   `cycles/elle/`). Where several names fit a cycle, Elle reports the one that it finds first.
 //!   `--profile jepsen` and `--model list-append` promise the same names, and the corpora in
-//!   `tests/corpus/` hold them to that.
+//!   `tests/corpus/` verify that.
 //! * Checks in parts (in `verdict`: `divided.rs`). This is `--memory`. Without it a history that
-//!   does not fit gets the process killed; with it, whatever is wrong with one key is still found.
+//!   does not fit gets the process killed; with it, single-key anomalies are still found.
 //! * The allocator for large tables ([`memory`]). It is public, and at ten million operations page
 //!   faults take a third of a check's time without it.
-//! * The reader's short way (in `history`: `read/plain.rs`, `read/repeats.rs`). Reading is the
-//!   largest single cost of a check of any size; the goals of `benches/speed.rs` rest on it.
+//! * The reader's fast path (in `history`: `read/plain.rs`, `read/repeats.rs`). Reading is the
+//!   largest single cost of a check of any size; the goals of `benches/speed.rs` depend on it.
 
 #[doc(hidden)]
 pub mod cli;
@@ -56,7 +56,7 @@ pub use checker_history::{History, compression};
 pub use checker_simulate as simulate;
 pub use checker_verdict::{Verdict, check, check_path, check_reader};
 
-/// A history in memory: what happened, in columns.
+/// A history in memory, stored in columns.
 pub mod history {
     pub use checker_history::{
         Acks, Audit, AuditRecord, Detail, Drain, FaultStage, FaultStage as Step, Function,
@@ -66,7 +66,7 @@ pub mod history {
     };
 }
 
-/// The analyses: what is wrong with a history.
+/// The analyses that find anomalies in a history.
 pub mod analysis {
     pub use checker_analysis::{
         About, Answer, Claims, Details, Evidence, Finding, Findings, Found, Judge, KeyAnswers,
@@ -75,7 +75,7 @@ pub mod analysis {
     };
 }
 
-/// The verdict: what was found, what it means, and how a person is told.
+/// The verdict: the findings of a check, their conclusion, and its wording.
 pub mod verdict {
     pub use checker_analysis::profile;
     pub use checker_verdict::{
@@ -114,7 +114,7 @@ pub mod report {
         glossary, metrics, render, render_within, shell, view, witness,
     };
 
-    /// Words and numbers for people: escaping, durations, counts.
+    /// Text formatting: escaping, durations, counts.
     pub mod text {
         pub use checker_base::text::*;
         pub use checker_report::escaper::Page;

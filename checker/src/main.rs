@@ -1,4 +1,4 @@
-//! The `checker` binary: arguments in, verdict and exit code out. All the rest is the library's.
+//! The `checker` binary: parses arguments, calls the library, prints the verdict and exits.
 
 mod print;
 
@@ -38,12 +38,12 @@ fn main() -> ExitCode {
                 error.kind(),
                 ErrorKind::DisplayHelp | ErrorKind::DisplayVersion
             );
-            // Nobody is left to tell if this fails.
+            // There is nowhere to report a failure to print.
             let _ = error.print();
             return ExitCode::from(if asked { 0 } else { USAGE });
         }
     };
-    // A panic is our fault, and must not look like a verdict.
+    // A panic is a checker bug, and must not look like a verdict.
     match catch_unwind(AssertUnwindSafe(|| run(&cli.command))) {
         Ok(Ok(code)) => ExitCode::from(code),
         Ok(Err(error)) => {
@@ -116,14 +116,13 @@ fn run_check(check: &Check) -> anyhow::Result<u8> {
     Ok(u8::try_from(verdict.verdict.exit_code()).unwrap_or(INTERNAL))
 }
 
-/// The command that explains a finding of this check, as a shell takes it: none for a history that
-/// came through a pipe.
+/// The shell command that explains a finding of this check; `None` for a piped history.
 fn to_explain(path: &Path, finding: &str) -> Option<String> {
     let arguments: Option<Vec<String>> = std::env::args_os()
         .skip(2)
         .map(|argument| argument.into_string().ok())
         .collect();
-    // What cannot be written down plainly is not.
+    // Give up on arguments that cannot be printed safely.
     let arguments = arguments.filter(|all| {
         let odd = |argument: &String| argument == "--" || argument.contains(char::is_control);
         path != Path::new("-") && !all.iter().any(odd)
@@ -138,11 +137,11 @@ fn to_explain(path: &Path, finding: &str) -> Option<String> {
     let history = arguments
         .iter()
         .rposition(|argument| Path::new(argument) == path)?;
-    // As it was called itself: it need not be among the shell's commands.
+    // Keep the program's path, because it may not be on `PATH`.
     let program = std::env::args().next().filter(|name| name.contains('/'));
     let program = program.map_or_else(|| "checker".to_owned(), |name| quoted(&name));
     let mut words = vec![program, "explain".to_owned()];
-    // Whatever it was judged by, it is to be explained by.
+    // Explain with the same options as the check.
     for (at, argument) in arguments.iter().enumerate() {
         match argument.as_str() {
             _ if at == history => words.extend([quoted(argument), finding.to_owned()]),
@@ -195,8 +194,7 @@ fn run_trace(arguments: &Trace) -> anyhow::Result<u8> {
     Ok(0)
 }
 
-/// The numbers of a run's findings are those of its verdict: where nothing else is asked for, its
-/// profile holds.
+/// Defaults to the profile of the run's stored verdict, so that finding numbers match it.
 fn as_in(path: &Path, mut options: Options) -> Options {
     if options.profile.is_empty() && path.is_dir() {
         let verdict = std::fs::read(path.join("verdict.json")).ok();
@@ -243,7 +241,7 @@ fn run_convert(path: &Path, output: &Path) -> anyhow::Result<u8> {
     Ok(0)
 }
 
-/// What the output's name asks for; to standard output, the format that the history has not.
+/// The format that the output's name implies; for standard output, the opposite of the input's.
 fn convert_to(output: &Path, from: Format) -> Result<Format, CheckError> {
     if output == Path::new("-") {
         return Ok(match from {
@@ -260,13 +258,13 @@ fn convert_to(output: &Path, from: Format) -> Result<Format, CheckError> {
     })
 }
 
-/// Writes a file that is there as a whole or not at all, so that a history may replace itself.
+/// Writes a file atomically, so that a history can be converted in place.
 fn into_file(
     output: &Path,
     write: impl FnOnce(&mut dyn Write) -> Result<bool, CheckError>,
 ) -> Result<bool, CheckError> {
     let name = output.file_name().unwrap_or_default().to_string_lossy();
-    // The ending says how it is compressed.
+    // Keep the extension, which selects the compression.
     let part = output.with_file_name(format!(".{}.{name}", std::process::id()));
     let written = Output::create(&part)
         .map_err(|error| unwritable(output, &error))
@@ -278,7 +276,7 @@ fn into_file(
             Ok(whole)
         });
     if written.is_err() {
-        // What was written of it is of no use; if it cannot be removed, the first error counts.
+        // Remove the partial file. If that fails too, report the first error.
         let _ = std::fs::remove_file(&part);
     }
     written
@@ -305,7 +303,7 @@ fn run_generate(arguments: &Generate) -> anyhow::Result<u8> {
         for (name, times) in injected {
             eprintln!("injected {name}: {times}");
         }
-        // Of all kinds at once, those of the other model are not meant.
+        // `all` does not imply the anomalies of the other model.
         let meant = arguments.inject.iter().filter(|named| named.is_one());
         for one in meant.flat_map(|named| &named.0) {
             if !injected.contains_key(one.name()) {
@@ -319,7 +317,7 @@ fn run_generate(arguments: &Generate) -> anyhow::Result<u8> {
     }
 }
 
-/// Standard output, for as long as somebody reads it: one who has gone away (`| head`) has enough.
+/// A writer for standard output that exits successfully on a broken pipe (`| head`).
 struct ToReader<W>(W);
 
 impl<W: Write> Write for ToReader<W> {
@@ -336,12 +334,12 @@ impl<W: Write> Write for ToReader<W> {
     }
 }
 
-/// Standard error. Messages quote histories, in which nothing may act on a terminal or a runner.
+/// Prints to standard error. Messages quote histories, so terminal and CI commands are escaped.
 fn complain(message: &str) {
     eprintln!("checker: {}", without_runner_commands(&visible(message)));
 }
 
-/// Standard output; a reader that has gone away (`| head`) is no error.
+/// Prints to standard output. A broken pipe (`| head`) is not an error.
 fn write_out(text: &str) -> anyhow::Result<()> {
     let text = without_runner_commands(text);
     match std::io::stdout().lock().write_all(text.as_bytes()) {

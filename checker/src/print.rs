@@ -1,5 +1,5 @@
-//! Verdicts and profiles for people: the sentence first, then what stands behind it. Whatever comes
-//! from a history is put on one line, in which nothing acts on a terminal.
+//! Formats verdicts and profiles for the terminal: the sentence first, then the evidence. Text from
+//! a history is put on one line, with control characters escaped.
 
 use std::fmt::Write;
 
@@ -13,15 +13,15 @@ use checker::report::text::visible;
 use checker::verdict::Evidence;
 use checker::verdict::profile::{PROTOCOL, Profile};
 
-/// Stories shown; `--json` has more.
+/// The number of stories printed; `--json` has more.
 const STORIES_SHOWN: usize = 3;
 
-/// A text of a history on one line.
+/// Escapes text from a history and puts it on one line.
 fn plain(text: &str) -> String {
     visible(text).replace(['\n', '\t'], " ")
 }
 
-/// The verdict; `explain` gives the command that explains a finding, if there is one.
+/// Formats a verdict. `explain` returns the command that explains a finding, if there is one.
 pub fn verdict(verdict: &Verdict, explain: impl Fn(&str) -> Option<String>) -> String {
     let mut text = format!("{}\n", plain(&verdict.sentence));
     if !verdict.anomalies.is_empty() {
@@ -78,7 +78,7 @@ pub fn verdict(verdict: &Verdict, explain: impl Fn(&str) -> Option<String>) -> S
         }
     }
     write_line(&mut text, &format!("\n{}", counted(verdict)));
-    // What the sentence says is not said again.
+    // Skip notes that the sentence already contains.
     let said = |note: &str| {
         let mut letters = note.trim_end_matches('.').chars();
         letters.next();
@@ -90,7 +90,7 @@ pub fn verdict(verdict: &Verdict, explain: impl Fn(&str) -> Option<String>) -> S
     text
 }
 
-/// How much there was of everything.
+/// Formats the totals.
 fn counted(verdict: &Verdict) -> String {
     let counts = &verdict.counts;
     let events = if counts.ops == 1 { "event" } else { "events" };
@@ -108,7 +108,7 @@ fn counted(verdict: &Verdict) -> String {
     text + &format!("; profile `{}`", verdict.profile)
 }
 
-/// What one says again and again without anybody between is told once.
+/// Formats evidence, collapsing consecutive identical entries.
 fn evidence(text: &mut String, evidence: &[Evidence]) {
     for same in evidence.chunk_by(|a, b| (&a.actor, &a.says) == (&b.actor, &b.says)) {
         let (first, last) = (&same[0], &same[same.len() - 1]);
@@ -129,7 +129,7 @@ fn evidence(text: &mut String, evidence: &[Evidence]) {
     }
 }
 
-/// A finding, explained.
+/// Formats the explanation of a finding.
 pub fn explanation(told: &Explanation) -> String {
     let (name, number, total) = (&told.anomaly, told.number, told.total);
     let verb = if told.allowed { "allowed" } else { "forbidden" };
@@ -161,7 +161,7 @@ pub fn explanation(told: &Explanation) -> String {
         text += "\nWhat is known of the message:\n";
         evidence(&mut text, &told.evidence);
     }
-    // The polls of a complete pass are many, and no step names them.
+    // Skip the many polls of a full read, which no step refers to.
     let in_steps = |one: &&Operation| {
         let mut steps = told.steps.iter();
         steps.any(|step| step.operations.contains(&one.index))
@@ -170,7 +170,7 @@ pub fn explanation(told: &Explanation) -> String {
     text
 }
 
-/// A message's story.
+/// Formats a message's story.
 pub fn trace(told: &Trace) -> String {
     let mut text = format!("{}\n\n", plain(&told.story.sentence));
     evidence(&mut text, &told.story.evidence);
@@ -185,10 +185,10 @@ pub fn trace(told: &Trace) -> String {
     text
 }
 
-/// Messages listed that a consumer was given more than once; `--json` has all.
+/// The number of redelivered messages printed; `--json` has all.
 const AGAIN_SHOWN: usize = 20;
 
-/// How often consumers were given messages.
+/// Formats how often messages were delivered to consumers.
 pub fn consume_counts(counts: &ConsumeCounts) -> String {
     if counts.distribution.is_empty() {
         return "Nobody who had subscribed was given a message.\n".to_owned();
@@ -213,13 +213,13 @@ pub fn consume_counts(counts: &ConsumeCounts) -> String {
     text
 }
 
-/// Operations of a witness whose numbers are shown; `--json` has all.
+/// The number of a witness's operation indexes printed; `--json` has all.
 const WITNESS_SHOWN: usize = 20;
 
 /// Characters of an operation's value that are shown; `--json` has all.
 const VALUE_SHOWN: usize = 200;
 
-/// Operations as they were recorded, but for very long values.
+/// Formats operations as recorded, truncating very long values.
 fn operations<'a>(text: &mut String, operations: impl Iterator<Item = &'a Operation>) {
     for (at, operation) in operations.enumerate() {
         if at == 0 {
@@ -269,7 +269,7 @@ fn write_line(text: &mut String, line: &str) {
     writeln!(text, "{line}").expect("writing to a string cannot fail");
 }
 
-/// Profiles as tables.
+/// Formats profiles as tables.
 pub fn profiles(profiles: &[&Profile]) -> String {
     let mut text = String::new();
     for profile in profiles {
@@ -291,7 +291,7 @@ pub fn profiles(profiles: &[&Profile]) -> String {
     text
 }
 
-/// Which profile holds where nobody names one (`Profile::fitting`).
+/// Describes how the default profile is chosen (`Profile::fitting`).
 const CHOSEN: &str = "\
 Without --profile the settings in the history's `config` choose: its `profile`, else `acks` 0
 at-most-once, `acks` 1 acks1, and else safe. The others must be asked for.

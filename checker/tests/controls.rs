@@ -1,5 +1,5 @@
-//! Controls: histories of a correct cluster must never alarm, and whatever is then broken in them
-//! must be caught, under its right name.
+//! Controls: histories of a correct cluster must never fail, and every mutation of them must be
+//! reported as the right anomaly.
 
 #[path = "controls/lists.rs"]
 mod lists;
@@ -24,7 +24,7 @@ fn checked(history: &str, options: &Options) -> Verdict {
     check(&history, options).expect("good options")
 }
 
-/// Plans that differ in everything.
+/// Plans that vary every parameter.
 fn plans(count: u64) -> impl Iterator<Item = Plan> {
     (0..count).map(|seed| Plan {
         seed,
@@ -43,8 +43,8 @@ fn plans(count: u64) -> impl Iterator<Item = Plan> {
     })
 }
 
-/// Histories of a correct cluster that are tried: few here, many by command
-/// (`CHECKER_CLEAN_HISTORIES=100000 cargo test --release -p checker --test controls`).
+/// The number of correct histories to try: few by default, many with
+/// `CHECKER_CLEAN_HISTORIES=100000 cargo test --release -p checker --test controls`.
 fn clean_histories() -> u64 {
     let asked = std::env::var("CHECKER_CLEAN_HISTORIES").ok();
     asked.map_or(150, |count| count.parse().expect("a number"))
@@ -121,7 +121,7 @@ fn the_generator_is_deterministic_and_does_what_it_says() {
 fn whatever_is_broken_is_caught_under_its_right_name() {
     let mut applied = std::collections::BTreeMap::new();
     let mut missed = Vec::new();
-    // Breaking one in every way takes as long as checking dozens.
+    // Applying every mutation to one history takes as long as checking dozens.
     let count = (clean_histories() / 50).max(10);
     for plan in plans(count) {
         let history = generated(&plan);

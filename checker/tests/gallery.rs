@@ -1,8 +1,8 @@
-//! A gallery of everything that can be found: each type of anomaly has one bad history that shows
-//! it, and one good history beside it that looks alike and does not (`tests/gallery/MODEL/TYPE/`).
+//! A gallery of all anomaly types. Each has a bad history that shows it and a similar good one that
+//! does not (`tests/gallery/MODEL/TYPE/`).
 //!
-//! None is missing, each is explained with a picture in which nothing is cut off, and its witness
-//! is the smallest there is. `docs/anomalies.md` is written from the same table
+//! The tests check that no type is missing, that each is explained with an unclipped picture, and
+//! that its witness is minimal. `docs/anomalies.md` is generated from the same table
 //! (`UPDATE_DOCS=1 cargo test -p checker --test gallery`).
 
 #[path = "gallery/table.rs"]
@@ -162,7 +162,7 @@ fn within_bounds(name: &str, scene: &Scene) {
     }
 }
 
-/// No words lie upon other words.
+/// Asserts that no two texts overlap.
 fn apart(name: &str, scene: &Scene) {
     let texts: Vec<_> = scene
         .items
@@ -177,10 +177,10 @@ fn apart(name: &str, scene: &Scene) {
     }
 }
 
-/// The finding that a part of the history still has, by what it is about.
+/// Whether a subset of the history still shows the same finding.
 fn still(case: &Case, told: &Explanation, part: &History) -> bool {
     let verdict = check(part, &case.options()).expect("a verdict");
-    // What is forbidden must be so in the part, too.
+    // A forbidden finding must also be forbidden in the subset.
     let found = match told.allowed {
         true => vec![&verdict.anomalies, &verdict.allowed],
         false => vec![&verdict.anomalies],
@@ -207,7 +207,7 @@ fn a_witness_shows_it_alone_and_nothing_smaller_does() {
         let told = explained(&case, &whole, &case.options());
         let name = case.name();
         assert!(told.witness_is_minimal, "{name}");
-        // The history of the witness, written and read again, has the finding.
+        // The witness still shows the finding after a round trip through a file.
         let mut text = Vec::new();
         told.part.write_to(&mut text).expect("memory");
         let part = read_from(Cursor::new(&text), "witness").expect("a history");
@@ -244,8 +244,8 @@ fn a_witness_shows_it_alone_and_nothing_smaller_does() {
     }
 }
 
-/// A finding among thousands of operations is explained as well as one among three: by few of them,
-/// with a picture of what surrounds it, and with a witness that accuses nobody of anything else.
+/// A finding among thousands of operations is explained as well as one among three: by few
+/// operations, with a picture of its context, and with a witness that shows no other anomaly.
 #[test]
 fn so_is_a_finding_in_a_long_history() {
     for (model, injection) in [Model::Kafka, Model::ListAppend]
@@ -285,7 +285,7 @@ fn so_is_a_finding_in_a_long_history() {
     }
 }
 
-/// A complete pass is its polls too.
+/// Whether each chosen full read comes with its polls.
 fn passes_are_whole(history: &History, chosen: &[OpId]) -> bool {
     let passes = history
         .drains

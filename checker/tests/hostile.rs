@@ -1,8 +1,7 @@
-//! Input that means harm: whatever the bytes, the reader neither panics nor takes memory without
-//! bound, and says what is wrong with them.
+//! Hostile input: on any bytes, the reader must not panic or use unbounded memory, and must report
+//! what is wrong.
 //!
-//! More of the same by command:
-//! `PROPTEST_CASES=1000000 cargo test --release -p checker --test hostile`.
+//! For more cases: `PROPTEST_CASES=1000000 cargo test --release -p checker --test hostile`.
 
 use std::fs;
 use std::io::{Cursor, Write};
@@ -23,7 +22,7 @@ const GOOD: &str = r#"{"index":0,"time":1,"process":0,"type":"invoke","f":"txn",
 {"process":5,"type":"ok","f":"commit-offsets","value":{"group":"g","offsets":{"x":3}}}
 "#;
 
-/// Whatever was read is judged by every model without an internal error.
+/// Asserts that every model checks the history without an internal error.
 fn judge(history: &History) {
     for model in [Model::Kafka, Model::ListAppend] {
         for profile in ["safe", "jepsen"] {
@@ -86,7 +85,7 @@ fn a_micro_op() -> impl Strategy<Value = Json> {
     ]
 }
 
-/// The event with key "7" written as 7: they are one key, and EDN has the number.
+/// Rewrites the key "7" as 7: they are the same key, and EDN uses the number.
 fn one_key(mut event: Json) -> Json {
     for part in event["value"].as_array_mut().into_iter().flatten() {
         let key = match part {
@@ -100,7 +99,7 @@ fn one_key(mut event: Json) -> Json {
     event
 }
 
-/// Events that history.md allows in imported histories, in no sensible order.
+/// Events that history.md allows in imported histories, in arbitrary order.
 fn an_event() -> impl Strategy<Value = Json> {
     let process = prop_oneof![
         5 => (0i64..4).prop_map(Json::from),
@@ -228,8 +227,8 @@ fn written(folder: &Path, name: &str, blocks: usize, block: &[u8]) -> std::path:
 fn a_small_file_that_unpacks_to_a_huge_one_is_read_piece_by_piece() {
     let folder = tempfile::tempdir().expect("a folder");
     let before = peak_kib();
-    // Blank lines out of less than a megabyte: each format and each compression, and with
-    // `CHECKER_EXHAUSTIVE=1` each pair of them.
+    // Blank lines compressed to less than a megabyte. Covers each format and each compression, and
+    // with `CHECKER_EXHAUSTIVE=1` every pair.
     let lines = b"\n".repeat(1 << 20);
     let (files, megabytes) = match std::env::var_os("CHECKER_EXHAUSTIVE") {
         Some(_) => (4, 240),
@@ -254,7 +253,7 @@ fn a_small_file_that_unpacks_to_a_huge_one_is_read_piece_by_piece() {
     assert!(grown < 80 << 10, "{grown} KiB");
 }
 
-/// The most memory that this process has had, in KiB; 0 where the system does not say.
+/// This process's peak memory in KiB, or 0 if the system does not report it.
 fn peak_kib() -> u64 {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));

@@ -1,6 +1,6 @@
-//! The font of the pictures: DejaVu Sans, compiled in, so that nothing depends on what is
-//! installed. Browsers draw the page's pictures with their own font; DejaVu is wider than
-//! nearly all of them, so words that fit here fit there.
+//! The font of all pictures: DejaVu Sans, embedded so that output does not depend on installed
+//! fonts. Browsers use their own font; DejaVu is wider than nearly all, so text that fits here fits
+//! there.
 
 use std::sync::OnceLock;
 
@@ -31,7 +31,7 @@ pub fn width(text: &str, size: f64, bold: bool) -> f64 {
         .sum()
 }
 
-/// The text, cut with an ellipsis so that it is at most `room` pixels wide.
+/// Truncates the text with an ellipsis to at most `room` pixels.
 #[must_use]
 pub fn fit(text: &str, size: f64, bold: bool, room: f64) -> String {
     if width(text, size, bold) <= room {

@@ -1,13 +1,13 @@
-//! Colours by role, for both themes. The palette is Okabe and Ito's (2008), which people with
-//! any colour vision tell apart; where a member has less than 3:1 contrast on a white ground
-//! (orange, sky blue, yellow) the light theme takes a darker shade of it.
+//! Colours by role, for both themes. The palette is Okabe and Ito's (2008), which is colour-blind
+//! safe. The light theme darkens the colours with less than 3:1 contrast on white (orange, sky
+//! blue, yellow).
 //!
-//! This table is the only place where colours of pictures are written: the style sheet's
-//! variables are generated from it.
+//! This table is the only definition of the pictures' colours: the style sheet's variables are
+//! generated from it.
 
 use std::fmt::Write as _;
 
-/// Ground on which a picture is seen.
+/// The colour scheme.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Theme {
     /// Dark on white.
@@ -16,28 +16,28 @@ pub enum Theme {
     Dark,
 }
 
-/// What a colour means.
+/// A colour, named by its role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ink {
-    /// Behind everything.
+    /// The background.
     Ground,
-    /// Words.
+    /// Text.
     Text,
-    /// Less important words.
+    /// Secondary text.
     Muted,
-    /// Lines that help the eye.
+    /// Grid lines.
     Grid,
     /// Axes.
     Axis,
-    /// It happened.
+    /// An `ok` operation.
     Ok,
-    /// It may have happened.
+    /// An indeterminate operation.
     Info,
-    /// It did not happen.
+    /// A failed operation.
     Fail,
     /// Messages read.
     Read,
-    /// Something is wrong.
+    /// An anomaly.
     Alarm,
     /// One of several series: partitions, brokers, followers.
     Series(usize),
@@ -45,22 +45,22 @@ pub enum Ink {
     Fault(FaultInk),
 }
 
-/// Kinds of faults, as far as pictures tell them apart.
+/// The kinds of fault that pictures distinguish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FaultInk {
-    /// The network is cut.
+    /// A network partition.
     Partition,
     /// A process is killed.
     Kill,
-    /// A process stands still.
+    /// A process is paused.
     Pause,
-    /// Traffic is late.
+    /// Traffic is delayed.
     Delay,
     /// Anything else.
     Other,
 }
 
-/// Lines over a surface.
+/// A hatch pattern.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hatch {
     /// Up to the right: `/`.
@@ -69,13 +69,13 @@ pub enum Hatch {
     Falling(FaultInk),
     /// Both.
     Crossed(FaultInk),
-    /// Upright.
+    /// Vertical.
     Upright(FaultInk),
-    /// Level.
+    /// Horizontal.
     Level(FaultInk),
 }
 
-/// How many series have a colour of their own; further ones begin again.
+/// The number of series colours. Further series reuse them.
 pub const SERIES: usize = 8;
 
 /// Name, colour on light, colour on dark.
@@ -145,7 +145,7 @@ impl Hatch {
         Ink::Fault(ink)
     }
 
-    /// Which lines it has: rising, falling, upright, level.
+    /// Which lines it has: rising, falling, vertical, horizontal.
     #[must_use]
     pub fn lines(self) -> [bool; 4] {
         match self {
@@ -219,7 +219,7 @@ pub fn variables(theme: Theme) -> String {
     })
 }
 
-/// Classes by which pictures take their colours from the variables.
+/// The CSS classes that apply the colour variables to pictures.
 #[must_use]
 pub fn classes() -> String {
     rows().fold(String::new(), |mut css, (name, ..)| {

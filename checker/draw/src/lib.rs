@@ -1,8 +1,8 @@
-//! A picture, described once: rectangles, paths, marks and words in roles instead of colours.
+//! A backend-independent picture: rectangles, paths, markers and text, coloured by role.
 //!
-//! [`svg`] writes it for the page, where style sheets choose the colours of the theme; [`png`]
-//! paints it with the colours of one theme. Both draw the same items in the same order, so what
-//! a README shows is what the page shows.
+//! [`svg`] renders it for the page, where the style sheet picks the theme's colours; [`png`]
+//! renders it in one theme. Both draw the same items in the same order, so a README's image matches
+//! the page.
 //!
 //! Invariants: coordinates are finite (builders clamp to the picture); the y axis points down;
 //! sizes are in CSS pixels.
@@ -17,7 +17,7 @@ pub use ink::{Hatch, Ink, Theme};
 /// A point, in CSS pixels from the top left corner.
 pub type Point = (f64, f64);
 
-/// An upright rectangle.
+/// An axis-aligned rectangle.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Frame {
     /// Left edge.
@@ -51,7 +51,7 @@ pub struct Fill {
     pub ink: Ink,
     /// Opacity of the colour, 0 to 1.
     pub alpha: f64,
-    /// Lines over the colour, so that it is told apart without it.
+    /// A hatch over the colour, so that fills differ without colour too.
     pub hatch: Option<Hatch>,
 }
 
@@ -67,10 +67,10 @@ impl Fill {
     }
 }
 
-/// How a line is broken, so that lines are told apart without colour.
+/// A line's dash pattern, so that lines differ without colour too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dash {
-    /// Not at all.
+    /// No dashes.
     Solid,
     /// Long dashes.
     Long,
@@ -93,7 +93,7 @@ impl Dash {
     }
 }
 
-/// The shape of a mark; shapes carry meaning, colours only repeat it.
+/// A marker's shape. The shape carries the meaning; colour only reinforces it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mark {
     /// Filled circle.
@@ -102,26 +102,26 @@ pub enum Mark {
     Cross,
     /// Triangle that points up, as an outline.
     Triangle,
-    /// Filled square on its corner.
+    /// Filled diamond.
     Diamond,
     /// Filled square.
     Square,
-    /// Upright stroke.
+    /// Vertical stroke.
     Tick,
 }
 
-/// Where a text stands relative to its point.
+/// The horizontal alignment of text relative to its point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Anchor {
-    /// Begins there.
+    /// Left-aligned.
     Start,
-    /// Is centred there.
+    /// Centred.
     Middle,
-    /// Ends there.
+    /// Right-aligned.
     End,
 }
 
-/// What is drawn.
+/// A drawing primitive.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Shape {
     /// A filled rectangle.
@@ -134,19 +134,19 @@ pub enum Shape {
         ink: Ink,
         /// Line width.
         width: f64,
-        /// How the line is broken.
+        /// The dash pattern.
         dash: Dash,
     },
-    /// Closed surfaces.
+    /// Filled polygons.
     Area {
-        /// Corners of each surface.
+        /// The vertices of each polygon.
         parts: Vec<Vec<Point>>,
         /// Fill.
         fill: Fill,
     },
     /// The same mark at many points.
     Marks {
-        /// Where.
+        /// The positions.
         points: Vec<Point>,
         /// Shape.
         mark: Mark,
@@ -155,11 +155,11 @@ pub enum Shape {
         /// Half of the mark's width.
         radius: f64,
     },
-    /// Words on one line.
+    /// One line of text.
     Text {
         /// Point on the baseline.
         at: Point,
-        /// The words.
+        /// The text.
         text: String,
         /// Role of the colour.
         ink: Ink,
@@ -167,35 +167,35 @@ pub enum Shape {
         size: f64,
         /// Whether bold.
         bold: bool,
-        /// Where the words stand relative to the point.
+        /// The alignment relative to the point.
         anchor: Anchor,
-        /// Whether the ground shows around them, so that lines behind do not cross them out.
+        /// Whether to clear the background around the text, so that lines do not cross it.
         halo: bool,
     },
 }
 
-/// What an item does when a reader zooms into a part of the time.
+/// How an item behaves when the user zooms the time axis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnZoom {
-    /// Nothing.
+    /// It does not move.
     Fixed,
     /// Its x coordinates are times: it is clipped to the plot, and moves.
     Timed,
-    /// It belongs to the ticks of the time axis, which are drawn anew.
+    /// It is a tick of the time axis, and is redrawn.
     Ticks,
 }
 
 #[doc(hidden)]
 pub use OnZoom as Place;
 
-/// One thing drawn.
+/// A shape with its behaviour in the page.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Item {
     /// What is drawn.
     pub shape: Shape,
-    /// Whether it moves with the time.
+    /// Its behaviour on zoom.
     pub place: OnZoom,
-    /// Text that appears when a reader points at it.
+    /// The tooltip.
     pub note: Option<String>,
     /// Group for highlighting: the number of the fault it belongs to.
     pub fault: Option<usize>,
@@ -210,12 +210,12 @@ pub struct Scene {
     pub plot: Frame,
     /// Items, back to front.
     pub items: Vec<Item>,
-    /// What the picture shows, in one sentence, for those who cannot see it.
+    /// The alt text, in one sentence.
     pub summary: String,
 }
 
 impl Scene {
-    /// Adds a shape that stays where it is.
+    /// Adds a shape that does not move on zoom.
     pub fn fixed(&mut self, shape: Shape) {
         self.push(shape, OnZoom::Fixed);
     }
@@ -239,7 +239,7 @@ impl Scene {
         });
     }
 
-    /// Adds a shape whose x coordinates are times, with words for who points at it.
+    /// Adds a shape whose x coordinates are times, with a tooltip.
     pub fn noted(&mut self, shape: Shape, note: String, fault: Option<usize>) {
         self.items.push(Item {
             shape,
@@ -259,12 +259,12 @@ impl Scene {
         });
     }
 
-    /// Adds words that stay where they are.
+    /// Adds text that does not move on zoom.
     pub fn words(&mut self, at: Point, text: impl Into<String>, style: Words) {
         self.fixed(style.at(at, text));
     }
 
-    /// Puts another picture below what is there; only its items move.
+    /// Appends the items of another picture below this one.
     pub fn stack(&mut self, below: &Scene) {
         let shift = self.size.1;
         for item in &below.items {
@@ -295,7 +295,7 @@ impl Shape {
     }
 }
 
-/// How words look.
+/// A text style.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Words {
     /// Role of the colour.
@@ -304,9 +304,9 @@ pub struct Words {
     pub size: f64,
     /// Whether bold.
     pub bold: bool,
-    /// Where the words stand relative to their point.
+    /// The alignment relative to the text's point.
     pub anchor: Anchor,
-    /// Whether the ground shows around them.
+    /// Whether to clear the background around the text.
     pub halo: bool,
 }
 
@@ -328,7 +328,7 @@ impl Words {
         halo: false,
     };
 
-    /// The same, placed differently.
+    /// The same with another alignment.
     #[must_use]
     pub fn anchored(self, anchor: Anchor) -> Words {
         Words { anchor, ..self }
@@ -346,7 +346,7 @@ impl Words {
         Words { size, ..self }
     }
 
-    /// The same on a patch of the ground.
+    /// The same with the background cleared around it.
     #[must_use]
     pub fn haloed(self) -> Words {
         Words { halo: true, ..self }
@@ -358,7 +358,7 @@ impl Words {
         Words { bold: true, ..self }
     }
 
-    /// The words at a point of the baseline.
+    /// Creates a text shape at a point on the baseline.
     #[must_use]
     pub fn at(self, at: Point, text: impl Into<String>) -> Shape {
         Shape::Text {
@@ -372,7 +372,7 @@ impl Words {
         }
     }
 
-    /// Width of the words, by the widest of the fonts that will draw them.
+    /// The text's width in the widest font that will render it.
     #[must_use]
     pub fn width(self, text: &str) -> f64 {
         font::width(text, self.size, self.bold)

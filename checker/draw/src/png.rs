@@ -1,5 +1,5 @@
-//! A picture as PNG. Drawn twice as large as it is written and averaged down, which gives smooth
-//! edges whatever the rasteriser does with them.
+//! Renders a picture as PNG. It is drawn at twice the size and downsampled, so that edges are
+//! antialiased regardless of the rasteriser.
 
 use std::path::Path;
 
@@ -27,7 +27,7 @@ pub fn write(scene: &Scene, theme: Theme, path: &Path) -> std::io::Result<()> {
         (scene.size.0 * SCALE).ceil().max(1.0) as u32,
         (scene.size.1 * SCALE).ceil().max(1.0) as u32,
     );
-    // The drawing library goes by the name's ending, and tells errors of the file system badly.
+    // plotters picks the format by extension, and reports file system errors poorly.
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let part = path.with_file_name(format!(".{}.{name}.png", std::process::id()));
     std::fs::File::create(&part)?;
@@ -40,7 +40,7 @@ pub fn write(scene: &Scene, theme: Theme, path: &Path) -> std::io::Result<()> {
     drop(file);
     let written = drawn.and_then(|()| std::fs::rename(&part, path));
     if written.is_err() {
-        // The first error counts.
+        // Report the first error, not this one.
         let _ = std::fs::remove_file(&part);
     }
     written
@@ -63,10 +63,10 @@ fn paint(scene: &Scene, theme: Theme, size: (u32, u32)) -> Vec<u8> {
     average(&pixels, size)
 }
 
-/// Written without iterators over pixels: builds that are not optimised spend seconds in those.
+/// Downsamples by two. Avoids per-pixel iterators, which take seconds in unoptimised builds.
 fn average(large: &[u8], (width, _): (u32, u32)) -> Vec<u8> {
     const _: () = assert!(OVERSAMPLE == 2);
-    /// Bytes of a row that are looked at together.
+    /// Bytes of a row that are processed together.
     const STRETCH: usize = 6 * 24;
     let stride = width as usize * 6;
     let mut small = vec![0; large.len() / 4];
@@ -74,7 +74,7 @@ fn average(large: &[u8], (width, _): (u32, u32)) -> Vec<u8> {
         let (upper, lower) = rows.split_at(stride);
         let stretches = upper.chunks(STRETCH).zip(lower.chunks(STRETCH));
         for ((a, b), out) in stretches.zip(out.chunks_mut(STRETCH / 2)) {
-            // Most of a picture is of one colour.
+            // Fast path: most of a picture is one colour.
             if a == b && a[3..] == a[..a.len() - 3] {
                 out.copy_from_slice(&a[..out.len()]);
                 continue;
@@ -96,7 +96,7 @@ struct Canvas<'a> {
     theme: Theme,
 }
 
-/// Drawing into memory has no way to fail; the backend's signature allows for files.
+/// Discards the result: drawing into memory cannot fail, unlike drawing to a file.
 fn drawn<E>(_: Result<(), E>) {}
 
 fn pixel((x, y): Point) -> BackendCoord {
@@ -287,7 +287,7 @@ fn hatch_lines(frame: &Frame, hatch: Hatch) -> Vec<(Point, Point)> {
     lines
 }
 
-/// The visible pieces of a broken line.
+/// The visible segments of a dashed line.
 fn dashes(points: &[Point], (line, gap): (f64, f64)) -> Vec<(Point, Point)> {
     let mut pieces = Vec::new();
     let mut travelled = 0.0;

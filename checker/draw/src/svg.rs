@@ -1,8 +1,8 @@
-//! A picture as SVG inside a page. Colours are classes, so that the page's theme chooses them;
-//! there is not one `style` attribute, because the page's policy forbids them.
+//! Renders a picture as inline SVG. Colours are classes, so that the page's theme picks them. There
+//! are no `style` attributes, because the content security policy forbids them.
 //!
-//! Data coordinates are absolute path commands and shapes of marks relative ones: a script can
-//! stretch the time axis by rewriting the absolute x coordinates and nothing else.
+//! Data coordinates use absolute path commands and marker shapes relative ones, so a script can
+//! zoom the time axis by rewriting only the absolute x coordinates.
 
 use std::fmt::Write as _;
 
@@ -49,7 +49,7 @@ pub fn draw(scene: &Scene, id: &str) -> String {
     out
 }
 
-/// The picture as a file of its own, in the colours of a theme.
+/// The picture as a standalone SVG file, in the colours of a theme.
 #[must_use]
 pub fn document(scene: &Scene, theme: Theme) -> String {
     let drawn = draw(scene, "picture");

@@ -1,6 +1,6 @@
-//! Epochs by answer: who was said to lead, in which epoch, by whom and in which order. An epoch has
-//! one leader, and one broker's epochs only grow: two leaders in one column, or an answer to the
-//! left of an earlier one of the same broker, are what is wrong.
+//! Draws sampled leaders by epoch: which broker reported which leader, and in what order. An epoch
+//! has one leader, and a broker's epochs only increase. So the anomalies are two leaders in one
+//! column, or a response to the left of the same broker's earlier one.
 
 use std::collections::BTreeSet;
 
@@ -14,11 +14,11 @@ use crate::cells::outcome_ink;
 use crate::steps::numbers;
 use crate::table::{Cell, Column, Row, Table};
 
-/// Answers shown, the named ones and those around them.
+/// The maximum number of responses shown: those named, and their neighbours.
 const ROWS: usize = 20;
 const COLUMNS: usize = 12;
 
-/// Draws the answers around those that a finding names.
+/// Draws the responses around those that a finding names.
 pub fn picture(history: &History, kind: Kind, detail: &Json) -> Option<Scene> {
     let key = history.keys().find(&detail.get("key").map(in_words)?)?;
     let named = numbers(detail.get("ops"));
@@ -27,7 +27,7 @@ pub fn picture(history: &History, kind: Kind, detail: &Json) -> Option<Scene> {
     let epoch = detail.get("epoch").and_then(Json::as_i64);
     let of_key = history.samples.iter();
     let of_key = of_key.filter(|sample| sample.key == key && sample.epoch.is_some());
-    // Those that have to do with it: of that broker, or of that epoch.
+    // The relevant samples: of that broker, or of that epoch.
     let concerned = of_key.filter(|sample| {
         is_named(sample)
             || asked.is_some() && sample.asked == asked
@@ -73,7 +73,7 @@ pub fn picture(history: &History, kind: Kind, detail: &Json) -> Option<Scene> {
     Some(table.draw())
 }
 
-/// One answer.
+/// The row of one response.
 fn row(history: &History, sample: &Sample, epochs: &[i64], wrong: bool) -> Row {
     let op = history.op(sample.op);
     let at = epochs.iter().position(|of| Some(*of) == sample.epoch);
@@ -102,7 +102,7 @@ fn row(history: &History, sample: &Sample, epochs: &[i64], wrong: bool) -> Row {
     }
 }
 
-/// The epoch that a broker went back to.
+/// The epoch that a broker regressed to.
 fn to_of(detail: &Json) -> Option<i64> {
     detail.get("to").and_then(Json::as_i64)
 }

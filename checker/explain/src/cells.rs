@@ -1,4 +1,4 @@
-//! What an operation says about the offsets of one key: the marks in the cells of a picture.
+//! The contents of a picture's cells: what an operation observed at each offset of one key.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::operations::outcome;
 pub enum Position {
     /// An offset.
     Offset(i64),
-    /// For messages of which nobody told the offset.
+    /// For messages whose offset is unknown.
     Unknown,
 }
 
@@ -26,20 +26,20 @@ impl Position {
     }
 }
 
-/// One thing that an operation says about an offset.
+/// One observation of an operation at an offset.
 #[derive(Clone, Copy, Debug)]
 pub enum Mark {
-    /// It sent this.
+    /// It sent this value.
     Sent(Value),
-    /// It was given this; as its n-th message, where it was not given them in order.
+    /// It polled this value; with its position in the poll, if the poll was out of order.
     Read(Value, Option<usize>),
-    /// It was told that the log is readable up to here.
+    /// It sampled this high watermark.
     Watermark,
-    /// A replica holds this, of that epoch.
+    /// A replica holds this value, with that leader epoch.
     Held(Value, i64),
-    /// The group reads on from here: it committed that.
+    /// It committed this offset for the group.
     Committed,
-    /// The group reads on from here: it was told that.
+    /// It fetched this as the group's committed offset.
     Fetched,
 }
 
@@ -51,7 +51,7 @@ impl Mark {
         }
     }
 
-    /// As it stands in a cell.
+    /// The cell's text.
     pub fn words(&self, history: &History) -> String {
         let name = |value: Value| match value.is_null() {
             true => "?".to_owned(),
@@ -69,7 +69,7 @@ impl Mark {
     }
 }
 
-/// Everything that an operation says about a key, by place.
+/// All of an operation's observations of a key, by position.
 pub fn marks(history: &History, key: KeyId, id: OpId) -> BTreeMap<Position, Vec<Mark>> {
     let op = history.op(id);
     let mut all: BTreeMap<Position, Vec<Mark>> = BTreeMap::new();
@@ -138,14 +138,14 @@ fn messages(history: &History, key: KeyId, op: &Op, add: &mut impl FnMut(Option<
     }
 }
 
-/// The offsets that a complete pass went over.
+/// The offset range that a full read covered.
 pub fn span(history: &History, id: OpId, key: KeyId) -> Option<(i64, i64)> {
     let mut drains = history.drains.iter();
     let drain = drains.find(|drain| drain.op == id && drain.key == key)?;
     Some((drain.from, drain.to))
 }
 
-/// Who did what, with what tells its like apart.
+/// The row heading: the process, the function, and details that distinguish similar operations.
 pub fn head(history: &History, id: OpId, key: KeyId) -> String {
     let op = history.op(id);
     let index = op.index;
@@ -199,7 +199,7 @@ fn beside(history: &History, op: &Op) -> String {
     parts.into_iter().flatten().collect()
 }
 
-/// The colour of how an operation ended.
+/// The colour of an operation's outcome.
 pub fn outcome_ink(outcome: Outcome) -> Ink {
     match outcome {
         Outcome::Ok => Ink::Ok,

@@ -1,4 +1,5 @@
-//! A cycle as a picture: operations on a circle, an arrow for each step, the steps below in words.
+//! Draws a dependency cycle: operations on a circle, an arrow per edge, and the steps as text
+//! below.
 
 use checker_analysis::Kind;
 use checker_base::text::{clip_middle, in_words};
@@ -15,20 +16,20 @@ const MARGIN: f64 = 28.0;
 const TOP: f64 = 64.0;
 /// Size of an operation's box.
 const BOX: (f64, f64) = (210.0, 48.0);
-/// So many have room on a circle; more stand in two columns, down on the right and up on the left.
+/// The most that fit on a circle. More go in two columns: down on the right, up on the left.
 const ON_A_CIRCLE: usize = 8;
-/// Between two in a column.
+/// The vertical distance between nodes in a column.
 const STEP: f64 = 92.0;
-/// Of more than so many, those in the middle are left out.
+/// The most nodes drawn. The middle of a longer cycle is elided.
 const DRAWN: usize = 20;
 const LINE: f64 = 17.0;
 
-/// What stands on the cycle.
+/// A node of the drawn cycle.
 #[derive(Clone, Copy)]
 enum Node {
     /// The n-th operation, from 0.
     Operation(usize),
-    /// So many, left out.
+    /// This many elided operations.
     More(usize),
 }
 
@@ -45,7 +46,7 @@ fn nodes(count: usize) -> Vec<Node> {
     all.take(before).chain(more).chain(end).collect()
 }
 
-/// Where nodes stand: the middle of each, the middle of all, and the lowest edge.
+/// The centre of each node, the centre of the cycle, and its bottom edge.
 struct Layout {
     places: Vec<Point>,
     centre: Point,
@@ -62,12 +63,12 @@ impl Layout {
 
     fn circle(count: usize) -> Layout {
         let radius = (count as f64 * 46.0).clamp(105.0, 300.0);
-        // Three stand closest to each other beside each other: their words need room between them.
+        // With three nodes, two are side by side, and the label between them needs room.
         let stretch = if count == 3 { 2.6 } else { 1.5 };
         let wide = (radius * stretch).min(WIDTH / 2.0 - BOX.0 / 2.0 - MARGIN - 50.0);
         let centre = (WIDTH / 2.0, TOP + BOX.1 + radius);
         let place = |at: usize| -> Point {
-            // The first stands on top.
+            // The first node is at the top.
             let turn = std::f64::consts::TAU * at as f64 / count as f64;
             let angle = turn - std::f64::consts::FRAC_PI_2;
             (
@@ -90,7 +91,7 @@ impl Layout {
         let place = |at: usize| -> Point {
             let (x, row) = match at < right {
                 true => (WIDTH / 2.0 + apart, at as f64),
-                // An odd one out: the last column is spread over the same height.
+                // With an odd count, the shorter column is spread over the same height.
                 false => {
                     let up = (count - 1 - at) as f64;
                     let spread = (rows - 1.0) / ((count - right) as f64 - 1.0).max(1.0);
@@ -110,7 +111,7 @@ impl Layout {
 /// Draws the cycle.
 pub fn picture(kind: Kind, operations: &Operations, detail: &Json, steps: &[Step]) -> Scene {
     let cycle = numbers(detail.get("cycle"));
-    // The last one is the first again.
+    // The last entry repeats the first.
     let count = cycle.len().saturating_sub(1);
     let nodes = nodes(count);
     let layout = Layout::new(nodes.len());
@@ -128,7 +129,7 @@ pub fn picture(kind: Kind, operations: &Operations, detail: &Json, steps: &[Step
     let labels = detail.get("steps").and_then(Json::as_array);
     for (at, &place) in layout.places.iter().enumerate() {
         let to = (at + 1) % nodes.len();
-        // Beside those that are left out stands the relation to the nearest of them.
+        // An edge next to the elided operations shows the relation to the nearest of them.
         let step = match (nodes[at], nodes[to]) {
             (Node::Operation(at), _) => at,
             (_, Node::Operation(next)) => (next + count - 1) % count,
@@ -141,7 +142,7 @@ pub fn picture(kind: Kind, operations: &Operations, detail: &Json, steps: &[Step
                 bow: 70.0,
                 label: 8.0,
             },
-            // From one column to the other, words stand above or below the boxes.
+            // Labels of edges between the columns go above or below the boxes.
             count if count > ON_A_CIRCLE && place.1 == ends.1.1 => Bend {
                 bow: 10.0,
                 label: 26.0,
@@ -199,7 +200,7 @@ fn draw_node(scene: &mut Scene, operations: &Operations, index: i64, at: usize, 
     scene.words((x, y + 14.0), who, small);
 }
 
-/// How far the middle of an arrow lies outside of the straight way, and its words outside of that.
+/// The offset of an arrow's midpoint from the straight line, and of its label from the midpoint.
 struct Bend {
     bow: f64,
     label: f64,
@@ -211,7 +212,7 @@ fn arrow(scene: &mut Scene, ends: (Point, Point), centre: Point, bend: Bend, ste
     let ((ax, ay), (bx, by)) = ends;
     let (dx, dy) = (bx - ax, by - ay);
     let length = dx.hypot(dy).max(1.0);
-    // To the left of the way, which is outside where one goes round with the clock.
+    // The left normal, which points outwards on a clockwise cycle.
     let (nx, ny) = (dy / length, -dx / length);
     let middle = ((ax + bx) / 2.0 + nx * bow, (ay + by) / 2.0 + ny * bow);
     let curve = |t: f64| -> Point {
@@ -272,7 +273,7 @@ fn label(relation: &str, step: Option<&Json>) -> String {
         let value = step.and_then(|step| step.get(name));
         value.map_or_else(String::new, |value| clip_middle(&in_words(value), 12))
     };
-    // Partitions of one topic differ in their last letters.
+    // Partitions of one topic differ only in their suffix.
     let key = step.and_then(|step| step.get("key"));
     let key = key.map_or_else(String::new, |key| clip_middle(&in_words(key), 18));
     match relation {
@@ -306,7 +307,7 @@ fn head((fx, fy): Point, (x, y): Point, ink: Ink) -> Shape {
     }
 }
 
-/// A sentence in lines that fit.
+/// Wraps a sentence to the picture's width.
 fn wrap(text: &str) -> Vec<String> {
     let mut lines = vec![String::new()];
     for word in text.split(' ') {

@@ -1,5 +1,5 @@
-//! Findings and messages of a history file, also where it does not fit into memory: then the one
-//! key that it is about is read alone.
+//! Explains findings and traces messages from a history file. If the file does not fit into memory,
+//! only the relevant key is read.
 
 use std::path::Path;
 
@@ -14,11 +14,11 @@ use serde_json::{Map, Value as Json};
 
 use crate::{Explanation, Name, Trace, explain, trace};
 
-/// Explains one finding of a check of this file with these options, as [`explain`].
+/// Like [`explain`], for a history file.
 ///
 /// # Errors
-/// As [`explain`], and those of reading the file; [`CheckError::Usage`] also where the file does
-/// not fit into memory ([`Options::memory`]) and the finding is not about one key that does.
+/// As [`explain`], and read errors. Also [`CheckError::Usage`] if the file does not fit into memory
+/// ([`Options::memory`]) and the finding is not about one key that does.
 pub fn explain_path(
     path: &Path,
     options: &Options,
@@ -45,7 +45,7 @@ pub fn explain_path(
     let key = detail.get("key").map(in_words);
     let key = key.ok_or_else(|| too_large(&format!("this {what} is not about one key")))?;
     let history = of_key(path, &options, &key)?;
-    // Among those of its key it has another number.
+    // The finding has a different number within its key.
     let alone = check(&history, &options)?;
     let at = listed(&alone, what).iter().position(|one| one == detail);
     let at = at.ok_or_else(|| too_large(&format!("key {key} alone does not show this {what}")))?;
@@ -59,11 +59,11 @@ pub fn explain_path(
     Ok(told)
 }
 
-/// Traces a message of this file, as [`trace`].
+/// Like [`trace`], for a history file.
 ///
 /// # Errors
-/// As [`trace`], and those of reading the file; [`CheckError::Usage`] also where not even the
-/// message's key fits into memory.
+/// As [`trace`], and read errors. Also [`CheckError::Usage`] if not even the message's key fits
+/// into memory.
 pub fn trace_path(
     path: &Path,
     options: &Options,
@@ -86,7 +86,7 @@ fn whole(path: &Path, options: &Options) -> Result<Option<History>, CheckError> 
     Ok(selection.whole().then_some(history))
 }
 
-/// What the file says of one key.
+/// Reads only one key's history.
 fn of_key(path: &Path, options: &Options, key: &str) -> Result<History, CheckError> {
     let wanted = FxHashSet::from_iter([key.to_owned()]);
     let (history, selection) = read_part(path, Selection::new(bound(options), Some(wanted)))?;
@@ -102,7 +102,7 @@ fn too_large(why: &str) -> CheckError {
     ))
 }
 
-/// What a verdict lists of a type, in the order of its numbers.
+/// A verdict's findings of one type, in the order in which they are numbered.
 fn listed<'v>(verdict: &'v Verdict, name: &str) -> Vec<&'v Json> {
     let of = |found: &'v Map<String, Json>| found.get(name).and_then(Json::as_array);
     let all = [&verdict.anomalies, &verdict.allowed].into_iter();
@@ -142,7 +142,7 @@ mod tests {
             .expect("a verdict")
             .totals["lost-write"];
         assert_eq!((told.number, told.total), (2, total));
-        // The same finding has the same explanation in the whole.
+        // The finding has the same explanation in the whole history.
         let same = (1..=total).find_map(|number| {
             let name = Name {
                 number,

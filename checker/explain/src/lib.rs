@@ -1,9 +1,8 @@
-//! Explanations: one finding, step by step, with the operations behind it and a picture; and the
-//! whole story of one message.
+//! Explains one finding step by step, with its operations and a picture, or traces one message.
 //!
-//! `checker explain DIR lost-write/3` and `checker trace DIR --key K --value V` print what is put
-//! together here. Nothing is judged anew: a finding is explained out of the same history, by the
-//! same options, that found it.
+//! `checker explain DIR lost-write/3` and `checker trace DIR --key K --value V` print these
+//! results. There is no separate analysis: a finding is explained from the same history and options
+//! that found it.
 
 mod answers;
 mod cells;
@@ -73,47 +72,47 @@ impl std::str::FromStr for Name {
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Step {
-    /// In words.
+    /// A human-readable description.
     pub says: String,
-    /// The operations that it speaks of, by index.
+    /// The operations that it refers to, by index.
     pub operations: Vec<i64>,
 }
 
-/// A finding, explained.
+/// The explanation of a finding.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Explanation {
     /// Its type.
     pub anomaly: String,
-    /// Which of its type, from 1.
+    /// Its number among the findings of its type, from 1.
     pub number: u64,
-    /// Of how many.
+    /// The number of findings of its type.
     pub total: u64,
     /// Whether the profile allows it.
     pub allowed: bool,
-    /// The profile, or the consistency models that had to hold.
+    /// The profile, or the required consistency models.
     pub profile: String,
-    /// The clause that it breaks, or that allows it.
+    /// The clause that it violates, or that allows it.
     pub clause: String,
-    /// In one sentence.
+    /// A one-sentence summary.
     pub sentence: String,
-    /// Step by step.
+    /// The steps.
     pub steps: Vec<Step>,
     /// The operations named, in order, and those of the witness.
     pub operations: Vec<Operation>,
-    /// The fewest operations that show it by themselves, by index.
+    /// The smallest set of operations that reproduces the finding, by index.
     pub witness: Vec<i64>,
-    /// No fewer do; not so only where the search for them was given up.
+    /// False only if the search for a smaller witness was abandoned.
     pub witness_is_minimal: bool,
-    /// What is known of the message over time, where it is about one that is missing.
+    /// The message's timeline, if the finding is about a missing message.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub evidence: Vec<Evidence>,
-    /// The detail as the verdict has it.
+    /// The finding's details, as in the verdict.
     pub detail: Json,
     /// The cycle, or offsets by operation.
     #[serde(skip)]
     pub picture: Scene,
-    /// The history of the witness alone: a check of it has the same finding.
+    /// The witness as a history. Checking it gives the same finding.
     #[serde(skip)]
     pub part: History,
 }
@@ -121,13 +120,14 @@ pub struct Explanation {
 /// Explains one finding of a check with these options.
 ///
 /// # Errors
-/// [`CheckError::Usage`] where there is no such finding, or an option names what does not exist.
+/// [`CheckError::Usage`] if there is no such finding, or an option names something that does not
+/// exist.
 pub fn explain(
     history: &History,
     options: &Options,
     name: &Name,
 ) -> Result<Explanation, CheckError> {
-    // As many are kept as it takes to get to this one.
+    // Keep enough findings to include the requested one.
     let options = Options {
         limit: usize::try_from(name.number)
             .unwrap_or(usize::MAX)
@@ -173,8 +173,8 @@ struct Picked<'f> {
     allowed: bool,
 }
 
-/// Forbidden ones come first, then those that the profile allows. `takes_writes`: none can be found
-/// without write dependencies, which nobody asked for.
+/// Selects a finding; forbidden ones are numbered before allowed ones. `needs_ww_deps` means that
+/// this type cannot be found because `--ww-deps` is off.
 fn pick<'f>(
     findings: &'f Findings,
     name: &Name,
@@ -187,7 +187,7 @@ fn pick<'f>(
         |found: Option<&'f checker_analysis::Found>| found.map_or(&[][..], |f| &f.listed[..]);
     let first = listed(forbidden).iter().map(|finding| (finding, false));
     let all = first.chain(listed(allowed).iter().map(|finding| (finding, true)));
-    // One finding stands for all messages that were not seen.
+    // One finding covers all unseen messages.
     let total = match name.kind {
         Kind::Unseen => findings.total(name.kind).min(1),
         kind => findings.total(kind),
@@ -223,7 +223,7 @@ fn pick<'f>(
     Err(CheckError::Usage(message))
 }
 
-/// What an explanation is told from.
+/// The inputs of an explanation.
 struct Material<'a, 'h> {
     history: &'h History,
     facts: Option<&'a Facts<'h>>,
@@ -299,7 +299,7 @@ impl Material<'_, '_> {
     }
 }
 
-/// A finding made up of details, for pictures of what is no finding.
+/// Builds details like a finding's, to draw a message that is not part of one.
 fn detail_of(
     history: &History,
     key: checker_history::KeyId,

@@ -1,6 +1,6 @@
-//! Lists by transaction, for list-append: what each transaction read of a key and appended to it,
-//! element under element. A list only grows at its end, so each column holds one element for
-//! everybody; what breaks that, or what the finding is about, stands out.
+//! Draws list-append transactions: what each read from a key and appended to it, aligned by
+//! position. A list only grows at its end, so each column should hold the same element in every
+//! row. Deviations, and the finding's elements, are highlighted.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ use crate::table::{Cell, Column, Row, Table};
 const COLUMNS: usize = 16;
 const ROWS: usize = 24;
 
-/// What is drawn of one key.
+/// The data drawn for one key.
 struct Lists<'h> {
     history: &'h History,
     kind: Kind,
@@ -32,7 +32,7 @@ struct Lists<'h> {
     aborted: Vec<Json>,
     /// By position, the element that was read there first.
     expected: Vec<Json>,
-    /// Where elements were read, by others than those.
+    /// The position of every element in every read.
     elsewhere: Vec<(Json, usize)>,
     /// The first position shown.
     from: usize,
@@ -82,7 +82,7 @@ impl<'h> Lists<'h> {
             .filter(touches)
             .partition(|op| self.named.contains(&op.index));
         named.truncate(ROWS / 2);
-        // What shares an element with the finding tells more than what does not.
+        // Prefer operations that share an element with the finding.
         let tells = |op: &&Op| self.runs(op).any(|run| self.shares(&run));
         let (near, far): (Vec<&'h Op>, Vec<&'h Op>) = others.into_iter().partition(tells);
         let room = (ROWS / 2).saturating_sub(named.len());
@@ -125,7 +125,7 @@ impl<'h> Lists<'h> {
                 }
             }
         }
-        // Long lists are shown around what is in question.
+        // Long lists are shown around the finding's elements.
         let wrong = |element: &Json| self.is_about(element) || self.aborted.contains(element);
         let at = self.expected.iter().position(wrong);
         let at = at.unwrap_or_else(|| self.expected.len().saturating_sub(COLUMNS / 2));
@@ -237,7 +237,7 @@ impl<'h> Lists<'h> {
         }
     }
 
-    /// Where an element was read, if anybody read it.
+    /// The position at which an element was read, if any.
     fn place_of(&self, element: &Json) -> Option<usize> {
         let position = |list: &[Json]| list.iter().position(|known| known == element);
         let at = position(&self.expected).or_else(|| position(self.should_be()));
@@ -249,7 +249,7 @@ impl<'h> Lists<'h> {
         })
     }
 
-    /// The column for what nobody read, behind all others.
+    /// The last column, for elements that were never read.
     fn unread(&self) -> usize {
         let longest = self.expected.len().max(self.should_be().len());
         (longest - self.from).min(COLUMNS)
@@ -261,7 +261,7 @@ impl<'h> Lists<'h> {
         expected.map_or(&[], Vec::as_slice)
     }
 
-    /// Whether it is the read that contradicts what its transaction did before.
+    /// Whether this read contradicts earlier micro-ops of its transaction.
     fn is_contradiction(&self, op: &Op, run: &Run) -> bool {
         let of = self.detail.get("op").and_then(Json::as_i64);
         let read = self.detail.get("mop").and_then(|mop| mop.get(2));
@@ -272,7 +272,7 @@ impl<'h> Lists<'h> {
             && read.is_none_or(|read| *read == self.elements(run))
     }
 
-    /// What a transaction should have read.
+    /// The row for what a transaction should have read.
     fn expectation(&self) -> Option<Row> {
         let expected = self.detail.get("expected")?;
         let elements = self.should_be();

@@ -1,4 +1,4 @@
-//! An observation of the test bed, after the phases and faults that led up to it.
+//! Draws a test bed observation, after the phases and faults that preceded it.
 
 use checker_analysis::Kind;
 use checker_base::text::{clip, moment};
@@ -11,7 +11,7 @@ use crate::table::{Cell, Column, Row, Table};
 /// Events shown before the observation.
 const BEFORE: usize = 8;
 
-/// What an operation observed, if it is an observation.
+/// Describes the operation, if it is an observation.
 pub fn did(history: &History, op: &Op) -> Option<String> {
     let mut all = history.observations();
     let observed = all.find(|one| one.op.index == op.index)?;

@@ -1,4 +1,4 @@
-//! The operations that an explanation names, as the history has them.
+//! Looks up the operations that an explanation names.
 
 use std::collections::BTreeMap;
 
@@ -13,20 +13,20 @@ use serde_json::{Map, Value as Json};
 pub struct Operation {
     /// `index` of its completion.
     pub index: i64,
-    /// Who.
+    /// The process.
     pub process: String,
     /// `ok`, `fail`, `info`, or `open` where it has no completion.
     #[serde(rename = "type")]
     pub outcome: &'static str,
-    /// What it did.
+    /// The function.
     pub f: &'static str,
-    /// When it was invoked, in ns; -1 where the history does not say.
+    /// When it was invoked, in ns; -1 if unknown.
     pub invoked: i64,
     /// When it completed, in ns.
     pub completed: i64,
     /// Its micro-ops.
     pub value: Json,
-    /// What stands beside its value: `error`, `group`, `producer`, ...
+    /// Its other fields: `error`, `group`, `producer`, ...
     #[serde(flatten)]
     pub beside: Map<String, Json>,
 }
@@ -38,7 +38,7 @@ pub struct Operations<'h> {
 }
 
 impl<'h> Operations<'h> {
-    /// Prepares to find any of `wanted`.
+    /// Indexes the `wanted` operations.
     pub fn new(history: &'h History, wanted: &[i64]) -> Operations<'h> {
         let found = history.iter().filter(|(_, op)| wanted.contains(&op.index));
         Operations {
@@ -52,7 +52,7 @@ impl<'h> Operations<'h> {
         self.by_index.get(&index).map(|&id| self.history.op(id))
     }
 
-    /// Those named, each once, in order.
+    /// The named operations, deduplicated and in order.
     pub fn all(&self, named: &[i64]) -> Vec<Operation> {
         let ids = self
             .by_index
@@ -111,7 +111,7 @@ pub fn outcome(op: &Op) -> &'static str {
 
 pub fn function(op: &Op) -> &'static str {
     match op.function {
-        // No other operation of that function is kept.
+        // Observations are the only such operations that the history keeps.
         checker_history::Function::Other => checker_history::observation::OBSERVATION,
         function => function.name(),
     }

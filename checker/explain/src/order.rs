@@ -1,7 +1,6 @@
-//! Offsets by operation: offsets go across, operations down in the order in which they completed;
-//! what each of them sent, was given or said stands in the cells. The order that a log has for
-//! everybody is the same in each column, and what breaks it stands out. A finding about several
-//! keys has a table for each.
+//! Draws a table with offsets as columns and operations as rows, in order of completion. Cells show
+//! what each operation sent, polled or sampled. Each column should hold the same message in every
+//! row; deviations are highlighted. A finding about several keys has one table per key.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +17,7 @@ use crate::passes::polls_of_passes;
 use crate::shapes::ground;
 use crate::table::{Cell, Column, Row, Table};
 
-/// Offsets on each side of the first one in question.
+/// Offsets shown on each side of the finding's first offset.
 const AROUND: i64 = 6;
 const COLUMNS: usize = 16;
 const ROWS: usize = 24;
@@ -27,17 +26,17 @@ const OTHERS: usize = 12;
 /// Keys that have a table.
 const KEYS: usize = 4;
 
-/// A row: an operation and what it did at the places shown.
+/// A row: an operation and its marks at the positions shown.
 type Marked = (OpId, BTreeMap<Position, Vec<Mark>>);
 
-/// What a picture is about: a key, offsets of it, and messages, wherever they stand.
+/// The key, offsets and messages (at any offset) that a picture focuses on.
 struct Focus {
     key: KeyId,
     offsets: BTreeSet<i64>,
     messages: Vec<Value>,
 }
 
-/// Of what a picture is: a finding, or one message.
+/// The subject of a picture: a finding, or one message.
 #[derive(Clone, Copy)]
 pub enum Subject {
     Finding(Kind),
@@ -53,7 +52,7 @@ impl Subject {
     }
 }
 
-/// Draws the neighbourhood of a finding; its name alone where it names no offset.
+/// Draws the context of a finding, or only its name if it has no offset.
 pub fn picture(
     history: &History,
     facts: Option<&Facts>,
@@ -141,12 +140,12 @@ fn wrong_message(history: &History, subject: Subject, detail: &Json) -> Option<V
     };
     let wrong = kind.definition().logs?.picture == Picture::WrongMessage;
     let value = detail.get("value").filter(|_| wrong)?;
-    // What could not be read has no value to be found by.
+    // An unreadable record has no value to match on.
     let value = history.values().find(value);
     value.filter(|value| !value.is_null())
 }
 
-/// What the words in the cells mean, of those that occur.
+/// The legend for the abbreviations that occur in the cells.
 fn hint(rows: &[Marked]) -> String {
     let all = || rows.iter().flat_map(|(_, cells)| cells.values()).flatten();
     let any = |is: fn(&Mark) -> bool| all().any(is);
@@ -236,7 +235,7 @@ fn focus(history: &History, facts: &Facts, detail: &Json) -> Vec<Focus> {
         offsets: by_key.remove(&key).unwrap_or_default(),
         messages: messages.remove(&key).unwrap_or_default(),
     });
-    // One key of several may have no place at all: that is what there is to see.
+    // Among several keys, keep one without offsets: that absence is the anomaly.
     with.filter(|focus| several || !focus.offsets.is_empty())
         .collect()
 }
@@ -260,7 +259,7 @@ fn offsets_named(detail: &Json) -> Vec<i64> {
         .collect()
 }
 
-/// Where messages of a key stand.
+/// The offsets of these messages.
 fn places_of(facts: &Facts, key: KeyId, values: &[&Json]) -> Vec<i64> {
     let of_key = facts.key(key);
     let table = facts.history.values();
@@ -274,7 +273,7 @@ fn places_of(facts: &Facts, key: KeyId, values: &[&Json]) -> Vec<i64> {
         .collect()
 }
 
-/// What the operations that a finding names were given of a key, where it names nothing else.
+/// The offsets that the finding's operations observed, for findings that name nothing else.
 fn places_in(history: &History, key: KeyId, detail: &Json) -> Vec<i64> {
     let named = crate::steps::numbers(detail.get("ops"));
     let ops = history.iter().filter(|(_, op)| named.contains(&op.index));
@@ -286,9 +285,9 @@ fn places_in(history: &History, key: KeyId, detail: &Json) -> Vec<i64> {
     known.take(COLUMNS / 2).collect()
 }
 
-/// The operations that a finding names, and others as far as there is room: those that were given
-/// what stands in question, or read past it, before those that only came near. Of the polls of a
-/// complete pass only those that were given something shown.
+/// The operations that a finding names, then others while there is room. Those that read or skipped
+/// the finding's offsets come before those that only came close. Polls of a full read are included
+/// only if they returned an offset that is shown.
 fn rows(history: &History, focus: &Focus, named: &[i64]) -> Vec<Marked> {
     let key = focus.key;
     let first = focus.offsets.first().copied().unwrap_or(0);
@@ -308,7 +307,7 @@ fn rows(history: &History, focus: &Focus, named: &[i64]) -> Vec<Marked> {
         is_named &= !of_passes.contains(&id) || cells.keys().any(told);
         cells.retain(|place, marks| match place {
             Position::Offset(offset) => is_named || shown(*offset),
-            // What stands nobody knows where is shown if it is what the finding is about.
+            // Show a message with an unknown offset only if the finding is about it.
             Position::Unknown => {
                 let mut values = marks.iter().filter_map(Mark::value);
                 values.any(|value| focus.messages.contains(&value))
@@ -318,7 +317,7 @@ fn rows(history: &History, focus: &Focus, named: &[i64]) -> Vec<Marked> {
             kept.push((id, cells));
         } else if !cells.is_empty() {
             others.push((rank(&cells, &focus.offsets), (id, cells)));
-            // The best ones so far; of equals, the first.
+            // Keep the best so far, and the earliest among equals.
             if others.len() > 64 * OTHERS {
                 others.sort_by_key(|&(rank, _)| rank);
                 others.truncate(OTHERS);
@@ -333,8 +332,8 @@ fn rows(history: &History, focus: &Focus, named: &[i64]) -> Vec<Marked> {
     kept
 }
 
-/// How little an operation says of what is in question: 0 if it says something of an offset in
-/// question, or went past one, 1 if it came near.
+/// An operation's relevance: 0 if it observed or skipped one of the finding's offsets, 1 if it only
+/// came close.
 fn rank(cells: &BTreeMap<Position, Vec<Mark>>, asked: &BTreeSet<i64>) -> u8 {
     let offsets = cells.keys().filter_map(|place| match place {
         Position::Offset(offset) => Some(*offset),
@@ -348,7 +347,7 @@ fn rank(cells: &BTreeMap<Position, Vec<Mark>>, asked: &BTreeSet<i64>) -> u8 {
     u8::from(!past && !cells.contains_key(&Position::Unknown))
 }
 
-/// Whether an operation has to do with a key, even if it says nothing about an offset of it.
+/// Whether an operation involves a key, even without observing an offset of it.
 fn concerns(history: &History, id: OpId, key: KeyId) -> bool {
     let op = history.op(id);
     let nothing_told = matches!(
@@ -359,7 +358,7 @@ fn concerns(history: &History, id: OpId, key: KeyId) -> bool {
     runs.any(|run| run.key == key) || span(history, id, key).is_some() || nothing_told
 }
 
-/// At most [`COLUMNS`] places, those nearest to any that is in question.
+/// The at most [`COLUMNS`] positions nearest to the focus.
 fn nearest(places: &BTreeSet<Position>, focus: &BTreeSet<i64>) -> Vec<Position> {
     let far = |place: &Position| match place {
         Position::Offset(offset) => {
@@ -369,7 +368,7 @@ fn nearest(places: &BTreeSet<Position>, focus: &BTreeSet<i64>) -> Vec<Position> 
                 .min()
                 .unwrap_or(0)
         }
-        // One column, for whatever stands nobody knows where.
+        // One column for all unknown offsets.
         Position::Unknown => 1,
     };
     let mut chosen: Vec<Position> = places.iter().copied().collect();
@@ -379,7 +378,7 @@ fn nearest(places: &BTreeSet<Position>, focus: &BTreeSet<i64>) -> Vec<Position> 
     chosen
 }
 
-/// The value that was seen first at each place.
+/// The first value seen at each position.
 fn expected(rows: &[Marked]) -> BTreeMap<Position, Value> {
     let mut expected = BTreeMap::new();
     for (&place, marks) in rows.iter().flat_map(|(_, cells)| cells) {
@@ -408,7 +407,7 @@ fn cell(history: &History, marks: &[Mark], expected: Option<&Value>) -> Cell {
     }
 }
 
-/// For findings that are about no message: their name.
+/// A picture of only the name, for findings that involve no message.
 fn words_only(name: &str) -> Scene {
     let mut scene = Scene {
         size: (640.0, 90.0),

@@ -1,15 +1,15 @@
-//! Which polls a complete pass is made of: the pass claims what they prove.
+//! Finds the polls that make up each full read; they are the evidence for its claim.
 
 use checker_history::{History, OpId};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-/// The polls that each complete pass is made of.
+/// Maps each full read to its polls.
 pub(super) fn polls_of_passes(history: &History) -> FxHashMap<OpId, Vec<OpId>> {
     let drains: FxHashSet<OpId> = history.drains.iter().map(|drain| drain.op).collect();
     let mut polls: FxHashMap<OpId, Vec<OpId>> = FxHashMap::default();
     for &pass in &drains {
         let whole = history.op(pass);
-        // Operations stand in the order of their completions.
+        // Operations are sorted by completion.
         let before = history.ops()[..pass.at()].iter().enumerate().rev();
         let during = before.take_while(|(_, op)| op.completed.seq > whole.invoked.seq);
         let own = during.filter(|(_, op)| {

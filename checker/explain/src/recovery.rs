@@ -1,5 +1,4 @@
-//! What happened between a fault and the recovery that did not come: faults and attempts to send
-//! over time, and the time that there was.
+//! Draws a failed recovery: faults and send attempts over time, and the recovery limit.
 
 use checker_analysis::Kind;
 use checker_base::text::{clip, duration, in_words, moment};
@@ -19,7 +18,7 @@ const ROW: f64 = 24.0;
 const FAULTS: usize = 6;
 const ATTEMPTS: usize = 14;
 
-/// A bar: from, to (ns), its colour and its words.
+/// A bar: its start and end in ns, its colour and its label.
 struct Bar {
     from: i64,
     to: i64,
@@ -27,7 +26,7 @@ struct Bar {
     head: String,
 }
 
-/// Draws the faults before it, and what was tried after them.
+/// Draws the last faults, and the send attempts after them.
 pub fn picture(history: &History, detail: &Json) -> Option<Scene> {
     let name = detail.get("key").map(in_words)?;
     let key = history.keys().find(&name)?;
@@ -79,7 +78,7 @@ pub fn picture(history: &History, detail: &Json) -> Option<Scene> {
     Some(scene)
 }
 
-/// Faults from their asking to their verified end, the last ones.
+/// The last faults, each from its request to its verified healing.
 fn faults(history: &History) -> Vec<Bar> {
     let time = |at: Moment| at.time;
     let asked = history
@@ -117,7 +116,7 @@ fn attempt(history: &History, op: &Op, until: i64) -> Bar {
     }
 }
 
-/// The time that there was.
+/// Draws the time allowed for recovery.
 fn allowed(scene: &mut Scene, (from, to): (f64, f64), bottom: f64) {
     let frame = Frame {
         x: from,
@@ -164,7 +163,7 @@ fn axis(scene: &mut Scene, times: &[i64], bottom: f64, x: &impl Fn(i64) -> f64) 
         let words = Words::SMALL.anchored(Anchor::Middle);
         let (at, text) = (x(time), moment(time));
         let half = words.width(&text) / 2.0;
-        // Words that would lie over those before them are left out.
+        // Skip labels that would overlap the previous one.
         if at - half < free {
             continue;
         }

@@ -1,8 +1,8 @@
-//! What all pictures of findings are made of.
+//! Shapes shared by all pictures of findings.
 
 use checker_draw::{Dash, Fill, Frame, Ink, Scene, Shape};
 
-/// The ground behind everything, so that a picture is the same on any page.
+/// Fills the background, so that a picture looks the same on any page.
 pub fn ground(scene: &mut Scene) {
     let all = Frame {
         x: 0.0,

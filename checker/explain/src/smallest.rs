@@ -1,15 +1,14 @@
-//! The fewest operations that still show a finding: a history of them alone has it too.
+//! Shrinks a history to a minimal witness: the fewest operations that still show a finding.
 //!
-//! A finding names the operations that it is about, which need not show it by themselves: that a
-//! message was passed over is known because somebody else saw it. So operations are added, those
-//! nearest to the finding first, until the history of them alone shows it, and then as many as
-//! possible are left out: first by halves and quarters, then one by one, and last, where there are
-//! few, every smaller choice is tried. Of logs, messages are left out of them in the same way, as
-//! if nobody had ever sent them, and faults. What shows it is decided by the analyses themselves,
-//! on the small history as on any other; settings and phases are always part of it.
+//! The operations that a finding names may not be enough: a message is known to be skipped only
+//! because another consumer saw it. So the search adds operations, nearest to the finding first,
+//! until they show it. Then it removes as many as possible: halves, quarters, and single
+//! operations. If few remain, it tries every smaller subset. Faults, and the messages of Kafka
+//! histories, are removed in the same way. Each candidate is checked by the ordinary analyses, and
+//! always keeps the settings and phases.
 //!
-//! Invariant: whatever the small history shows of a message is true of the whole. So a complete
-//! pass goes with those of its polls that were given a message which is left.
+//! Invariant: whatever the witness shows about a message is true of the whole history. So a full
+//! read keeps those of its polls that returned a remaining message.
 
 use std::collections::BTreeSet;
 
@@ -26,12 +25,12 @@ use serde_json::Value as Json;
 use crate::passes::polls_of_passes;
 use crate::steps::numbers;
 
-/// A history within a history.
+/// A subset of a history that reproduces a finding.
 #[derive(Clone, Debug)]
 pub struct Witness {
     /// Its operations, ascending.
     pub operations: Vec<OpId>,
-    /// None of them can be left out. Not so only where the search was given up.
+    /// No operation can be removed. False only if the search was abandoned.
     pub minimal: bool,
     part: Part,
 }
@@ -39,14 +38,14 @@ pub struct Witness {
 /// A message of a log.
 type Message = (KeyId, Value);
 
-/// What is left of a history.
+/// A candidate subset of a history.
 #[derive(Clone, Debug, Default)]
 struct Part {
     /// Operations, ascending.
     operations: Vec<OpId>,
-    /// The messages left in them; all, where there is no list.
+    /// The messages kept in them; `None` keeps all.
     messages: Option<Vec<Message>>,
-    /// Faults left, by their id.
+    /// The ids of the faults kept.
     faults: Vec<String>,
 }
 
@@ -58,8 +57,8 @@ impl Witness {
         ops.map(|&id| history.op(id).index).collect()
     }
 
-    /// The history of them alone. It says what it is an excerpt for, so that a check looks for
-    /// nothing else: what was left out would be missed.
+    /// The witness as a history. It is marked as an excerpt for `kind`, so that a check does not
+    /// report the omitted operations as other anomalies.
     pub(super) fn history(&self, history: &History, kind: Kind) -> History {
         let mut part = self.part.cut(history, &self.operations);
         let name = Json::from(kind.name());
@@ -69,7 +68,7 @@ impl Witness {
 }
 
 impl Part {
-    /// What is left of these operations.
+    /// Extracts these operations, with only this part's messages and faults.
     fn cut(&self, history: &History, ops: &[OpId]) -> History {
         let mut cut = match &self.messages {
             None => history.subset(ops),
@@ -92,18 +91,18 @@ pub(super) fn named(history: &History, detail: &Json, witness: &Witness) -> Vec<
     named
 }
 
-/// Operations analysed before the search is given up, about.
+/// The search's budget, roughly in operations analysed.
 const EFFORT: usize = 20_000_000;
 
-/// Among so many operations every smaller choice is tried, if there are no more choices than
-/// [`CHOICES`].
+/// With at most this many operations, smaller subsets are tried exhaustively, up to [`CHOICES`] of
+/// each size.
 const FEW: usize = 24;
 const CHOICES: usize = 3000;
 
-/// Finds the smallest history that shows a finding of this one.
+/// Finds the smallest sub-history that shows the finding.
 ///
 /// # Errors
-/// [`CheckError::Usage`] where an option names what does not exist.
+/// [`CheckError::Usage`] if an option names something that does not exist.
 pub fn find(
     history: &History,
     options: &Options,
@@ -143,7 +142,7 @@ struct Search<'h> {
     /// The profile forbids it.
     forbidden: bool,
     polls_of: FxHashMap<OpId, Vec<OpId>>,
-    /// The complete passes that returned a message, each with the poll that was given it.
+    /// For each message, the (full read, poll) pairs that returned it.
     returned: FxHashMap<Message, Vec<(OpId, OpId)>>,
     effort: usize,
 }
@@ -160,7 +159,7 @@ impl Search<'_> {
                 self.keep_messages_of(&mut part);
             }
             minimal &= self.leave_out(&mut part, |part| part.messages.get_or_insert_default());
-            // Some were there for messages that are gone.
+            // Some operations were needed only for messages that are now removed.
             minimal &= self.leave_out(&mut part, |part| &mut part.operations);
         }
         minimal &= self.leave_out(&mut part, |part| &mut part.faults);
@@ -171,7 +170,7 @@ impl Search<'_> {
         }
     }
 
-    /// The first part that shows it, from the finding outwards, and the operations around it.
+    /// Widens from the finding until a part shows it. Returns the nearby operations and that part.
     fn first(&mut self) -> (Vec<OpId>, Part) {
         let mut around = Vec::new();
         let faults: BTreeSet<&String> = self.history.nemesis.iter().map(|step| &step.id).collect();
@@ -183,7 +182,7 @@ impl Search<'_> {
                 continue;
             }
             around = wider;
-            // There are many from here on, most of them about other messages.
+            // From this level on there are many operations, mostly about other messages.
             if level >= Level::SameKeys && self.demand.is_none() {
                 for messages in &of_named {
                     self.note_returned(messages);
@@ -202,7 +201,7 @@ impl Search<'_> {
                 messages: None,
                 faults: faults.clone(),
             };
-            // All operations show it: that is where it was found.
+            // The whole history shows it by definition.
             if level == Level::Everything || self.shows(&part) {
                 return (around, part);
             }
@@ -218,7 +217,7 @@ impl Search<'_> {
         if let Some(unseen) = detail.get("messages").and_then(Json::as_object) {
             for (key, values) in unseen {
                 if let Some(key) = self.history.keys().find(key) {
-                    // One stands for all of its key.
+                    // One message represents all of its key.
                     let mut values = values.as_array().into_iter().flatten().filter_map(find);
                     named.extend(values.next().map(|value| (key, value)));
                 }
@@ -234,7 +233,7 @@ impl Search<'_> {
         [named, more].map(|messages| messages.into_iter().collect())
     }
 
-    /// Every message that these operations sent, were given, or found.
+    /// Every message that these operations sent, polled or audited.
     fn messages_of(&self, operations: &[OpId]) -> FxHashSet<Message> {
         let history = self.history;
         let ops = operations.iter().map(|&id| history.op(id));
@@ -253,7 +252,7 @@ impl Search<'_> {
         told.chain(held).collect()
     }
 
-    /// Those of the operations that carry one of the messages, or none of any kind.
+    /// The operations that carry one of these messages, or no message at all.
     fn about(&self, operations: &[OpId], messages: &[Message]) -> Vec<OpId> {
         let wanted: FxHashSet<&Message> = messages.iter().collect();
         let ops = operations.iter().copied();
@@ -271,7 +270,7 @@ impl Search<'_> {
         told.collect()
     }
 
-    /// Names the messages that are left, so that they can be left out.
+    /// Lists the remaining messages explicitly, so that they can be removed.
     fn keep_messages_of(&mut self, part: &mut Part) {
         let mut messages: Vec<Message> = {
             let all = self.messages_of(&self.with_polls(part));
@@ -282,7 +281,7 @@ impl Search<'_> {
         part.messages = Some(messages);
     }
 
-    /// Which polls of complete passes were given these messages.
+    /// Records which polls of full reads returned these messages.
     fn note_returned(&mut self, messages: &[Message]) {
         let wanted: FxHashSet<&Message> = messages.iter().collect();
         self.returned.clear();
@@ -316,7 +315,7 @@ impl Search<'_> {
             return findings.forbidden().chain(findings.allowed()).any(is_it);
         }
         let facts = Facts::derive(&part, self.dialect);
-        // What is forbidden has to be so in the small history too.
+        // A forbidden finding must also be forbidden in the witness.
         let applied = match self.forbidden {
             true => AppliedProfile::new(&part, &self.options).ok(),
             false => None,
@@ -329,7 +328,8 @@ impl Search<'_> {
         findings.forbidden().any(is_it)
     }
 
-    /// Leaves out whatever can be left out of one of a part's lists. Whether nothing more can.
+    /// Removes as much as possible from one of a part's lists. Returns `false` if the budget ran
+    /// out.
     fn leave_out<T>(&mut self, part: &mut Part, list: fn(&mut Part) -> &mut Vec<T>) -> bool {
         let mut size = list(part).len().div_ceil(2).max(1);
         loop {
@@ -356,7 +356,7 @@ impl Search<'_> {
         }
     }
 
-    /// Tries every smaller choice, the smallest first.
+    /// Tries every smaller subset, smallest first.
     fn try_smaller(&mut self, around: &[OpId], part: &mut Part) {
         for size in 0..part.operations.len() {
             for (tried, choice) in choices(around.len(), size).enumerate() {
@@ -376,8 +376,8 @@ impl Search<'_> {
         }
     }
 
-    /// With a complete pass go its polls that were given a message which is left: without them it
-    /// would not have returned it.
+    /// Adds each full read's polls that returned a remaining message. Without them, the read would
+    /// appear to have missed it.
     fn with_polls(&self, part: &Part) -> Vec<OpId> {
         let mut all = part.operations.clone();
         match &part.messages {
@@ -427,7 +427,7 @@ impl Search<'_> {
         ops.map(|(id, _)| id).collect()
     }
 
-    /// Operations that carry no messages and say something about one of the keys.
+    /// Samples, full reads, audits and offset operations on these keys.
     fn speaking_of(&self, keys: &[KeyId]) -> FxHashSet<OpId> {
         let history = self.history;
         let samples = history.samples.iter().map(|one| (one.op, one.key));
@@ -483,7 +483,7 @@ impl Search<'_> {
     }
 }
 
-/// How far from the finding operations are taken.
+/// How far from the finding to include operations.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Level {
     Named,
@@ -508,14 +508,14 @@ impl Judge for Everything {
     }
 }
 
-/// Whether two findings of one type are the same: about one message, or else with the same fields
-/// that tell them apart: a cycle by its operations, a sum by its keys.
+/// Whether two findings of one type are the same: by their message if they have one, a cycle by its
+/// operations, an aggregate by its keys, and others by their identifying fields.
 fn same(a: &Finding, b: &Finding) -> bool {
     if a.value.is_some() || b.value.is_some() {
         return (a.key, a.value) == (b.key, b.value);
     }
     if let Some((a, b)) = a.details.get("messages").zip(b.details.get("messages")) {
-        // One message of each key stands for all, and must be one of them.
+        // One message represents each key, and must be among the original ones.
         let (Some(a), Some(b)) = (a.as_object(), b.as_object()) else {
             return false;
         };
@@ -530,7 +530,7 @@ fn same(a: &Finding, b: &Finding) -> bool {
         let of = |finding: &Finding| numbers(finding.details.get("cycle"));
         let (a, b): (BTreeSet<_>, BTreeSet<_>) =
             (of(a).into_iter().collect(), of(b).into_iter().collect());
-        // With fewer operations there may be a shorter way through some of them.
+        // With fewer operations, a shorter cycle through some of them may be found.
         return a.is_subset(&b) || b.is_subset(&a);
     }
     let equal = |field: &str| a.details.get(field) == b.details.get(field);
@@ -555,7 +555,7 @@ fn same(a: &Finding, b: &Finding) -> bool {
     a.key == b.key && pair && fields.iter().all(|field| equal(field))
 }
 
-/// Every choice of `size` of the numbers below `count`, each ascending.
+/// All combinations of `size` numbers below `count`, each ascending.
 fn choices(count: usize, size: usize) -> impl Iterator<Item = Vec<usize>> {
     let mut next = (size <= count).then(|| (0..size).collect::<Vec<_>>());
     std::iter::from_fn(move || {

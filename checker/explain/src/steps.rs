@@ -1,4 +1,4 @@
-//! A finding step by step, in sentences.
+//! Describes a finding step by step.
 
 use checker_analysis::Kind;
 use checker_base::text::{clip, in_words, message_value};
@@ -9,10 +9,10 @@ use crate::Step;
 use crate::operations::Operations;
 use crate::passes::polls_of_passes;
 
-/// Why there can be no such cycle, and which operation has which short name.
+/// States why the cycle is a contradiction, and introduces the operations' short names.
 pub fn contradiction(kind: Kind, detail: &Json) -> String {
     let cycle = numbers(detail.get("cycle"));
-    // The last one is the first again.
+    // The last entry repeats the first.
     let once = &cycle[..cycle.len().saturating_sub(1)];
     let names = once.iter().enumerate();
     let names = names.map(|(at, index)| format!("{} (operation {index})", short(at)));
@@ -29,9 +29,9 @@ pub fn short(at: usize) -> String {
     format!("T{}", at + 1)
 }
 
-/// A sentence for each edge: "T1 came before T2, because T2 read 3, which T1 sent to orders-0 at
-/// offset 7." And one for each operation of the witness that is not on the cycle: it saw the order
-/// of what others wrote.
+/// One sentence per edge: "T1 came before T2, because T2 read 3, which T1 sent to orders-0 at
+/// offset 7." Then one for each operation of the witness outside the cycle, which observed the
+/// order of the writes.
 pub fn of_cycle(operations: &Operations, detail: &Json, witness: &[i64]) -> Vec<Step> {
     let Some(steps) = detail.get("steps").and_then(Json::as_array) else {
         return Vec::new();
@@ -80,7 +80,7 @@ fn because(operations: &Operations, step: &Json, a: (i64, &str), b: (i64, &str))
             "{} read {value}, which {} {sent} to {key}{}",
             b.1,
             a.1,
-            // A reader knows where the message stands, even if its writer was not told.
+            // The consumer knows the offset even if the producer never learned it.
             Some(at(b.0, &value))
                 .filter(|at| !at.is_empty())
                 .unwrap_or_else(|| at(a.0, &value))
@@ -135,7 +135,7 @@ fn is_list(operations: &Operations, op: i64) -> bool {
     })
 }
 
-/// Where a message of a key stands, by that operation.
+/// The offset of a message, according to that operation.
 fn offset(operations: &Operations, op: &Op, key: &str, value: &str) -> Option<i64> {
     let history = operations.history;
     let runs = history
@@ -148,7 +148,7 @@ fn offset(operations: &Operations, op: &Op, key: &str, value: &str) -> Option<i6
         .and_then(|record| record.offset())
 }
 
-/// Fields that name operations, and what each of them did.
+/// Detail fields that name operations, each with the phrase for its role.
 const ROLES: [(&str, &str); 6] = [
     ("writer", "It was sent by"),
     ("reader", "It was read by"),
@@ -158,8 +158,8 @@ const ROLES: [(&str, &str); 6] = [
     ("txns", "It shows in"),
 ];
 
-/// A sentence for each operation that the finding names, and for each of the others that it takes
-/// to show it: who it was, and what it did to the key. A complete pass is told with its polls.
+/// One sentence for each operation that the finding names or the witness needs: its process, and
+/// what it did to the key. A full read and its polls are one step.
 pub fn of_operations(operations: &Operations, detail: &Json, witness: &[i64]) -> Vec<Step> {
     let roles = ROLES.iter().flat_map(|&(field, role)| {
         numbers(detail.get(field))
@@ -180,7 +180,7 @@ pub fn of_operations(operations: &Operations, detail: &Json, witness: &[i64]) ->
             named.push((index, role));
         }
     }
-    // In the order in which they happened.
+    // In order of completion.
     named.sort_by_key(|&(index, _)| operations.op(index).map(|op| op.completed.seq));
     let role = match named.is_empty() {
         true => "It shows in",
@@ -210,7 +210,7 @@ pub fn of_operations(operations: &Operations, detail: &Json, witness: &[i64]) ->
     named.into_iter().map(step).collect()
 }
 
-/// The complete passes of a witness, each with its polls.
+/// The full reads of a witness, each with its polls.
 fn polls_by_pass(operations: &Operations, witness: &[i64]) -> Vec<(i64, Vec<i64>)> {
     let index = |op| operations.history.op(op).index;
     let passes = polls_of_passes(operations.history).into_iter();
@@ -220,17 +220,17 @@ fn polls_by_pass(operations: &Operations, witness: &[i64]) -> Vec<(i64, Vec<i64>
         .collect()
 }
 
-/// Messages of one operation and key that a sentence lists, and keys.
+/// The maximum number of keys that a sentence lists, and of messages per key.
 const LISTED: usize = 6;
 
-/// The messages that a finding is about, or its place.
+/// The messages or the offset that a finding is about.
 struct About {
-    /// Of these keys; of all, where it names none.
+    /// The keys; empty means all.
     keys: Vec<String>,
-    /// Messages, each with its key where only its own counts.
+    /// The messages, each with its key if only that key counts.
     values: Vec<(Option<String>, String)>,
     offset: Option<i64>,
-    /// It is about producers or members of groups: who an operation was is a part of it.
+    /// The finding is about producers or group members, so their identity is included.
     who: bool,
 }
 
@@ -291,8 +291,8 @@ impl About {
     }
 }
 
-/// What an operation did to the keys in question. Of many messages those around the one that it is
-/// `about` are listed.
+/// Describes what an operation did to the relevant keys. Of many messages, lists those nearest to
+/// the finding.
 fn did(operations: &Operations, index: i64, about: &About) -> String {
     let history = operations.history;
     let Some(op) = operations.op(index) else {
@@ -312,7 +312,7 @@ fn did(operations: &Operations, index: i64, about: &About) -> String {
             RunKind::Assign | RunKind::ReadUnknown => continue,
         };
         let records = history.records(run);
-        // A batch is a micro-op for each message; what a list showed each time is another matter.
+        // Merge a batch's per-message micro-ops, but keep separate reads of a list apart.
         let joins = matches!(run.kind, RunKind::Send | RunKind::Poll);
         let known = told
             .iter_mut()
@@ -349,7 +349,7 @@ fn did(operations: &Operations, index: i64, about: &About) -> String {
     }
 }
 
-/// Who sent it, or in whose name: what tells producers and members of groups apart.
+/// Describes the producer or group member behind an operation.
 fn who(operations: &Operations, op: &Op) -> Option<String> {
     let detail = operations.history.detail(op)?;
     let text = |name: &str, text: &Option<String>| {
@@ -392,7 +392,7 @@ fn listed(operations: &Operations, key: &str, records: &[Record], about: &About)
     shown.join(", ")
 }
 
-/// What one replica holds at the place that the finding is about.
+/// Describes what an audited replica holds at the finding's offset.
 fn held(operations: &Operations, index: i64, about: &About) -> Vec<String> {
     let history = operations.history;
     let audits = history.audits.iter().filter(|audit| {
@@ -420,7 +420,7 @@ fn held(operations: &Operations, index: i64, about: &About) -> Vec<String> {
     held.take(LISTED).collect()
 }
 
-/// The offsets that it committed, tried to commit or was told of.
+/// Describes the offsets that an operation committed, tried to commit, or fetched.
 fn committed(operations: &Operations, index: i64, about: &About) -> Vec<String> {
     let history = operations.history;
     let Some(op) = operations.op(index) else {
@@ -438,7 +438,7 @@ fn committed(operations: &Operations, index: i64, about: &About) -> Vec<String> 
         let offsets = told.offsets.iter();
         offsets.map(|&(key, offset)| (told.group.as_str(), key, offset))
     });
-    // What a transaction commits with its messages.
+    // Offsets committed as part of a transaction.
     let sent = history.detail(op).map(|detail| detail.offsets_to_commit());
     let sent = sent.into_iter().flatten();
     let all = told.chain(sent.map(|(group, key, offset)| (group, key, Some(offset))));
@@ -454,7 +454,7 @@ fn committed(operations: &Operations, index: i64, about: &About) -> Vec<String> 
     says.take(LISTED).collect()
 }
 
-/// What a sample or a pass said.
+/// Describes the result of a sample or a full read.
 fn sampled(operations: &Operations, index: i64, about: &About) -> Vec<String> {
     let history = operations.history;
     let of_key = |id, of: checker_history::KeyId| {

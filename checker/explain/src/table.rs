@@ -1,7 +1,6 @@
-//! A table as a picture: a row for each operation, in the order of time; words in cells.
+//! Draws a table with one row per operation, in chronological order.
 //!
-//! Columns and heads are as wide as their words need, within bounds, so that nothing is cut off
-//! that a person has to read; what is longer still ends in dots.
+//! Columns and row headings grow to fit their text, up to a limit. Longer text ends in an ellipsis.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +11,7 @@ use crate::shapes::{ground, outline};
 const MARGIN: f64 = 24.0;
 const ROW: f64 = 24.0;
 const TOP: f64 = 96.0;
-/// Widths of a column, and of the heads of rows.
+/// The minimum and maximum widths of a column, and of the row headings.
 const COLUMN: (f64, f64) = (58.0, 150.0);
 const HEAD: (f64, f64) = (150.0, 460.0);
 const WIDTH_MIN: f64 = 640.0;
@@ -20,16 +19,16 @@ const WIDTH_MIN: f64 = 640.0;
 /// One column.
 #[derive(Clone, Debug)]
 pub struct Column {
-    /// What stands above it.
+    /// The column heading.
     pub label: String,
-    /// It is what the finding is about.
+    /// The finding is about this column.
     pub asked: bool,
 }
 
 /// One cell.
 #[derive(Clone, Debug)]
 pub struct Cell {
-    /// Its words.
+    /// Its text.
     pub text: String,
     /// Role of its colour.
     pub ink: Ink,
@@ -38,11 +37,11 @@ pub struct Cell {
 /// One row.
 #[derive(Clone, Debug)]
 pub struct Row {
-    /// Who, and what it did.
+    /// The row heading: the process and what it did.
     pub head: String,
     /// The finding names it.
     pub named: bool,
-    /// How it ended; nothing for rows that are no operation.
+    /// The outcome's colour; `None` if the row is not an operation.
     pub outcome: Option<Ink>,
     /// Columns that the row as a whole covers, from and to (exclusive).
     pub span: Option<(usize, usize)>,
@@ -50,14 +49,14 @@ pub struct Row {
     pub cells: BTreeMap<usize, Cell>,
 }
 
-/// The whole.
+/// A table.
 #[derive(Clone, Debug)]
 pub struct Table {
-    /// Above it.
+    /// The title.
     pub title: String,
-    /// What the words in the cells mean.
+    /// Explains the text in the cells.
     pub hint: String,
-    /// For those who cannot see it.
+    /// The alt text.
     pub summary: String,
     /// Columns, from the left.
     pub columns: Vec<Column>,
@@ -82,7 +81,7 @@ const ROW_HEAD: Words = Words {
 };
 
 impl Table {
-    /// Draws it.
+    /// Draws the table.
     #[must_use]
     pub fn draw(&self) -> Scene {
         let heads = self.rows.iter().map(|row| self.head(row).width(&row.head));
@@ -185,7 +184,7 @@ impl Table {
     }
 }
 
-/// The colours and their meaning, in as many lines as it takes; returns the last line's place.
+/// Draws the legend, wrapping as needed. Returns the y coordinate of the last line.
 fn legend(scene: &mut Scene, entries: &[(Ink, &'static str)], width: f64, top: f64) -> f64 {
     let (mut x, mut y) = (MARGIN, top);
     for &(ink, word) in entries {
@@ -193,7 +192,7 @@ fn legend(scene: &mut Scene, entries: &[(Ink, &'static str)], width: f64, top: f
         if x + room > width && x > MARGIN {
             (x, y) = (MARGIN, y + 18.0);
         }
-        // How operations ended is told by a thin bar, there as here.
+        // Outcomes are thin bars, as in the rows.
         let bar = matches!(ink, Ink::Ok | Ink::Info | Ink::Fail);
         let frame = Frame {
             x: if bar { x + 7.0 } else { x },

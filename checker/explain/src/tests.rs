@@ -1,4 +1,4 @@
-//! Explanations: their names, their steps, and what they say where there is none.
+//! Tests finding names, explanation steps, and the errors for findings that do not exist.
 
 use checker_history::script::script;
 use serde_json::json;
@@ -45,7 +45,7 @@ fn a_lost_write_step_by_step() {
 
 #[test]
 fn of_a_large_batch_only_the_neighbours_are_told() {
-    // Two keys in turn, as a producer with a batch for several partitions writes them.
+    // Two interleaved keys, as in a batch for several partitions.
     let sent: String = (0..500).map(|n| format!(" x={n}@{n} y={n}@{n}")).collect();
     let read: String = (0..500)
         .map(|n| format!("{n}@{n}"))
@@ -62,7 +62,7 @@ fn of_a_large_batch_only_the_neighbours_are_told() {
         "It was sent by operation 1 (process 0, send, ok): it sent 247 at 247, 248 at 248, 249 at \
          249, 250 at 250, 251 at 251, 252 at 252, 494 more of x."
     );
-    // A finding that is about no message is about a place.
+    // A finding without a message is located by its offset.
     let text = format!("0 ok send{sent}\n1 ok poll x:7@250");
     let told = explained(&text, "inconsistent-offsets/1", &Options::default());
     let says: Vec<_> = told.steps.iter().map(|step| step.says.as_str()).collect();
@@ -96,7 +96,7 @@ fn a_complete_pass_is_one_step_with_its_polls() {
         "{}",
         of_pass[0].says
     );
-    // Polls of the pass that were given other messages are no part of it.
+    // The full read's polls that returned other messages are not in the witness.
     assert_eq!(told.witness, [3, 9]);
 }
 
@@ -132,7 +132,7 @@ fn every_operation_that_it_takes_has_its_sentence() {
         told.steps[2].says,
         "It also takes operation 1 (process 0, send, ok): it sent 1 at 0, 2 at 1, 3 at 2 of x."
     );
-    // A finding that names no operation shows in those of its witness.
+    // A finding that names no operation is explained by those of its witness.
     let text = "0 ok send x=1@3\n1 ok poll x:2@3,1@4\n2 ok send x=2@3";
     let told = explained(text, "inconsistent-offsets", &Options::default());
     assert!(!told.steps.is_empty() && told.steps.len() == told.witness.len());

@@ -1,4 +1,4 @@
-//! A change of a topic beside the answers that contradict it.
+//! Draws a topic change next to the responses that contradict it.
 
 use checker_analysis::Kind;
 use checker_analysis::wording::points_at;
@@ -10,7 +10,7 @@ use serde_json::Value as Json;
 use crate::cells::outcome_ink;
 use crate::table::{Cell, Column, Row, Table};
 
-/// What an operation did to a topic or heard of one, if it is about one.
+/// Describes an operation that changed or inspected a topic.
 pub fn did(history: &History, op: &Op) -> Option<String> {
     let state = history.topic_state(op)?;
     let topic = clip(&state.topic, 60);

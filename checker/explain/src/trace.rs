@@ -1,5 +1,5 @@
-//! The whole story of one message: who sent it, what became of each attempt, which watermarks
-//! covered it, who was given it and who was not, what each replica holds.
+//! Traces one message: its sends and their outcomes, the high watermarks that covered it, the polls
+//! that returned or skipped it, and what each replica holds.
 
 use checker_analysis::definition::Tag;
 use checker_analysis::facts::{Facts, Message};
@@ -28,9 +28,9 @@ pub struct Trace {
     pub story: Story,
     /// The findings that are about it, as `explain` names them.
     pub findings: Vec<String>,
-    /// The operations that sent it or were given it (the first of them, if there are many).
+    /// The operations that sent or polled it (only the first ones, if there are many).
     pub operations: Vec<Operation>,
-    /// Offsets by operation, around its own.
+    /// The table of offsets by operation, around the message's offset.
     #[serde(skip)]
     pub picture: Scene,
 }
@@ -81,11 +81,11 @@ pub fn trace(
     })
 }
 
-/// The number of the message that is written like this.
+/// Finds the number of the message with this value.
 fn find(facts: &Facts, key: KeyId, value: &str) -> Result<u32, CheckError> {
     let values = facts.history.values();
     let of_key = &facts.key(key).messages;
-    // As it is printed, or as the history has it.
+    // Accept the value as printed or as JSON.
     let asked = serde_json::from_str::<Json>(value).ok();
     let is_it = |message: &Message| {
         let json = values.json(message.value);
@@ -128,7 +128,7 @@ fn about(history: &History, findings: &Findings, key: KeyId, value: Value) -> Ve
             .is_some_and(|all| all.contains(&json));
         of_key && (finding.value == Some(value) || listed) || unseen
     };
-    // As `explain` numbers them: forbidden ones first, then those that are allowed.
+    // Numbered as by `explain`: forbidden findings first, then allowed ones.
     let mut names = Vec::new();
     for &kind in Kind::ALL {
         let forbidden = findings.forbidden().filter(|&(of, _)| of == kind);
@@ -157,7 +157,7 @@ fn touching(history: &History, key: KeyId, value: Value) -> Vec<Operation> {
     recorded(history, ops.map(|(id, _)| id).collect())
 }
 
-/// The story behind a finding about one message that is missing.
+/// The story of the message, for a finding about one missing message.
 pub(super) fn of_finding(
     facts: &Facts,
     findings: &Findings,

@@ -1,17 +1,17 @@
-//! A broker's log, reduced to what a reader needs: how it begins and ends, its warnings and
-//! errors, and the lines around moments of interest. Logs are hostile input of any length: lines
-//! are cut, memory is bounded.
+//! An excerpt of a broker's log: its start and end, its warnings and errors, and the lines around
+//! moments of interest. Logs are untrusted input of any length, so lines are truncated and memory
+//! is bounded.
 
 use std::collections::VecDeque;
 use std::io::{self, BufRead, Read as _};
 
 use serde_json::Value as Json;
 
-/// Longer lines are cut, in bytes.
+/// The maximum length of a line, in bytes.
 const LINE: u64 = 600;
 /// Lines kept from the beginning and from the end.
 const ENDS: usize = 8;
-/// Warnings, errors and lines about leadership that are kept to choose from.
+/// The maximum number of warnings, errors and leadership lines kept.
 const NOTABLE: usize = 4_000;
 
 /// One line.
@@ -19,18 +19,18 @@ const NOTABLE: usize = 4_000;
 pub struct LogLine {
     /// Its number, from 1.
     pub number: u64,
-    /// When it was written, in ns since the run began, where both are known.
+    /// When it was written, in ns since the run began, if both times are known.
     pub time: Option<i64>,
     /// Whether it is a warning, an error or a panic.
     pub alarm: bool,
-    /// The line, cut.
+    /// The text, possibly truncated.
     pub text: String,
 }
 
-/// What is kept of a log.
+/// The excerpt of one log.
 #[derive(Clone, Debug, Default)]
 pub struct BrokerLog {
-    /// Name of the file without its ending.
+    /// The file name without its extension.
     pub name: String,
     /// Lines of the file.
     pub lines: u64,
@@ -42,11 +42,11 @@ pub struct BrokerLog {
     pub first: Vec<LogLine>,
     /// The last lines.
     pub last: VecDeque<LogLine>,
-    /// Lines worth reading, in order.
+    /// Warnings, errors and leadership lines, in order.
     pub notable: Vec<LogLine>,
 }
 
-/// When the run began, by `run.json`, in ns since 1970.
+/// The run's start time from `run.json`, in ns since the Unix epoch.
 #[must_use]
 pub fn started(run: &Json) -> Option<i128> {
     let places = [
@@ -114,7 +114,7 @@ fn skip_line(reader: &mut impl BufRead) -> io::Result<()> {
     }
 }
 
-/// The line without the escape sequences by which terminals are coloured.
+/// Strips ANSI colour codes.
 fn without_colour(line: &str) -> String {
     let mut out = String::with_capacity(line.len());
     let mut rest = line;
@@ -169,8 +169,7 @@ fn when(text: &str, start: Option<i128>) -> Option<i64> {
 }
 
 impl BrokerLog {
-    /// At most `limit` notable lines, those nearest to a moment of interest first chosen, in the
-    /// order of the log.
+    /// The at most `limit` notable lines nearest to the given moments, in log order.
     #[must_use]
     pub fn near(&self, moments: &[i64], limit: usize) -> Vec<&LogLine> {
         let distance = |line: &LogLine| {

@@ -1,4 +1,4 @@
-//! How text gets into the templates.
+//! The templates' escaper.
 
 use std::fmt::Write;
 

@@ -1,4 +1,4 @@
-//! Everything that the page and the pictures say, computed once from the folder.
+//! All data that the page and the charts show, computed once from the run's folder.
 
 use checker_history::{Function, History, Keys};
 use checker_verdict::Verdict;
@@ -25,12 +25,12 @@ use crate::witness;
 
 /// Columns of most pictures.
 const COLUMNS: usize = 480;
-/// Faults drawn and listed; a run with more is summed up in words.
+/// The maximum number of faults drawn and listed. A remark mentions any others.
 pub const DRAWN: usize = 600;
 /// Phases drawn.
 const PHASES: usize = 100;
 
-/// What is known of a run.
+/// The computed data of one run.
 pub struct Facts<'a> {
     /// Name of the run's folder.
     pub name: &'a str,
@@ -64,20 +64,20 @@ pub struct Facts<'a> {
     pub errors: Vec<ErrorRow>,
     /// Operations that witnesses and stories name.
     pub lookup: Lookup<'a>,
-    /// Where anomalies lie.
+    /// The times of anomalies.
     pub sightings: Vec<Sighting>,
     bins: Bins,
     latency_bins: Bins,
 }
 
 impl<'a> Facts<'a> {
-    /// Complete passes over every key, as the verdict counts them.
+    /// Full reads of every key, as the verdict counts them.
     #[must_use]
     pub fn passes(&self) -> u64 {
         self.verdict.map_or(0, |verdict| verdict.counts.passes)
     }
 
-    /// Changes of leader before the restart of every broker that ends a run.
+    /// Leader changes before the final restart of all brokers.
     #[must_use]
     pub fn leader_changes(&self) -> u64 {
         let mut phases = self.history.phases.iter();
@@ -93,7 +93,7 @@ impl<'a> Facts<'a> {
         let verdict = folder.verdict.as_ref();
         let end = data::end_of(history);
         let bins = Bins::of(end, COLUMNS);
-        // Quantiles of a handful of operations per bin say more than those of single ones.
+        // Use wider bins for latency, because quantiles need several operations per bin.
         let sends = history.ops().iter();
         let sends = sends.filter(|op| op.function == Function::Send).count();
         let latency_bins = Bins::of(end, (sends / 3).clamp(40, COLUMNS / 2));
@@ -129,7 +129,7 @@ impl<'a> Facts<'a> {
         }
     }
 
-    /// The run's time, as pictures need it.
+    /// The time axis for charts.
     #[must_use]
     pub fn timeline(&self) -> Timeline<'_> {
         Timeline {
@@ -145,7 +145,7 @@ impl<'a> Facts<'a> {
         self.history.keys()
     }
 
-    /// Faults that took effect.
+    /// The number of faults that took effect.
     #[must_use]
     pub fn bitten(&self) -> usize {
         self.faults.iter().filter(|fault| fault.bit()).count()
@@ -176,7 +176,7 @@ impl<'a> Facts<'a> {
         pictures
     }
 
-    /// A setting of the run: out of the history's `config`, else out of `run.json`.
+    /// A setting of the run, from the history's `config` or else from `run.json`.
     #[must_use]
     pub fn setting(&self, name: &str) -> Option<&Json> {
         let run = || {
@@ -190,7 +190,7 @@ impl<'a> Facts<'a> {
             .filter(|value| !value.is_null())
     }
 
-    /// The words of an axis for a moment; used by tables that stand beside pictures.
+    /// The ticks of the time axis, in ns.
     #[must_use]
     pub fn ticks(&self) -> Vec<i64> {
         scale::time_ticks(self.end)

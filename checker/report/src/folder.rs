@@ -1,5 +1,5 @@
-//! A run's folder, read as far as it can be: whatever is missing or broken becomes a remark on
-//! the page, because a run that was cut off needs its report the most.
+//! Reads a run's folder leniently. Missing or broken files become remarks on the page, because an
+//! interrupted run needs its report the most.
 
 use std::path::Path;
 use std::{fs, io};
@@ -13,7 +13,7 @@ use crate::broker_log::{self, BrokerLog};
 use crate::digest::Digest;
 use crate::metrics::{self, Metrics};
 
-/// What a run left.
+/// The contents of a run's folder.
 #[derive(Debug, Default)]
 pub struct Folder {
     /// Name of the folder.
@@ -26,18 +26,18 @@ pub struct Folder {
     pub schedule: Option<Json>,
     /// `run.json`.
     pub run: Option<Json>,
-    /// `power.json`: what this run and those like it support.
+    /// `power.json`: the statistical power of this run and those with the same setup.
     pub power: Option<Json>,
     /// `metrics.jsonl`.
     pub metrics: Metrics,
     /// `brokers/*.log`, by broker.
     pub logs: Vec<BrokerLog>,
-    /// What is missing or could not be read, in words.
+    /// Descriptions of missing or unreadable files.
     pub remarks: Vec<String>,
 }
 
 impl Folder {
-    /// The run in a few kilobytes.
+    /// Builds the run's digest.
     #[must_use]
     pub fn digest(&self) -> Digest {
         let run = self.run.as_ref().unwrap_or(&Json::Null);
@@ -50,16 +50,16 @@ impl Folder {
     }
 }
 
-/// `run.json` and `schedule.json` are small; whatever is larger than this, in bytes, is not ours.
+/// The most bytes read from a JSON file. The harness's own files are far smaller.
 const MOST_JSON: u64 = 64 << 20;
 
 /// Logs read; a run has three brokers.
 const MOST_LOGS: usize = 32;
 
-/// Reads what is there.
+/// Reads whichever files exist.
 ///
 /// # Errors
-/// When a file exists and the operating system does not let us read it.
+/// If a file exists but cannot be read.
 pub fn read(dir: &Path) -> Result<Folder, RenderError> {
     let mut folder = Folder {
         name: name(dir),
@@ -108,7 +108,7 @@ fn read_history(folder: &mut Folder, dir: &Path) {
     }
 }
 
-/// The folder's own name: `results/latest` is a link to it.
+/// The folder's real name, resolving links such as `results/latest`.
 fn name(dir: &Path) -> String {
     let real = fs::canonicalize(dir).unwrap_or_else(|_| dir.to_owned());
     let name = real

@@ -1,8 +1,8 @@
-//! What the words mean: anomalies, faults and verdicts, for somebody who meets them here first.
+//! Definitions of anomalies, faults and verdicts for newcomers.
 
 use checker_analysis::anomalies::ALL;
 
-/// An anomaly type in words.
+/// The glossary entry of an anomaly type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Term {
     /// Name as in `verdict.json`.
@@ -13,11 +13,11 @@ pub struct Term {
     pub what: &'static str,
     /// What usually causes it.
     pub cause: &'static str,
-    /// What a picture of it would show, in a row of offsets.
+    /// A sketch of it, as a row of offsets.
     pub picture: &'static str,
 }
 
-/// No type of its own: a verdict has it as `unwritten-read`. `--fail-on` takes the word.
+/// Not a separate type: verdicts report it as `unwritten-read`. `--fail-on` accepts the name.
 const CORRUPT: Term = Term {
     name: "corrupt",
     title: "Corrupt messages",
@@ -44,7 +44,7 @@ pub const ANOMALIES: [Term; ALL.len() + 1] = {
     terms
 };
 
-/// How many anomalies rank before the one at that place of the list: a constant cannot sort.
+/// The position of `ALL[at]` when sorted by rank. Const code cannot call `sort`.
 const fn position(at: usize) -> usize {
     let (mut before, mut other) = (0, 0);
     while other < ALL.len() {
@@ -55,7 +55,7 @@ const fn position(at: usize) -> usize {
     before
 }
 
-/// The term for an anomaly type; variants (`G1c-realtime`) have the term of what they vary.
+/// The entry for an anomaly type. Variants (`G1c-realtime`) share the entry of their base type.
 #[must_use]
 pub fn anomaly(name: &str) -> Option<&'static Term> {
     let exact = ANOMALIES.iter().find(|term| term.name == name);
@@ -132,7 +132,7 @@ pub fn verdict(word: &str) -> &'static str {
     }
 }
 
-/// Other words of the page.
+/// Other terms used on the page.
 pub const WORDS: [(&str, &str); 9] = [
     (
         "acknowledged",

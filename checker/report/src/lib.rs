@@ -1,18 +1,18 @@
-//! The report: one self-contained HTML page and the same pictures as PNG, drawn from what a run
-//! left in its folder and from nothing else.
+//! The report: one self-contained HTML page and the same charts as PNG, rendered only from a run's
+//! folder.
 //!
 //! Reading order: [`folder`] reads, [`facts`] computes (with [`data`]), [`chart`] draws into
-//! [`Scene`]s, which become SVG in the page and PNG beside it, and [`view`] fills the page.
-//! A [`digest`] is a run in brief, which [`ci`] tells to build servers; [`diff`] compares two runs.
+//! [`Scene`]s, which become SVG in the page and PNG beside it, and [`view`] fills the page. A
+//! [`digest`] summarises a run, [`ci`] formats digests for CI servers, and [`diff`] compares two
+//! runs.
 //!
 //! Invariants:
-//! * Rendering is a function of the folder: no clock, no randomness, no network, no environment,
-//!   so that the same folder gives the same bytes.
-//! * Every string out of the folder is hostile input: it reaches the page only escaped.
+//! * Rendering is a function of the folder: no clock, randomness, network or environment. The same
+//!   folder gives the same bytes.
+//! * Every string from the folder is untrusted, and reaches the page only escaped.
 //! * The page works from `file://`, without JavaScript, and loads nothing.
 //!
-//! Deliberately absent: judgement. The verdict, its anomalies and its stories are the checker's;
-//! this module only shows them.
+//! This crate judges nothing. It only displays the checker's verdict, anomalies and stories.
 
 pub mod broker_log;
 pub mod chart;
@@ -40,7 +40,7 @@ use checker_history::History;
 use chart::Picture;
 use facts::Facts;
 
-/// What a rendering wrote.
+/// The files that a rendering wrote.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RenderedFiles {
     /// `report.html`.
@@ -56,7 +56,7 @@ pub enum RenderError {
     /// The folder does not exist, or is not one.
     #[error("{path} is not a run's folder: give a directory under results/, or results/latest")]
     NotARun {
-        /// What was given.
+        /// The given path.
         path: PathBuf,
     },
     /// A file of the folder cannot be read.
@@ -64,7 +64,7 @@ pub enum RenderError {
     Unreadable {
         /// Which file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         reason: std::io::Error,
     },
     /// The report cannot be written.
@@ -72,10 +72,10 @@ pub enum RenderError {
     Unwritable {
         /// Which file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         reason: std::io::Error,
     },
-    /// The page's template failed, which no input should bring about.
+    /// The page's template failed. No input should cause this.
     #[error("the page could not be put together: {0}")]
     Page(#[from] askama::Error),
 }
@@ -92,8 +92,8 @@ pub fn render(dir: &Path) -> Result<RenderedFiles, RenderError> {
     render_within(dir, view::MOST_BYTES)
 }
 
-/// The same, with single operations thinned out until the page has at most `bytes`; all of them
-/// are in `operations.bin` then. Text and pictures are never given up for it.
+/// Like [`render`], but omits individual operations until the page has at most `bytes`, and then
+/// writes them all to `operations.bin`. Text and charts are never omitted.
 ///
 /// # Errors
 /// As [`render`].
@@ -146,14 +146,14 @@ fn write(path: &Path, text: &str) -> Result<(), RenderError> {
     })
 }
 
-/// A picture that becomes a file.
+/// A picture to be written to a file.
 struct Image {
     path: PathBuf,
     scene: Scene,
     theme: Theme,
 }
 
-/// Paints all pictures, on as many threads as there are processors to gain from.
+/// Writes all PNG files, on up to four threads.
 fn paint(dir: &Path, facts: &Facts<'_>, pictures: &[Picture]) -> Result<Vec<PathBuf>, RenderError> {
     let images = images(dir, facts, pictures);
     let workers = std::thread::available_parallelism().map_or(1, |n| n.get().min(4));
@@ -180,7 +180,7 @@ fn paint(dir: &Path, facts: &Facts<'_>, pictures: &[Picture]) -> Result<Vec<Path
     Ok(images.into_iter().map(|image| image.path).collect())
 }
 
-/// Names of the files, and which pictures stand one below the other in them.
+/// Each file's name, and the pictures stacked in it.
 const FILES: [(&str, &[&str]); 9] = [
     ("latency-raw.png", &["latency-raw"]),
     ("latency-quantiles.png", &["latency-quantiles"]),
@@ -202,7 +202,7 @@ const FILES: [(&str, &[&str]); 9] = [
 fn images(dir: &Path, facts: &Facts<'_>, pictures: &[Picture]) -> Vec<Image> {
     let head = view::head(facts);
     let overview = chart::overview::overview(&head, pictures);
-    // The largest first, so that no thread is left with it at the end.
+    // Largest first, to balance the threads.
     let mut images = vec![
         Image {
             path: dir.join("overview.png"),

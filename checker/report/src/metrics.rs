@@ -1,6 +1,6 @@
-//! `metrics.jsonl`: samples of the brokers' `/metrics`, one line each:
-//! `{"time": ns, "broker": id, "metrics": {"name{label=\"value\"}": number, ...}}`, or with the
-//! exposition as it came in `"text"`. Lines that are neither are passed over and counted.
+//! Reads `metrics.jsonl`, one sample of a broker's `/metrics` per line: `{"time": ns, "broker": id,
+//! "metrics": {"name{label=\"value\"}": number, ...}}`, or with the raw exposition format in
+//! `"text"`. Other lines are skipped and counted.
 
 use std::collections::BTreeMap;
 use std::io::BufRead;
@@ -18,17 +18,17 @@ pub struct Metrics {
     series: Samples,
     /// Lines read.
     pub lines: u64,
-    /// Of these, lines that could not be understood.
+    /// Lines that could not be parsed.
     pub strange: u64,
 }
 
-/// Series kept: those that the report draws. Others are passed over at once.
+/// The series that the report draws. Others are dropped on reading.
 const KEPT: [&str; 2] = ["watermark_lag", "isr_size"];
-/// Bounds, because a file may be anything.
+/// Limits for untrusted input.
 const MOST_SERIES: usize = 10_000;
 const MOST_SAMPLES: usize = 4_000_000;
 
-/// Reads samples; an unreadable rest is like no rest.
+/// Reads samples. A read error is treated as the end of the file.
 #[must_use]
 pub fn read(reader: impl BufRead) -> Metrics {
     let mut metrics = Metrics::default();

@@ -1,5 +1,5 @@
-//! What all pages have in common: colours of both themes, the style sheet, the script of theme and
-//! copy buttons, and the policy that allows these and nothing else.
+//! The parts common to all pages: both themes' colours, the style sheet, the script for the theme
+//! and copy buttons, and the content security policy that allows only these.
 
 use checker_draw::{Theme, ink};
 
@@ -8,7 +8,7 @@ use crate::csp;
 const STYLE: &str = include_str!("../templates/report.css");
 const SCRIPT: &str = include_str!("../templates/shell.js");
 
-/// What surrounds the content of a page.
+/// A page's policy, style sheet and script.
 pub struct Shell {
     /// Its content security policy.
     pub policy: String,
@@ -19,7 +19,7 @@ pub struct Shell {
 }
 
 impl Shell {
-    /// For a page with further style and scripts of its own.
+    /// Builds the shell, with the page's additional style and scripts.
     #[must_use]
     pub fn new(style: &str, scripts: &[&str]) -> Shell {
         let (light, dark) = (ink::variables(Theme::Light), ink::variables(Theme::Dark));

@@ -11,7 +11,7 @@ pub use checker_analysis::wording::{cells, points_at};
 /// Witnesses shown per type.
 pub const SHOWN: usize = 32;
 
-/// Witnesses per type whose time is marked in the overview.
+/// The maximum number of witnesses per type marked on the time axis.
 const SIGHTED: usize = 20_000;
 
 /// The witnesses of one type: a list, or one object (`unseen`).
@@ -34,7 +34,7 @@ pub fn total(verdict: &Verdict, name: &str, details: &Json) -> u64 {
     verdict.totals.get(name).copied().unwrap_or(0).max(listed)
 }
 
-/// Every operation that something shown points at.
+/// Every operation that a displayed witness or story refers to.
 #[must_use]
 pub fn operations(verdict: &Verdict) -> Vec<i64> {
     let found = verdict.anomalies.iter().chain(&verdict.allowed);
@@ -59,7 +59,7 @@ pub(super) fn violating(verdict: &Verdict) -> Vec<i64> {
     all
 }
 
-/// Where forbidden anomalies lie in time.
+/// The times of the forbidden anomalies.
 pub fn sightings(verdict: &Verdict, time: impl Fn(i64) -> Option<i64>) -> Vec<Sighting> {
     let mut sightings = Vec::new();
     for (name, details) in &verdict.anomalies {

@@ -1,5 +1,4 @@
-//! Where the definition of jepsen.tests.kafka crashes or is blind, and what is said here instead: a
-//! test for each such case.
+//! One test for each case that jepsen.tests.kafka crashes on or misses.
 
 use std::io::Cursor;
 use std::time::Instant;
@@ -8,8 +7,8 @@ use checker::history::read::read_from;
 use checker::{CheckError, History, Options, Verdict, check};
 use serde_json::{Value as Json, json};
 
-/// A history of operations, each `process type f value`, one after the other; lines that begin with
-/// a brace are events as they stand.
+/// Parses sequential operations, each `process type f value`. Lines that begin with a brace are
+/// literal events.
 fn history(text: &str) -> History {
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
     let events = lines.map(|line| {
@@ -57,7 +56,7 @@ fn item_1_a_poll_that_names_a_key_without_records_is_no_crash() {
     for profile in ["safe", "jepsen"] {
         assert!(forbidden(&by(&text, profile)).is_empty(), "{profile}");
     }
-    // Commands that nobody knows, and nothing else: no data, and no exception.
+    // Only unknown operations: no data, and no crash.
     let verdict = own("0 ok dance 7\n1 info dance [1]");
     assert_eq!(verdict.verdict.word(), "unknown");
     let remarks = verdict.notes.join(" ");
@@ -87,7 +86,7 @@ fn item_3_a_bogus_offset_costs_no_memory() {
     let begun = Instant::now();
     let verdict = own(&text);
     assert!(forbidden(&verdict).contains(&"invalid-offset"));
-    // A table of every offset up to it would not fit into any memory.
+    // A table of all offsets up to this one would not fit into memory.
     assert!(begun.elapsed().as_secs() < 20);
     assert_eq!(by(&text, "jepsen").counts.polled, 3);
 }
@@ -239,7 +238,7 @@ fn item_10_replicas_retention_batches_and_damage() {
     };
     assert!(forbidden(&own(&audits(2))).is_empty());
     assert_eq!(forbidden(&own(&audits(7))), ["replica-divergence"]);
-    // What retention or DeleteRecords took away is not lost.
+    // Messages removed by retention or DeleteRecords are not lost.
     let start = |start: i64| {
         format!(
             r#"{SENT}
@@ -251,12 +250,12 @@ fn item_10_replicas_retention_batches_and_damage() {
     assert!(forbidden(&deleted).is_empty());
     let says = "all 3 acknowledged messages were read, but for 1 that was deleted before";
     assert!(deleted.sentence.contains(says), "{}", deleted.sentence);
-    // Where it is known that nothing is to be deleted, a log that begins later has lost something.
+    // If the settings allow no deletion, an advanced log start offset means loss.
     let settings = r#"{"process":"sampler","type":"ok","f":"config","value":{"topic-config":{}}}"#;
     let kept = own(&format!("{settings}\n{}", start(1)));
     assert_eq!(forbidden(&kept), ["lost-write"]);
     assert_eq!(forbidden(&own(&start(0))), ["lost-write"]);
-    // One message of a batch that was not acknowledged hides no other one.
+    // One unacknowledged message in a batch does not mask the others.
     let batch = r#"0 info send [["send","x",[0,1]],["send","x",[null,2]]]
         1 ok send [["send","x",[2,3]]]
         2 ok poll [["poll",{"x":[[2,3]]}]]"#;
@@ -350,7 +349,7 @@ fn item_14_an_error_that_may_follow_a_success_is_no_failure() {
 
 #[test]
 fn item_15_aborts_auto_commits_fenced_producers_and_early_reads() {
-    // After an abort a consumer may read again what it had read; or not.
+    // After an abort, a consumer may or may not reread its messages.
     let aborted = |from: i64| {
         format!(
             r#"{SENT}

@@ -1,10 +1,10 @@
-//! `--profile jepsen` against histories with known results: what jepsen.tests.kafka, run as it is,
-//! made of them (`corpus/README.md`).
+//! Compares `--profile jepsen` with the recorded results of the unmodified jepsen.tests.kafka
+//! (`corpus/README.md`).
 //!
-//! Compared: verdict under every configuration that was run, types, all details, version orders
-//! and the worst realtime lag; also where an offset holds several values and the reference picked
-//! one of a hash set (our dialect picks the same one). Not compared: which of several cycles of one
-//! class was shown, and the types `*-cycle-exists`, which only repeat a class.
+//! Compared: the verdict under every configuration that was run, types, all details, version orders
+//! and the worst realtime lag. If an offset holds several values, Jepsen picks one from a hash set,
+//! and this profile picks the same one. Not compared: which of several cycles of one class is
+//! shown, and the `*-cycle-exists` types, which only repeat a class.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -79,8 +79,8 @@ fn own_options(case: &Case) -> (&str, bool) {
     (via, case.options["ww_deps"].as_bool().expect("a flag"))
 }
 
-/// Whether the reference calls it valid: it does so where nothing was acknowledged, too, unless it
-/// forbids graphs without edges.
+/// Whether Jepsen would call it valid. It does so even if nothing was acknowledged, unless empty
+/// graphs are forbidden.
 fn is_valid(verdict: &Verdict) -> bool {
     let forbidden = &verdict.anomalies;
     match verdict.verdict.word() {
@@ -105,7 +105,7 @@ fn is_cycle(kind: &str) -> bool {
     kind.starts_with("G0") || kind.starts_with("G1c")
 }
 
-/// A detail in one spelling: operations by index, keys by name.
+/// Normalises a detail: operations by index, keys by name.
 fn spelled(detail: &Json) -> Json {
     match detail {
         Json::Object(fields) => match fields.get("op_index") {
@@ -151,7 +151,7 @@ fn differences(case: &Case) -> Vec<String> {
     let valid = is_valid(&verdict);
     differs("valid", valid.to_string(), case.expect["valid"].to_string());
     let Some(expected) = case.expect["anomalies"].as_object() else {
-        // The reference itself crashed: a value that nobody sent.
+        // Jepsen itself crashed, on a value that was never sent.
         let phantom = verdict.anomalies.contains_key("unwritten-read");
         differs("phantom", phantom.to_string(), "true".to_owned());
         return differences;

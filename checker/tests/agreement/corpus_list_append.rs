@@ -1,5 +1,5 @@
-//! `--model list-append` against histories with known results: what Elle made of them
-//! (`corpus/README.md`). Compared: the verdict, the types found, and the models ruled out.
+//! Compares `--model list-append` with Elle's recorded results (`corpus/README.md`): the verdict,
+//! the types found, and the models ruled out.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,6 +1,6 @@
-//! Small histories that are easy to judge wrongly: a broken promise that hides behind an excuse, or
-//! an ordinary client that looks like a broken broker. `hard-cases/expected.txt` has the verdicts,
-//! each argued from the definitions and the protocol's documentation.
+//! Small histories that are easy to misjudge: a violation that looks excusable, or an ordinary
+//! client that looks like a broken broker. `hard-cases/expected.txt` has the verdicts, each
+//! justified from the definitions and the protocol's documentation.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -1,5 +1,4 @@
-//! Verdicts against those of others: Jepsen, Elle, checkers too simple to be wrong, and cases whose
-//! answer is known.
+//! Compares verdicts with Jepsen, Elle, brute-force oracles, and cases with known results.
 
 mod beyond_jepsen;
 mod corpus_kafka;

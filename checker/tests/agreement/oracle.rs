@@ -1,10 +1,10 @@
-//! The checker against checkers too simple to be wrong, on small random histories.
+//! Compares the checker with brute-force oracles on small random histories.
 //!
-//! Lists: a history in which everything was read at the end is strictly serializable if and only if
-//! its transactions can be put into some order, one after the other, that agrees with real time and
-//! in which every read returns what was appended before it. All orders are tried.
+//! Lists: a history with final reads is strictly serializable if and only if some serial order of
+//! its transactions agrees with real time and makes every read return what was appended before it.
+//! All orders are tried.
 //!
-//! Logs: every anomaly that is no cycle, by its definition, over all pairs.
+//! Logs: every non-cycle anomaly is checked by its definition, over all pairs.
 
 mod lists;
 mod logs;

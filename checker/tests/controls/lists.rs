@@ -1,5 +1,5 @@
-//! The same for lists: histories of a correct store never alarm, and what is then broken in them is
-//! found under its right name.
+//! Controls for list-append: histories of a correct store must never fail, and every mutation of
+//! them must be reported as the right anomaly.
 
 use checker::simulate::Plan;
 use checker::{Model, Options};
@@ -60,7 +60,7 @@ fn reads(events: &[Json]) -> Vec<Read> {
     reads
 }
 
-/// Breaks a history; `None` where it cannot be broken in this way.
+/// Mutates a history. Returns `None` if the mutation does not apply.
 type Damage = fn(&mut [Json], &mut ChaCha8Rng) -> Option<()>;
 
 const WAYS: &[(&str, &str, Damage)] = &[
@@ -73,7 +73,7 @@ const WAYS: &[(&str, &str, Damage)] = &[
                 .iter()
                 .filter(|read| read.3.len() >= 2)
                 .filter(|read| {
-                    // Somebody else read that part, too.
+                    // Another transaction also read that prefix.
                     let others = all
                         .iter()
                         .filter(|other| other.0 != read.0 && other.2 == read.2);

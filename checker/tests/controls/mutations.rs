@@ -1,4 +1,4 @@
-//! Ways to break a valid history. Each knows under which names the damage must be found.
+//! Mutations that break a valid history, each with the anomalies that it must cause.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use serde_json::{Value as Json, json};
 #[path = "transactions.rs"]
 mod transactions;
 
-/// Every way to break a history.
+/// All mutations.
 pub fn all() -> impl Iterator<Item = &'static Mutation> {
     ALL.iter().chain(transactions::ALL)
 }
@@ -20,11 +20,11 @@ pub struct Mutation {
     pub name: &'static str,
     /// Types that must be among those found.
     pub caught_as: &'static [&'static str],
-    /// Breaks the events; `None` where there is nothing to break in this way.
+    /// Mutates the events. Returns `None` if the mutation does not apply.
     damage: fn(&mut Broken) -> Option<()>,
 }
 
-/// Breaks a history; `None` where it cannot be broken in this way.
+/// Mutates a history. Returns `None` if the mutation does not apply.
 pub fn apply(mutation: &Mutation, history: &str, seed: u64) -> Option<String> {
     let events = history
         .lines()
@@ -38,7 +38,7 @@ pub fn apply(mutation: &Mutation, history: &str, seed: u64) -> Option<String> {
     Some(lines.join("\n"))
 }
 
-/// The events of a history, and chance.
+/// The events being mutated, and the random number generator.
 struct Broken {
     events: Vec<Json>,
     random: ChaCha8Rng,
@@ -141,7 +141,7 @@ impl Broken {
         }
     }
 
-    /// (event, key) of every answer of the sampler.
+    /// (event, key) of every response that the sampler recorded.
     fn answers(&self) -> Vec<(usize, String)> {
         let mut answers = Vec::new();
         for event in self.completions("list-offsets", "ok") {
@@ -156,7 +156,7 @@ impl Broken {
         answers
     }
 
-    /// For each key, its last answer (the passes are over by then).
+    /// The last response for each key, which comes after the full reads.
     fn last_answers(&self) -> BTreeMap<String, usize> {
         self.answers()
             .into_iter()
@@ -164,13 +164,13 @@ impl Broken {
             .collect()
     }
 
-    /// Where everything begins to be read for the second time.
+    /// The start of the second full read.
     fn second_pass(&self) -> Option<usize> {
         let mut phases = self.completions("phase", "ok").into_iter();
         phases.find(|&at| self.events[at]["value"] == "drain-again")
     }
 
-    /// The last answer about some key that was read to its end, and the offset of its last message.
+    /// The last response for some fully read key, and the offset of its last message.
     fn last_end(&mut self) -> Option<(String, usize, i64)> {
         self.completions("drain", "ok").first()?;
         let answers: Vec<_> = self.last_answers().into_iter().collect();
@@ -182,7 +182,6 @@ impl Broken {
     }
 }
 
-/// Every way.
 const ALL: &[Mutation] = &[
     Mutation {
         name: "nobody ever reads an acknowledged message",
@@ -229,7 +228,7 @@ const ALL: &[Mutation] = &[
             let (key, event, top) = broken.last_end()?;
             let mut late = broken.reads();
             late.retain(|read| read.event > again && read.key == key && read.offset >= top);
-            // From behind, for the places of the others to stay as they are.
+            // In reverse, so that the remaining indexes stay valid.
             for read in late.iter().rev() {
                 broken.records(read).remove(read.at);
             }
@@ -283,7 +282,7 @@ const ALL: &[Mutation] = &[
         caught_as: &["unwritten-read", "inconsistent-offsets"],
         damage: |broken| {
             let reads = broken.reads();
-            // Read by several, so that the others tell what should be there.
+            // Pick a message with several consumers, so that the others prove it exists.
             let readers = broken.readers();
             let shared: Vec<_> = reads
                 .into_iter()
@@ -360,7 +359,7 @@ const ALL: &[Mutation] = &[
                     let records = &broken.events[read.event]["value"][read.mop][1][&read.key];
                     let last = records.as_array().map_or(0, Vec::len) - 1;
                     let others = readers[&(read.key.clone(), read.value.to_string())] > 1;
-                    // Of a transaction's polls, the next one may close the gap.
+                    // Within a transaction, the next poll may close the gap.
                     let single = broken.events[read.event]["f"] == "poll";
                     read.at > 0 && read.at < last && others && single
                 })
@@ -456,7 +455,7 @@ const ALL: &[Mutation] = &[
         name: "a watermark goes back",
         caught_as: &["watermark-regression"],
         damage: |broken| {
-            // The passes end with the same questions, asked twice.
+            // The full reads end with the same offset queries, sent twice.
             broken.completions("drain", "ok").first()?;
             let keys: Vec<_> = broken.last_answers().into_iter().collect();
             let (key, event) = broken.pick(&keys)?;
@@ -527,10 +526,10 @@ const ALL: &[Mutation] = &[
         name: "a broker goes back to an older epoch",
         caught_as: &["epoch-regression"],
         damage: |broken| {
-            // The passes end with the same questions, asked twice.
+            // The full reads end with the same offset queries, sent twice.
             broken.completions("drain", "ok").first()?;
             let mut keys: Vec<_> = broken.last_answers().into_iter().collect();
-            // There is none below 0.
+            // No epoch is below 0.
             keys.retain(|(key, event)| broken.events[*event]["value"][key]["epoch"] != json!(0));
             let (key, event) = broken.pick(&keys)?;
             let epoch = &mut broken.events[event]["value"][&key]["epoch"];
@@ -581,8 +580,8 @@ const ALL: &[Mutation] = &[
     },
 ];
 
-/// The last record of one poll and the first of the same process's next poll of that key, with
-/// nothing in between; not in a pass, and read by somebody else too.
+/// The last record of one poll and the first of the same process's next poll of that key: adjacent,
+/// outside a full read, and also read by another consumer.
 fn consecutive_polls(broken: &mut Broken) -> Option<(Read, Read)> {
     let reads = broken.reads();
     let mut last: BTreeMap<(String, String), Read> = BTreeMap::new();
@@ -593,7 +592,7 @@ fn consecutive_polls(broken: &mut Broken) -> Option<(Read, Read)> {
             last.retain(|(other, _), _| *other != process);
             continue;
         }
-        // Reads stand in the order of their events.
+        // Reads are sorted by event.
         let from = reads.partition_point(|read| read.event < event);
         let here: Vec<&Read> = reads[from..]
             .iter()

@@ -1,4 +1,4 @@
-//! Ways to break what transactions, producers and groups rely on.
+//! Mutations that break the guarantees of transactions, producers and groups.
 
 use serde_json::{Value as Json, json};
 
@@ -31,7 +31,7 @@ impl Broken {
         })
     }
 
-    /// A field beside the value, of an operation's invocation and completion.
+    /// Sets an extra field on an operation's invocation and completion.
     fn beside(&mut self, event: usize, field: &str, value: &Json) -> Option<()> {
         let invocation = self.invocation(event)?;
         for at in [invocation, event] {
@@ -40,7 +40,7 @@ impl Broken {
         Some(())
     }
 
-    /// An operation at the end, of a process of its own.
+    /// Appends an operation of a new process.
     fn appended(&mut self, process: i64, f: &str, value: &Json, group: &str) {
         for kind in ["invoke", "ok"] {
             let index = self.events.len();
@@ -55,7 +55,6 @@ impl Broken {
     }
 }
 
-/// Every way.
 pub const ALL: &[Mutation] = &[
     Mutation {
         name: "one message of a transaction can be read nowhere",

@@ -1,4 +1,4 @@
-//! Every type of anomaly, model by model: where it is defined, and by which options it is found.
+//! Every anomaly type of each model, with its source file and the options that detect it.
 
 use std::path::{Path, PathBuf};
 
@@ -28,13 +28,13 @@ impl Case {
         Path::new(env!("CARGO_MANIFEST_DIR")).join(self.place(which))
     }
 
-    /// The same within the crate.
+    /// The same path, relative to the crate.
     pub fn place(&self, which: &str) -> String {
         format!("tests/gallery/{}/{which}.jsonl", self.name())
     }
 
-    /// Write dependencies are drawn where it takes them; process order counts by itself where a
-    /// model demands no more.
+    /// The options that detect it: write-write dependencies if needed, and for process-order
+    /// anomalies a model that requires no more than process order.
     pub fn options(&self) -> Options {
         Options {
             model: self.model,
@@ -54,7 +54,7 @@ impl Case {
         }
     }
 
-    /// The same on the command line.
+    /// The same options as command-line arguments.
     pub fn arguments(&self) -> String {
         let mut arguments = String::new();
         if self.model == Model::ListAppend {
@@ -75,7 +75,7 @@ impl Case {
     }
 }
 
-/// Types that no history can show in that model, and why.
+/// Returns the reason if no history can show this type in that model.
 pub fn why_not(kind: Kind, model: Model) -> Option<&'static str> {
     match (model, kind) {
         (Model::Kafka, Kind::G0Process | Kind::G1cProcess) => Some(

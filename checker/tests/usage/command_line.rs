@@ -1,4 +1,4 @@
-//! The binary as others use it: what goes to standard output, and the exit code.
+//! Tests the binary's standard output and exit codes.
 
 use std::io::Write;
 use std::path::Path;
@@ -193,7 +193,7 @@ fn bad_input_is_65_and_says_where() {
 
 #[test]
 fn a_history_as_jepsen_prints_it_is_read() {
-    // Lists where others have vectors: the client for Redpanda keeps its rebalance log so.
+    // Lists instead of vectors, as in the rebalance log of Jepsen's Redpanda client.
     let history = "{:process 0, :type :ok, :f :send, :value ([:send 0 [0 1]] [:send 0 [1 2]])}
         {:process 1, :type :ok, :f :subscribe, :value (0)}
         {:process 1, :type :ok, :f :poll, :value ([:poll {0 ([0 1] [1 2])}] [:poll {0 [[0 1]]}])LOG}";
@@ -262,7 +262,7 @@ fn what_is_wrong_with_a_file_is_said_plainly() {
             "{text}"
         );
     }
-    // A picture is a PNG whatever its file is called.
+    // The output is a PNG regardless of the file name.
     let named = checker(&[
         "explain",
         &path("h.jsonl"),

@@ -1,4 +1,4 @@
-//! `explain`, `trace` and `convert` as others use them.
+//! Tests the `explain`, `trace` and `convert` commands.
 
 use std::fs;
 use std::path::Path;
@@ -134,7 +134,7 @@ fn there_and_back_and_checked_on_the_way() {
     let (_, ours, _) = checker(folder.path(), &["check", "history.jsonl", "--json"]);
     let (code, theirs, _) = checker(folder.path(), &["check", "a.edn", "--json"]);
     assert_eq!((code, ours), (1, theirs));
-    // One vector of all; and a file that was cut off, and one that is no history.
+    // All events in one vector, a truncated file, and a file that is not a history.
     let path = folder.path().join("a.edn");
     fs::write(&path, format!("[{edn}]")).expect("written");
     assert_eq!(checker(folder.path(), &["check", "a.edn"]).0, 1);

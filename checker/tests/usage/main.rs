@@ -1,4 +1,4 @@
-//! The checker as it is used: commands, options, explanations, reports, and the library.
+//! User-level tests of the checker: commands, options, explanations, reports, and the library.
 
 mod command_line;
 mod explain;

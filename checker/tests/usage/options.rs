@@ -1,9 +1,9 @@
-//! Every option of `check` together with every other: each combination ends in a verdict whose exit
-//! code is the documented one, and options only do what they say.
+//! Tests combinations of `check` options: each gives a verdict with the documented exit code, and
+//! each option has only its documented effect.
 //!
-//! What holds of any history: `--json` and words tell the same verdict; `--limit` shortens lists
-//! and changes no total; `--memory` that suffices changes nothing; whoever forbids more
-//! (`--anomalies`, `--strict-reads`, one more `--consistency-model`) never gets a better verdict.
+//! For any history: `--json` and the text give the same verdict; `--limit` shortens lists and
+//! changes no total; a sufficient `--memory` changes nothing; and stricter options (`--anomalies`,
+//! `--strict-reads`, another `--consistency-model`) never improve the verdict.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use checker::Model;
 use checker::simulate::{Injection, Plan, generate};
 use serde_json::Value as Json;
 
-/// What each word of a verdict exits with.
+/// The exit code of each conclusion.
 const EXITS: [(&str, i32); 6] = [
     ("valid", 0),
     ("invalid", 1),
@@ -24,7 +24,7 @@ const EXITS: [(&str, i32); 6] = [
     ("infrastructure", 5),
 ];
 
-/// One option and what it may be; the first is not to give it at all.
+/// An option and its values. The first value omits the option.
 type Choice = (&'static str, &'static [&'static [&'static str]]);
 
 const KAFKA: [Choice; 6] = [
@@ -86,7 +86,7 @@ const LISTS: [Choice; 5] = [
     ("shown", &[&[], &["--limit", "1"], &["--memory", "1"]]),
 ];
 
-/// A place in the table: which value of each option is given.
+/// The index of the chosen value for each option.
 type Combination = Vec<usize>;
 
 /// Every pair of values; with `CHECKER_EXHAUSTIVE=1` every combination, in some 4,000 processes.
@@ -112,7 +112,7 @@ fn arguments(table: &[Choice], combination: &[usize]) -> Vec<&'static str> {
         .collect()
 }
 
-/// The verdict as JSON. Panics if words and JSON disagree, or the exit is not the word's.
+/// The verdict as JSON. Panics if the text, the JSON and the exit code disagree.
 fn verdict(path: &Path, options: &[&str]) -> Json {
     let run = |more: &[&str]| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_checker"));
@@ -137,7 +137,7 @@ fn exit(verdict: &Json) -> &str {
     verdict["verdict"].as_str().expect("a word")
 }
 
-/// Holds every combination of options against what they promise.
+/// Checks the properties above for every combination of options.
 fn hold(path: &Path, table: &[Choice]) {
     let all = combinations(table);
     let half = all.len().div_ceil(2);
@@ -164,7 +164,7 @@ fn hold(path: &Path, table: &[Choice]) {
             without[place] = 0;
             let given = values[combination[place]];
             let options = arguments(table, combination);
-            // Anomalies that are named without a model are all that is forbidden.
+            // Without a model, only the named anomalies are forbidden.
             let alone = table[0].0 == "first model" && combination[..2] == [0, 0];
             match (*name, given.first()) {
                 ("anomalies", Some(_)) if alone => {}
@@ -181,7 +181,7 @@ fn hold(path: &Path, table: &[Choice]) {
     }
 }
 
-/// `--limit 1`: no list is longer, no total differs.
+/// Asserts that `--limit 1` cuts every list to one entry and changes no total.
 fn limited(whole: &Json, limited: &Json, options: &[&str]) {
     assert_eq!(exit(whole), exit(limited), "{options:?}");
     assert_eq!(whole["totals"], limited["totals"], "{options:?}");
@@ -192,7 +192,7 @@ fn limited(whole: &Json, limited: &Json, options: &[&str]) {
     }
 }
 
-/// Whoever forbids more still has everything that was forbidden before.
+/// Asserts that stricter options keep every forbidden finding.
 fn stricter(milder: &Json, stricter: &Json, options: &[&str]) {
     let forbidden = |verdict: &Json| -> Vec<String> {
         let types = verdict["anomalies"].as_object().expect("an object");
@@ -256,7 +256,7 @@ fn lists_under_every_combination() {
     hold(&written(dir.path(), "bad.jsonl", &damaged(plan)), &LISTS);
 }
 
-/// What belongs to the other model changes nothing, and the user is told.
+/// An option of the other model has no effect, and causes a warning.
 #[test]
 fn an_option_of_the_other_model_is_told() {
     let dir = tempfile::tempdir().expect("a folder");

@@ -1,7 +1,7 @@
 //! Programs written against the first release compile unchanged.
 
-/// `cargo test` compiles the examples. This keeps them as commit 4ce238e has them, so that a change
-/// which breaks the library's users cannot be mended here instead. What is new gets a new example.
+/// `cargo test` compiles the examples. This test pins them to commit 4ce238e, so that a breaking
+/// change cannot be hidden by editing them. New features get new examples.
 #[test]
 fn the_examples_are_those_that_were_released() {
     for (name, released) in [

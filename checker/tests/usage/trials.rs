@@ -1,4 +1,4 @@
-//! Histories of others, each of a kind that was judged wrongly somewhere, with its right answer
+//! External histories of kinds that have been misjudged, with their correct verdicts
 //! (`trials/README.md`).
 
 use std::fs;
@@ -8,7 +8,7 @@ use std::process::Command;
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 
-/// What the command line says of a history: its exit code, and everything that it prints.
+/// The exit code and output of one command.
 struct Answer {
     code: i32,
     out: String,
@@ -99,7 +99,7 @@ fn what_an_operation_was_asked_with_says_nothing_of_what_it_read() {
         assert!(answer.out.contains("history.txt"), "{}", answer.out);
         assert_eq!(check(&trial(TRUTH), profile).code, 1, "{profile:?}");
     }
-    // Whatever such polls may have returned is neither lost nor skipped.
+    // Messages that such polls may have returned are neither lost nor skipped.
     let passed_by = read(AS_WRITTEN).replace("[[0 0] [1 1] [2 2]]", "[[0 0] [1 1] [9 9]]");
     let folder = tempfile::tempdir().expect("a folder");
     let path = written(&folder, "h.edn", &passed_by);
@@ -125,13 +125,13 @@ fn the_truth_is_taken_from_the_text_beside_it() {
         said.contains("1 operation ended with is taken from"),
         "{said}"
     );
-    // So it is when the history is translated.
+    // The same holds when the history is converted.
     let converted = folder.path().join("converted.jsonl");
     let output = converted.to_str().expect("text");
     assert_eq!(run("convert", &edn, &[output]).code, 0);
     assert_eq!(check(&converted, &[]).code, 1);
 
-    // Of another run it is of no use, and that is said.
+    // The text of another run is unusable, which is reported.
     let other = printed(&read(TRUTH)).replace(":poll\t", ":txn\t");
     written(&folder, "history.txt", &other);
     let answer = check(&edn, &[]);
@@ -151,12 +151,12 @@ fn what_jepsen_prints_is_read_without_its_other_file() {
         "{found}"
     );
     assert_eq!(found["counts"]["ops"], json!(29));
-    // Its further fields are not there to excuse anybody.
+    // The text lacks the extra fields that could excuse a finding.
     let again = "2\t:ok\t:assign\t[9]\n2\t:ok\t:poll\t[[:poll {9 [[0 0]]}]]\n";
     let whole = text.replace("[4 4] [6 6]", "[4 4] [5 5] [6 6]") + again;
     let path = written(&folder, "history.txt", &whole);
     assert_eq!(check(&path, &[]).code, 0, "{}", check(&path, &[]).out);
-    // What is wrong with it is told at its place.
+    // Errors are reported with their position.
     let bad = text.replace("[[:poll {9 [[0 0] [1 1] [2 2]]}]]", "[[:poll {9 [[x 0]]}]]");
     let path = written(&folder, "history.txt", &bad);
     let answer = check(&path, &[]);
@@ -175,7 +175,7 @@ fn only_what_was_looked_for_still_stands() {
         let found = verdict(&trial(name), &model("serializable"));
         assert_eq!(found["verdict"], json!("valid"), "{name}");
         assert_eq!(found["standing"], json!(["serializable"]), "{name}");
-        // Whatever is said to stand does so when it is asked for.
+        // A model reported as still standing must hold when it is requested.
         let strict = verdict(&trial(name), &["--model", "list-append"]);
         assert_eq!(strict["verdict"], json!("invalid"), "{name}");
         for standing in strict["standing"].as_array().into_iter().flatten() {
@@ -199,7 +199,7 @@ fn events_are_judged_in_the_order_in_which_they_happened() {
             answer.out
         );
     }
-    // Two runs, each with a clock of its own, are not shuffled.
+    // Two runs with separate clocks are not interleaved.
     let run = read("two-files-sorted.jsonl");
     let folder = tempfile::tempdir().expect("a folder");
     let path = written(
@@ -210,7 +210,7 @@ fn events_are_judged_in_the_order_in_which_they_happened() {
     let answer = check(&path, &[]);
     assert_eq!(answer.code, 0, "{}", answer.out);
     assert!(!answer.out.contains("put in the order"), "{}", answer.out);
-    // A clock that is read a little before the line is written may seem to go back.
+    // A clock read shortly before the line is written may appear to go backwards.
     let hurried = run.replace("1020000000", "1025000900");
     let path = written(&folder, "h.jsonl", &hurried);
     let answer = check(&path, &[]);
@@ -366,7 +366,7 @@ fn offsets_may_be_nanoseconds_or_ids() {
         let path = written(&folder, "h.jsonl", &text);
         let answer = check(&path, &[]);
         assert_eq!(answer.code, 0, "{}", answer.out);
-        // One that was lost is found all the same.
+        // A lost message is still found.
         let polled = format!(",[{},4]", begin + 4 * step);
         let at = text.rfind(&polled).expect("it was read");
         let lost = format!("{}{}", &text[..at], &text[at + polled.len()..]);
@@ -387,7 +387,7 @@ fn what_was_read_is_there_whatever_end_a_broker_names() {
     assert!(!check(&name, &[]).out.contains("lost"));
 }
 
-/// The exit code, and that the sentence has these words.
+/// Asserts the exit code, and that the sentence contains `words`.
 #[track_caller]
 fn assert_says(path: &Path, code: i32, words: &str) -> Json {
     let answer = check(path, &["--json"]);

@@ -1,6 +1,6 @@
-//! One check from end to end: read, derive, analyse, judge.
+//! One check from end to end: derive facts, find anomalies, build the verdict.
 //!
-//! The second look at every witness runs beside the writing of the verdict.
+//! Findings are rechecked against the history in parallel with building the verdict.
 
 use checker_analysis::facts::Facts;
 use checker_analysis::list_append::Demand;
@@ -12,7 +12,7 @@ use checker_history::History;
 
 use crate::{Verdict, conclude, lists};
 
-/// Of an excerpt, only what it was made to show is judged.
+/// For an excerpt, keeps only findings of the type that it was made to show.
 fn heed_excerpt(history: &History, findings: &mut Findings) {
     if let Some(kind) = history.excerpt_for().and_then(Kind::named) {
         findings.keep_only(kind);
@@ -22,14 +22,14 @@ fn heed_excerpt(history: &History, findings: &mut Findings) {
 /// Checks a history in memory.
 ///
 /// # Errors
-/// [`CheckError::Usage`] where an option names something that does not exist.
+/// [`CheckError::Usage`] if an option names something that does not exist.
 pub fn check(history: &History, options: &Options) -> Result<Verdict, CheckError> {
     if options.model == Model::ListAppend {
         let demand = Demand::new(options)?;
         let facts = Lists::derive(history);
         let mut findings = checker_analysis::list_append::find(&facts, &demand, options);
         heed_excerpt(history, &mut findings);
-        // To give the facts back takes as long as to write the verdict.
+        // Dropping the facts takes as long as building the verdict.
         let ((), verdict) = parallel::both_if(
             history.is_worth_threads(),
             || drop(facts),
@@ -40,8 +40,8 @@ pub fn check(history: &History, options: &Options) -> Result<Verdict, CheckError
         );
         return verdict;
     }
-    // Who asks for cycles of writes asks for what they are made of. (Under the profile `jepsen`
-    // that would allow others, as `--ww-deps` does.)
+    // Forbidding write cycles implies write-write dependencies, except under the `jepsen` profile,
+    // where `--ww-deps` would allow other anomalies.
     let of_writes = |name: &String| name.starts_with("G0") || name.contains("PL-1-");
     let asks = options.profile != "jepsen" && options.anomalies.iter().any(of_writes);
     let asked = Options {

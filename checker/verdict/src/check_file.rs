@@ -1,4 +1,4 @@
-//! A check of a file or a stream: as a whole where it fits into memory, and else in parts.
+//! Checks a file or a stream: whole if it fits into memory, otherwise in parts.
 
 use std::io::Read;
 use std::path::Path;
@@ -11,12 +11,12 @@ use checker_history::select::Selection;
 use crate::{Verdict, check, divided};
 
 /// Checks a history file, the history of a run's folder, or standard input (`-`). A file that does
-/// not fit into memory ([`Options::memory`]) is read several times, some of its keys at a time;
-/// what spans such parts is left open, and the verdict says so.
+/// not fit into memory ([`Options::memory`]) is read once for each subset of its keys. Anomalies
+/// that span subsets are not searched for, and the verdict reports that.
 ///
 /// # Errors
-/// [`CheckError`] where the history cannot be read or an option names something that does not
-/// exist. Whatever is wrong with what the history *says* is part of the verdict.
+/// [`CheckError`] if the history cannot be read or an option names something that does not exist.
+/// Anomalies in the history are not errors: they are part of the verdict.
 pub fn check_path(path: &Path, options: &Options) -> Result<Verdict, CheckError> {
     let bound = bound(options);
     let part = read_part(path, Selection::new(bound, None))?;
@@ -24,8 +24,8 @@ pub fn check_path(path: &Path, options: &Options) -> Result<Verdict, CheckError>
     check_parts(part, again, options, bound)
 }
 
-/// Checks a history from any reader; `name` is what errors call it. Of one that does not fit into
-/// memory only some of the keys are checked, and the verdict says which are not.
+/// Checks a history from any reader; errors refer to it as `name`. If it does not fit into memory,
+/// only some keys are checked, and the verdict reports the others.
 ///
 /// # Errors
 /// As [`check_path`].
@@ -39,14 +39,14 @@ pub fn check_reader(
     check_parts(part, None, options, bound)
 }
 
-/// Bytes that a check may take.
+/// The memory limit of a check, in bytes.
 #[must_use]
 pub fn bound(options: &Options) -> usize {
     let bound = options.memory.unwrap_or_else(memory::available);
     usize::try_from(bound).unwrap_or(usize::MAX)
 }
 
-/// Checks what was read, and the rest if there is a file to read it from again.
+/// Checks the loaded part, and the remaining keys if the file can be read again.
 fn check_parts(
     (history, selection): (History, Selection),
     again: Option<&Path>,

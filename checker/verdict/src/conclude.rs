@@ -1,8 +1,8 @@
-//! From findings to a verdict.
+//! Derives the verdict from the findings.
 //!
-//! Where several conclusions hold, the order of history.md decides: invalid, infrastructure,
-//! stalled, vacuous, unknown, valid. Under `--profile jepsen` there are only invalid and valid, as
-//! in the checker that it stands for, and unknown where the history does not say enough for either.
+//! If several conclusions apply, the order in history.md decides: invalid, infrastructure, stalled,
+//! vacuous, unknown, valid. `--profile jepsen` yields only invalid or valid, like Jepsen's checker,
+//! and unknown if the history has too little data for either.
 
 use std::collections::BTreeMap;
 
@@ -26,20 +26,20 @@ use crate::{
     Conclusion, Counts, Criterion, Lag, Verdict, hints, reasons, settings, story, testbed, vacuity,
 };
 
-/// Operations that are known without being read: one is there for the reader of a history, of the
-/// other it counts that it happened.
+/// Operations that are not parsed, yet not reported as unknown: one is for human readers, and of
+/// the other only its occurrence matters.
 const NOTED: [&str; 2] = ["recovered", "delete-records"];
 
-/// Said of a history whose last line is not whole.
+/// The note for a history whose last line is incomplete.
 pub(super) const CUT_OFF: &str = "The history ends in a half-written line: it was cut off there.";
 
-/// Allowed findings are for information: this many of each are listed.
+/// Allowed findings are informational: at most this many of each type are listed.
 const ALLOWED_LISTED: usize = 32;
 
-/// Distinct errors of undecided operations that are listed.
+/// The maximum number of distinct errors listed for indeterminate operations.
 const CAUSES_LISTED: usize = 32;
 
-/// Puts the verdict together.
+/// Builds the verdict.
 #[must_use]
 pub fn conclude(
     facts: &Facts,
@@ -70,7 +70,7 @@ pub fn conclude(
     let mut forbidden = findings.forbidden().map(|(kind, _)| kind);
     let throttled = forbidden.any(|kind| reasons::is_throttled(history, kind)) && own;
     let stalls = |kind: Kind| {
-        // A broker that died did so whether or not the run went on to its end.
+        // A dead broker is a failure even if the run was interrupted.
         let excusable = ![Kind::BrokerExit, Kind::BrokerUnavailable].contains(&kind);
         !(excused && excusable || reasons::is_throttled(history, kind))
     };
@@ -155,7 +155,7 @@ pub fn conclude(
     }
 }
 
-/// What is said of an excerpt in which nothing is forbidden: what it leaves out is not praised.
+/// The sentence for a valid excerpt. It makes no claim about the omitted operations.
 fn excerpt(history: &History, said: &Summary) -> Option<String> {
     let kind = history.excerpt_for().and_then(Kind::named)?.name();
     let shown = said.findings.allowed().next().is_some();
@@ -165,7 +165,7 @@ fn excerpt(history: &History, said: &Summary) -> Option<String> {
     })
 }
 
-/// The clause that each type breaks; for what the protocol itself permits, that it does.
+/// The clause that each forbidden type violates, and a note for types that the protocol permits.
 fn clauses(applied: &AppliedProfile, findings: &Findings) -> BTreeMap<String, String> {
     let text = |kind: Kind, allowed| applied.explain(kind, allowed);
     let forbidden = findings
@@ -183,7 +183,7 @@ fn clauses(applied: &AppliedProfile, findings: &Findings) -> BTreeMap<String, St
     permitted.chain(forbidden).collect()
 }
 
-/// Which of the conclusions that hold stands.
+/// Picks the highest-ranking conclusion that applies.
 fn rank(
     findings: &Findings,
     stalls: &dyn Fn(Kind) -> bool,
@@ -255,7 +255,7 @@ fn count(facts: &Facts, evidence: &Evidence) -> Counts {
     let passes = facts.keys.iter().filter(holds_data).map(|key| {
         let answers = &evidence.watermarks.of(key.key).answers;
         let of_key = evidence.passes.of(key.key).iter();
-        // A pass that was cut short covers less than what was known to be there when it began.
+        // An incomplete read ends below an offset that was known to exist when it began.
         let complete = of_key.clone().filter(|pass| {
             let mut earlier = of_key.clone().filter(|one| one.completed < pass.invoked);
             let further = earlier.all(|one| one.drain.to <= pass.drain.to);
@@ -269,7 +269,7 @@ fn count(facts: &Facts, evidence: &Evidence) -> Counts {
         });
         complete.count() as u64
     });
-    // The harness itself restarts every broker in the end: those elections are no fault's.
+    // The harness restarts every broker at the end; no fault caused those elections.
     let restart = history.phases.iter().find(|p| p.name == "restart");
     let restart = restart.map_or(u32::MAX, |phase| phase.at.seq);
     Counts {
@@ -288,7 +288,7 @@ fn count(facts: &Facts, evidence: &Evidence) -> Counts {
     }
 }
 
-/// Acknowledged, never read, and below where the log begins now.
+/// Counts messages that were acknowledged, never read, and are below the log start offset.
 fn deleted(facts: &Facts, evidence: &Evidence) -> u64 {
     let of_key = |key: &KeyFacts| {
         let start = evidence.watermarks.of(key.key).log_start.unwrap_or(0);
@@ -305,7 +305,7 @@ fn deleted(facts: &Facts, evidence: &Evidence) -> u64 {
     facts.keys.iter().map(of_key).sum()
 }
 
-/// Counts of events alone.
+/// The counts that need no analysis, only the events.
 pub(super) fn client_counts(history: &History) -> Counts {
     Counts {
         ops: u64::from(history.events),
@@ -316,9 +316,9 @@ pub(super) fn client_counts(history: &History) -> Counts {
     }
 }
 
-/// Why operations that carry messages were left undecided, as jepsen.tests.kafka lists it.
+/// The errors of indeterminate data operations, as jepsen.tests.kafka lists them.
 pub(super) fn causes(history: &History) -> Vec<Json> {
-    // Most operations share what they say of their errors.
+    // Most operations share their error details.
     let mut looked_at = FxHashSet::default();
     let mut causes: Vec<Json> = Vec::new();
     let undecided = history.ops().iter();
@@ -335,7 +335,7 @@ pub(super) fn causes(history: &History) -> Vec<Json> {
     causes
 }
 
-/// What the history leaves open although something was read and acknowledged.
+/// Returns why the result is unknown although messages were acknowledged and read.
 fn undecided(
     facts: &Facts,
     applied: &AppliedProfile,
@@ -361,8 +361,8 @@ fn undecided(
     ))
 }
 
-/// A key whose last complete pass ended early, if nobody knows whether the log did: with that end,
-/// and the offset of a message behind it.
+/// Finds a key whose last full read ended early while its log end offset is unknown. Returns the
+/// key, the read's end offset, and the offset of a message beyond it.
 fn short_pass(facts: &Facts, evidence: &Evidence) -> Option<(KeyId, i64, i64)> {
     let ends = NamedEnds::new(facts, &evidence.watermarks);
     facts.keys.iter().find_map(|key| {
@@ -387,7 +387,7 @@ fn short_pass(facts: &Facts, evidence: &Evidence) -> Option<(KeyId, i64, i64)> {
     })
 }
 
-/// Why an idempotent producer's message may be there twice.
+/// A note on why an idempotent producer's message may be duplicated.
 fn renewed(history: &History, findings: &Findings) -> Option<String> {
     let mut allowed = findings.allowed();
     let twice = allowed.find(|&(kind, _)| kind == Kind::Duplicate)?.1.total;
@@ -401,12 +401,13 @@ fn renewed(history: &History, findings: &Findings) -> Option<String> {
     })
 }
 
-/// Where nothing was acknowledged, nothing could flow, and that says nothing of the broker.
+/// If nothing was acknowledged, an empty dependency graph is expected and is not the broker's
+/// fault.
 fn vain(kind: Kind, counts: &Counts) -> bool {
     kind == Kind::EmptyTransactionGraph && counts.acknowledged == 0
 }
 
-/// Too little data to say anything.
+/// Returns the reason if there is too little data for a verdict.
 fn shortage(counts: &Counts, findings: &Findings) -> Option<String> {
     if findings
         .forbidden()
@@ -439,14 +440,14 @@ fn lag(facts: &Facts, evidence: &Evidence) -> Option<Lag> {
     ))
 }
 
-/// What the test bed noted for the reader, and throttling.
+/// Notes recorded by the test bed, and a note on throttling.
 fn observed_notes(history: &History) -> impl Iterator<Item = String> {
     let throttling = reasons::throttling(history).map(|text| format!("Throttling: {text}."));
     let noted = history.observed(NOTE).map(|one| one.message().to_owned());
     noted.chain(throttling)
 }
 
-/// How far watermarks were checked, where the brokers report no leader epochs.
+/// A note on high watermarks left unchecked because brokers report no leader epochs.
 fn without_epochs(evidence: &Evidence) -> Option<String> {
     let keys = evidence.watermarks.iter();
     let responses = keys.flat_map(|(_, key)| &key.answers);
@@ -463,7 +464,7 @@ fn without_epochs(evidence: &Evidence) -> Option<String> {
     })
 }
 
-/// What was left out because of a bound.
+/// A note on cycle searches that were limited or skipped because of a bound.
 fn unlooked(evidence: &Evidence) -> Option<String> {
     let how = match evidence.read_skew {
         Looked::Throughout => return None,
@@ -477,7 +478,7 @@ fn unlooked(evidence: &Evidence) -> Option<String> {
     ))
 }
 
-/// Another profile that may excuse what is forbidden, by the run's settings.
+/// Suggests a profile that fits the run's settings and may allow the forbidden findings.
 fn excuse(history: &History, applied: &AppliedProfile, findings: &Findings) -> Option<String> {
     let name = applied.profile.name;
     let excused = |by: Allowed, profile: &str| {
@@ -501,7 +502,7 @@ fn excuse(history: &History, applied: &AppliedProfile, findings: &Findings) -> O
     })
 }
 
-/// What was not judged, where there is nothing else.
+/// A note for a history that has only list-append operations, which were not checked.
 fn of_lists(history: &History, counts: &Counts) -> Option<String> {
     let nothing = counts.acknowledged == 0 && counts.polled == 0;
     let lists = |kind| matches!(kind, RunKind::Append | RunKind::Read | RunKind::ReadUnknown);
@@ -547,7 +548,7 @@ pub(super) fn notes(history: &History) -> Vec<String> {
     notes
 }
 
-/// That nobody knows whose some operations are, where that is so.
+/// A note on operations without a `process`, if there are any.
 fn nameless(history: &History) -> Option<String> {
     let unknown = history.process_of(Process::Unknown)?;
     let ops = history.ops().iter();

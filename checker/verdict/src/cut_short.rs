@@ -1,5 +1,5 @@
-//! Runs that did not come to their own end: interrupted or killed ones, cut histories, and complete
-//! passes that could not read everything.
+//! Detects unfinished runs: interrupted or killed runs, truncated histories, and full reads that
+//! did not reach the end of the log.
 
 use checker_analysis::{Findings, Kind};
 use checker_base::text::clip;
@@ -10,20 +10,18 @@ use crate::Counts;
 use crate::faults::Fault;
 use crate::sentence::is_grave;
 
-/// Passes that ended early of which the sentence tells.
+/// The maximum number of incomplete reads that the sentence mentions.
 const SHORTFALLS_TOLD: usize = 2;
 
-/// A run that did not come to its own end.
+/// A run that did not finish.
 pub(super) struct CutShort {
-    /// What it came to.
+    /// How far it got.
     pub says: String,
-    /// Somebody stopped it: it is held neither to what it was to exercise nor to what was still to
-    /// be read.
+    /// The run was stopped from outside, so unmet criteria and unread messages do not count.
     pub excuses: bool,
 }
 
-/// Whether the run says that it was interrupted, or made fewer complete passes than its `config`
-/// promises.
+/// Detects a run that was interrupted, or made fewer full reads than its `config` announces.
 pub(super) fn cut_short(
     history: &History,
     faults: &[Fault],
@@ -55,7 +53,7 @@ pub(super) fn cut_short(
             excuses: true,
         });
     }
-    // Without an acknowledgement there is nothing to read, and the harness makes no pass.
+    // Without an acknowledgement there is nothing to read, so the harness makes no full read.
     let passes = promised("passes").filter(|_| counts.acknowledged > 0 || history.truncated);
     let passes = passes.filter(|promised| counts.passes < *promised)?;
     let made = counts.passes;
@@ -75,7 +73,7 @@ pub(super) fn cut_short(
     Some(CutShort { says, excuses })
 }
 
-/// A file that breaks off before everything was read, of a run that did not say what was to come.
+/// Detects a file truncated before all messages were read, in a run that announced no full reads.
 pub(super) fn broken_off(history: &History, findings: &Findings) -> Option<CutShort> {
     let unseen = findings.get(Kind::Unseen).filter(|_| history.truncated)?;
     let (left, noun) = match unseen.total {
@@ -90,7 +88,7 @@ pub(super) fn broken_off(history: &History, findings: &Findings) -> Option<CutSh
     })
 }
 
-/// What the passes that ended early say of it; some of it, where there is much.
+/// The first few distinct error messages of incomplete reads.
 fn shortfalls(history: &History) -> Vec<String> {
     let mut told: Vec<String> = Vec::new();
     for drain in &history.drains {

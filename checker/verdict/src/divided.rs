@@ -1,10 +1,10 @@
-//! Checks a history that does not fit into memory: some of its keys at a time, each reading of the
-//! file a part.
+//! Checks a history that does not fit into memory in parts: the file is read once for each subset
+//! of its keys.
 //!
-//! A part is a history of its own: those of the operations that touch its keys, and everything that
-//! is about no key. So every analysis that looks at one key after the other gives what it would
-//! give on the whole, and whatever is found is real. What spans keys of two parts is not looked
-//! for, and such a history is never called valid: the verdict is `unknown`, and names the bound.
+//! A part is a history of its own: the operations on its keys, and all operations without a key. So
+//! per-key analyses give the same result as on the whole history, and every finding is real.
+//! Anomalies that span keys of two parts are not searched for, so such a history is never valid:
+//! the verdict is `unknown`, and names the memory bound.
 
 use std::path::Path;
 
@@ -21,19 +21,19 @@ use serde_json::{Map, Value as Json};
 use crate::phrase::{grouped, phrase};
 use crate::{Conclusion, Criterion, Verdict, check};
 
-/// What is only known of a history as a whole.
+/// Anomalies that can only be decided on the whole history.
 const OF_THE_WHOLE: [Kind; 1] = [Kind::EmptyTransactionGraph];
 
-/// A part leaves room for keys that turn out larger than it seems.
+/// The share of the bound that a part fills, leaving room for keys larger than estimated.
 const FILLED: f64 = 0.85;
 
-/// One part, read.
+/// One part, loaded into memory.
 pub(crate) struct Part {
     pub history: History,
     pub selection: Selection,
 }
 
-/// What all parts together say.
+/// The combined result of the parts checked so far.
 struct Sum {
     verdict: Option<Verdict>,
     parts: usize,
@@ -43,7 +43,7 @@ struct Sum {
     unread: Vec<String>,
 }
 
-/// Checks the first part, which was read already, and reads and checks the others.
+/// Checks the first part, which is already loaded, then loads and checks the others.
 pub(crate) fn check_rest(
     first: Part,
     again: Option<&Path>,
@@ -77,7 +77,7 @@ pub(crate) fn check_rest(
 
 /// The next keys that fit into the bound, at least one.
 fn fitting(left: &[(String, u64)], bound: usize, per_record: Option<f64>) -> FxHashSet<String> {
-    // Nothing is known as long as no part has held a record.
+    // The size of a record is unknown until a part has held one.
     let room = per_record.map_or(0.0, |bytes| bound as f64 * FILLED / bytes);
     let mut taken = 0;
     let mut names = FxHashSet::default();
@@ -91,7 +91,7 @@ fn fitting(left: &[(String, u64)], bound: usize, per_record: Option<f64>) -> FxH
 }
 
 impl Sum {
-    /// Checks one part; gives back how many bytes each record in the file took.
+    /// Checks one part, and returns the memory used per record, in bytes.
     fn take(&mut self, part: Part, options: &Options) -> Result<Option<f64>, CheckError> {
         let Part {
             history,
@@ -157,7 +157,7 @@ impl Sum {
         if options.model == Model::ListAppend {
             let kinds = verdict.totals.keys().filter_map(|name| Kind::named(name));
             let (weakest, stronger) = models::ruled_out(kinds.map(Kind::name));
-            // Of cycles that span the parts nothing is known.
+            // Cycles that span parts were not searched for.
             verdict.standing.clear();
             verdict.not = weakest.into_iter().map(str::to_owned).collect();
             verdict.also_not = stronger.into_iter().map(str::to_owned).collect();
@@ -168,7 +168,7 @@ impl Sum {
     }
 }
 
-/// What is missed where keys are looked at apart.
+/// Describes the anomalies that checking keys separately can miss.
 fn spanning(model: Model) -> &'static str {
     match model {
         Model::Kafka => {
@@ -181,7 +181,7 @@ fn spanning(model: Model) -> &'static str {
     }
 }
 
-/// What is forbidden, type by type.
+/// Describes the forbidden findings, by type.
 fn found(verdict: &Verdict, model: Model) -> Vec<String> {
     let total = |kind: Kind| verdict.totals.get(kind.name()).copied().unwrap_or(1);
     let found = verdict.anomalies.keys();
@@ -194,7 +194,7 @@ fn found(verdict: &Verdict, model: Model) -> Vec<String> {
     }
     let (losses, others): (Vec<Kind>, Vec<Kind>) =
         found.into_iter().partition(|kind| kind.is(Tag::Loss));
-    // The same messages may be lost by each of these definitions.
+    // One message may count as lost under several of these types.
     let lost = losses.iter().map(|&kind| total(kind)).max();
     let least = if losses.len() > 1 { "at least " } else { "" };
     let lost = lost.map(|lost| format!("{least}{}", phrase(Kind::LostWrite, lost)));
@@ -227,7 +227,7 @@ fn capitalised(text: &str) -> String {
     })
 }
 
-/// Adds a part's verdict to those of the parts before it.
+/// Merges a part's verdict into that of the earlier parts.
 fn add(sum: &mut Verdict, part: Verdict, options: &Options) {
     if part.verdict < sum.verdict {
         sum.verdict = part.verdict;
@@ -238,7 +238,7 @@ fn add(sum: &mut Verdict, part: Verdict, options: &Options) {
     for (name, total) in part.totals {
         *sum.totals.entry(name).or_insert(0) += total;
     }
-    // Events are counted in every part; messages are those of its own keys.
+    // Every part counts all events, but only the messages of its own keys.
     let (counts, more) = (&mut sum.counts, &part.counts);
     counts.acknowledged += more.acknowledged;
     counts.polled += more.polled;
@@ -268,7 +268,7 @@ fn add(sum: &mut Verdict, part: Verdict, options: &Options) {
     sum.notes = known.into_iter().chain(fresh).collect();
 }
 
-/// A demand on the run is met if any part shows that it is.
+/// A criterion is met if any part meets it.
 fn add_criteria(sum: &mut Vec<Criterion>, part: Vec<Criterion>) {
     for criterion in part {
         match sum.iter_mut().find(|known| known.name == criterion.name) {

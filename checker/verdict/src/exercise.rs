@@ -1,12 +1,11 @@
-//! What a run exercised, counted partition by partition and fault by fault: further demands of
-//! [`crate::vacuity`].
+//! Per-partition and per-fault criteria for [`crate::vacuity`].
 //!
-//! * `operations-in-faults`: while a fault was in effect, some client did something. A fault that
-//!   nobody met tested nothing.
-//! * `acks-at-risk`: messages were acknowledged whose partition then got another leader. Only such
-//!   an acknowledgement could have been lost by an election.
-//! * `partitions-in-use`: messages were acknowledged in every partition that the sampler asked
-//!   about. Of an idle partition nothing is known.
+//! * `operations-in-faults`: some client operation overlapped each fault. Otherwise the fault
+//!   tested nothing.
+//! * `acks-at-risk`: some messages were acknowledged before their partition changed leader. Only
+//!   those could have been lost in an election.
+//! * `partitions-in-use`: every partition that the sampler queried had acknowledged messages. An
+//!   idle partition proves nothing.
 
 use checker_analysis::facts::acknowledged;
 use checker_analysis::{KeyAnswers, Watermarks};
@@ -15,7 +14,7 @@ use checker_history::{History, Op, RunKind};
 use crate::Criterion;
 use crate::faults::Fault;
 
-/// While each fault was in effect, some client did something.
+/// `operations-in-faults`.
 pub(super) fn met_by_operations(history: &History, faults: &[Fault]) -> Option<Criterion> {
     let effective: Vec<&Fault> = faults.iter().filter(|f| f.effective.is_some()).collect();
     if effective.is_empty() {
@@ -48,16 +47,15 @@ pub(super) fn met_by_operations(history: &History, faults: &[Fault]) -> Option<C
     })
 }
 
-/// What each partition's acknowledgements went through.
+/// Acknowledgement statistics over all partitions.
 pub(super) struct Partitions {
-    /// Partitions that the sampler asked about.
+    /// Partitions that the sampler queried.
     asked: u64,
-    /// Of these, with acknowledged messages.
+    /// Those with acknowledged messages.
     used: u64,
-    /// The first few without.
+    /// The first few without any.
     idle: Vec<String>,
-    /// Acknowledged messages whose partition then got another leader, before the brokers were
-    /// restarted on purpose.
+    /// Messages acknowledged before a leader change that preceded the planned restart.
     at_risk: u64,
 }
 
@@ -137,7 +135,7 @@ impl Partitions {
     }
 }
 
-/// When a leader epoch higher than all before it was last heard of.
+/// The last event before `until` that reported a new highest leader epoch.
 fn last_change(answers: &KeyAnswers, until: u32) -> Option<u32> {
     let (mut known, mut last) = (None, None);
     for answer in answers.answers.iter().filter(|a| a.completed < until) {

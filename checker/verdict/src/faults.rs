@@ -1,7 +1,7 @@
-//! The faults of a run: when each was in force, and what happened meanwhile.
+//! The faults of a run: when each was in effect, and what happened meanwhile.
 //!
-//! A window begins when the fault's effect was seen and ends when its undoing was seen to have
-//! worked. Everything is decided by the order of events; times are for people.
+//! A fault's window begins when its effect is observed and ends when its healing is verified. Only
+//! the order of events is used for decisions; times are for display.
 
 use checker_analysis::Watermarks;
 use checker_analysis::facts::acknowledged;
@@ -10,49 +10,49 @@ use serde_json::Value as Json;
 
 use crate::FaultWindow;
 
-/// One fault with its place in the order of events.
+/// One fault, with the sequence numbers of its steps.
 #[derive(Debug)]
 pub struct Fault {
-    /// What the verdict tells of it.
+    /// The summary stored in the verdict.
     pub window: FaultWindow,
-    /// First event of it.
+    /// The fault's first event.
     pub asked: u32,
-    /// Its effect was seen; `None` if it never was.
+    /// When its effect was observed, if ever.
     pub effective: Option<u32>,
-    /// Its undoing was carried out.
+    /// When it was healed.
     pub healed: Option<u32>,
-    /// Its undoing was seen to have worked.
+    /// When its healing was verified.
     pub verified: Option<u32>,
     /// It was not applied.
     pub skipped: bool,
-    /// Its undoing failed: why.
+    /// The error, if healing failed.
     pub unhealed: Option<String>,
-    /// Its end must bring another leader.
+    /// The fault must cause a leader change.
     pub demands_leader_change: bool,
 }
 
 impl Fault {
-    /// Whether it was in force at that event.
+    /// Whether the fault was in effect at that event.
     #[must_use]
     pub fn in_force(&self, seq: u32) -> bool {
         self.effective
             .is_some_and(|from| from <= seq && seq <= self.end())
     }
 
-    /// Whether any part of an operation fell into the time in which it was in force.
+    /// Whether the operation overlaps the time in which the fault was in effect.
     #[must_use]
     pub fn overlaps(&self, op: &Op) -> bool {
         self.effective
             .is_some_and(|from| op.invoked.seq <= self.end() && op.completed.seq >= from)
     }
 
-    /// Whether any part of an operation fell between its asking and its end.
+    /// Whether the operation overlaps the time from the fault's request to its end.
     #[must_use]
     pub fn touches(&self, op: &Op) -> bool {
         !self.skipped && op.invoked.seq <= self.end() && op.completed.seq >= self.asked
     }
 
-    /// `partition 3`, for people.
+    /// The display name, such as `partition 3`.
     #[must_use]
     pub fn name(&self) -> String {
         format!("{} {}", self.window.fault, self.window.id)
@@ -63,7 +63,7 @@ impl Fault {
     }
 }
 
-/// Puts the steps of each fault together, in the order in which they were asked for.
+/// Groups the nemesis steps into faults, in the order in which they were requested.
 #[must_use]
 pub fn faults(history: &History, watermarks: &Watermarks) -> Vec<Fault> {
     let mut faults: Vec<Fault> = Vec::new();
@@ -148,7 +148,7 @@ fn text(json: &Json) -> String {
         .map_or_else(|| message.to_string(), str::to_owned)
 }
 
-/// The role stands beside the targets, or within them.
+/// The role is stored either beside the targets or inside them.
 fn aimed_at_leader(step: &NemesisStep) -> bool {
     let role_is_leader = |json: &Json| json.get("role").and_then(Json::as_str) == Some("leader");
     role_is_leader(&step.value)
@@ -159,8 +159,8 @@ fn aimed_at_leader(step: &NemesisStep) -> bool {
             .is_some_and(|targets| targets.iter().any(role_is_leader))
 }
 
-/// A nemesis that says what a fault requires is believed; of another one, faults that take a leader
-/// away from the rest of the cluster are taken to require a new one.
+/// Uses the step's `requires` field. Without one, assumes that a fault which cuts a leader off from
+/// the rest of the cluster requires a new leader.
 fn demands_leader_change(step: &NemesisStep) -> bool {
     if let Some(requires) = step.value.get("requires") {
         return requires.as_str() == Some("leader-epoch-change");
@@ -179,8 +179,8 @@ pub fn is_of(fault: &str, kinds: &[&str]) -> bool {
         .any(|kind| fault == *kind || fault.starts_with(&format!("{kind}-")))
 }
 
-/// Changes of the leader epoch from the asking until the next fault is asked for, or the brokers
-/// are restarted on purpose. An election may take longer than the fault.
+/// Counts leader epoch changes from the fault's request until the next fault's request or the
+/// planned restart, because an election may outlast the fault.
 fn leader_changes(history: &History, watermarks: &Watermarks, faults: &[Fault], at: usize) -> u64 {
     let fault = &faults[at];
     let from = fault.asked;
@@ -211,7 +211,7 @@ fn leader_changes(history: &History, watermarks: &Watermarks, faults: &[Fault], 
     changes.max().unwrap_or(0)
 }
 
-/// Whether a key is that partition: its whole name, or the number at its end.
+/// Whether the key names that partition, by its full name or by its trailing number.
 fn is_partition(key: &str, partition: &Json) -> bool {
     match partition {
         Json::String(name) => key == name,

@@ -1,10 +1,10 @@
-//! What a finding may come from other than the broker, and how such a history is mended.
+//! Hints on causes of a finding other than the broker, and on how to fix such a history.
 
 use checker_analysis::{Findings, Kind};
 use checker_history::History;
 use serde_json::{Map, Value as Json};
 
-/// One for each type that needs it.
+/// One hint for each anomaly type that has one.
 pub(super) fn hints(history: &History, findings: &Findings) -> Vec<String> {
     let found = findings.forbidden().chain(findings.allowed());
     let hints = found.filter_map(|(kind, found)| {
@@ -14,7 +14,7 @@ pub(super) fn hints(history: &History, findings: &Findings) -> Vec<String> {
     hints.collect()
 }
 
-/// What is to be said of findings of one type.
+/// Returns the hint for findings of one type, if any.
 pub fn hint(history: &History, kind: Kind, details: &[&Map<String, Json>]) -> Option<String> {
     kind.definition().hint?(history, details)
 }

@@ -1,7 +1,7 @@
-//! The verdict: what was found, what it means, and how a person is told.
+//! The verdict: the findings of a check, their conclusion, and its wording.
 //!
-//! [`Verdict`] is the one result type: the command line prints it, `verdict.json` stores it, the
-//! report is rendered from it. Its JSON is described under "The verdict" in `docs/history.md`.
+//! [`Verdict`] is the only result type: the command line prints it, `verdict.json` stores it, and
+//! the report is rendered from it. See "The verdict" in `docs/history.md` for its JSON.
 
 mod check;
 mod check_file;
@@ -30,7 +30,7 @@ use serde_json::{Map, Value as Json};
 pub use check::check;
 pub use check_file::{bound, check_path, check_reader};
 
-/// What a run is worth. Where several hold, the first in this order is reported.
+/// The overall result of a run. If several apply, the first in this order is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Conclusion {
@@ -38,18 +38,18 @@ pub enum Conclusion {
     Invalid,
     /// The cluster never came up, or a fault could not be healed.
     Infrastructure,
-    /// Nothing wrong was proven, but the cluster did not get going again.
+    /// No safety violation was proven, but the cluster did not recover.
     Stalled,
-    /// What the run was to exercise did not happen, so nothing was proven.
+    /// The run did not exercise what it was meant to, so it proves nothing.
     Vacuous,
     /// A bound was hit, or there is too little data.
     Unknown,
-    /// Nothing forbidden was found, and enough was looked at.
+    /// Nothing forbidden was found, and there was enough data.
     Valid,
 }
 
 impl Conclusion {
-    /// The exit code of history.md.
+    /// The exit code documented in history.md.
     #[must_use]
     pub fn exit_code(self) -> i32 {
         match self {
@@ -62,7 +62,7 @@ impl Conclusion {
         }
     }
 
-    /// The word of `verdict.json`.
+    /// The name used in `verdict.json`.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -76,13 +76,13 @@ impl Conclusion {
     }
 }
 
-/// How much of everything there was.
+/// Totals of events, operations and messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Counts {
     /// Events: the lines of the history.
     pub ops: u64,
-    /// Operations of clients that ended ok.
+    /// Client operations that completed `ok`.
     pub ok: u64,
     /// Operations that certainly did not happen.
     pub fail: u64,
@@ -92,63 +92,62 @@ pub struct Counts {
     pub acknowledged: u64,
     /// Distinct messages that ok polls returned.
     pub polled: u64,
-    /// Acknowledged messages that were deleted before anybody read them.
+    /// Acknowledged messages that were deleted before any consumer read them.
     #[serde(default)]
     pub deleted: u64,
     /// Messages, acknowledged or read, whose loss is proven.
     #[serde(default)]
     pub lost: u64,
-    /// Messages whose fate their producer never learned.
+    /// Messages whose outcome the producer never learned.
     #[serde(default)]
     pub indeterminate: u64,
-    /// Complete passes over all keys after the faults.
+    /// Full reads of all keys after the faults.
     #[serde(default)]
     pub passes: u64,
-    /// Times that a higher leader epoch was heard of, over all keys, before the restart of every
-    /// broker that ends a run.
+    /// Observed leader epoch increases, over all keys, before the final restart of all brokers.
     #[serde(default)]
     pub leader_changes: u64,
 }
 
-/// One demand on a run without which its verdict proves nothing.
+/// A requirement that a run must meet for its verdict to prove anything.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Criterion {
     /// Short name: `leader-changes`, `acks-in-faults`, `available-outside-faults`, ...
     pub name: String,
-    /// What was reached.
+    /// The measured value.
     pub achieved: f64,
-    /// What was to be reached.
+    /// The required value.
     pub required: f64,
-    /// Whether it was.
+    /// Whether the requirement is met.
     pub met: bool,
-    /// In words.
+    /// A human-readable description.
     pub says: String,
 }
 
-/// One fault: from when its effect was seen to when its healing was.
+/// One fault, from its observed effect to its verified healing.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct FaultWindow {
-    /// Which instance.
+    /// The id of this fault instance.
     pub id: String,
     /// Kind: `partition`, `kill`, ...
     pub fault: String,
     /// Targets as the nemesis wrote them.
     pub targets: Json,
-    /// When it was asked for, in ns.
+    /// When it was requested, in ns.
     pub asked: Option<i64>,
-    /// When its effect was seen, in ns.
+    /// When its effect was observed, in ns.
     pub effective: Option<i64>,
-    /// When it was undone, in ns.
+    /// When it was healed, in ns.
     pub healed: Option<i64>,
-    /// When the undoing was seen to have worked, in ns.
+    /// When its healing was verified, in ns.
     pub verified: Option<i64>,
     /// Whether it was aimed at a leader.
     pub aimed_at_leader: bool,
     /// Leader-epoch changes from its effect until shortly after its healing.
     pub leader_changes: u64,
-    /// Messages acknowledged of sends that were invoked inside it.
+    /// Acknowledged messages of sends invoked inside the window.
     pub acknowledged: u64,
 }
 
@@ -156,17 +155,17 @@ pub struct FaultWindow {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Evidence {
-    /// When, in ns; -1 where the history does not say.
+    /// The time in ns, or -1 if unknown.
     pub time: i64,
     /// `index` of the operation, where there is one.
     pub op: Option<i64>,
-    /// Who: `process 3`, `broker 2`, `nemesis`.
+    /// The source: `process 3`, `broker 2`, `nemesis`.
     pub actor: String,
     /// `sent`, `acknowledged`, `watermark`, `fetch`, `drain`, `audit`, `fault`, `end-offset`.
     pub kind: String,
-    /// `Some(true)`: proves that the message was there; `Some(false)`: that it was not.
+    /// `Some(true)` proves that the message was present, `Some(false)` that it was absent.
     pub present: Option<bool>,
-    /// In words.
+    /// A human-readable description.
     pub says: String,
 }
 
@@ -174,19 +173,19 @@ pub struct Evidence {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Whereabouts {
-    /// Its offset lies at or above every end offset asked: not yet visible.
+    /// Its offset is at or above every sampled end offset.
     NotYetVisible,
-    /// Some broker holds it, but the client that looked did not get it.
+    /// Some broker holds it, but did not serve it to the consumer.
     ServedElsewhere,
     /// Every replica was read, and none has it.
     OnNoReplica,
-    /// Another record stands at its offset.
+    /// Another record is at its offset.
     Replaced,
-    /// The history does not say.
+    /// The history does not show where it is.
     Unknown,
 }
 
-/// All that the history knows of one message that is missing, or otherwise wrong.
+/// The timeline of one missing or otherwise anomalous message.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Story {
@@ -200,11 +199,11 @@ pub struct Story {
     pub offset: Option<i64>,
     /// Where it is.
     pub whereabouts: Whereabouts,
-    /// One sentence.
+    /// A one-sentence summary.
     pub sentence: String,
     /// The faults in whose windows it was sent or acknowledged.
     pub faults: Vec<String>,
-    /// What is known, in order of time.
+    /// The evidence, in chronological order.
     pub evidence: Vec<Evidence>,
 }
 
@@ -212,7 +211,7 @@ pub struct Story {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Lag {
-    /// Key; none where nobody polled.
+    /// The key; `None` if there was no poll.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
     /// Process that polled.
@@ -230,9 +229,9 @@ pub struct Lag {
 pub struct Verdict {
     /// Version of this shape: 1.
     pub schema: u32,
-    /// What the run is worth.
+    /// The overall result.
     pub verdict: Conclusion,
-    /// The verdict in one sentence, for a person who has never heard of any of this.
+    /// The verdict in one sentence, without jargon.
     #[serde(default)]
     pub sentence: String,
     /// Forbidden by the profile: details by type. Lists of objects; `unseen` is one object.
@@ -242,17 +241,17 @@ pub struct Verdict {
     /// How many of each type were found; the lists above may be cut at `limit`.
     #[serde(default)]
     pub totals: BTreeMap<String, u64>,
-    /// How much of everything there was.
+    /// Totals of events, operations and messages.
     pub counts: Counts,
     /// The worst staleness, where there was any poll.
     pub worst_realtime_lag: Option<Lag>,
-    /// Why operations that carry messages were left undecided: each error once, the first few.
+    /// The first few distinct errors of indeterminate data operations.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub info_txn_causes: Vec<Json>,
     /// The profile's name.
     #[serde(default)]
     pub profile: String,
-    /// For each type in `anomalies`: the clause of the profile that it breaks.
+    /// For each type in `anomalies`, the clause of the profile that it violates.
     #[serde(default)]
     pub clauses: BTreeMap<String, String>,
     /// What the run had to exercise, and whether it did.
@@ -261,7 +260,7 @@ pub struct Verdict {
     /// The faults.
     #[serde(default)]
     pub faults: Vec<FaultWindow>,
-    /// What is known of each message that is missing (at most a few hundred; `totals` counts all).
+    /// The timeline of each missing message (at most a few hundred; `totals` counts all).
     #[serde(default)]
     pub stories: Vec<Story>,
     /// list-append: the weakest consistency models that cannot hold.
@@ -270,15 +269,14 @@ pub struct Verdict {
     /// list-append: all stronger ones, which therefore cannot hold either.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub also_not: Vec<String>,
-    /// list-append: the strongest consistency models that nothing contradicts, of those that were
-    /// put to the test.
+    /// list-append: the strongest of the tested consistency models that no finding contradicts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub standing: Vec<String>,
     /// The checks that could not have failed on this history, each with the reason: types of
     /// anomaly, and `replication` where each partition has one replica.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub not_checked: BTreeMap<String, String>,
-    /// Remarks that change no verdict: a cut-off history, unknown operations, bounds.
+    /// Remarks that do not affect the verdict: a truncated history, unknown operations, bounds.
     #[serde(default)]
     pub notes: Vec<String>,
 }

@@ -1,5 +1,5 @@
 //! The verdict on a list-append history: which consistency models are ruled out, and which of those
-//! that had to hold.
+//! were required.
 
 use std::collections::BTreeMap;
 
@@ -13,15 +13,15 @@ use crate::conclude::{causes, client_counts, list, notes, totals};
 use crate::phrase::grouped;
 use crate::{Conclusion, Verdict, hints};
 
-/// Types that leave the question open.
+/// Anomaly types that make the result unknown.
 const OPEN: [Kind; 2] = [Kind::EmptyTransactionGraph, Kind::NonUniqueWrite];
 
-/// Why a type counts whatever is demanded; `None` where it is for the models to say.
+/// Returns why a type is forbidden under every model, or `None` if that depends on the model.
 pub fn under_every_model(kind: Kind) -> Option<&'static str> {
     kind.definition().lists?.under_every_model
 }
 
-/// Puts the verdict together.
+/// Builds the verdict.
 #[must_use]
 pub fn conclude(history: &History, demand: &Demand, findings: &Findings) -> Verdict {
     let found = |kind: Kind| findings.total(kind) > 0;
@@ -39,7 +39,7 @@ pub fn conclude(history: &History, demand: &Demand, findings: &Findings) -> Verd
     let (weakest, stronger) = models::ruled_out(all.map(|(kind, _)| kind.name()));
     let standing = match verdict {
         Conclusion::Unknown => Vec::new(),
-        // No model has room for what nobody appended.
+        // No model allows reading an element that was never appended.
         _ if phantom => Vec::new(),
         Conclusion::Invalid
         | Conclusion::Infrastructure
@@ -106,14 +106,14 @@ fn standing_note(standing: &[String]) -> Option<String> {
 fn no_lists(history: &History) -> bool {
     let of_logs = |kind| matches!(kind, RunKind::Send | RunKind::Poll);
     let runs = history.ops().iter().flat_map(|op| history.runs(op));
-    // What consumers are given says nothing of what was done.
+    // Assignments do not indicate the workload.
     let mut runs = runs.filter(|run| run.kind != RunKind::Assign);
-    // The first says it: who mixes them is told of an unknown operation.
+    // The first one decides: a mixed history is reported as having an unknown operation.
     runs.next().is_none_or(|run| of_logs(run.kind))
 }
 
-/// Types `*-cycle-exists` that add nothing: the others that are reported contradict the same model,
-/// or nobody asked for it.
+/// The redundant `*-cycle-exists` types: other reported anomalies contradict the same model, or the
+/// model was not requested.
 fn repeated(findings: &Findings, anomalies: &serde_json::Map<String, Json>) -> Vec<&'static str> {
     let reported = || {
         Kind::ALL
@@ -139,7 +139,7 @@ fn clauses(findings: &Findings, demand: &Demand) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// Why a type is forbidden where these models must hold: them, and the weakest that rule it out.
+/// Explains why a type is forbidden: the required models, and the weakest that rule it out.
 pub fn clause(kind: Kind, demand: &Demand) -> String {
     if let Some(why) = under_every_model(kind) {
         return why.to_owned();
@@ -183,7 +183,7 @@ fn sentence(
                 "1" => ("this transaction".to_owned(), "it is"),
                 many => (format!("these {many} transactions"), "they are"),
             };
-            // What had to hold may be the weakest that does not.
+            // A required model may itself be the weakest one that is violated.
             let even = not.iter().filter(|model| !demand.models.contains(&model.as_str()));
             let even: Vec<&str> = even.map(String::as_str).collect();
             let even = match even.is_empty() {

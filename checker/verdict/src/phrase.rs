@@ -1,9 +1,9 @@
-//! Numbers of findings, in the words of somebody who uses the broker.
+//! Formats counts of findings in a broker user's terms.
 
 use checker_analysis::Kind;
 use checker_analysis::definition::Counted;
 
-/// So many of a type of logs, in words.
+/// Describes `total` findings of a Kafka-model anomaly type.
 pub(crate) fn phrase(kind: Kind, total: u64) -> String {
     let (n, name) = (grouped(total), kind.name());
     let logs = kind.definition().logs.expect("it was found in a log");

@@ -1,4 +1,4 @@
-//! Why a run came to its verdict, as far as the history shows: the clauses that follow the count of
+//! The causes behind a verdict, as far as the history shows them. These clauses follow the count of
 //! findings in the verdict's sentence.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,17 +13,17 @@ use serde_json::Value as Json;
 
 use crate::phrase::grouped;
 
-/// Characters of a client's or the test bed's message that a sentence quotes.
+/// The maximum number of characters quoted from a client's or the test bed's message.
 const QUOTED: usize = 300;
-/// Throttle times that add up to less explain no stall.
+/// Throttling for less than this in total does not explain a stall.
 const THROTTLING_THAT_EXPLAINS_MS: i64 = 5_000;
 
-/// A count as the rest of the sentence writes it.
+/// Formats a count like the rest of the sentence.
 fn plural(count: u64, one: &str, many: &str) -> String {
     format!("{} {}", grouped(count), if count == 1 { one } else { many })
 }
 
-/// Why messages are lost, where the cause is plain.
+/// The cause of message loss, if it is evident.
 pub(super) fn of_loss(facts: &Facts, findings: &Findings, evidence: &Evidence) -> Option<String> {
     if findings.get(Kind::LostPartition).is_some() {
         let mut recoveries = facts.history.observed(RECOVERED);
@@ -45,7 +45,7 @@ pub(super) fn of_loss(facts: &Facts, findings: &Findings, evidence: &Evidence) -
     })
 }
 
-/// How many of the chosen messages lie below the start of their log.
+/// Counts the chosen messages below their log start offset.
 fn below_log_start(
     facts: &Facts,
     evidence: &Evidence,
@@ -65,7 +65,7 @@ fn below_log_start(
     facts.keys.iter().map(of_key).sum()
 }
 
-/// That the passes of a valid run could not read everything again.
+/// Reports that retention kept a valid run's full reads from reading everything again.
 pub(super) fn deleted(facts: &Facts, evidence: &Evidence) -> Option<String> {
     let passed = below_log_start(facts, evidence, |_, _, message| message.acknowledged());
     (passed > 0 && !facts.history.drains.is_empty()).then(|| {
@@ -74,7 +74,7 @@ pub(super) fn deleted(facts: &Facts, evidence: &Evidence) -> Option<String> {
     })
 }
 
-/// That messages were deleted, and the cluster does not say whether they may be.
+/// Reports that messages were deleted while the cluster's retention settings are unknown.
 pub(super) fn unknown_retention(facts: &Facts, evidence: &Evidence) -> Option<String> {
     if !retention::is_unknown(facts.history) {
         return None;
@@ -89,7 +89,7 @@ pub(super) fn unknown_retention(facts: &Facts, evidence: &Evidence) -> Option<St
     })
 }
 
-/// What stopped, in the words of whoever saw it.
+/// The cause of a stall, quoted from the client or observer that saw it.
 pub(super) fn of_stall(facts: &Facts, findings: &Findings, evidence: &Evidence) -> Option<String> {
     let observed = |kind: Kind| {
         let first = findings.get(kind)?.listed.first()?;
@@ -116,7 +116,7 @@ pub(super) fn of_stall(facts: &Facts, findings: &Findings, evidence: &Evidence) 
         .or_else(|| of_failed_sends(facts.history))
 }
 
-/// A last stable offset that holds acknowledged messages back to the end.
+/// Reports a last stable offset that still hides acknowledged messages at the end of the run.
 fn open_transaction(facts: &Facts, evidence: &Evidence) -> Option<String> {
     let history = facts.history;
     facts.keys.iter().find_map(|key| {
@@ -172,7 +172,7 @@ fn most_frequent_error(
     whose: &str,
     chosen: impl Fn(&Op) -> bool,
 ) -> Option<String> {
-    // Most operations share their detail, so each error is put into words once.
+    // Most operations share their detail, so each error is formatted once.
     let mut by_detail: BTreeMap<u32, (u64, &Json)> = BTreeMap::new();
     let ops = history.ops().iter();
     for op in ops.filter(|op| chosen(op) && !history.aborted_on_purpose(op)) {
@@ -198,7 +198,7 @@ fn most_frequent_error(
     ))
 }
 
-/// That brokers throttled the clients, if they did.
+/// Reports that brokers throttled the clients, if they did.
 pub(super) fn throttling(history: &History) -> Option<String> {
     let all = || history.observed(THROTTLED);
     let apis: BTreeSet<&str> = all().filter_map(|one| one.value["api"].as_str()).collect();
@@ -210,7 +210,7 @@ pub(super) fn throttling(history: &History) -> Option<String> {
     ))
 }
 
-/// Whether a quota explains all findings of that kind, which then say nothing against the broker.
+/// Whether a quota explains all findings of that kind, so that they are not the broker's fault.
 pub(super) fn is_throttled(history: &History, kind: Kind) -> bool {
     let for_long = |api: &str, since: u32| {
         let all = history.observed(THROTTLED);

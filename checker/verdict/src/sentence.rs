@@ -1,4 +1,4 @@
-//! The verdict in one sentence, for a person who has never heard of any of this.
+//! The verdict in one sentence, without jargon.
 
 use checker_analysis::definition::Tag;
 use checker_analysis::{Findings, Kind};
@@ -7,7 +7,7 @@ use crate::faults::Fault;
 use crate::phrase::{grouped, phrase};
 use crate::{Conclusion, Counts, Criterion};
 
-/// Everything that the sentence may be about.
+/// The inputs of the sentence.
 pub(super) struct Summary<'a, 'j> {
     pub verdict: Conclusion,
     pub findings: &'a Findings<'j>,
@@ -16,13 +16,13 @@ pub(super) struct Summary<'a, 'j> {
     pub faults: &'a [Fault],
     pub troubles: &'a [String],
     pub shortage: Option<&'a str>,
-    /// Clauses that say why ([`crate::reasons`]).
+    /// Clauses that give the cause ([`crate::reasons`]).
     pub because: &'a [String],
     /// Each partition has one replica.
     pub unreplicated: bool,
 }
 
-/// The sentence.
+/// Builds the sentence.
 pub(super) fn sentence(said: &Summary) -> String {
     let mut text = result(said);
     if !said.because.is_empty() && dead_broker(said).is_none() {
@@ -77,7 +77,7 @@ fn invalid(said: &Summary) -> String {
         .map(|f| f.total)
         .sum();
     if losses > 0 {
-        // One message may be lost by several definitions at once.
+        // One message may count as lost under several types.
         let lost = said.counts.lost.min(losses);
         let verb = if lost == 1 {
             "message was"
@@ -110,7 +110,7 @@ fn invalid(said: &Summary) -> String {
     text + "."
 }
 
-/// The finding of a broker that is gone, if that stalled the run. Its sentence begins with it.
+/// The dead-broker finding that stalled the run, if any. The sentence begins with it.
 fn dead_broker(said: &Summary) -> Option<Kind> {
     let mut kinds = [Kind::BrokerUnavailable, Kind::BrokerExit].into_iter();
     kinds.find(|kind| said.verdict == Conclusion::Stalled && said.findings.get(*kind).is_some())
@@ -148,7 +148,7 @@ fn stalled(said: &Summary) -> String {
 fn valid(said: &Summary) -> String {
     let counts = said.counts;
     let read_back = match counts.passes {
-        // Retention took some away from the passes.
+        // Retention deleted some before the full reads.
         _ if !said.because.is_empty() => "read",
         0 => "read",
         1 => "read back",
@@ -162,7 +162,7 @@ fn valid(said: &Summary) -> String {
     };
     let mut losses = said.findings.allowed();
     let mut text = match losses.any(|(kind, _)| kind.is(Tag::Loss) || kind == Kind::Unseen) {
-        // Not all of them, then; how many is said at the end.
+        // Not all were read; the end of the sentence gives the number.
         true => format!(
             "Valid: {} messages were acknowledged",
             grouped(counts.acknowledged)
@@ -204,12 +204,12 @@ fn valid(said: &Summary) -> String {
     }
 }
 
-/// Whether findings of that type are grave, unless the settings allow them.
+/// Whether findings of that type are severe, unless the settings allow them.
 pub(super) fn is_grave(kind: Kind) -> bool {
     kind.is(Tag::Loss) || kind.is(Tag::Grave)
 }
 
-/// What would be grave, had the settings promised otherwise.
+/// Describes the severe findings that the settings allow.
 fn allowed(said: &Summary) -> Vec<String> {
     let mut parts = Vec::new();
     if said.findings.allowed().any(|(kind, _)| kind.is(Tag::Loss)) {

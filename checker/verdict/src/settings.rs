@@ -1,17 +1,16 @@
-//! The run's settings that a verdict depends on (its `config` event, docs/history.md), and a word
-//! on those that say nothing: passed over in silence, a slip of the pen would have a history judged
-//! by the wrong profile.
+//! The run's settings that a verdict depends on (its `config` event, docs/history.md), and notes on
+//! invalid ones. If those were silently ignored, a typo would select the wrong profile.
 
 use checker_analysis::profile::Profile;
 use checker_base::suggest::distance;
 use checker_history::History;
 use serde_json::Value as Json;
 
-/// A setting that is read.
+/// A setting that the checker reads.
 pub struct Setting {
     /// Its name.
     pub name: &'static str,
-    /// What it may say.
+    /// A description of its valid values.
     pub says: &'static str,
     understood: fn(&History, &Json) -> bool,
 }
@@ -28,7 +27,7 @@ const fn setting(
     }
 }
 
-/// Those of the first release; the length of this array is part of its type.
+/// The settings of the first release. The array's length is part of its public type.
 pub static SETTINGS: [Setting; 16] = [
     setting("acks", "0, 1 or \"all\"", |run, _| run.acks().is_some()),
     setting("idempotence", "true or false", |_, it| it.is_boolean()),
@@ -74,7 +73,7 @@ fn all() -> impl Iterator<Item = &'static Setting> {
     SETTINGS.iter().chain(&LATER_SETTINGS)
 }
 
-/// What the history says of its run that was passed over although it was meant to count.
+/// Notes on settings that were ignored because of an invalid value or a misspelled name.
 pub(super) fn passed_over(history: &History) -> Vec<String> {
     let said = history.config.iter().filter(|(_, value)| !value.is_null());
     let notes = said.filter_map(|(name, value)| {
@@ -95,7 +94,7 @@ pub(super) fn passed_over(history: &History) -> Vec<String> {
     notes.collect()
 }
 
-/// Whether an unknown name is a setting's with a slip of the pen, or as Kafka writes it.
+/// Whether an unknown name is a typo of the setting, or Kafka's name for it.
 fn is_meant(given: &str, setting: &str) -> bool {
     let given = given.to_lowercase().replace(['.', '_'], "-");
     let slips = if setting.len() > 8 { 2 } else { 1 };

@@ -1,9 +1,9 @@
-//! The story of a missing message: all that the history knows of it, in order of time.
+//! The story of a missing message: all evidence about it, in chronological order.
 //!
-//! Sent, acknowledged, which watermarks covered it, which fetches returned it and which passed it
-//! by, which complete passes missed it, and what each replica holds at its offset. Each piece of
-//! evidence says whether it proves the message present or absent, so that the last proof of its
-//! being there and the first of its being gone stand side by side.
+//! It lists the send, the acknowledgement, the high watermarks that covered the message, the
+//! fetches that returned or skipped it, the full reads that missed it, and what each replica holds
+//! at its offset. Each piece of evidence is marked as proving presence or absence, so the last
+//! proof of presence appears next to the first proof of absence.
 
 mod fetches;
 mod whereabouts;
@@ -18,13 +18,13 @@ use crate::faults::{Fault, faults};
 use crate::{Evidence as Piece, Story, Whereabouts};
 use fetches::Fetches;
 
-/// Evidence of one sort is cut after this many.
+/// The maximum number of pieces of evidence of one kind.
 const PIECES_MAX: usize = 4;
 
-/// The same, where one message's whole story is asked for.
+/// The same limit for a trace of a single message.
 const TRACE_PIECES_MAX: usize = 1000;
 
-/// A message to tell of.
+/// The message that a story is about.
 #[derive(Clone, Copy, Debug)]
 struct Subject {
     kind: Option<Kind>,
@@ -33,7 +33,7 @@ struct Subject {
     offset: Option<i64>,
 }
 
-/// Tells at most `limit` stories, one for each message.
+/// Builds at most `limit` stories, one for each message.
 #[must_use]
 pub(super) fn tell(
     facts: &Facts,
@@ -57,7 +57,7 @@ pub(super) fn tell(
         .collect()
 }
 
-/// Tells the whole story of one message, whatever became of it.
+/// Builds the full story of one message, whether or not it is anomalous.
 #[must_use]
 pub fn trace(
     facts: &Facts,
@@ -208,8 +208,8 @@ impl Teller<'_, '_> {
         pieces
     }
 
-    /// The last watermark before the acknowledgement, the first that covers the message, and the
-    /// first few later ones that do not.
+    /// The last high watermark before the acknowledgement, the first that covers the message, and
+    /// the first few later ones that do not.
     fn watermarks(&self, subject: &Subject, known_from: u32) -> Vec<(u32, Piece)> {
         let Some(offset) = subject.offset else {
             return Vec::new();
@@ -363,7 +363,7 @@ impl Teller<'_, '_> {
             (false, false) => "sent, and never acknowledged",
         };
         let mut text = format!("Message {value} of {key} was {how}{at}");
-        // A watermark is a claim about messages; nobody has seen any of them by it.
+        // A high watermark only claims that messages exist; it is not a sighting of one.
         let present = evidence.iter().rfind(|piece| {
             piece.present == Some(true) && piece.time >= 0 && piece.kind != "watermark"
         });
@@ -371,7 +371,7 @@ impl Teller<'_, '_> {
             piece.present == Some(false) && present.is_none_or(|present| piece.time >= present.time)
         });
         if let Some(piece) = present {
-            // Who was told that it is stored has not seen it.
+            // An acknowledgement is not a sighting either.
             let seen = match piece.kind == "acknowledged" {
                 true => "nobody has seen it since its acknowledgement",
                 false => "it was last seen",
@@ -381,7 +381,7 @@ impl Teller<'_, '_> {
         if let Some(piece) = absent.filter(|piece| piece.time >= 0) {
             text += &format!("; {} {} {}", seconds(piece.time), piece.actor, piece.says);
         }
-        // A message that nobody misses is where it should be.
+        // No finding and no proof of absence: the message is not missing.
         if subject.kind.is_none() && absent.is_none() && whereabouts == Whereabouts::Unknown {
             let read = evidence.iter().any(|piece| piece.kind == "fetch");
             return text
@@ -394,7 +394,7 @@ impl Teller<'_, '_> {
     }
 }
 
-/// A moment of the run, for people.
+/// Formats a time for display.
 fn seconds(time: i64) -> String {
     format!("at {:.3} s", time as f64 / 1e9)
 }

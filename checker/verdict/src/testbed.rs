@@ -1,4 +1,4 @@
-//! Failures of the test bed, after which a run says nothing about the broker.
+//! Failures of the test bed, after which a run proves nothing about the broker.
 
 use checker_history::History;
 use checker_history::observation::{BROKER_EXIT, BROKER_UNAVAILABLE, TESTBED_FAILURE};
@@ -8,11 +8,11 @@ use crate::faults::Fault;
 /// The error code of an operation whose client could not be created.
 const INVALID_CLIENT: &str = "_INVALID_CLIENT";
 
-/// All of them in words, the most specific first.
+/// Describes all failures, the most specific first.
 pub(super) fn failures(history: &History, faults: &[Fault]) -> Vec<String> {
     let observed = history.observed(TESTBED_FAILURE);
     let mut failures: Vec<String> = observed.map(|one| one.message().to_owned()).collect();
-    // Earlier versions of the harness recorded only failures of the nemesis, as one of its steps.
+    // Histories of older harness versions record only nemesis failures, as nemesis steps.
     let steps = history.nemesis.iter();
     let failed = steps.filter(|step| step.fault == "nemesis" && step.failed);
     let why = failed.filter_map(|step| step.error.as_ref()?.get("message")?.as_str());
@@ -37,7 +37,7 @@ pub(super) fn failures(history: &History, faults: &[Fault]) -> Vec<String> {
 }
 
 fn unhealed(history: &History, faults: &[Fault]) -> Vec<String> {
-    // Only a run that went on after its faults must have seen them healed.
+    // Healing must have been verified only if the run continued after its faults.
     let went_on = history.phases.iter().any(|phase| {
         ["healed", "drain", "restart"]
             .iter()

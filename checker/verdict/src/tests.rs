@@ -1,4 +1,4 @@
-//! What excuses a finding, from the history to the verdict.
+//! End-to-end tests of the conditions that excuse a finding.
 
 use checker_base::Options;
 use checker_history::read::read_from;

@@ -1,15 +1,15 @@
-//! Histories in which polls that ended ok do not say what they returned: what nobody else read may
-//! have been read by them, so nothing is known to be missing, and nothing to be whole.
+//! Histories in which `ok` polls do not record their results. Such polls may have returned any
+//! message, so neither loss nor completeness can be proven.
 
 use checker_base::text::plural;
 use checker_history::History;
 
-/// That it is so, as the reason why nothing is known.
+/// The reason for an unknown verdict, if the history has such polls.
 pub(super) fn untold(history: &History) -> Option<String> {
     if history.untold == 0 {
         return None;
     }
-    // One that sent messages of keys that are not looked at is not there.
+    // The operation is absent if it sent only to keys that are not being checked.
     let first = history.ops().iter().find(|op| op.untold);
     let first = first.map_or_else(String::new, |op| {
         format!(" (the first is operation {})", op.index)
@@ -22,7 +22,7 @@ pub(super) fn untold(history: &History) -> Option<String> {
     Some(format!("{polls}{first}, so what was read is not known"))
 }
 
-/// How to mend it.
+/// A note on how to fix such a history.
 pub(super) fn mend(history: &History) -> Option<String> {
     (history.untold > 0).then(|| {
         "Jepsen writes operations with further fields to history.edn as they were asked for, and \

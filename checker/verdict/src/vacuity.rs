@@ -1,16 +1,19 @@
-//! Whether a run exercised what it was to exercise. Without that, "nothing wrong" means nothing.
+//! Checks that a run exercised what it was meant to. Otherwise, finding no anomaly proves nothing.
 //!
-//! Judged where the history holds nemesis operations. For `partition`, `kill` and `pause`: at least
-//! one change of the leader epoch for each fault that takes a leader away, unless there is only one
-//! replica; at least 10 % of the acknowledgements of sends invoked inside fault windows, unless
-//! there is only one broker; at least 95 % of the messages sent outside of them acknowledged. For
-//! every kind: each fault that was asked for, and not skipped for want of a target, took effect,
-//! and at least one did; clients met each of them; and where leaders had to change, something that
-//! was acknowledged hung on it ([`crate::exercise`]).
+//! The criteria apply if the history has nemesis operations. For `partition`, `kill` and `pause`:
 //!
-//! A history whose `config` says what was to be (`nemesis`, `faults`: how many were scheduled) is
-//! held to that: faults that were never asked for are missing, not "none", a run without faults
-//! must have been available, and no partition may have been idle.
+//! * each fault that removes a leader changed the leader epoch, unless there is only one replica;
+//! * at least 10 % of the acknowledgements are of sends invoked inside fault windows, unless there
+//!   is only one broker;
+//! * at least 95 % of the messages sent outside fault windows were acknowledged.
+//!
+//! For all kinds: every requested fault that had a target took effect, and at least one did; client
+//! operations overlapped each; and if leaders had to change, acknowledged messages were at risk
+//! ([`crate::exercise`]).
+//!
+//! If the `config` announces a `nemesis` or a number of `faults`, then faults that were never
+//! requested count as missing, a run without faults must have been available, and no partition may
+//! have been idle.
 
 use checker_analysis::Watermarks;
 use checker_history::{History, Op, RunKind};
@@ -23,7 +26,7 @@ use crate::faults::{Fault, acknowledged_in, is_of};
 const ACKNOWLEDGED_INSIDE: f64 = 0.10;
 const ACKNOWLEDGED_OUTSIDE: f64 = 0.95;
 
-/// The demands on a run and what it reached; none where it had no nemesis.
+/// Evaluates the criteria for a run. Returns none if it had no nemesis.
 #[must_use]
 pub fn criteria(history: &History, faults: &[Fault], watermarks: &Watermarks) -> Vec<Criterion> {
     let promised = Promised::of(history);
@@ -62,7 +65,7 @@ pub fn criteria(history: &History, faults: &[Fault], watermarks: &Watermarks) ->
             )
         },
     );
-    // While the only broker is down, a producer waits with one batch and sends no further one.
+    // While the only broker is down, a producer blocks on one batch and sends no more.
     let alone = history
         .config
         .get("brokers")
@@ -72,18 +75,18 @@ pub fn criteria(history: &History, faults: &[Fault], watermarks: &Watermarks) ->
     criteria
 }
 
-/// Whether failed sends would explain that this demand is not met.
+/// Whether failed sends could explain why this criterion is unmet.
 pub(super) fn is_about_acknowledgements(criterion: &Criterion) -> bool {
     ["available-outside-faults", "partitions-in-use"].contains(&criterion.name.as_str())
 }
 
-/// What the run's own `config` says that it was to do.
+/// The faults that the run's `config` announces.
 struct Promised {
-    /// The history says with which nemesis it was made.
+    /// The `config` names a nemesis.
     by_config: bool,
-    /// Faults that were scheduled, if it says how many.
+    /// The number of scheduled faults, if given.
     scheduled: Option<u64>,
-    /// Faults that there have to be, at least.
+    /// The minimum number of faults expected.
     faults: u64,
 }
 
@@ -112,7 +115,7 @@ impl Promised {
     }
 }
 
-/// Where faults went on all the time there was nothing outside to be judged.
+/// Availability outside faults. Not evaluated if faults covered the whole run.
 fn available(tally: &Tally) -> Option<Criterion> {
     let judged = tally.sent_outside > 0 || tally.acknowledged == 0;
     judged.then(|| {
@@ -187,7 +190,7 @@ fn criterion(
     says: impl Fn(String, String) -> String,
 ) -> Criterion {
     let percent = |part: f64| format!("{:.0} %", part * 100.0);
-    // Not rounded up to what was missed.
+    // Round down, so that a missed threshold does not appear to be met.
     let shown = format!("{:.1} %", (achieved * 1000.0).floor() / 10.0);
     Criterion {
         name: name.to_owned(),
@@ -206,7 +209,7 @@ fn ratio(part: u64, whole: u64) -> f64 {
     }
 }
 
-/// Messages, counted against the windows.
+/// Message counts inside and outside fault windows.
 #[derive(Default)]
 struct Tally {
     acknowledged: u64,
@@ -238,7 +241,7 @@ impl Tally {
         if faults.iter().any(|fault| fault.in_force(op.invoked.seq)) {
             self.acknowledged_inside += acknowledged;
         }
-        // An operation that so much as touches a fault may fail because of it.
+        // An operation that overlaps a fault at all may fail because of it.
         if !faults.iter().any(|fault| fault.touches(op)) {
             self.sent_outside += sent;
             self.acknowledged_outside += acknowledged;

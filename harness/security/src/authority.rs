@@ -10,14 +10,14 @@ pub struct Issued {
     pub key: String,
 }
 
-/// An authority.
+/// A certificate authority.
 pub struct Authority(CertifiedIssuer<'static, KeyPair>);
 
 impl Authority {
-    /// A new one.
+    /// Creates a self-signed authority.
     ///
     /// # Errors
-    /// Where the system has no random numbers.
+    /// If the system's random number generator fails.
     pub fn new() -> Result<Self, Error> {
         let mut params = CertificateParams::default();
         params
@@ -27,16 +27,16 @@ impl Authority {
         CertifiedIssuer::self_signed(params, KeyPair::generate()?).map(Self)
     }
 
-    /// Its own certificate, as PEM.
+    /// The CA certificate, as PEM.
     #[must_use]
     pub fn certificate(&self) -> String {
         self.0.pem()
     }
 
-    /// A certificate for that host name or address, good however wrong a clock is made.
+    /// Issues a certificate for a host name or address, valid under any clock skew.
     ///
     /// # Errors
-    /// Where that is no name.
+    /// If the name is invalid.
     pub fn issue(&self, name: &str) -> Result<Issued, Error> {
         self.issue_with(name, |_| {})
     }

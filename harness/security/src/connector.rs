@@ -1,4 +1,4 @@
-//! From a connection to one on which a broker takes requests: TLS, then SASL.
+//! Secures a connection to a broker: the TLS handshake, then SASL authentication.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,40 +15,39 @@ use crate::mechanism::Mechanism;
 use crate::properties::{Properties, SettingError};
 use crate::tls::{self, Tls};
 
-/// No answer before the login comes near.
+/// Far larger than any response before authentication.
 const ANSWER_BYTES_MAX: u32 = 1 << 20;
 
-/// A connection, with TLS or without. What is written has to be flushed.
+/// A plaintext or TLS connection. Writes must be flushed.
 pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send + Sync {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + Sync> Stream for S {}
 
-/// A connection on which the broker takes requests.
+/// A connection that is ready for Kafka requests.
 pub struct Secured {
     /// The connection.
     pub stream: Box<dyn Stream>,
-    /// Its session, where there is SASL.
+    /// The SASL session, if SASL is used.
     pub session: Option<Session>,
-    /// What the broker answered to ApiVersions.
+    /// The broker's ApiVersions response.
     pub offered: ApiVersionsResponse,
 }
 
-/// How connections to the brokers of one cluster are secured. It prints without its secrets.
+/// The TLS and SASL settings for one cluster. `Display` and `Debug` omit secrets.
 pub struct Connector {
     tls: Option<Tls>,
     mechanism: Option<Arc<Mechanism>>,
-    /// What every broker's certificate is to say, whatever its address.
+    /// The name expected in every broker's certificate, instead of its host name.
     name: Option<String>,
-    /// By address: refusals that no success has followed.
+    /// The last rejection by each broker address, cleared by a successful connection.
     refusals: Mutex<BTreeMap<String, String>>,
 }
 
 impl Connector {
-    /// Takes the settings of TLS and SASL, and reads the files that they name; `None` for
-    /// `security.protocol=PLAINTEXT`.
+    /// Consumes the TLS and SASL settings and reads their files. Returns `None` for `PLAINTEXT`.
     ///
     /// # Errors
-    /// The first that is wrong or missing.
+    /// The first invalid or missing setting.
     pub fn take(properties: &mut Properties) -> Result<Option<Self>, SettingError> {
         if let Some(set) = properties.take(&["config.providers"]) {
             return Err(
@@ -75,7 +74,7 @@ impl Connector {
         Ok((tls || sasl).then_some(connector))
     }
 
-    /// For brokers whose certificate was made before they had addresses.
+    /// Expects `name` in certificates, for those issued before the brokers had addresses.
     #[must_use]
     pub fn expecting(self, name: &str) -> Self {
         Self {
@@ -84,7 +83,7 @@ impl Connector {
         }
     }
 
-    /// The same as far as TLS goes, which is enough to see whether a broker is alive.
+    /// A copy without SASL. TLS alone is enough for a liveness probe.
     #[must_use]
     pub fn without_login(&self) -> Self {
         Self {
@@ -95,16 +94,16 @@ impl Connector {
         }
     }
 
-    /// Whether it speaks TLS.
+    /// Whether TLS is enabled.
     #[must_use]
     pub fn has_tls(&self) -> bool {
         self.tls.is_some()
     }
 
-    /// Secures a connection to that host and port. Each step has `within`.
+    /// Secures a connection to that host and port. `within` is the timeout of each step.
     ///
     /// # Errors
-    /// Why not, as a sentence about the broker.
+    /// The reason, worded as a sentence about the broker.
     pub async fn secure(
         &self,
         stream: Box<dyn Stream>,
@@ -121,7 +120,7 @@ impl Connector {
         secured
     }
 
-    /// The refusals since the last call that no success with the same broker has followed.
+    /// Drains the rejections that no successful connection to the same broker has followed.
     pub fn take_refusals(&self) -> Vec<String> {
         let refusals = std::mem::take(&mut *self.refusals()).into_iter();
         refusals
@@ -150,7 +149,7 @@ impl Connector {
                     .map_err(|_| Failure::Silent("the handshake of TLS"))??,
             );
         }
-        // Also without SASL: in TLS 1.3 a client learns only now that its certificate is refused.
+        // Sent even without SASL: in TLS 1.3, a rejected client certificate only shows now.
         let request = login::frame(&ApiVersionsRequest::default(), 0);
         let offered: ApiVersionsResponse = login::listing(
             &exchange(&mut stream, "ApiVersions", &request, within).await?,
@@ -199,7 +198,7 @@ async fn exchange(
             stream.flush().await
         }
         .await;
-        // Who has hung up may have said why.
+        // Read even if the write failed: the peer may have sent an alert before closing.
         let length = stream.read_u32().await.map_err(failed)?;
         sent.map_err(failed)?;
         if length > ANSWER_BYTES_MAX {

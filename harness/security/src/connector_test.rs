@@ -48,7 +48,7 @@ fn acceptor(issued: &Issued, clients: Option<&Authority>) -> TlsAcceptor {
     .into()
 }
 
-/// A broker that answers each message of SASL with what `says` makes of the request.
+/// A mock broker that responds to each SASL message with `respond(request)`.
 async fn serve(mut stream: impl Stream, says: fn(&str) -> String) {
     while let Ok(length) = stream.read_u32().await {
         let mut request = vec![0; length as usize];
@@ -228,7 +228,7 @@ async fn stores_are_read_as_openssl_and_keytool_write_them() {
             .output()
             .unwrap();
         if made.status.code() == Some(127) {
-            // Past the capture of a test's output.
+            // Bypasses the capture of test output.
             std::io::Write::write_all(
                 &mut std::io::stderr(),
                 format!("SKIPPED: no program for `{command}`\n").as_bytes(),

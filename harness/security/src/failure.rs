@@ -1,21 +1,21 @@
 //! Why a connection could not be secured.
 
-/// What trying again may mend is told from what it will not.
+/// A connection failure. The variants separate permanent from retriable failures.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
-    /// One side does not accept the other: why, and the mend.
+    /// One side rejected the other. Holds the reason and the fix.
     #[error("{0}")]
     Refused(String),
-    /// The connection ended, as that to a broker does which dies.
+    /// The connection closed, for example because the broker died.
     #[error("{0}")]
     Broken(String),
-    /// There was no answer to this in time.
+    /// The named step timed out.
     #[error("no answer to {0}")]
     Silent(&'static str),
 }
 
 impl Failure {
-    /// Where what was read as the length of an answer is the beginning of an alert of TLS.
+    /// Detects a response length that is really the start of a TLS alert.
     #[must_use]
     pub fn of_length(length: u32) -> Option<Self> {
         let why = "it speaks TLS; set security.protocol to SSL or SASL_SSL (--client-config-file)";

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 const FORM: &str = "it is not `LoginModule required name=\"value\" ...;` (a line that goes on ends in a backslash)";
 
-/// The options of the login module, or what is wrong with them, without quoting any.
+/// Parses the login module's options. Errors never quote them.
 pub fn options(text: &str) -> Result<BTreeMap<String, String>, &'static str> {
     let mut rest = text;
     let (_module, flag) = (word(&mut rest)?, word(&mut rest)?.to_ascii_lowercase());
@@ -20,7 +20,7 @@ pub fn options(text: &str) -> Result<BTreeMap<String, String>, &'static str> {
     Ok(options)
 }
 
-/// Takes a word, bare or quoted, and the space around it.
+/// Consumes a bare or quoted word and the surrounding whitespace.
 fn word(rest: &mut &str) -> Result<String, &'static str> {
     let text = rest.trim_start();
     let mut chars = text.chars();

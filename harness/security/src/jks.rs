@@ -1,8 +1,8 @@
-//! Java's own key store, JKS: a list of entries, and a digest of the password and all of them.
+//! Java's JKS key store format: a list of entries, and a digest of the password and the entries.
 
 use ring::digest::{Digest, SHA1_FOR_LEGACY_USE_ONLY, SHA1_OUTPUT_LEN, digest};
 
-/// What such a file begins with, its version included.
+/// The file's magic number and version.
 pub const MAGIC: [u8; 8] = [0xFE, 0xED, 0xFE, 0xED, 0, 0, 0, 2];
 
 const DAMAGED: &str = "it is a damaged JKS store";
@@ -14,7 +14,7 @@ pub struct Entry<'a> {
     pub certificates: Vec<&'a [u8]>,
 }
 
-/// Without a password the digest is not compared, as in Java.
+/// Parses a store. As in Java, the digest is not verified without a password.
 pub fn entries<'a>(
     bytes: &'a [u8],
     password: Option<&str>,
@@ -31,7 +31,7 @@ pub fn entries<'a>(
     }
 }
 
-/// A salt, the key under a stream of digests, and a digest of the key; `None`: a wrong password.
+/// Decrypts a key (salt, key XOR a digest stream, checksum). `None` means a wrong password.
 pub fn unprotect(data: &[u8], password: &str) -> Option<Vec<u8>> {
     let (salt, rest) = data.split_first_chunk::<SHA1_OUTPUT_LEN>()?;
     let (covered, sum) = rest.split_last_chunk::<SHA1_OUTPUT_LEN>()?;

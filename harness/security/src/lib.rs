@@ -1,10 +1,10 @@
-//! A Kafka client's side of TLS and SASL. Nothing here knows the harness.
+//! TLS and SASL for a Kafka client. This crate does not depend on the harness.
 //!
-//! * [`Properties`]: a `client.properties`, by Java's names or librdkafka's
-//! * [`Connector`]: what they come to; it secures a connection, and says why it was refused
-//! * [`Login`]: the requests of SASL, apart from whoever carries them
-//! * [`Authority`]: certificates for a cluster that lives for one run
-//! * [`secrets`]: which settings are secret, and text without them
+//! * [`Properties`]: a `client.properties`, with Java's or librdkafka's names
+//! * [`Connector`]: secures a connection with those settings, and explains rejections
+//! * [`Login`]: the SASL exchange, independent of the transport
+//! * [`Authority`]: issues certificates for a single run's cluster
+//! * [`secrets`]: identifies and redacts secrets
 
 mod authority;
 mod connector;

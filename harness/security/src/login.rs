@@ -1,5 +1,5 @@
-//! SASL in Kafka's requests: SaslHandshake, then SaslAuthenticate until both sides are content.
-//! Whoever has the connection carries them, at its start or between other requests (KIP-368).
+//! Kafka's SASL exchange: SaslHandshake, then SaslAuthenticate until it completes. The caller sends
+//! the requests, on connecting or to re-authenticate (KIP-368).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,10 +17,10 @@ use crate::failure::Failure;
 use crate::mechanism::{Credentials, Mechanism};
 use crate::secrets;
 
-/// Of the numbers that Java's clients keep for SASL.
+/// One of the correlation ids that Java clients reserve for SASL.
 const CORRELATION: i32 = i32::MAX - 1;
 
-/// A request without its length.
+/// Encodes a request without its length prefix.
 pub(crate) fn frame<R: Request>(request: &R, version: i16) -> Bytes {
     let mut frame = BytesMut::new();
     RequestHeader::default()
@@ -34,14 +34,14 @@ pub(crate) fn frame<R: Request>(request: &R, version: i16) -> Bytes {
     frame.freeze()
 }
 
-/// The answer to a [`frame`].
+/// Decodes the response to a [`frame`].
 fn answer<M: Decodable>(frame: &[u8], version: i16) -> Result<M, Failure> {
     let body = frame.strip_prefix(&CORRELATION.to_be_bytes());
     body.and_then(|mut body| M::decode(&mut body, version).ok())
         .ok_or_else(foreign)
 }
 
-/// An answer that is an error code and a list, for which the decoder makes room unseen.
+/// Decodes an error code and a list. Bounds the list's length, which the decoder allocates blindly.
 pub(crate) fn listing<M: Decodable>(frame: &[u8], version: i16) -> Result<M, Failure> {
     match frame.get(6..8) {
         Some([0, 0]) => answer(frame, version),
@@ -53,10 +53,10 @@ pub(crate) fn foreign() -> Failure {
     Failure::Refused("its answer is not of Kafka's protocol; see to the port".to_owned())
 }
 
-/// For how long a broker knows who is on one connection.
+/// The SASL session of one connection, and when to re-authenticate.
 pub struct Session {
     mechanism: Arc<Mechanism>,
-    /// Of SaslAuthenticate.
+    /// The SaslAuthenticate version.
     version: i16,
     renew_at: Option<Instant>,
 }
@@ -70,16 +70,16 @@ impl Session {
         }
     }
 
-    /// Whether it is time to log in again: soon the broker hangs up on any other request.
+    /// Whether to re-authenticate now. After expiry, any other request closes the connection.
     #[must_use]
     pub fn is_due(&self) -> bool {
         self.renew_at.is_some_and(|at| at <= Instant::now())
     }
 
-    /// Begins a login, with its first request.
+    /// Starts a login, and returns it with its first request.
     ///
     /// # Errors
-    /// Where no token can be had.
+    /// If no OAuth token can be obtained.
     pub async fn login(&mut self) -> Result<(Login<'_>, Bytes), Failure> {
         let Mechanism {
             name,
@@ -110,21 +110,21 @@ impl Session {
     }
 }
 
-/// A login under way. Requests and answers are frames without their length.
+/// A login in progress. Requests and responses are frames without a length prefix.
 pub struct Login<'a> {
     session: &'a mut Session,
     nonce: String,
     /// The client's first message, until it is sent.
     first: Option<String>,
-    /// What a broker that knows the password says last.
+    /// The expected SCRAM server signature.
     signature: Option<String>,
 }
 
 impl Login<'_> {
-    /// Takes an answer, and gives the next request; none when the client is logged in.
+    /// Handles a response. Returns the next request, or `None` once authenticated.
     ///
     /// # Errors
-    /// Where one side does not accept the other.
+    /// If one side rejects the other.
     pub fn hear(&mut self, frame: &[u8]) -> Result<Option<Bytes>, Failure> {
         if let Some(first) = self.first.take() {
             self.agreed(&listing(frame, 1)?)?;
@@ -151,7 +151,7 @@ impl Login<'_> {
                     "SCRAM: it does not prove that it knows the password".to_owned(),
                 ));
             }
-            // A token is refused by a challenge, without an error code.
+            // The broker rejects a token with a challenge, not an error code.
             (Credentials::Bearer(_), _) if !said.is_empty() => return Err(self.refused(&said)),
             (Credentials::Plain(_) | Credentials::Scram(_) | Credentials::Bearer(_), _) => {}
         }

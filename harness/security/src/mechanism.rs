@@ -1,23 +1,22 @@
-//! Which mechanism of SASL the settings ask for, and with whose credentials.
+//! Selects the SASL mechanism and credentials from the settings.
 
 use crate::jaas;
 use crate::oauth::Bearer;
 use crate::properties::{Properties, Property, SettingError};
 use crate::scram::{Hash, Scram};
 
-/// How a client proves who it is.
 pub enum Credentials {
-    /// The one message of PLAIN.
+    /// The single SASL/PLAIN message.
     Plain(String),
     Scram(Box<Scram>),
     Bearer(Box<Bearer>),
 }
 
-/// A mechanism, ready to be used.
+/// A SASL mechanism with its credentials.
 pub struct Mechanism {
-    /// As in SaslHandshake.
+    /// The name sent in SaslHandshake.
     pub name: String,
-    /// Where the credentials are written.
+    /// Where the credentials are configured.
     pub place: String,
     pub credentials: Credentials,
 }
@@ -37,7 +36,7 @@ const SORTS: [(&str, Sort); 4] = [
 ];
 
 impl Mechanism {
-    /// Takes the settings of SASL, which `protocol` asks for.
+    /// Consumes the SASL settings that `protocol` requires.
     pub fn take(properties: &mut Properties, protocol: &Property) -> Result<Self, SettingError> {
         let named = properties.take(&["sasl.mechanism"]).ok_or_else(|| {
             protocol.wrong(

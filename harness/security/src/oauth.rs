@@ -1,4 +1,4 @@
-//! OAUTHBEARER (RFC 7628): where tokens come from, and the message that carries one.
+//! OAUTHBEARER (RFC 7628): token sources, and the client message that carries a token.
 
 use std::path::PathBuf;
 
@@ -13,33 +13,33 @@ const UNSIGNED_SECONDS: i64 = 3600;
 
 enum Source {
     Given(String),
-    /// Read for each login: somebody else renews it.
+    /// Read at each login, because another process renews it.
     File(PathBuf),
     Endpoint(Box<TokenEndpoint>),
-    /// Made here, for brokers that are set up for development.
+    /// An unsecured JWT created locally, for development brokers.
     Unsigned {
         subject: String,
         scope: Option<String>,
     },
 }
 
-/// Somebody who has tokens.
+/// A token source with its SASL extensions.
 pub struct Bearer {
     source: Source,
     /// `name=value`
     extensions: Vec<String>,
-    /// Where the source is named.
+    /// Where the source is configured.
     pub place: String,
 }
 
 impl Bearer {
-    /// Takes the settings of `mechanism`; `options` are those of Java's login module.
+    /// Consumes the OAUTHBEARER settings. `options` are those of the JAAS login module.
     pub fn take(
         properties: &mut Properties,
         mut options: Properties,
         mechanism: &Property,
     ) -> Result<Self, SettingError> {
-        // Which way is meant follows from what else is set.
+        // Ignored: the token source follows from the other settings.
         for name in [
             "sasl.oauthbearer.method",
             "sasl.login.callback.handler.class",
@@ -108,7 +108,7 @@ impl Bearer {
         })
     }
 
-    /// The client's message, or why there is no token.
+    /// Builds the client's message, or returns why there is no token.
     pub async fn message(&self) -> Result<String, String> {
         let token = match &self.source {
             Source::Given(token) => token.clone(),
@@ -131,7 +131,7 @@ impl Bearer {
 }
 
 fn unsigned(subject: &str, scope: Option<&str>) -> String {
-    // A minute ago: a broker whose clock is behind refuses what is issued in its future.
+    // Backdated, because a broker with a slow clock rejects tokens issued in its future.
     let issued = jiff::Timestamp::now().as_second() - 60;
     let mut claims = json!({"sub": subject, "iat": issued, "exp": issued + UNSIGNED_SECONDS});
     if let Some(scope) = scope {

@@ -1,4 +1,4 @@
-//! Settings of a client, each with the place that it came from. No error quotes a value.
+//! Client settings, each with its origin. Errors never quote a value.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -6,8 +6,7 @@ use std::path::{Path, PathBuf};
 
 use crate::secrets;
 
-/// Names that Java does not have. A file with one of them is read as kcat reads it: a backslash
-/// is a character like any other.
+/// Names unique to librdkafka. A file with one is parsed as kcat does, without backslash escapes.
 const LIBRDKAFKAS: [&str; 6] = [
     "sasl.username",
     "sasl.password",
@@ -17,7 +16,7 @@ const LIBRDKAFKAS: [&str; 6] = [
     "ssl.key.location",
 ];
 
-/// What is wrong with a setting: its place, its name, and the mend.
+/// An invalid setting: its origin, its name, and the fix.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct SettingError(pub String);
@@ -34,12 +33,12 @@ pub struct Property {
 }
 
 impl Property {
-    /// An error about it.
+    /// Creates an error about this setting.
     pub fn wrong(&self, what: impl Display) -> SettingError {
         SettingError(format!("{}: {}: {what}", self.place, self.key))
     }
 
-    /// Its name; its place where that is no setting's, but perhaps a password on a line of its own.
+    /// The name to display, or the origin if the name looks like a password on a line of its own.
     #[must_use]
     pub fn shown(&self) -> &str {
         let usual = |c: char| c.is_ascii_lowercase() || "._".contains(c);
@@ -49,7 +48,7 @@ impl Property {
         }
     }
 
-    /// What its value stands for, in whatever case it is written.
+    /// Looks the value up in `choices`, ignoring case.
     pub(crate) fn one_of<T: Copy>(&self, choices: &[(&str, T)]) -> Result<T, SettingError> {
         let found = choices
             .iter()
@@ -64,16 +63,16 @@ impl Property {
     }
 }
 
-/// Settings, from which each reader takes its own: what is left, nobody has used.
+/// A set of settings. Each component removes those it uses, so the remainder is unused.
 #[derive(Default)]
 pub struct Properties {
     all: BTreeMap<String, Property>,
-    /// Where files with relative names are looked for, in this order.
+    /// The search path for relative file names.
     dirs: Vec<PathBuf>,
 }
 
 impl Properties {
-    /// None yet, for somebody whose working directory is `dir`.
+    /// Creates an empty set whose working directory is `dir`.
     #[must_use]
     pub fn within(dir: &Path) -> Self {
         Self {
@@ -82,7 +81,7 @@ impl Properties {
         }
     }
 
-    /// None yet, with files in the same places.
+    /// Creates an empty set with the same search path.
     pub(crate) fn sibling(&self) -> Self {
         Self {
             all: BTreeMap::new(),
@@ -90,10 +89,10 @@ impl Properties {
         }
     }
 
-    /// Adds those of a file.
+    /// Adds the settings of a file.
     ///
     /// # Errors
-    /// Where it cannot be read, or is no text.
+    /// If the file is unreadable or not text.
     pub fn read(&mut self, path: &Path) -> Result<(), SettingError> {
         let (name, found) = (path.display().to_string(), self.locate(path));
         let bytes = std::fs::read(&found)
@@ -102,10 +101,10 @@ impl Properties {
         self.parse(&name, &text_of(&bytes))
     }
 
-    /// Adds those of a text, as `java.util.Properties` reads it.
+    /// Adds the settings of a text in `java.util.Properties` syntax.
     ///
     /// # Errors
-    /// Where it is none of settings.
+    /// If the text is malformed.
     pub fn parse(&mut self, name: &str, text: &str) -> Result<(), SettingError> {
         if text.contains('\0') || text.starts_with("-----BEGIN") {
             return Err(SettingError(format!(
@@ -146,10 +145,10 @@ impl Properties {
         Ok(())
     }
 
-    /// Sets one, in place of an earlier one of that name.
+    /// Sets a value, replacing any earlier one.
     pub fn set(&mut self, place: &str, key: &str, value: &str) {
         secrets::remember_setting(key, value);
-        // librdkafka has two names for it, and the later one is to win.
+        // librdkafka has two names for this setting, and the later one must win.
         let key = if key == "sasl.mechanisms" {
             "sasl.mechanism"
         } else {
@@ -163,7 +162,7 @@ impl Properties {
         self.all.insert(key.to_owned(), property);
     }
 
-    /// Takes the first of these names that has a value.
+    /// Removes and returns the first of these settings that is not empty.
     pub(crate) fn take(&mut self, names: &[&str]) -> Option<Property> {
         names.iter().find_map(|name| {
             self.take_even_empty(name)
@@ -175,7 +174,8 @@ impl Properties {
         self.all.remove(name)
     }
 
-    /// Where a file is: in the working directory, as for Kafka's tools, or beside the settings.
+    /// Resolves a path against the working directory, as Kafka's tools do, then the settings
+    /// file's.
     pub(crate) fn locate(&self, path: &Path) -> PathBuf {
         let mut places = self.dirs.iter().map(|dir| dir.join(path));
         places
@@ -183,13 +183,13 @@ impl Properties {
             .unwrap_or_else(|| path.to_owned())
     }
 
-    /// What nobody has taken.
+    /// The unused settings.
     pub fn rest(self) -> impl Iterator<Item = Property> {
         self.all.into_values()
     }
 }
 
-/// UTF-8 or UTF-16 as editors save them; else Latin-1, which Java takes all properties for.
+/// Decodes UTF-8, or UTF-16 with a BOM. Falls back to Latin-1, Java's encoding for properties.
 pub(crate) fn text_of(bytes: &[u8]) -> String {
     let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
         let units: Vec<u16> = rest.as_chunks().0.iter().copied().map(unit).collect();

@@ -1,4 +1,4 @@
-//! The client of SCRAM (RFC 5802) as Kafka has it: no channel binding, and no SASLprep.
+//! A SCRAM client (RFC 5802) as in Kafka: no channel binding, and no SASLprep.
 
 use std::num::NonZeroU32;
 use std::sync::{Mutex, PoisonError};
@@ -6,10 +6,9 @@ use std::sync::{Mutex, PoisonError};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use ring::{digest, hmac, pbkdf2};
 
-/// Fewer would make the proof cheap to guess a password from; more would hold the client up.
+/// Fewer would make it cheap to brute-force the password; more would stall the client.
 const ITERATIONS: std::ops::RangeInclusive<u32> = 4096..=1_000_000;
 
-/// The hash function of a mechanism.
 #[derive(Clone, Copy)]
 pub enum Hash {
     Sha256,
@@ -22,14 +21,14 @@ struct Salted {
     key: hmac::Key,
 }
 
-/// A user and its password.
+/// SCRAM credentials.
 pub struct Scram {
     hash: Hash,
     user: String,
     password: String,
-    /// They are those of a delegation token.
+    /// The credentials are a delegation token.
     token: bool,
-    /// Salting is slow on purpose, and after a fault all clients connect at once.
+    /// Cached, because salting is slow by design and all clients reconnect at once after a fault.
     salted: Mutex<Option<Salted>>,
 }
 
@@ -55,7 +54,7 @@ impl Scram {
         format!("n,,{}", self.bare(nonce))
     }
 
-    /// The client's last message, and what a server that knows the password answers to it.
+    /// Returns the client's final message and the expected server signature.
     pub fn last(&self, nonce: &str, challenge: &str) -> Result<(String, String), &'static str> {
         let field = |name: &str| {
             challenge

@@ -1,8 +1,8 @@
-//! Which settings are secret, and text without secrets.
+//! Identifies and redacts secrets.
 //!
-//! What we write ourselves leaves a value out because of its name ([`is_secret`], [`masked`]). What
-//! others wrote is searched for the values that this process has met ([`hide`]). The second is not
-//! for our own output: a password such as `broker` would ruin it, and be given away by the gaps.
+//! Our own output omits values by their setting's name ([`is_secret`], [`masked`]). Other programs'
+//! output is searched for the secrets seen so far ([`hide`]). Do not search our own output: a
+//! password such as `broker` would garble it, and the gaps would reveal the password.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -10,10 +10,10 @@ use std::sync::{Mutex, PoisonError};
 
 use ring::rand::{SecureRandom as _, SystemRandom};
 
-/// What stands in the place of a secret, as in Kafka's own logs.
+/// The placeholder for a secret, as in Kafka's logs.
 pub const HIDDEN: &str = "[hidden]";
 
-/// How names of secrets end, written in small letters without separators.
+/// Suffixes of secret names, in lowercase without separators.
 const ENDINGS: [&str; 19] = [
     "password",
     "passwd",
@@ -35,7 +35,7 @@ const ENDINGS: [&str; 19] = [
     "apikey",
     "userinfo",
 ];
-/// A shorter value is in every text.
+/// Shorter values would match almost any text.
 const SEARCHED_BYTES_MIN: usize = 4;
 
 static KNOWN: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
@@ -45,14 +45,14 @@ static KNOWN: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 pub fn is_secret(name: &str) -> bool {
     let mut letters = name.to_ascii_lowercase();
     letters.retain(|c| c.is_ascii_alphabetic());
-    // `user_alice` is the password of alice to a broker's PlainLoginModule.
+    // In a broker's PlainLoginModule, `user_alice` holds alice's password.
     name.starts_with("user_") || ENDINGS.iter().any(|ending| letters.ends_with(ending))
 }
 
-/// 192 random bits in hexadecimal, of the system and not of any seed.
+/// Returns 192 random bits in hexadecimal, from the system and independent of any seed.
 ///
 /// # Panics
-/// Where the system has no random numbers.
+/// If the system's random number generator fails.
 #[must_use]
 pub fn random() -> String {
     let mut bytes = [0; 24];
@@ -62,7 +62,7 @@ pub fn random() -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// From now on [`hide`] looks for this.
+/// Registers a secret for [`hide`].
 pub fn remember(secret: &str) {
     if secret.len() >= SEARCHED_BYTES_MIN && secret != HIDDEN {
         KNOWN
@@ -72,7 +72,7 @@ pub fn remember(secret: &str) {
     }
 }
 
-/// Remembers what is secret of a setting, and says whether anything is.
+/// Registers the secrets in a setting, and returns whether there are any.
 pub fn remember_setting(key: &str, value: &str) -> bool {
     let secret = is_secret(key) && !value.is_empty();
     if secret {
@@ -81,15 +81,15 @@ pub fn remember_setting(key: &str, value: &str) -> bool {
     remember_in(value) || secret
 }
 
-/// Remembers the secrets in a command or a file (`NAME=value`, `--name value`,
-/// `scheme://user:password@`), and says whether there are any.
+/// Registers the secrets in a command or a file (`NAME=value`, `--name value`,
+/// `scheme://user:password@`), and returns whether there are any.
 pub fn remember_in(text: &str) -> bool {
     let found = find(text);
     found.iter().for_each(|at| remember(&text[at.clone()]));
     !found.is_empty()
 }
 
-/// Each line up to its first secret: in what is malformed nobody knows where that ends.
+/// Cuts each line at its first secret, because the end of a malformed secret is unknown.
 #[must_use]
 pub fn masked(text: &str) -> String {
     let line = |line: &str| match assigned(line).chain(in_urls(line)).map(|at| at.start).min() {
@@ -99,10 +99,10 @@ pub fn masked(text: &str) -> String {
     text.split('\n').map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// Puts stars in the place of every remembered secret, and says whether there was one.
+/// Overwrites every registered secret with asterisks, and returns whether there was one.
 pub fn hide(bytes: &mut [u8]) -> bool {
     let known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
-    // All are found before any is hidden: one may be a part of another.
+    // Find all before overwriting any, because one secret may contain another.
     let mut found = Vec::new();
     for secret in known.iter() {
         found.extend(memchr::memmem::find_iter(bytes, secret).map(|at| at..at + secret.len()));
@@ -119,7 +119,7 @@ pub fn hidden(text: &str) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// `$NAME` only says where a secret is.
+/// Finds the secrets in a text. A `$NAME` reference is not itself a secret.
 fn find(text: &str) -> Vec<Range<usize>> {
     let is_itself =
         |at: &Range<usize>| !text[at.clone()].starts_with('$') || text[..at.start].ends_with('\'');

@@ -1,4 +1,4 @@
-//! Certificates and keys out of PEM, DER, PKCS #12 and JKS, told apart by what is in them.
+//! Reads certificates and keys from PEM, DER, PKCS #12 and JKS, detecting the format by content.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use p12_keystore::{KeyStore, Pkcs12Archive, Pkcs12ImportPolicy};
@@ -13,7 +13,7 @@ const WRONG_KEY_PASSWORD: &str = "the key is encrypted, and ssl.key.password doe
 const OLD_CIPHER: &str =
     "the key is encrypted in an old way; `openssl pkcs8 -topk8 -v2 aes256` converts it";
 
-/// Certificates, of which the first is that of the key, if there is one.
+/// A certificate chain. If there is a key, its certificate comes first.
 pub type Chain = Vec<CertificateDer<'static>>;
 
 /// Every certificate in a store.
@@ -45,7 +45,7 @@ pub fn certificates(bytes: &[u8], password: Option<&str>) -> Result<Chain, Strin
     Ok(found.into_iter().map(CertificateDer::from).collect())
 }
 
-/// The first key in a store, and its certificates as far as they are there.
+/// The first private key in a store, with whatever certificates the store has for it.
 pub fn key(
     bytes: &[u8],
     password: Option<&str>,
@@ -115,8 +115,7 @@ fn encrypted(der: &[u8]) -> Result<(&[u8], &[u8]), String> {
     parts().map_err(|error| format!("its key is damaged ({error})"))
 }
 
-/// Labels and contents. As the value of a property PEM has lost its lines, which the readers of
-/// libraries insist on.
+/// Parses PEM into labels and contents. PEM libraries need line breaks, which properties lose.
 fn pem(bytes: &[u8]) -> Result<Vec<(String, Vec<u8>)>, &'static str> {
     const DAMAGED: &str = "its PEM is damaged or cut short";
     let text = text_of(bytes).replace("\\n", "\n");

@@ -1,4 +1,4 @@
-//! TLS as the `ssl.*` settings ask for it, and its errors in an operator's words.
+//! Configures TLS from the `ssl.*` settings, and translates its errors for operators.
 
 use std::io;
 use std::path::Path;
@@ -21,16 +21,15 @@ use crate::properties::{Properties, Property, SettingError};
 use crate::stores::{self, Chain};
 use crate::verifier::{Checks, Verifier, in_force};
 
-/// Whom a client trusts, and who it is.
+/// A client's trust store and identity.
 #[derive(Clone)]
 pub struct Tls {
     connector: TlsConnector,
-    /// For people.
+    /// A summary for display.
     pub described: String,
 }
 
 impl Tls {
-    /// Takes the settings of TLS.
     pub fn take(properties: &mut Properties) -> Result<Self, SettingError> {
         let (checks, identity) = (checks(properties)?, identity(properties)?);
         let described = format!(
@@ -62,7 +61,7 @@ impl Tls {
         })
     }
 
-    /// Shakes hands with the server that is to be `host`.
+    /// Performs the TLS handshake, expecting a certificate for `host`.
     pub async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         host: &str,
@@ -106,7 +105,7 @@ fn versions(
     Ok(versions.into_iter().map(|(_, version)| version).collect())
 }
 
-/// Reads what a setting holds, or what is in the file or the files of the directory that it names.
+/// Reads a setting's inline value, or the file or directory that it names.
 fn open<T>(
     properties: &Properties,
     set: &Property,
@@ -130,7 +129,7 @@ fn open<T>(
 }
 
 fn trusted(properties: &mut Properties) -> Result<Chain, SettingError> {
-    // What a store is, it says itself.
+    // Ignored: the store's type is detected from its content.
     properties.take(&["ssl.truststore.type"]);
     let password = properties
         .take(&["ssl.truststore.password"])
@@ -187,14 +186,14 @@ fn identity(properties: &mut Properties) -> Result<Option<CertifiedKey>, Setting
         store.wrong("the key is none of RSA (2048 to 4096 bits), P-256, P-384, Ed25519")
     })?;
     let certified = CertifiedKey::new(chain, key);
-    // Whatever else rustls dislikes about it is for the broker to judge.
+    // Leave any other objection of rustls to the broker.
     if certified.keys_match() == Err(InconsistentKeys::KeyMismatch.into()) {
         return Err(store.wrong("the key is not that of the client's certificate"));
     }
     Ok(Some(certified))
 }
 
-/// What an error of a connection means that came during `what`.
+/// Classifies an I/O error that occurred during the step `what`.
 pub fn failure(what: &str, error: &io::Error) -> Failure {
     let Some(error) = error
         .get_ref()
@@ -215,7 +214,7 @@ pub fn failure(what: &str, error: &io::Error) -> Failure {
         ) => format!(
             "it wants a client certificate that it trusts ({alert:?}); see to ssl.keystore.location or ssl.certificate.location"
         ),
-        // So says a broker that is being shut down.
+        // A broker sends these while shutting down.
         Error::AlertReceived(
             alert @ (Alert::UserCanceled | Alert::CloseNotify | Alert::InternalError),
         ) => {
@@ -228,7 +227,7 @@ pub fn failure(what: &str, error: &io::Error) -> Failure {
     })
 }
 
-/// The end of a sentence about a certificate.
+/// Describes a certificate error, as the end of a sentence about the certificate.
 fn unbelieved(error: &CertificateError) -> String {
     const UNTRUSTED: &str = "is not signed by an authority that is trusted; name that in ssl.truststore.location or ssl.ca.location";
     let date = |time: &UnixTime| {
@@ -246,7 +245,7 @@ fn unbelieved(error: &CertificateError) -> String {
             expected,
             presented,
         } => {
-            // They come as `DnsName("a")` and `IpAddress(b)`.
+            // rustls formats the names as `DnsName("a")` and `IpAddress(b)`.
             let names: Vec<&str> = presented
                 .iter()
                 .map(|name| {

@@ -1,4 +1,4 @@
-//! Tokens of an identity provider, by the grant `client_credentials` (RFC 6749, 4.4).
+//! Fetches tokens from an identity provider with the `client_credentials` grant (RFC 6749, 4.4).
 
 use std::error::Error;
 use std::time::Duration;
@@ -20,9 +20,9 @@ use crate::tls::Tls;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 const ANSWER_BYTES_MAX: usize = 1 << 20;
-/// Where the provider does not say how long a token lasts.
+/// The token lifetime if the provider gives none.
 const USUAL_SECONDS: u64 = 60;
-/// A provider that failed is left alone for so long, however many clients connect.
+/// The backoff after a failed request, shared by all connections.
 const REST: Duration = Duration::from_secs(2);
 
 type Anyhow<T> = Result<T, Box<dyn Error + Send + Sync>>;
@@ -42,7 +42,7 @@ pub struct TokenEndpoint {
 }
 
 impl TokenEndpoint {
-    /// Takes what is needed to ask at `url`; `options` are those of Java's login module.
+    /// Consumes the settings for the endpoint `url`. `options` are those of the JAAS login module.
     pub fn take(
         properties: &mut Properties,
         options: &mut Properties,
@@ -78,7 +78,7 @@ impl TokenEndpoint {
                 utf8_percent_encode(&scope, NON_ALPHANUMERIC)
             ));
         }
-        // The provider has an authority of its own, which Java names in the login module.
+        // The provider has its own CA, which Java configures in the login module.
         for (theirs, ours) in [
             ("https.ca.location", "ssl.ca.location"),
             ("https.ca.pem", "ssl.ca.pem"),
@@ -119,7 +119,8 @@ impl TokenEndpoint {
         })
     }
 
-    /// A token with half of its life before it; an older one while the provider gives none.
+    /// Returns a token, refreshed at half its lifetime. Keeps an unexpired one if the refresh
+    /// fails.
     pub async fn token(&self) -> Result<String, String> {
         let mut held = self.held.lock().await;
         if let Some(held) = held.as_ref().filter(|held| Instant::now() < held.renew_at) {
@@ -165,7 +166,7 @@ impl TokenEndpoint {
     ) -> Anyhow<(String, Duration)> {
         let (mut sender, connection) =
             hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-        // It ends with the sender, and its errors come out of that.
+        // The task ends when `sender` is dropped, and its errors surface there.
         tokio::spawn(connection);
         let (head, body) = sender
             .send_request(self.request.clone())

@@ -1,6 +1,5 @@
-//! Whether a server's certificate is believed: as rustls says, and in two more cases in which Java
-//! and OpenSSL believe it. It may itself be in the trust store; and where it has no alternative
-//! names, its common name counts.
+//! Verifies server certificates as rustls does. Like Java and OpenSSL, it also accepts one that is
+//! itself in the trust store, and uses the common name if there are no subject alternative names.
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
@@ -40,7 +39,7 @@ impl Verifier {
     }
 }
 
-/// Whether a certificate holds at that time.
+/// Checks a certificate's validity period.
 pub fn in_force(certificate: &[u8], time: UnixTime) -> Result<(), CertificateError> {
     let (_, parsed) =
         parse_x509_certificate(certificate).map_err(|_| CertificateError::BadEncoding)?;

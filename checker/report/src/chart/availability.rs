@@ -1,4 +1,5 @@
-//! Gaps: when somebody waited for an acknowledgement and none came, by partition.
+//! The availability chart: per partition, the gaps in which a producer waited for an
+//! acknowledgement and got none.
 
 use checker_base::text::{clip, duration, plural};
 use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Shape, Words};

@@ -1,8 +1,8 @@
-//! Faults as bands behind a plot, with a labelled strip above it.
+//! Draws faults as bands behind a plot, with a labelled strip above it.
 //!
-//! Three shades tell how far a fault had come: asked for (faint), effective (tinted and hatched),
-//! healing (faint again, dotted edge). The strip repeats kind and number in words, as far as
-//! there is room; faults that overlap in time get strips of their own.
+//! Three shades show a fault's stage: requested (faint), effective (tinted and hatched), healing
+//! (faint, dotted edge). The strip shows the kind and number if there is room. Overlapping faults
+//! get separate strips.
 
 use checker_base::text::clip;
 use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Scene, Shape, Words};
@@ -11,12 +11,12 @@ use super::{Timeline, span};
 use crate::data::faults::Fault;
 
 const STRIP: f64 = 15.0;
-/// Faults that overlap deeper than this share the last strip.
+/// The maximum number of strips. Further overlapping faults share the last one.
 const MOST_STRIPS: usize = 3;
-/// With more faults than this, bands have no words of their own.
+/// With more faults than this, bands have no labels.
 const APART: usize = 80;
 
-/// The strip of each fault (index by fault), as few as possible.
+/// Assigns each fault a strip, using as few as possible.
 #[must_use]
 pub fn rows(time: &Timeline<'_>) -> Vec<usize> {
     let mut busy_until = [i64::MIN; MOST_STRIPS];
@@ -43,7 +43,7 @@ pub fn height(rows: &[usize]) -> f64 {
     }
 }
 
-/// What a fault was, in one line.
+/// A fault's one-line tooltip.
 #[must_use]
 pub fn note(fault: &Fault, end: i64) -> String {
     let mut note = clip(&fault.label(), 80);
@@ -63,7 +63,7 @@ pub fn note(fault: &Fault, end: i64) -> String {
     note
 }
 
-/// Draws all bands behind the plot, and their strips from `top` on.
+/// Draws all bands behind the plot, and their strips starting at `top`.
 pub fn draw(scene: &mut Scene, time: &Timeline<'_>, plot: &Frame, rows: &[usize], top: f64) {
     if time.faults.len() > APART {
         plain(scene, time, plot, rows, top);
@@ -111,7 +111,7 @@ pub fn draw(scene: &mut Scene, time: &Timeline<'_>, plot: &Frame, rows: &[usize]
     }
 }
 
-/// Many faults: their effect as one tint, without words; the lanes have the details.
+/// Draws many faults as unlabelled tints. The lanes chart has the details.
 fn plain(scene: &mut Scene, time: &Timeline<'_>, plot: &Frame, rows: &[usize], top: f64) {
     for (fault, row) in time.faults.iter().zip(rows) {
         let Some(from) = fault.from() else {
@@ -136,7 +136,7 @@ fn plain(scene: &mut Scene, time: &Timeline<'_>, plot: &Frame, rows: &[usize], t
     }
 }
 
-/// From, until, strength, hatched: the stages of a fault.
+/// The stages of a fault, as (from, until, opacity, hatched).
 #[must_use]
 pub fn stages(fault: &Fault, end: i64) -> Vec<(i64, i64, f64, bool)> {
     let mut stages = Vec::new();
@@ -160,7 +160,7 @@ pub fn stages(fault: &Fault, end: i64) -> Vec<(i64, i64, f64, bool)> {
     stages
 }
 
-/// Upright lines where a fault takes effect and where it is healed.
+/// Draws vertical lines where a fault takes effect and where it is healed.
 fn edge(scene: &mut Scene, time: &Timeline<'_>, fault: &Fault, plot: &Frame, top: f64) {
     let ink = Ink::Fault(fault.ink());
     let edges = [(fault.from(), Dash::Solid), (fault.healed, Dash::Short)];

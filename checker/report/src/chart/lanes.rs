@@ -1,4 +1,4 @@
-//! The run at a glance: its phases, its faults in lanes by kind, and where anomalies lie.
+//! The run at a glance: its phases, its faults in lanes by kind, and the times of anomalies.
 
 use checker_base::text::{moment, plural};
 use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Mark, Shape, Words, font};
@@ -10,12 +10,12 @@ const ROW: f64 = 20.0;
 /// Faults of one kind that overlap get rows of their own, up to this many.
 const MOST_ROWS: usize = 4;
 
-/// One anomaly in time.
+/// An occurrence of an anomaly.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sighting {
-    /// When.
+    /// The time, in ns.
     pub time: i64,
-    /// What.
+    /// The anomaly type.
     pub anomaly: String,
 }
 
@@ -31,7 +31,7 @@ pub fn lanes(time: Timeline<'_>, sightings: &[Sighting]) -> Picture {
     called(("faults", "The run"), time, sightings)
 }
 
-/// The same under another identifier and title.
+/// Like [`lanes`], with the given identifier and title.
 #[must_use]
 pub fn called(
     (id, title): (&'static str, &str),
@@ -49,7 +49,7 @@ pub fn called(
         height: (rows + extra) as f64 * ROW,
         scale: None,
     };
-    // No bands behind the lanes: the lanes are the bands.
+    // The lanes already show the faults, so draw no bands behind them.
     let bare = Timeline {
         faults: &[],
         ..time
@@ -216,7 +216,7 @@ fn bar(chart: &mut Chart<'_>, fault: &Fault, top: f64, end: i64) {
     chart.scene.timed(label);
 }
 
-/// Sightings on the same 6 pixels share one mark, which says how many they are.
+/// Merges sightings within the same 6 pixels into one marker with a count.
 fn gathered(chart: &Chart<'_>, sightings: &[Sighting]) -> Vec<(i64, String)> {
     let mut sorted: Vec<&Sighting> = sightings.iter().collect();
     sorted.sort_by_key(|sighting| (sighting.time, sighting.anomaly.clone()));

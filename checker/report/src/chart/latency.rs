@@ -1,4 +1,4 @@
-//! Latency of writes: quantiles over time, and every operation as a mark.
+//! Write latency charts: quantiles over time, and a scatter plot of all operations.
 
 use checker_base::text::{count, duration};
 use checker_draw::{Dash, Fill, Ink, Mark, Point, Shape};
@@ -10,7 +10,7 @@ use super::{Chart, Head, Key, Picture, Readout, Sample, Timeline};
 use crate::data::Bins;
 use crate::data::latency::{Latency, Quantiles};
 
-/// A quantile: its name, how it is drawn, and how it is read.
+/// A quantile's name, colour, dash pattern and accessor.
 type Line = (&'static str, Ink, Dash, fn(&Quantiles) -> i64);
 
 const LINES: [Line; 4] = [
@@ -90,10 +90,10 @@ pub fn quantiles(time: Timeline<'_>, bins: &Bins, latency: &Latency) -> Picture 
     picture
 }
 
-/// Bins without a value between two with one, across which a line is drawn all the same.
+/// The maximum distance between two bins with values that a line still connects.
 const BRIDGE: usize = 2;
 
-/// The line of one quantile, broken where nothing was acknowledged for long.
+/// The line of one quantile, broken at long gaps without acknowledgements.
 fn parts(
     chart: &Chart<'_>,
     bins: &Bins,
@@ -117,7 +117,7 @@ fn parts(
     parts
 }
 
-/// The surface between the median and the 99th percentile.
+/// Fills the area between the median and the 99th percentile.
 fn spread(chart: &mut Chart<'_>, bins: &Bins, latency: &Latency) {
     let low = parts(chart, bins, latency, |q| q.p50);
     let high = parts(chart, bins, latency, |q| q.p99);
@@ -132,10 +132,10 @@ fn spread(chart: &mut Chart<'_>, bins: &Bins, latency: &Latency) {
     });
 }
 
-/// Marks closer than this to one of their kind are not drawn again, in CSS pixels.
+/// Markers of one kind closer than this, in CSS pixels, are drawn once.
 const CELL: f64 = 2.5;
 
-/// Every operation as a mark whose shape is its outcome.
+/// Draws every operation as a marker whose shape shows its outcome.
 #[must_use]
 pub fn raw(time: Timeline<'_>, latency: &Latency) -> Picture {
     let low = latency.points.iter().map(|p| p.took).filter(|t| *t > 0);

@@ -1,4 +1,4 @@
-//! Who led which partition when: one row per partition, one block per leader epoch.
+//! The leadership chart: one row per partition, one block per leader epoch.
 
 use checker_base::text::{clip, plural};
 use checker_draw::{Dash, Fill, Frame, Ink, Shape, Words};
@@ -45,7 +45,7 @@ pub fn leaders(time: Timeline<'_>, names: &Names<'_>, leaders: &Leaders) -> Pict
         chart.name_row(names.short(*key), top + ROW / 2.0);
         let mut drawn_to = f64::MIN;
         for reign in &leaders.keys[key.at()] {
-            // Blocks that would be slivers on slivers are left out: one stands for all of them.
+            // Of several adjacent very narrow blocks, draw only the first.
             let (x0, x1) = (chart.x(reign.from), chart.x(reign.until));
             if x1 - x0 >= SLIVER || x0 - drawn_to >= SLIVER {
                 block(&mut chart, names.full(*key), reign, top, &brokers);

@@ -9,11 +9,11 @@ use crate::data::Bins;
 /// A named series: values by bin.
 pub type Series = (String, Vec<Option<f64>>);
 
-/// How many have a line of their own: those with the highest values.
+/// The maximum number of lines. The series with the highest values are drawn.
 const APART: usize = 8;
 const DASHES: [Dash; 4] = [Dash::Solid, Dash::Long, Dash::Short, Dash::Dots];
 
-/// Those with the highest values first.
+/// Sorts series by their maximum, highest first.
 #[must_use]
 pub fn worst_first(mut series: Vec<Series>) -> Vec<Series> {
     let worst = |series: &Series| {
@@ -24,7 +24,7 @@ pub fn worst_first(mut series: Vec<Series>) -> Vec<Series> {
     series
 }
 
-/// What a picture of lines says of itself.
+/// The labels of a line chart.
 pub struct About<'a> {
     /// Identifier within the page.
     pub id: &'static str,
@@ -34,15 +34,15 @@ pub struct About<'a> {
     pub title: &'a str,
     /// What to look for.
     pub hint: &'a str,
-    /// Of the values.
+    /// The unit of the values.
     pub unit: &'static str,
     /// What it shows, in a sentence.
     pub summary: String,
-    /// Why there is nothing to draw, where that is so.
+    /// The reason, if there is nothing to draw.
     pub empty: Option<&'a str>,
 }
 
-/// Draws the lines; of more than [`APART`] the first ones.
+/// Draws the first [`APART`] series as lines.
 #[must_use]
 pub fn lines(
     time: Timeline<'_>,
@@ -98,7 +98,7 @@ pub fn lines(
     picture
 }
 
-/// A line goes on across a time without an answer of at most this many ns.
+/// The longest gap without samples that a line bridges, in ns.
 const BRIDGE: i64 = 2_500_000_000;
 
 fn draw(chart: &mut Chart<'_>, bins: &Bins, values: &[Option<f64>], ink: Ink, dash: Dash) {

@@ -1,5 +1,5 @@
-//! The pictures of the report. All share one time axis with the faults as labelled bands, so
-//! that what happened at one moment stands in one column of the page.
+//! The report's charts. All share one time axis with the faults as labelled bands, so that
+//! simultaneous events line up vertically.
 
 pub mod availability;
 pub mod bands;
@@ -29,16 +29,16 @@ pub const LEFT: f64 = 104.0;
 /// Room right of the plot.
 pub const RIGHT: f64 = 18.0;
 
-/// A picture with what goes along with it.
+/// A chart with its title and data.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Picture {
-    /// Identifier within the page, and the name of the PNG without its ending.
+    /// Identifier within the page, and the PNG's file name without its extension.
     pub id: &'static str,
     /// Heading.
     pub title: String,
     /// The drawing.
     pub scene: Scene,
-    /// What a script may read out at the cursor, and the table beside the drawing.
+    /// The values shown at the cursor and in the table beside the chart.
     pub readout: Option<Readout>,
 }
 
@@ -53,7 +53,7 @@ pub struct Readout {
     pub series: Vec<(String, Vec<Option<f64>>)>,
 }
 
-/// What every picture knows of the run's time.
+/// The time axis that all charts share.
 #[derive(Clone, Copy, Debug)]
 pub struct Timeline<'a> {
     /// End of the run in ns.
@@ -65,7 +65,7 @@ pub struct Timeline<'a> {
 }
 
 impl Timeline<'_> {
-    /// Where a moment lies.
+    /// The x coordinate of a time.
     #[must_use]
     pub fn x(&self, ns: i64) -> f64 {
         let share = ns.clamp(0, self.end) as f64 / self.end.max(1) as f64;
@@ -80,16 +80,16 @@ pub enum Sample {
     Line(Ink, Dash),
     /// A mark.
     Mark(Ink, Mark),
-    /// A surface.
+    /// A filled area.
     Surface(Fill),
 }
 
 /// One entry of a legend.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Key {
-    /// How it looks.
+    /// The swatch.
     pub sample: Sample,
-    /// What it is.
+    /// The label.
     pub word: String,
 }
 
@@ -104,7 +104,7 @@ impl Key {
     }
 }
 
-/// What a picture is framed by.
+/// A chart's title, legend, height and y axis.
 pub struct Head<'a> {
     /// Title, with the unit.
     pub title: &'a str,
@@ -114,7 +114,7 @@ pub struct Head<'a> {
     pub legend: Vec<Key>,
     /// Height of the plot.
     pub height: f64,
-    /// Values of the y axis; none where the plot has rows.
+    /// The y axis; `None` if the plot has rows.
     pub scale: Option<Scale>,
 }
 
@@ -122,7 +122,7 @@ pub struct Head<'a> {
 pub struct Chart<'a> {
     /// The drawing so far.
     pub scene: Scene,
-    /// The run's time.
+    /// The time axis.
     pub time: Timeline<'a>,
     scale: Option<Scale>,
 }
@@ -179,13 +179,13 @@ impl<'a> Chart<'a> {
         self.scene.plot
     }
 
-    /// Where a moment lies.
+    /// The x coordinate of a time.
     #[must_use]
     pub fn x(&self, ns: i64) -> f64 {
         self.time.x(ns)
     }
 
-    /// Where a value lies.
+    /// The y coordinate of a value.
     #[must_use]
     pub fn y(&self, value: f64) -> f64 {
         let share = self.scale.map_or(0.0, |scale| scale.share(value));
@@ -193,7 +193,7 @@ impl<'a> Chart<'a> {
         plot.bottom() - share * plot.h
     }
 
-    /// Finishes the picture. The clip covers the bands' labels too: they move with the time.
+    /// Finishes the picture. The clip area includes the bands' labels, which move on zoom.
     #[must_use]
     pub fn finish(mut self, id: &'static str, title: &str, summary: String) -> Picture {
         let plot = self.scene.plot;
@@ -219,7 +219,7 @@ impl<'a> Chart<'a> {
         self.scene.words((LEFT - 7.0, middle + 3.5), name, words);
     }
 
-    /// Words in the middle of an empty plot.
+    /// Writes a message in the middle of an empty plot.
     pub fn empty(&mut self, why: &str) {
         let plot = self.plot();
         let at = (plot.x + plot.w / 2.0, plot.y + plot.h / 2.0 + 4.0);
@@ -268,7 +268,7 @@ impl<'a> Chart<'a> {
     }
 }
 
-/// An unbroken line.
+/// A solid line.
 #[must_use]
 pub fn line(points: &[checker_draw::Point], ink: Ink, width: f64) -> Shape {
     Shape::Path {
@@ -289,7 +289,7 @@ fn legend_width(legend: &[Key]) -> f64 {
         - BETWEEN
 }
 
-/// Draws a legend, in several lines if need be; the baseline of the last one.
+/// Draws a legend, wrapping as needed. Returns the baseline of the last line.
 fn draw_legend(scene: &mut Scene, legend: &[Key], from: (f64, f64)) -> f64 {
     let (mut x, mut y) = from;
     for key in legend {

@@ -26,5 +26,5 @@ pub fn frame(time: Timeline<'_>) -> Picture {
     Chart::begin(time, head).finish("operations", "Operations", summary.to_owned())
 }
 
-/// Of all lanes together, in CSS pixels.
+/// The total height of all lanes, in CSS pixels.
 pub const HEIGHT: f64 = 320.0;

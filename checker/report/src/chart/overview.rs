@@ -1,4 +1,4 @@
-//! The overview for a README: verdict, numbers, and the pictures that matter most, in one.
+//! The overview image for a README: the verdict, key numbers, and the most important charts.
 
 use checker_draw::{Fill, Frame, Ink, Scene, Shape, Words, font};
 
@@ -7,10 +7,10 @@ use crate::view::{Head, Tile};
 
 /// Pictures of the overview, in order.
 const CHOSEN: [&str; 5] = ["faults", "rate", "latency-quantiles", "unseen", "leaders"];
-/// Lines of the verdict's sentence.
+/// The maximum number of lines for the verdict's sentence.
 const MOST_LINES: usize = 4;
 
-/// Draws the overview out of finished pictures.
+/// Composes the overview from finished pictures.
 #[must_use]
 pub fn overview(head: &Head, pictures: &[Picture]) -> Scene {
     let mut scene = Scene {
@@ -30,7 +30,7 @@ pub fn overview(head: &Head, pictures: &[Picture]) -> Scene {
     scene
 }
 
-/// Pill, sentence and settings; the lowest line.
+/// Draws the badge, sentence and settings. Returns the last baseline.
 fn verdict(scene: &mut Scene, head: &Head) -> f64 {
     let ink = match head.class {
         "valid" => Ink::Read,

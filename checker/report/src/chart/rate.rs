@@ -1,4 +1,5 @@
-//! Throughput: written upwards, failed and uncertain downwards; and read.
+//! Throughput charts for writes (acknowledged above the axis, failed and indeterminate below) and
+//! for reads.
 
 use checker_base::text::count;
 use checker_draw::{Fill, Frame, Ink, Point, Shape};
@@ -109,7 +110,7 @@ pub fn read(time: Timeline<'_>, bins: &Bins, rates: &Rates) -> Picture {
 fn per_second(bins: &Bins, values: &[u64]) -> Vec<f64> {
     let rate = |(bin, n): (usize, &u64)| {
         let width = (bins.stop(bin) - bins.start(bin)).max(1);
-        // The last bin may be a sliver, in which one message would be a peak.
+        // The last bin may be so short that a single message would look like a peak.
         let width = width.max(bins.width / 2);
         *n as f64 * 1e9 / width as f64
     };
@@ -120,7 +121,7 @@ fn some(values: &[f64]) -> Vec<Option<f64>> {
     values.iter().map(|value| Some(value.round())).collect()
 }
 
-/// A surface in steps from zero, with a line on top where there is something.
+/// Draws a filled step chart, outlined where it is above zero.
 fn steps(chart: &mut Chart<'_>, bins: &Bins, values: &[f64], ink: Ink) {
     let mut surfaces: Vec<Vec<Point>> = Vec::new();
     let mut lines: Vec<Vec<Point>> = Vec::new();

@@ -1,4 +1,4 @@
-//! Realtime lag: for how long records had existed that a read did not return, at the least.
+//! Realtime lag: a lower bound on the age of records that a poll did not return.
 
 use checker_base::text::duration;
 use checker_history::History;
@@ -77,7 +77,7 @@ pub fn by_consumer(
     lines(time, bins, about, worst_first(series.collect()))
 }
 
-/// From ns, to the hundredth.
+/// Converts ns to ms, with two decimals.
 fn milliseconds(values: &[Option<i64>]) -> Vec<Option<f64>> {
     let milliseconds = |ns: i64| (ns as f64 / 1e4).round() / 100.0;
     values.iter().map(|value| value.map(milliseconds)).collect()

@@ -1,20 +1,20 @@
-//! Axes: which values a plot spans, where its ticks stand, and what is written at them.
+//! Axes: their ranges, ticks and labels.
 
 use checker_base::text::{axis_number, duration};
 
-/// Values of a y axis.
+/// The scale of a y axis.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Scale {
-    /// From the first to the second value, in equal steps of the third.
+    /// A linear scale.
     Linear {
         /// Lowest value.
         from: f64,
         /// Highest value.
         to: f64,
-        /// Distance of ticks.
+        /// The distance between ticks.
         step: f64,
     },
-    /// Durations in ns by powers of ten.
+    /// A logarithmic scale of durations in ns.
     Log {
         /// Lowest value: a power of ten.
         from: f64,
@@ -44,7 +44,7 @@ impl Scale {
         }
     }
 
-    /// The same scale, reaching down to `low` at least; ticks stay where they are.
+    /// The same scale, extended down to at least `low`, with the same ticks.
     #[must_use]
     pub fn reaching(self, low: f64) -> Scale {
         match self {
@@ -57,7 +57,7 @@ impl Scale {
         }
     }
 
-    /// A scale by powers of ten for durations of `low..=high` ns.
+    /// A logarithmic scale for durations of `low..=high` ns.
     #[must_use]
     pub fn log(low: i64, high: i64) -> Scale {
         let from = 10f64.powf((low.max(1) as f64).log10().floor());
@@ -65,7 +65,7 @@ impl Scale {
         Scale::Log { from, to }
     }
 
-    /// Where a value lies between the lowest (0) and the highest (1).
+    /// A value's position between the lowest (0) and the highest (1).
     #[must_use]
     pub fn share(&self, value: f64) -> f64 {
         let share = match *self {
@@ -75,7 +75,7 @@ impl Scale {
         share.clamp(0.0, 1.0)
     }
 
-    /// Values at which a line is drawn.
+    /// The values that get a grid line.
     #[must_use]
     pub fn ticks(&self) -> Vec<f64> {
         match *self {
@@ -86,7 +86,7 @@ impl Scale {
             }
             Scale::Log { from, to } => {
                 let decades = (to / from).log10().floor() as i32;
-                // With many decades only every other is named.
+                // With many decades, label only every other one.
                 let every = if decades > 6 { 2 } else { 1 };
                 (0..=decades)
                     .step_by(every)
@@ -96,7 +96,7 @@ impl Scale {
         }
     }
 
-    /// What is written at a tick.
+    /// A tick's label.
     #[must_use]
     pub fn label(&self, tick: f64) -> String {
         match self {
@@ -106,7 +106,7 @@ impl Scale {
     }
 }
 
-/// Moments at which the time axis has ticks: at most a dozen.
+/// The ticks of the time axis: about a dozen at most.
 #[must_use]
 pub fn time_ticks(end: i64) -> Vec<i64> {
     const MS: i64 = 1_000_000;
@@ -145,7 +145,7 @@ pub fn time_ticks(end: i64) -> Vec<i64> {
     (0..=end / step).map(|n| n * step).collect()
 }
 
-/// What is written at a tick of the time axis.
+/// The label of a tick on the time axis.
 #[must_use]
 pub fn time_label(ns: i64) -> String {
     if ns == 0 {

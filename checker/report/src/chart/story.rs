@@ -1,5 +1,5 @@
-//! One message's story as a strip: what wrote it, what the watermark said, who read it and who
-//! did not, which replica holds it; against the faults.
+//! Draws one message's story against the faults: its send, the high watermarks, the polls that
+//! returned or skipped it, and the replicas that hold it.
 
 use checker_base::text::{clip, moment};
 use checker_draw::{Anchor, Ink, Mark, Scene, Shape, Words};

@@ -1,4 +1,4 @@
-//! Unseen messages over time, stacked by partition: it must come back to zero.
+//! Unseen messages over time, stacked by partition. The total must return to zero.
 
 use checker_base::text::{count, plural};
 use checker_draw::{Anchor, Dash, Fill, Ink, Mark, Point, Shape, Words, font};
@@ -9,10 +9,10 @@ use crate::data::Bins;
 use crate::data::names::Names;
 use crate::data::unseen::Unseen;
 
-/// Partitions with a surface of their own; the others are summed up in one.
+/// The number of partitions with their own layer. The others are summed into one.
 const APART: usize = 7;
 
-/// One surface of the stack.
+/// One layer of the stack.
 struct Layer {
     name: String,
     ink: Ink,
@@ -136,7 +136,7 @@ fn draw(chart: &mut Chart<'_>, bins: &Bins, layers: &[Layer], total: &[u64]) {
     });
 }
 
-/// The same line without the points in the middle of a level piece.
+/// Removes the interior points of horizontal segments.
 fn thinned(points: &[Point]) -> Vec<Point> {
     let mut kept: Vec<Point> = Vec::with_capacity(points.len());
     for point in points {
@@ -152,7 +152,7 @@ fn thinned(points: &[Point]) -> Vec<Point> {
     kept
 }
 
-/// How it ended, in words at the right end.
+/// Writes the final result at the right edge.
 fn verdict(chart: &mut Chart<'_>, never: u64, acknowledged: u64) {
     if acknowledged == 0 {
         return;

@@ -1,5 +1,5 @@
-//! Watermark lag over time: what was acknowledged, and not below the high watermark that a
-//! broker answered; and how far followers are behind, by the brokers' own metrics.
+//! High watermark lag over time: acknowledged messages not covered by a broker's reported high
+//! watermark, and follower lag from the brokers' own metrics.
 
 use checker_base::text::{count, plural};
 
@@ -9,7 +9,7 @@ use crate::data::Bins;
 use crate::data::names::Names;
 use crate::data::watermark::WatermarkLag;
 
-/// Lag behind acknowledgements, as answered to `list-offsets`.
+/// The lag of `list-offsets` responses behind acknowledgements.
 #[must_use]
 pub fn by_partition(
     time: Timeline<'_>,

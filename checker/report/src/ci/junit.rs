@@ -1,8 +1,8 @@
-//! JUnit's XML, in the part of it that Jenkins, GitLab and GitHub's actions all read.
+//! JUnit XML, restricted to the subset that Jenkins, GitLab and GitHub Actions all read.
 //!
-//! What the broker did wrong is a `failure`: one test case for each type of anomaly, because GitLab
-//! shows one failure of a case alone. A run that says nothing of the broker is an `error`. There is
-//! no `system-out`: servers look for orders to attach files in it.
+//! A broker anomaly is a `failure`, with one test case per type, because GitLab shows only one
+//! failure per case. An inconclusive run is an `error`. There is no `system-out`, because CI
+//! servers scan it for directives to attach files.
 
 use std::collections::BTreeMap;
 
@@ -15,8 +15,8 @@ use crate::digest::Digest;
 /// The file's name.
 pub const FILE: &str = "junit.xml";
 
-/// Bytes of stories in one file; further failures have their first witness and their command.
-/// GitLab refuses a file of 30 MB.
+/// The budget for stories in one file, in bytes: GitLab rejects a file of 30 MB. Further failures
+/// get only their first witness and their command.
 const STORIES: usize = 8_000_000;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -61,11 +61,11 @@ pub fn document(suites: &[(&str, Vec<&Digest>)]) -> String {
     let (mut body, mut all, mut room) = (String::new(), Sums::default(), STORIES);
     for (suite, runs) in suites {
         let (mut cases, mut sums) = (String::new(), Sums::default());
-        // Jenkins takes what is before the last dot for a package.
+        // Jenkins treats everything before the last dot as a package.
         let class = attribute(&format!("harness.{}", suite.replace('.', "_")));
         let mut seen: BTreeMap<String, u32> = BTreeMap::new();
         for run in runs {
-            // Of cases with one name GitLab keeps one.
+            // GitLab keeps only one of several cases with the same name.
             let times = seen.entry(run.label()).and_modify(|n| *n += 1).or_insert(1);
             let label = match *times {
                 1 => run.label(),
@@ -101,7 +101,7 @@ pub fn document(suites: &[(&str, Vec<&Digest>)]) -> String {
     )
 }
 
-/// What none of a suite's runs could check, as properties: a skipped case would count as a test.
+/// Lists what no run of the suite could check, as properties: a skipped case would count as a test.
 fn not_checked(runs: &[&Digest]) -> String {
     let checked = || runs.iter().filter(|run| !run.not_checked.is_empty());
     let lines = checked().take(1).flat_map(|run| &run.not_checked);
@@ -158,7 +158,7 @@ fn element(run: &Digest, problem: &Problem<'_>, room: &mut usize) -> String {
         "" => String::new(),
         name => format!("\nFolder: {}", escape(name)),
     };
-    // GitLab shows the text and not the message, so the text begins with it.
+    // GitLab shows the text but not the message, so the text repeats it.
     format!(
         "<{tag} type=\"{}\" message=\"{}\">{}\n{story}\n\nRun it again: {}{folder}</{tag}>",
         attribute(problem.kind),

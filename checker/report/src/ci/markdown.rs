@@ -1,16 +1,16 @@
-//! Foreign text in Markdown, and a document that stays within a size.
+//! Escapes untrusted text for Markdown, and keeps a document within a size limit.
 //!
-//! Backslashes are not enough: GitHub finds addresses, `@people`, `#issues` and `:emoji:` in the
-//! text that it has rendered. Only code is left alone, so whatever is not a plain word is code.
+//! Backslashes are not enough: GitHub detects URLs, `@people`, `#issues` and `:emoji:` in rendered
+//! text. It leaves only code alone, so everything but plain words is written as code.
 
 use checker_base::text::visible;
 
 use super::MARK;
 
-/// Bytes of a document: a comment on GitHub may have 65,536 characters.
+/// The maximum size of a document. A GitHub comment may have 65,536 characters.
 pub const MOST_BYTES: usize = 60_000;
 
-/// Text on one line, anywhere but in a table.
+/// Escapes text as one line, for use outside tables.
 #[must_use]
 pub fn prose(text: &str) -> String {
     let text = visible(text);
@@ -29,13 +29,13 @@ pub fn prose(text: &str) -> String {
     words.collect::<Vec<_>>().join(" ")
 }
 
-/// Text in a cell of a table. Renderers disagree on an escaped bar, so it becomes a broken one.
+/// Escapes text for a table cell. Renderers disagree on an escaped `|`, so it becomes `¦`.
 #[must_use]
 pub fn cell(text: &str) -> String {
     prose(&text.replace('|', "¦"))
 }
 
-/// Lines as they are, in a fence that none of them can close.
+/// A code block, with a fence that its content cannot close.
 #[must_use]
 pub fn block(language: &'static str, text: &str) -> String {
     let fence = "`".repeat((longest_ticks(text) + 1).max(3));
@@ -59,8 +59,8 @@ fn is_plain(word: &str) -> bool {
     core == "%" || core.starts_with(char::is_alphanumeric) && (number || letters) && !linked
 }
 
-/// Parts, the most important first, as one document of at most [`MOST_BYTES`]. A part is in it
-/// whole or not at all, so that no fence stays open; `rest` names the file that has all.
+/// Joins parts, most important first, into at most [`MOST_BYTES`]. A part is included whole or
+/// omitted, so that no fence stays open. `rest` names the file that has everything.
 #[must_use]
 pub fn document(parts: &[String], rest: &'static str) -> String {
     const LAST_WORDS: usize = 200;

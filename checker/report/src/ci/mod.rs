@@ -1,12 +1,11 @@
-//! Runs as build servers show them: [`junit`] for their lists of tests, [`summary`] for a pull
-//! request or a job's page.
+//! Output for CI: [`junit`] for test lists, [`summary`] for a pull request or a job's page.
 //!
-//! Invariant: what brokers and clients said is text in each format, never its markup.
+//! Invariant: text from brokers and clients is always escaped, and never becomes markup.
 
 pub mod junit;
 pub mod markdown;
 pub mod summary;
 
-/// Stands near the top of each file, in a comment. Where runs are put together, a file without it
-/// is somebody else's, and is not replaced.
+/// A comment near the top of each generated file. When runs are merged, a file without it is not
+/// ours, and is not overwritten.
 pub const MARK: &str = "<!-- generated from the results of harness runs -->";

@@ -9,7 +9,7 @@ use crate::digest::Digest;
 /// The file's name.
 pub const FILE: &str = "summary.md";
 
-/// The sign before a verdict's word.
+/// The emoji shown before a verdict.
 #[must_use]
 pub fn sign(verdict: Conclusion) -> &'static str {
     match verdict {

@@ -1,9 +1,8 @@
-//! When writes were wanted and none was acknowledged.
+//! Finds availability gaps: periods in which writes were attempted and none was acknowledged.
 //!
-//! A gap of a key begins when a send for it is outstanding and nothing has been acknowledged
-//! since, and ends with the next acknowledgement. Between two sends nobody waits, so a slow
-//! workload makes no gaps; but a send that follows within `RETRY_PAUSE` of an unsuccessful one
-//! continues its gap, because that is a client that tries again.
+//! A key's gap begins when a send is outstanding with no acknowledgement since, and ends at the
+//! next acknowledgement. Idle time between sends does not count, so a slow workload causes no gaps.
+//! A send within `RETRY_PAUSE` of an unsuccessful one is a retry, and continues its gap.
 
 use checker_history::{Function, History, KeyId, Outcome, RunKind};
 
@@ -11,15 +10,15 @@ use super::{Bins, ended, sent};
 
 /// Shorter gaps are neither drawn nor counted, in ns.
 pub const GAP_FLOOR: i64 = 250_000_000;
-/// A pause of at most this much between two tries is part of the gap, in ns.
+/// The longest pause between two attempts that still counts as part of a gap, in ns.
 const RETRY_PAUSE: i64 = 1_000_000_000;
 
-/// A time without acknowledgement.
+/// A period without acknowledgements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Gap {
-    /// Since when somebody waited.
+    /// When a producer began to wait.
     pub from: i64,
-    /// When the next acknowledgement came, or when the last one who waited gave up.
+    /// When the next acknowledgement arrived, or the last waiting producer gave up.
     pub until: i64,
     /// Whether an acknowledgement ended it.
     pub ended: bool,
@@ -42,7 +41,7 @@ pub struct Availability {
     pub acknowledged: Vec<i64>,
     /// By key: acknowledgement times, sorted, one per operation and time.
     acknowledged_by_key: Vec<Vec<i64>>,
-    /// By key: whether anybody sent anything to it.
+    /// By key: whether any send to it was attempted.
     wanted: Vec<bool>,
     /// When sends, polls and transactions were invoked, sorted.
     invoked: Vec<i64>,
@@ -50,26 +49,26 @@ pub struct Availability {
     pub floor: i64,
 }
 
-/// What one fault cost.
+/// The impact of one fault.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Cost {
-    /// Operations invoked inside.
+    /// Operations invoked during it.
     pub ops: u64,
-    /// Messages acknowledged inside.
+    /// Messages acknowledged during it.
     pub acknowledged: u64,
-    /// The longest gap that overlaps it, of the key that suffered most.
+    /// The longest gap that overlaps it, and that gap's key.
     pub gap: Option<(KeyId, Gap)>,
-    /// From its effect until no partition made anybody wait any more.
+    /// The time from its effect until all partitions were available again.
     pub recovery: Recovery,
 }
 
-/// How long writers suffered from a fault.
+/// How long a fault made writes unavailable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Recovery {
-    /// Nobody had to wait for long.
+    /// There was no gap.
     #[default]
     AtOnce,
-    /// After so many ns the last gap ended.
+    /// The last gap ended after this many ns.
     After(i64),
     /// Some gap was never ended by an acknowledgement.
     Never,
@@ -79,9 +78,9 @@ pub enum Recovery {
 enum Event {
     Acknowledged,
     Invoked,
-    /// It ended, and left nobody waiting.
+    /// A send completed successfully.
     Served,
-    /// It ended, and what it wanted is still wanted.
+    /// A send completed without success.
     GivenUp,
 }
 
@@ -159,7 +158,7 @@ fn gaps(events: &[(i64, Event)], floor: i64) -> Vec<Gap> {
     let mut found = Vec::new();
     let mut outstanding = 0u64;
     let mut waiting: Option<i64> = None;
-    // When the last one who waited gave up, while nobody waits.
+    // While no send is outstanding: when the last one gave up.
     let mut given_up: Option<i64> = None;
     let mut note = |gap: Gap| {
         if gap.length() >= floor {
@@ -223,7 +222,7 @@ impl Availability {
         Some((*times.first()?, *times.last()?))
     }
 
-    /// Whether anybody sent anything to a key.
+    /// Whether any send to the key was attempted.
     #[must_use]
     pub fn wanted(&self, key: KeyId) -> bool {
         self.wanted[key.at()]
@@ -252,7 +251,7 @@ impl Availability {
         within(&self.acknowledged, from, until)
     }
 
-    /// What a fault in `[from, until]` cost.
+    /// The impact of a fault in `[from, until]`.
     #[must_use]
     pub fn cost(&self, from: i64, until: i64) -> Cost {
         let gaps = self.keys.iter().flatten();

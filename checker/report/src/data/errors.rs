@@ -1,4 +1,4 @@
-//! Errors by operation and code: what clients were told.
+//! Client errors, by operation and code.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use serde_json::Value as Json;
 
 use super::{Bins, ended};
 
-/// One code as one kind of operation met it.
+/// The occurrences of one error code for one kind of operation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ErrorRow {
     /// The operation: `send`, `poll`, ...
@@ -18,17 +18,17 @@ pub struct ErrorRow {
     pub fail: u64,
     /// Operations that may have happened.
     pub info: u64,
-    /// Operations that succeeded all the same.
+    /// Operations that succeeded despite the error.
     pub ok: u64,
     /// The first and the last time, in ns.
     pub first: i64,
     /// See `first`.
     pub last: i64,
-    /// One message that came with it.
+    /// A sample error message.
     pub message: String,
 }
 
-/// Codes that are listed; the others are summed up in a last row.
+/// The maximum number of codes listed. The others are summed into a last row.
 const MOST: usize = 60;
 
 /// Counts errors, the most frequent first.

@@ -1,4 +1,4 @@
-//! Faults as bands over time: asked for, effective, healing.
+//! Faults as intervals over time: requested, effective, healing.
 
 use checker_base::text::in_words;
 use checker_draw::ink::FaultInk;
@@ -17,27 +17,27 @@ pub struct Fault {
     pub id: String,
     /// Kind: `partition`, `kill`, ...
     pub kind: String,
-    /// At whom, in words.
+    /// Its targets, as text.
     pub targets: String,
-    /// The role that was aimed at, in words, where the history says it.
+    /// The targeted role, if the history records it.
     pub role: Option<String>,
-    /// When it was asked for.
+    /// When it was requested.
     pub asked: Option<i64>,
     /// When its effect was measured.
     pub effective: Option<i64>,
-    /// When it was undone.
+    /// When it was healed.
     pub healed: Option<i64>,
-    /// When the undoing was measured.
+    /// When its healing was verified.
     pub verified: Option<i64>,
     /// Why it was not applied, or failed.
     pub trouble: Option<String>,
-    /// Nobody held the role that it was aimed at: it was not applied.
+    /// It was not applied, because no node had the targeted role.
     pub skipped: bool,
     /// Aimed at a leader.
     pub at_leader: bool,
     /// Leader-epoch changes that the checker attributes to it.
     pub leader_changes: Option<u64>,
-    /// Messages acknowledged of sends that were invoked inside it, as the checker counts.
+    /// Acknowledged messages of sends invoked during it, as the checker counts them.
     pub acknowledged: Option<u64>,
 }
 
@@ -54,25 +54,25 @@ impl Fault {
         }
     }
 
-    /// From when on it counts: its effect, or the request where no effect was seen.
+    /// Its start: when it took effect, or else when it was requested.
     #[must_use]
     pub fn from(&self) -> Option<i64> {
         self.effective.or(self.asked)
     }
 
-    /// Until when it counts: the healing, or the end of the run.
+    /// Its end: when it was healed, or else the end of the run.
     #[must_use]
     pub fn until(&self, end: i64) -> i64 {
         self.healed.or(self.verified).unwrap_or(end)
     }
 
-    /// Until when anything of it is to be seen.
+    /// Like [`Fault::until`], but includes the verification of the healing.
     #[must_use]
     pub fn over(&self, end: i64) -> i64 {
         self.verified.or(self.healed).unwrap_or(end)
     }
 
-    /// It was asked for and bit.
+    /// Whether its effect was observed.
     #[must_use]
     pub fn bit(&self) -> bool {
         self.effective.is_some()
@@ -85,7 +85,7 @@ impl Fault {
     }
 }
 
-/// The faults of a run in the order in which they were asked for.
+/// The faults of a run, in the order in which they were requested.
 #[must_use]
 pub fn faults(history: Option<&History>, verdict: Option<&Verdict>) -> Vec<Fault> {
     let mut faults: Vec<Fault> = Vec::new();
@@ -162,7 +162,7 @@ fn learn(fault: &mut Fault, step: &checker_history::NemesisStep) {
         .is_some_and(|role| role.contains("leader"));
 }
 
-/// `leader of batch-3`: what the fault was aimed at, before anybody knew who that is.
+/// The targeted role before it is resolved to a node, such as `leader of batch-3`.
 fn role(value: &Json) -> Option<String> {
     let role = in_words(value.get("role")?);
     let partition = value
@@ -177,7 +177,7 @@ fn role(value: &Json) -> Option<String> {
     })
 }
 
-/// The targets of a fault in words: numbers are nodes.
+/// Formats a fault's targets. Numbers are node ids.
 fn nodes(targets: &Json) -> String {
     let list = |all: &[Json]| all.iter().map(nodes).collect::<Vec<_>>().join(", ");
     match targets {

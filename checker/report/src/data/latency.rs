@@ -1,4 +1,4 @@
-//! How long sends took: quantiles per bin, and single operations for the scatter.
+//! Send latency: quantiles per bin, and single operations for the scatter plot.
 
 use checker_history::{Function, History, Outcome};
 
@@ -7,15 +7,15 @@ use super::{Bins, SentMessage, sent};
 /// Quantiles of one bin, in ns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Quantiles {
-    /// Half were faster.
+    /// The median.
     pub p50: i64,
-    /// 95 of 100 were faster.
+    /// The 95th percentile.
     pub p95: i64,
-    /// 99 of 100 were faster.
+    /// The 99th percentile.
     pub p99: i64,
-    /// The slowest.
+    /// The maximum.
     pub max: i64,
-    /// How many there were.
+    /// The number of samples.
     pub count: usize,
 }
 

@@ -1,21 +1,21 @@
-//! Who led which partition when, as the sampler heard it.
+//! Each partition's leaders over time, as the sampler observed them.
 
 use checker_history::{History, KeyId};
 
-/// A leader's reign over one key, from the answer that first named it.
+/// One leader's term for one key, from the first response that reported it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reign {
-    /// From when.
+    /// When it was first observed.
     pub from: i64,
-    /// Until when the next one was heard of.
+    /// When the next term was first observed.
     pub until: i64,
-    /// The leader; none where the answer names none.
+    /// The leader; `None` if the response names none.
     pub leader: Option<i64>,
     /// Its epoch.
     pub epoch: Option<i64>,
 }
 
-/// Reigns over all keys.
+/// The leader terms of all keys.
 #[derive(Clone, Debug, Default)]
 pub struct Leaders {
     /// By key (dense), in order of time.
@@ -39,7 +39,7 @@ impl Leaders {
         changes.sum::<usize>() as u64
     }
 
-    /// Epoch changes that were heard of in `[from, until]`.
+    /// Epoch changes observed in `[from, until]`.
     #[must_use]
     pub fn changes_within(&self, from: i64, until: i64) -> u64 {
         let begun = self.keys.iter().flat_map(|reigns| reigns.iter().skip(1));
@@ -48,14 +48,14 @@ impl Leaders {
             .count() as u64
     }
 
-    /// Whether any answer named an epoch.
+    /// Whether any response reported a leader or an epoch.
     #[must_use]
     pub fn known(&self) -> bool {
         self.keys.iter().any(|reigns| !reigns.is_empty())
     }
 }
 
-/// Follows the highest epoch that was heard of for each key.
+/// Tracks the highest observed epoch of each key.
 #[must_use]
 pub fn leaders(history: &History, end: i64) -> Leaders {
     let mut leaders = Leaders {

@@ -1,4 +1,4 @@
-//! Operations by their index in the history, in words: what a witness points at.
+//! Looks up and formats the operations that witnesses refer to by index.
 
 use checker_base::text::{clip, duration, moment, plural};
 use checker_history::{History, Op, OpId, Outcome, Process, Run, RunKind};
@@ -6,14 +6,14 @@ use rustc_hash::FxHashMap;
 
 use super::ended;
 
-/// One operation in words.
+/// One operation, formatted for display.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OpRow {
     /// Index of its completion.
     pub index: i64,
-    /// Who.
+    /// The process.
     pub process: String,
-    /// What.
+    /// The function.
     pub function: String,
     /// How it ended: `ok`, `fail`, `info`, `never completed`.
     pub outcome: &'static str,
@@ -35,7 +35,7 @@ pub struct Lookup<'a> {
 }
 
 impl<'a> Lookup<'a> {
-    /// Prepares to find any of `wanted`.
+    /// Indexes the `wanted` operations.
     #[must_use]
     pub fn new(history: &'a History, wanted: &[i64], end: i64) -> Lookup<'a> {
         let wanted: rustc_hash::FxHashSet<i64> = wanted.iter().copied().collect();
@@ -60,7 +60,7 @@ impl<'a> Lookup<'a> {
         (op.invoked.time >= 0).then(|| ended(op, self.end))
     }
 
-    /// The operation in words.
+    /// Formats the operation with this index.
     #[must_use]
     pub fn row(&self, index: i64) -> Option<OpRow> {
         let op = self.op(index)?;
@@ -158,7 +158,7 @@ fn describe(kind: RunKind, key: &str, count: u64, span: Option<(i64, i64)>) -> S
     format!("{verb} {key}: {messages}{offsets}")
 }
 
-/// Who a process is, in words.
+/// A process's display name.
 #[must_use]
 pub fn process(process: Process) -> String {
     match process {

@@ -1,8 +1,8 @@
-//! What the pictures and tables show, computed from the history in one pass each.
+//! The data behind the charts and tables, each computed in one pass over the history.
 //!
-//! Invariants: everything is in ns since the run began, clipped to `[0, end]`; everything has a
-//! fixed order; what a picture needs is bounded by the number of bins, not by the length of the
-//! history, and where many values fall into one bin the smallest and the largest survive.
+//! Invariants: times are in ns since the run began, clamped to `[0, end]`; order is deterministic;
+//! a chart's data is bounded by the number of bins, not by the length of the history; and if many
+//! values fall into one bin, the extremes are kept.
 
 pub mod availability;
 pub mod errors;
@@ -63,7 +63,7 @@ impl Bins {
         bin as i64 * self.width
     }
 
-    /// When a bin ends; the last one with the run.
+    /// When a bin ends. The last one ends with the run.
     #[must_use]
     pub fn stop(&self, bin: usize) -> i64 {
         ((bin as i64 + 1) * self.width).min(self.end)
@@ -82,7 +82,7 @@ pub fn end_of(history: &History) -> i64 {
         .max(0)
 }
 
-/// When an operation ended, as far as the history says: open ones last until the end.
+/// When an operation completed. Open operations last until `end`.
 #[must_use]
 pub fn ended(op: &Op, end: i64) -> i64 {
     match op.outcome {
@@ -93,7 +93,7 @@ pub fn ended(op: &Op, end: i64) -> i64 {
     }
 }
 
-/// One message of a send, with the time at which its producer heard of it.
+/// One message of a send, with the time at which its producer learned the outcome.
 #[derive(Clone, Copy, Debug)]
 pub struct SentMessage {
     /// Its key.
@@ -102,16 +102,16 @@ pub struct SentMessage {
     pub record: Record,
     /// When it was acknowledged, or given up.
     pub heard: i64,
-    /// Whether it was acknowledged (history.md: a micro-op with an offset, whatever the
-    /// operation's type; but nothing of a failed transaction was).
+    /// Whether it was acknowledged: its micro-op has an offset, regardless of the operation's type
+    /// (history.md). In a transaction, only if the transaction completed `ok`.
     pub acknowledged: bool,
 }
 
 /// Calls `visit` for each message that an operation sent.
 ///
-/// A history may say when each message was acknowledged, in a field `ack-times` beside the value
-/// (ns since the run began, one entry for each micro-op, null where it was not acknowledged);
-/// without it, all were heard of when the operation completed.
+/// The optional field `ack-times` gives each message's acknowledgement time (ns since the run
+/// began, one entry per micro-op, null if unacknowledged). Without it, the operation's completion
+/// time is used.
 pub fn sent(history: &History, op: &Op, end: i64, mut visit: impl FnMut(SentMessage)) {
     let times = history
         .detail(op)

@@ -3,7 +3,7 @@
 use checker_base::text::clip;
 use checker_history::{KeyId, Keys};
 
-/// Keys, and how pictures call them.
+/// Keys with their display names.
 #[derive(Clone, Debug)]
 pub struct Names<'a> {
     /// The keys.
@@ -33,7 +33,7 @@ impl<'a> Names<'a> {
         self.keys.name(key)
     }
 
-    /// Keys in the order of people.
+    /// Sorts keys by topic, then numerically by partition.
     #[must_use]
     pub fn sorted(&self, mut keys: Vec<KeyId>) -> Vec<KeyId> {
         keys.sort_by_cached_key(|key| order(self.keys, *key));
@@ -70,7 +70,7 @@ pub fn topic(keys: &Keys) -> Option<&str> {
     keys.iter().all(same).then_some(topic)
 }
 
-/// Keys in the order of people: by topic, then by partition as a number.
+/// The sort key: topic, then partition as a number.
 fn order(keys: &Keys, key: KeyId) -> (String, u64, String) {
     let name = keys.name(key);
     match name.rsplit_once('-') {

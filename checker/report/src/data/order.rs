@@ -1,7 +1,7 @@
-//! Who saw what around one offset: producers' acknowledgements, each reader, each replica.
+//! What producers, each consumer and each replica observed around one offset.
 //!
-//! The picture that explains a lost, replaced or doubled message at one look: offsets go across,
-//! one row per witness, and the cell that is empty or different stands out.
+//! This table explains a lost, replaced or duplicated message at a glance: offsets are columns,
+//! observers are rows, and an empty or differing cell stands out.
 
 use std::collections::BTreeMap;
 
@@ -15,10 +15,10 @@ use super::lookup::process;
 const AROUND: i64 = 5;
 /// Rows of one table.
 const ROWS: usize = 14;
-/// Places looked at in one pass.
+/// The maximum number of offsets examined in one pass.
 pub const PLACES: usize = 256;
 
-/// A place of interest.
+/// An offset of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct KeyOffset {
     /// The key.
@@ -30,23 +30,23 @@ pub struct KeyOffset {
 #[doc(hidden)]
 pub use KeyOffset as Place;
 
-/// What one witness has at one offset.
+/// What one observer saw at one offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cell {
-    /// It says nothing about the offset.
+    /// It has no information about the offset.
     Silent,
-    /// It has nothing there, although it has something on both sides.
+    /// It saw nothing there, but saw records on both sides.
     Absent,
     /// A message that agrees with the acknowledgements.
     Message(String),
-    /// A message that others do not have there.
+    /// A message that differs from what others saw there.
     Other(String),
 }
 
-/// One witness.
+/// One observer's row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OrderRow {
-    /// Who.
+    /// The observer.
     pub who: String,
     /// By offset.
     pub cells: Vec<Cell>,
@@ -59,11 +59,11 @@ pub struct Order {
     pub offsets: Vec<i64>,
     /// The offset in question.
     pub focus: i64,
-    /// Witnesses.
+    /// One row per observer.
     pub rows: Vec<OrderRow>,
 }
 
-/// Who a row is of: producers first, then readers by their first look, then replicas.
+/// An observer. Producers sort first, then consumers by phase, then replicas.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Who {
     Acknowledged,
@@ -71,7 +71,7 @@ enum Who {
     Replica(i64, i64),
 }
 
-/// What one witness has: values by offset, and the range that it looked at.
+/// One observer's values by offset, and the offset range that it covered.
 #[derive(Default)]
 struct Seen {
     values: BTreeMap<i64, Vec<Value>>,
@@ -98,7 +98,7 @@ impl Seen {
 
 type Rows = BTreeMap<Who, Seen>;
 
-/// Looks at all places in one pass over the history.
+/// Builds the tables for all these offsets in one pass over the history.
 #[must_use]
 pub fn orders(history: &History, places: &[KeyOffset], end: i64) -> BTreeMap<KeyOffset, Order> {
     let mut by_key: BTreeMap<KeyId, Vec<(KeyOffset, Rows)>> = BTreeMap::new();
@@ -164,7 +164,7 @@ fn clients(history: &History, by_key: &mut BTreeMap<KeyId, Vec<(KeyOffset, Rows)
     }
 }
 
-/// A reader in one phase of the run: who reads again after a restart is a new witness.
+/// A consumer in one phase of the run. Rereading after a restart counts as a new observer.
 fn reader(history: &History, who: Process, time: i64) -> Who {
     let phases = &history.phases;
     let at = phases.partition_point(|phase| phase.at.time <= time);
@@ -204,8 +204,7 @@ fn order(history: &History, place: KeyOffset, rows: Rows) -> Order {
     }
 }
 
-/// The value that should stand at each offset: what was acknowledged there first, else what
-/// somebody read there first.
+/// The expected value at each offset: the first acknowledged there, or else the first read there.
 fn expected(rows: &Rows, offsets: &[i64]) -> Vec<Option<Value>> {
     let first = |offset: &i64| {
         let mut seen = rows.values().filter_map(|seen| seen.values.get(offset));

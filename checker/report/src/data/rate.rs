@@ -1,4 +1,4 @@
-//! Messages per bin: acknowledged, uncertain, failed, read.
+//! Messages per bin: acknowledged, indeterminate, failed, read.
 
 use checker_history::{History, Outcome, RunKind};
 
@@ -18,7 +18,7 @@ pub struct Rates {
 }
 
 impl Rates {
-    /// Messages acknowledged, uncertain, failed and read in the whole run.
+    /// Messages acknowledged, indeterminate, failed and read in the whole run.
     #[must_use]
     pub fn totals(&self) -> [u64; 4] {
         [&self.ok, &self.info, &self.fail, &self.read].map(|bins| bins.iter().sum())

@@ -1,5 +1,5 @@
-//! How stale consumers' reads were, over time: the analysis's measure, cut into bins. Without those
-//! of complete passes, which read what is old on purpose.
+//! The analysis's realtime lag, in bins. Full reads are excluded, because they read old records on
+//! purpose.
 
 use checker_analysis::facts::Dialect;
 use checker_analysis::realtime_lag::{RealtimeLag as One, each};
@@ -8,7 +8,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::Bins;
 
-/// The worst in each bin, in ns; none where nobody polled.
+/// The worst lag in each bin, in ns; `None` if there was no poll.
 type Worst = Vec<Option<i64>>;
 
 /// Staleness of reads.
@@ -22,7 +22,7 @@ pub struct RealtimeLag {
     pub worst: Option<One>,
 }
 
-/// Computes it.
+/// Computes the lag by key and by consumer.
 #[must_use]
 pub fn realtime_lag(history: &History, bins: &Bins) -> RealtimeLag {
     let mut keys = vec![vec![None; bins.count]; history.keys().len()];

@@ -1,4 +1,4 @@
-//! Unseen messages over time: acknowledged, and not read by anybody yet.
+//! Unseen messages over time: acknowledged, but not yet read by any consumer.
 
 use checker_history::{History, KeyId, Outcome, RunKind, Value};
 use rustc_hash::FxHashMap;
@@ -68,7 +68,7 @@ pub fn unseen(history: &History, bins: &Bins) -> Unseen {
         never: vec![0; keys],
     };
     let mut changes = vec![vec![0i64; bins.count]; keys];
-    // The order of this iteration cannot be seen: sums do not depend on it.
+    // Hash order does not matter here: only sums are computed.
     for ((key, _), (acknowledged, read)) in life {
         if acknowledged == NEVER {
             continue;

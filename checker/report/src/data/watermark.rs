@@ -1,10 +1,10 @@
-//! How far watermarks lag behind acknowledgements, seen from outside: when a broker was asked for
-//! its high watermark, how many messages below the highest acknowledged offset did it not cover?
+//! How far high watermarks lag behind acknowledgements, as clients see it: for each sample, the
+//! number of messages up to the highest acknowledged offset that it does not cover.
 //!
-//! A correct leader answers 0 for acks=all from the moment of the acknowledgement on; with acks=1
-//! and acks=0 a lag is normal. A deposed leader that does not know it yet may answer anything: its
-//! answers (an epoch below the highest one seen before, or in the next answer after it) are left
-//! out, as in the definition of `stale-watermark`.
+//! With acks=all, a correct leader's lag is always 0; with acks=1 and acks=0, lag is normal. A
+//! deposed leader that has not noticed yet may report anything. Its responses (an epoch below the
+//! highest seen before, or below that of the next response) are excluded, as in the definition of
+//! `stale-watermark`.
 
 use checker_history::{Function, History, Sample};
 
@@ -13,23 +13,22 @@ use super::{Bins, sent};
 /// Lag by key and bin.
 #[derive(Clone, Debug, Default)]
 pub struct WatermarkLag {
-    /// By key (dense), by bin: the worst answer of the bin, where there was one.
+    /// By key (dense), by bin: the worst lag in the bin, if it has a sample.
     pub keys: Vec<Vec<Option<u64>>>,
-    /// Answers that held a watermark.
+    /// Responses with a high watermark.
     pub answers: u64,
-    /// Of these, answers that did not cover an acknowledged message.
+    /// Those that did not cover an acknowledged message.
     pub behind: u64,
     /// The worst of all.
     pub worst: u64,
-    /// Answers of deposed leaders, left out of everything else.
+    /// Responses of deposed leaders, excluded from all other fields.
     pub deposed: u64,
 }
 
-/// Offsets above this are no offsets of a log but the work of a bug (`invalid-offset`); one of
-/// them would flatten the whole picture.
+/// Larger offsets come from a bug (`invalid-offset`), and one would flatten the whole chart.
 const ABSURD: i64 = 1 << 40;
 
-/// Compares each answer with what had been acknowledged before it was asked for.
+/// Compares each response with what had been acknowledged before its request.
 #[must_use]
 pub fn lag(history: &History, bins: &Bins) -> WatermarkLag {
     let acknowledged = acknowledged_ends(history, bins);
@@ -66,10 +65,10 @@ pub fn lag(history: &History, bins: &Bins) -> WatermarkLag {
     lag
 }
 
-/// By sample: whether it is an answer of a deposed leader.
+/// By sample: whether it is a deposed leader's response.
 fn deposed(history: &History) -> Vec<bool> {
     let mut deposed = vec![false; history.samples.len()];
-    // By key: the highest epoch so far, and the last answer.
+    // By key: the highest epoch so far, and the last response.
     let mut known: Vec<(i64, Option<usize>)> = vec![(i64::MIN, None); history.keys().len()];
     for (at, sample) in history.samples.iter().enumerate() {
         let Some(epoch) = sample.epoch else {

@@ -1,5 +1,5 @@
-//! Two runs on one page and one time axis: what differs in settings, findings and figures, and
-//! where their histories part.
+//! Compares two runs on one page and one time axis: settings, findings, figures, and the point
+//! where their histories diverge.
 
 mod pictures;
 mod tables;
@@ -27,7 +27,7 @@ pub struct Difference {
     pub a: Digest,
     /// The second.
     pub b: Digest,
-    /// Where their histories part, in a sentence.
+    /// A sentence on where the histories diverge.
     pub histories: String,
     /// Settings and builds that differ.
     pub settings: Vec<Row>,
@@ -35,7 +35,7 @@ pub struct Difference {
     pub anomalies: Vec<Row>,
     /// What was measured.
     pub figures: Vec<Row>,
-    /// The faults in their order, with what each cost.
+    /// The faults in order, with the impact of each.
     pub faults: Vec<Row>,
 }
 
@@ -53,7 +53,7 @@ struct Page<'a> {
 /// Compares the runs in two folders, and writes the page to `into`.
 ///
 /// # Errors
-/// Where one has no history that can be read, or the page cannot be written.
+/// If either has no readable history, or the page cannot be written.
 pub fn render(a: &Path, b: &Path, into: &Path) -> Result<Difference, RenderError> {
     let (folders, nothing) = ([read(a)?, read(b)?], History::default());
     let both = folders

@@ -1,5 +1,5 @@
-//! Both runs over one time, which begins with the main phase of each: schedules count from there,
-//! and clusters take different times to come up.
+//! Charts of both runs on one time axis. It starts at each run's main phase, because schedules
+//! count from there and cluster startup times vary.
 
 use checker_base::text::count;
 
@@ -11,7 +11,7 @@ use crate::data::{self, Bins};
 use crate::digest::main_phase;
 use crate::facts::Facts;
 
-/// What the two are called.
+/// The labels of the two runs.
 pub const NAMES: [&str; 2] = ["A", "B"];
 
 /// Few enough for a bin to hold several batches, so that two lines can be told apart.
@@ -68,7 +68,7 @@ fn per_second(counts: &[u64], bins: &Bins) -> Vec<Option<f64>> {
     counts.iter().map(rate).collect()
 }
 
-/// The end of the common time, and the pictures over it.
+/// Returns the end of the common time axis, and the charts.
 pub fn pictures(both: &[Facts<'_>; 2]) -> (i64, Vec<Picture>) {
     let zeros = both.each_ref().map(|facts| main_phase(facts.history).0);
     let end = (both[0].end - zeros[0]).max(both[1].end - zeros[1]).max(1);
@@ -76,7 +76,7 @@ pub fn pictures(both: &[Facts<'_>; 2]) -> (i64, Vec<Picture>) {
         run(&both[0], zeros[0], end, ("run-a", "Run A")),
         run(&both[1], zeros[1], end, ("run-b", "Run B")),
     ];
-    // A main phase may begin long after its history did, and those bins are computed, too.
+    // Size the bins for the whole history: those before the main phase are computed too.
     let width = Bins::of(both[0].end.max(both[1].end), COLUMNS).width;
     let bins = |end: i64| Bins {
         width,
@@ -115,7 +115,7 @@ pub fn pictures(both: &[Facts<'_>; 2]) -> (i64, Vec<Picture>) {
     (end, pictures)
 }
 
-/// Phases, faults and anomalies of one run, `zero` earlier.
+/// The lanes chart of one run, shifted earlier by `zero`.
 fn run(facts: &Facts<'_>, zero: i64, end: i64, called: (&'static str, &str)) -> Picture {
     let moved = |time: Option<i64>| time.map(|time| time.saturating_sub(zero));
     let faults = facts.timeline().faults.iter().map(|fault| Fault {

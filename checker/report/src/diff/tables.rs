@@ -1,4 +1,4 @@
-//! What two runs say of the same things, side by side.
+//! Side-by-side tables of two runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,16 +11,16 @@ use crate::digest::{Digest, main_phase};
 use crate::facts::{DRAWN, Facts};
 use crate::glossary;
 
-/// One thing, in both runs.
+/// One property of both runs.
 #[derive(Debug, Serialize)]
 pub struct Row {
-    /// What it is.
+    /// Its name.
     pub name: String,
     /// In the first run.
     pub a: String,
     /// In the second.
     pub b: String,
-    /// From the first to the second in percent, where they are numbers that differ.
+    /// The change from the first to the second in percent, if they are different numbers.
     pub change: String,
 }
 
@@ -153,8 +153,8 @@ pub fn faults(both: [&Digest; 2]) -> Vec<Row> {
         .collect()
 }
 
-/// The first operation with messages that differs. Simulated runs of one seed are the same up to
-/// the moment at which a change of the broker first matters to a client.
+/// Describes the first data operation that differs. Simulated runs with one seed are identical
+/// until a change in the broker first affects a client.
 pub fn parting(both: &[Facts<'_>; 2]) -> String {
     let histories = both.each_ref().map(|facts| facts.history);
     let [a, b] = histories.map(|all| all.ops().iter().filter(|op| op.function.is_data()));
@@ -182,7 +182,7 @@ pub fn parting(both: &[Facts<'_>; 2]) -> String {
     }
 }
 
-/// An operation without what depends on how its history is held in memory.
+/// An operation in a form that can be compared across histories.
 fn gist<'a>(history: &'a History, op: &Op) -> impl PartialEq + use<'a> {
     let messages = history.runs(op).iter().flat_map(|run| {
         let (key, records) = (history.keys().name(run.key), history.records(run).iter());

@@ -1,5 +1,4 @@
-//! The figures by which runs are compared. They are integers, so that a stored run has exactly
-//! those that it had.
+//! The figures by which runs are compared. They are integers, so that they survive storage exactly.
 
 use checker_base::text::clip;
 use checker_history::History;
@@ -17,23 +16,23 @@ pub struct Figures {
     pub acknowledged: u64,
     /// Messages acknowledged a second in the main phase.
     pub throughput: u64,
-    /// The longest time for which a partition made writers wait, in ms.
+    /// The longest availability gap of any partition, in ms.
     pub longest_gap_ms: u64,
     /// The faults that took effect.
     pub faults: Vec<FaultCost>,
 }
 
-/// What one fault cost writers.
+/// The impact of one fault on producers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct FaultCost {
     /// `partition`, `kill`, ...
     pub kind: String,
-    /// From its effect until its healing was seen, in ms.
+    /// From its effect until its healing was verified, in ms.
     pub lasted_ms: u64,
-    /// For how much of that time a partition made writers wait: the mean over partitions, in ms.
+    /// The unavailable part of that time, averaged over partitions, in ms.
     pub unavailable_ms: u64,
-    /// From its effect until nobody waited any more, in ms; nothing where writers gave up first.
+    /// From its effect until the last gap ended, in ms; `None` if producers gave up first.
     pub recovery_ms: Option<u64>,
 }
 
@@ -41,7 +40,7 @@ fn millis(ns: i64) -> u64 {
     ns.max(0).cast_unsigned() / 1_000_000
 }
 
-/// When the phase with the faults began and ended; the whole history where it names none.
+/// The start and end of the main phase, or of the whole history if it has none.
 #[must_use]
 pub fn main_phase(history: &History) -> (i64, i64) {
     let phases = history.phases.iter();

@@ -27,9 +27,9 @@ pub struct Finding {
     pub total: u64,
     /// The first witness, in a sentence.
     pub first: String,
-    /// The guarantee that it breaks, and the evidence in order of time.
+    /// The violated guarantee, and the evidence in chronological order.
     pub story: Vec<String>,
-    /// Kinds of faults that were at work during an operation of the first witness.
+    /// The kinds of fault that overlapped an operation of the first witness.
     pub during: BTreeSet<String>,
 }
 
@@ -40,7 +40,7 @@ impl Finding {
         format!("{}: {}", glossary::title(&self.name), count(self.total))
     }
 
-    /// Witness and story, a line each.
+    /// The first witness and the story, as lines of text.
     #[must_use]
     pub fn told(&self) -> String {
         format!("{}\n{}", self.first, self.story.join("\n"))
@@ -50,7 +50,7 @@ impl Finding {
 pub(super) fn of(verdict: &Verdict, history: Option<&History>) -> Vec<Finding> {
     let nothing = History::default();
     let history = history.unwrap_or(&nothing);
-    // Where the verdict excuses a lack of progress, a build server must not show it as a failure.
+    // CI must not show a liveness finding as a failure if the verdict excuses it.
     let accuses = matches!(verdict.verdict, Conclusion::Invalid | Conclusion::Stalled);
     let is_liveness = |name: &str| Kind::named(name).is_some_and(|kind| kind.is(Tag::Liveness));
     let types = verdict.anomalies.iter();
@@ -73,7 +73,7 @@ fn finding(verdict: &Verdict, history: &History, name: &str, details: &Json) -> 
     at_work.retain(|fault| {
         let overlaps = |index: &i64| {
             let (invoked, ended) = (lookup.op(*index)?.invoked.time, lookup.time(*index)?);
-            // A fault is at work before its effect is measured.
+            // A fault acts before its effect is measured.
             let from = fault.effective.and(fault.asked).or(fault.effective)?;
             Some(from <= ended && invoked <= fault.over(end))
         };
@@ -84,7 +84,7 @@ fn finding(verdict: &Verdict, history: &History, name: &str, details: &Json) -> 
     story.extend(at_work.iter().take(4).map(|fault| {
         let (from, until) = (fault.from().unwrap_or(0), fault.until(end));
         let (label, whom) = (fault.label(), &fault.targets);
-        // The report's times; a fault may act while its effect is still being measured.
+        // Use the report's times, and add the injection time, from which the fault may act.
         let injected = fault.asked.filter(|&asked| moment(asked) != moment(from));
         let injected = injected.map(|asked| format!(" (injected at {})", moment(asked)));
         format!(
@@ -107,7 +107,7 @@ fn finding(verdict: &Verdict, history: &History, name: &str, details: &Json) -> 
             .filter_map(|index| operation(&lookup, *index))
             .collect(),
     };
-    // How it began and how it ended say most.
+    // Keep the beginning and the end, which are the most informative.
     if evidence.len() > EVIDENCE {
         let middle = EVIDENCE / 2..evidence.len() - EVIDENCE / 2;
         let note = format!("{:>9}  {} more in the report", "…", middle.len());

@@ -1,5 +1,5 @@
-//! A run in a few kilobytes: all that `junit.xml`, `summary.md` and an index of many runs say of
-//! it. It is stored as `digest.json`, so that ten thousand runs are read without their histories.
+//! A run's summary in a few kilobytes: everything that `junit.xml`, `summary.md` and the run index
+//! need. It is stored as `digest.json`, so that ten thousand runs load without their histories.
 
 mod figures;
 mod findings;
@@ -21,7 +21,7 @@ pub const SCHEMA: u32 = 1;
 /// Notes that are kept; `verdict.json` has all.
 const NOTES: usize = 8;
 
-/// What is told of a run where there is no room for its report.
+/// The summary of one run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Digest {
@@ -31,17 +31,17 @@ pub struct Digest {
     pub name: String,
     /// Its settings in a few words.
     pub title: String,
-    /// When it began, as `2026-01-31T02:17:00Z`; empty where nothing says so.
+    /// When it began, as `2026-01-31T02:17:00Z`; empty if unknown.
     pub started: String,
     /// How long it took, in ms.
     pub took_ms: u64,
     /// Its seed.
     pub seed: Option<u64>,
-    /// What it is worth; `unknown` where it was not checked.
+    /// The overall result; `unknown` if the run was not checked.
     pub verdict: Conclusion,
-    /// Whether it came as far as a verdict.
+    /// Whether the run has a verdict.
     pub checked: bool,
-    /// Whether somebody ended it early.
+    /// Whether the run was interrupted.
     pub interrupted: bool,
     /// The verdict in a sentence.
     pub sentence: String,
@@ -49,19 +49,19 @@ pub struct Digest {
     pub command: String,
     /// Forbidden anomalies, the most severe type first.
     pub findings: Vec<Finding>,
-    /// Names of the demands on the run that were not met.
+    /// The names of the unmet criteria.
     pub unmet: Vec<String>,
-    /// What else explains a verdict that is not valid.
+    /// Further explanations of a verdict other than `valid`.
     pub notes: Vec<String>,
     /// The checks that could not have failed, one line for each reason.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub not_checked: Vec<String>,
-    /// What was measured; nothing where there was no history.
+    /// The measurements; `None` if there was no history.
     pub figures: Option<Figures>,
 }
 
 impl Digest {
-    /// Of a run with this folder's name, `run.json`, verdict and history.
+    /// Builds a digest from a run's folder name, `run.json`, verdict and history.
     #[must_use]
     pub fn of(
         name: &str,
@@ -112,7 +112,7 @@ impl Digest {
     }
 }
 
-/// The settings that tell most runs apart: `partition,kill on docker, seeded bug hw-is-leo`.
+/// The most distinctive settings: `partition,kill on docker, seeded bug hw-is-leo`.
 fn title<'a>(setting: impl Fn(&str) -> &'a Json) -> String {
     let text = |name: &str| clip(&in_words(setting(name)), 100);
     let mut title = match text("nemesis").as_str() {
@@ -136,13 +136,13 @@ fn title<'a>(setting: impl Fn(&str) -> &'a Json) -> String {
     title
 }
 
-/// A moment as digests hold it: in this form the order of texts is that of time.
+/// Formats a timestamp for a digest, so that text order is chronological order.
 #[must_use]
 pub fn stamp(moment: jiff::Timestamp) -> String {
     moment.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
 }
 
-/// As `run.json` says, or else the folder's name.
+/// The start time from `run.json`, or else from the folder's name.
 fn started(name: &str, run: &Json) -> Option<String> {
     let said = run["started"].as_str().and_then(|text| text.parse().ok());
     said.or_else(|| name.split('-').next()?.parse().ok())

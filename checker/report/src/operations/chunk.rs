@@ -1,5 +1,5 @@
-//! Some thousand operations with all their messages, as the page's script reads them
-//! (`templates/operations.js`): columns of JSON, compressed with zlib.
+//! A few thousand operations with all their messages, encoded for the page's script
+//! (`templates/operations.js`) as JSON columns, compressed with zlib.
 
 use std::borrow::Cow;
 use std::io::Write as _;
@@ -13,25 +13,25 @@ use serde::Serialize;
 
 use crate::data::{ended, lookup};
 
-/// Integers up to this size, and their differences, are exact in a script.
+/// Integers up to this size, and their differences, are exact in JavaScript.
 const EXACT: u64 = 1 << 51;
 
-/// Operations, packed.
+/// A compressed block of operations.
 #[derive(Serialize)]
 pub struct Chunk {
-    /// How many.
+    /// The number of operations.
     pub ops: usize,
     /// When the first and the last were invoked, in µs.
     pub invoked: Span,
     /// When the last one ended, in µs.
     pub until: i64,
-    /// Between which their indexes lie: a search unpacks only what may hold its number.
+    /// The range of their indexes, so that a search decompresses only chunks that may match.
     index: Span,
     /// The same for offsets.
     offset: Span,
     /// The same for values that are integers.
     value: Span,
-    /// Whether a value is no integer.
+    /// Whether any value is not an integer.
     texts: bool,
     /// The columns.
     #[serde(skip)]
@@ -44,13 +44,13 @@ pub type Span = Option<(i64, i64)>;
 #[derive(Serialize)]
 #[serde(untagged)]
 enum Cell {
-    /// What is added to the number before it in its lane.
+    /// The difference from the previous number in its lane.
     FaultStage(i64),
-    /// Anything else, as it is shown.
+    /// Any other value, as displayed.
     Text(String),
 }
 
-/// A column of numbers that rise slowly within each lane, so that their steps compress well.
+/// A delta-encoded column. Numbers rise slowly within each lane, so the deltas compress well.
 #[derive(Default, Serialize)]
 #[serde(transparent)]
 struct Deltas {
@@ -76,7 +76,7 @@ impl Deltas {
     }
 }
 
-/// Columns of `usize` that are no counts point into `words`.
+/// `usize` columns other than counts are indexes into `words`.
 #[derive(Default, Serialize)]
 struct Columns<'a> {
     words: Vec<String>,
@@ -130,7 +130,7 @@ impl<'a> Columns<'a> {
         self.outcome.push(outcome);
         self.error.push(error);
         let mut runs = history.runs(op).to_vec();
-        // A batch alternates between keys message by message; only their order in a key matters.
+        // A batch interleaves keys, but only the order within a key matters.
         if runs.iter().all(|run| run.kind == RunKind::Send) {
             runs.sort_by_key(|run| run.key.0);
         }

@@ -1,9 +1,9 @@
-//! Every single operation, for the page's script to zoom into and to search.
+//! All individual operations, for the page's script to zoom into and search.
 //!
-//! Operations are cut into chunks in the order of their invocations. Where not all chunks fit into
-//! the page, it holds, in this order and as far as there is room: the operations that violations
-//! name, the chunks around those, and chunks at the beginnings of faults in turn with others that
-//! are spread evenly. All chunks are then in [`FILE`], which the page reads when it is given it.
+//! Operations are split into chunks in invocation order. If not all chunks fit into the page, it
+//! embeds as many as fit, by priority: the operations that violations name, the chunks around
+//! those, and then chunks at the start of faults alternating with evenly spread ones. All chunks
+//! are then written to [`FILE`], which the user can open in the page.
 
 mod chunk;
 
@@ -21,30 +21,30 @@ use crate::facts::Facts;
 use crate::witness;
 use chunk::Chunk;
 
-/// The file beside a page that was thinned out.
+/// The file with all operations, written if the page omits some.
 pub const FILE: &str = "operations.bin";
 
-/// A chunk ends at so many operations, or so many messages: it is unpacked between two frames.
+/// The maximum operations and messages per chunk, so that it decompresses between two frames.
 const CHUNK: (usize, usize) = (4_096, 65_536);
 
-/// All operations, and which of them the page holds.
+/// All operations, and which of them the page embeds.
 pub struct Operations {
-    /// The whole history, and after it once more what violations name.
+    /// The whole history, followed by a copy of the operations that violations name.
     chunks: Vec<Chunk>,
     /// How many of the chunks are the whole history.
     whole: usize,
-    /// By chunk.
+    /// Whether the page embeds each chunk.
     held: Vec<bool>,
     /// Indexes of the operations that violations name, sorted.
     named: Vec<i64>,
-    /// Chunks, the most wanted first; some are named twice.
+    /// Chunks by priority, possibly with repeats.
     wanted: Vec<usize>,
-    /// Begins [`FILE`], so that the page refuses that of another run.
+    /// The header of [`FILE`], by which the page rejects another run's file.
     mark: String,
 }
 
 impl Operations {
-    /// Packs all operations; the page holds none yet.
+    /// Compresses all operations. None is embedded yet.
     pub fn pack(facts: &Facts<'_>) -> Operations {
         let history = facts.history;
         let mut order: Vec<OpId> = history.iter().map(|(id, _)| id).collect();
@@ -96,7 +96,7 @@ impl Operations {
         }
     }
 
-    /// Takes as much into the page as makes it `room` bytes larger.
+    /// Embeds as many chunks as fit into `room` bytes.
     pub fn hold(&mut self, mut room: usize) {
         let size = |chunk: &Chunk| chunk.bytes.len().div_ceil(3) * 4;
         if self.chunks[..self.whole].iter().map(size).sum::<usize>() <= room {
@@ -112,12 +112,12 @@ impl Operations {
         }
     }
 
-    /// Whether the page lacks some.
+    /// Whether the page omits some operations.
     pub fn is_thinned(&self) -> bool {
         self.held[..self.whole].contains(&false)
     }
 
-    /// What the page holds, in words.
+    /// Describes which operations the page embeds.
     pub fn sentence(&self) -> String {
         let sums = |chunks: std::ops::Range<usize>| {
             let ops = |chunk: usize| self.chunks[chunk].ops as u64;
@@ -141,7 +141,7 @@ impl Operations {
         )
     }
 
-    /// What the script reads: JSON of numbers and base64 alone, so that it can stand in a page.
+    /// The script's input. It has only numbers and Base64, so it is safe to embed.
     pub fn to_json(&self) -> String {
         let listed = self.chunks.iter().zip(&self.held).map(|(chunk, held)| {
             let mut entry = json!(chunk);
@@ -178,7 +178,7 @@ fn cut<'a>(history: &History, ops: &'a [OpId]) -> Vec<&'a [OpId]> {
     ops.split_inclusive(is_last).collect()
 }
 
-/// The items in an order of which every beginning is spread evenly over all.
+/// Reorders the items so that every prefix is spread evenly over the whole.
 fn spread(items: Vec<usize>) -> impl Iterator<Item = usize> {
     let mut placed: Vec<(usize, usize)> = items.into_iter().enumerate().collect();
     placed.sort_by_key(|(place, _)| place.reverse_bits());

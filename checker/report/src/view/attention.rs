@@ -1,4 +1,4 @@
-//! What needs attention: one card per forbidden anomaly type, and what weakens the run.
+//! The "needs attention" section: one card per forbidden anomaly type, and the run's weaknesses.
 
 use checker_base::text::{count, escape, plural};
 use serde_json::Value as Json;
@@ -27,31 +27,31 @@ pub struct Card {
     pub what: String,
     /// What usually causes it.
     pub cause: String,
-    /// The clause of the profile that it breaks.
+    /// The clause of the profile that it violates.
     pub clause: String,
     /// The first witness.
     pub first: String,
-    /// How many lie within faults.
+    /// How many occurred during faults.
     pub within: String,
-    /// Who saw what around the first witness, where no story tells it.
+    /// The offset table around the first witness, unless a story shows it.
     pub order: OrderView,
     /// Witnesses: sentence, operations, time.
     pub witnesses: Vec<WitnessRow>,
     /// The witnesses after those, each a sentence and its operations.
     pub further: Vec<(String, Vec<i64>)>,
-    /// How many are in neither list and where they are found, in words.
+    /// A sentence on how many are in neither list, and where to find them.
     pub unlisted: String,
-    /// The names of the operations' indexes.
+    /// The indexes of the operations that the witnesses name.
     operations: Vec<i64>,
 }
 
 /// One witness.
 pub struct WitnessRow {
-    /// In words.
+    /// A one-sentence description.
     pub sentence: String,
     /// Operations that it points at.
     pub operations: Vec<i64>,
-    /// Every field, in words.
+    /// All fields, as text.
     pub fields: String,
     /// Faults in effect at its time.
     pub faults: String,
@@ -61,7 +61,7 @@ pub struct WitnessRow {
 pub struct Attention {
     /// Forbidden anomalies, the most severe first.
     pub cards: Vec<Card>,
-    /// What the run did not do, or did badly.
+    /// Unmet criteria, and faults that did not work as planned.
     pub weak: Vec<String>,
 }
 
@@ -174,7 +174,7 @@ fn card(facts: &Facts<'_>, orders: &Orders, id: String, name: &str, details: &Js
         let mut stories = verdict.stories.iter();
         stories.any(|story| story.anomaly == name)
     });
-    // One object (`unseen`) is one witness that stands for many.
+    // `unseen` is a single object that covers many messages.
     let single = !details.is_array();
     let types = verdict.map_or(1, |verdict| verdict.anomalies.len());
     let further = further(name, &all[rows.len()..], FURTHER / types);

@@ -1,4 +1,4 @@
-//! What the brokers wrote into their logs, around the moments that matter.
+//! The broker logs section: excerpts around the moments that matter.
 
 use checker_base::text::{count, moment};
 
@@ -23,11 +23,11 @@ pub struct BrokerView {
     pub name: String,
     /// Lines, warnings and errors.
     pub summary: String,
-    /// Lines worth reading.
+    /// Warnings, errors and leadership lines.
     pub notable: Vec<LineView>,
-    /// How it begins.
+    /// The first lines.
     pub first: Vec<LineView>,
-    /// How it ends.
+    /// The last lines.
     pub last: Vec<LineView>,
 }
 
@@ -63,7 +63,7 @@ fn line(line: &LogLine) -> LineView {
     }
 }
 
-/// Moments of witnesses; without any, of faults.
+/// The times of the witnesses, or of the faults if there are none.
 fn moments(facts: &Facts<'_>) -> Vec<i64> {
     let sightings = facts.sightings.iter().map(|sighting| sighting.time);
     let stories = facts.verdict.iter().flat_map(|verdict| &verdict.stories);

@@ -32,7 +32,7 @@ pub struct ChartView {
 pub struct Charts {
     /// In order.
     pub all: Vec<ChartView>,
-    /// What the script reads, as JSON without any `<`.
+    /// The script's input, as JSON without any `<`.
     pub data: String,
 }
 
@@ -63,7 +63,7 @@ fn view(picture: &Picture) -> ChartView {
 
 type Table = (Vec<String>, Vec<(String, Vec<String>)>);
 
-/// The values, in at most [`ROWS`] rows: the largest of each.
+/// Reduces the values to at most [`ROWS`] rows, keeping the maximum of each.
 fn table(readout: &Readout) -> Table {
     let columns = readout
         .series

@@ -1,5 +1,5 @@
-//! Guarantees: every anomaly that is looked for, what was found, and on how much evidence. Rows
-//! without a finding matter as much as the others: they say what was verified.
+//! The guarantees section: every anomaly that is checked, the result, and the amount of evidence.
+//! Rows without a finding matter too: they show what was verified.
 
 use checker_analysis::anomalies;
 use checker_analysis::promise::Guarantee;
@@ -21,11 +21,11 @@ pub struct Row {
     pub result: String,
 }
 
-/// Anomalies that contradict one promise.
+/// The anomalies that violate one guarantee.
 pub struct Group {
-    /// The promise.
+    /// The guarantee.
     pub promise: &'static str,
-    /// How much was looked at.
+    /// The amount of evidence.
     pub evidence: String,
     /// Anomalies.
     pub rows: Vec<Row>,
@@ -33,7 +33,7 @@ pub struct Group {
 
 /// The section.
 pub struct Guarantees {
-    /// Promises.
+    /// One group per guarantee.
     pub groups: Vec<Group>,
     /// The profile.
     pub profile: String,
@@ -41,7 +41,7 @@ pub struct Guarantees {
     pub allowed: Vec<(String, String, String)>,
 }
 
-/// How much of what proves a promise the history holds.
+/// The amount of each kind of evidence in the history.
 struct Amounts {
     acknowledged: u64,
     delivered: u64,
@@ -66,7 +66,7 @@ fn heading(guarantee: Guarantee) -> &'static str {
     }
 }
 
-/// Of which amount a promise lives: in words, and whether it is there at all.
+/// Describes the evidence for a guarantee, and returns whether there is any.
 fn evidence(guarantee: Guarantee, a: &Amounts) -> (String, bool) {
     match guarantee {
         Guarantee::Durability => {

@@ -1,4 +1,4 @@
-//! The verdict: what a reader must know if they read nothing else.
+//! The verdict section, at the top of the page.
 
 use std::collections::BTreeSet;
 
@@ -11,15 +11,15 @@ use crate::data::names::{self, Names};
 use crate::facts::Facts;
 use crate::{digest, glossary, witness};
 
-/// Numbers at a glance.
+/// One headline number.
 pub struct Tile {
     /// The number.
     pub value: String,
     /// What it counts.
     pub label: &'static str,
-    /// What to know about it.
+    /// A line of detail.
     pub detail: String,
-    /// It is bad news.
+    /// Whether to highlight it as a problem.
     pub alarm: bool,
 }
 
@@ -27,19 +27,19 @@ pub struct Tile {
 pub struct Head {
     /// Name of the run.
     pub name: String,
-    /// The verdict's word, as a class: one of the known words, or `unchecked`.
+    /// The verdict as a CSS class: a known conclusion, or `unchecked`.
     pub class: &'static str,
-    /// The verdict's word with a sign, for people.
+    /// The symbol shown before the verdict.
     pub sign: &'static str,
-    /// See `sign`.
+    /// The verdict, for display.
     pub word: String,
     /// One sentence.
     pub sentence: String,
-    /// What the word means.
+    /// What the verdict means.
     pub meaning: &'static str,
     /// Tiles.
     pub tiles: Vec<Tile>,
-    /// The command that does it again.
+    /// The command that replays the run.
     pub replay: String,
     /// Workload, nemesis and seed in a few words.
     pub settings: Vec<(String, String)>,
@@ -104,7 +104,7 @@ fn tiles(facts: &Facts<'_>) -> Vec<Tile> {
     let acknowledged = facts.unseen.acknowledged_in_all();
     let never = facts.unseen.never_in_all();
     let (missing, complete) = missing(facts);
-    // What was read once and is gone since was not read back.
+    // A message that was read once and later vanished does not count as read back.
     let unproven = facts.verdict.map_or(never, |verdict| {
         let unseen = verdict.totals.get("unseen").copied().unwrap_or(0);
         unseen + verdict.counts.deleted
@@ -228,7 +228,7 @@ pub fn missing(facts: &Facts<'_>) -> (u64, bool) {
     if verdict.counts.lost > 0 {
         return (verdict.counts.lost, true);
     }
-    // A verdict that does not count them lists them, as far as its lists go.
+    // Without a count in the verdict, count its lists, which may be truncated.
     let mut seen: BTreeSet<(String, String)> = BTreeSet::new();
     let mut most = 0;
     let mut complete = true;

@@ -1,7 +1,7 @@
-//! The page: what each section shows, as plain strings that the template escapes.
+//! The page's view model: each section's content, as plain strings that the template escapes.
 //!
-//! The template in `checker/report/templates/report.html` holds the markup and no decisions;
-//! pictures come as SVG that [`checker_draw::svg`] has escaped.
+//! `checker/report/templates/report.html` has the markup and no logic. Pictures are SVG that
+//! [`checker_draw::svg`] has escaped.
 
 mod attention;
 mod brokers;
@@ -31,7 +31,7 @@ pub(super) const TIMELINE: &str = include_str!("../../templates/timeline.js");
 const OPERATIONS: &str = include_str!("../../templates/operations.js");
 const EXPLORER: &str = include_str!("../../templates/explorer.js");
 
-/// Single operations are thinned out so that a page has no more bytes than this.
+/// The default page size limit. Individual operations are omitted to stay within it.
 pub const MOST_BYTES: usize = 9_500_000;
 
 /// The page.
@@ -78,13 +78,13 @@ pub fn page(facts: &Facts<'_>, pictures: &[Picture]) -> Result<String, askama::E
     page_within(facts, pictures, MOST_BYTES).map(|(page, _)| page)
 }
 
-/// The page with as many single operations as fit into `bytes`, and which those are.
+/// Renders the page with as many operations as fit into `bytes`, and returns which those are.
 pub(super) fn page_within(
     facts: &Facts<'_>,
     pictures: &[Picture],
     bytes: usize,
 ) -> Result<(String, Operations), askama::Error> {
-    /// The sentence on what is held grows by its numbers.
+    /// Room for the numbers in the sentence on embedded operations to grow.
     const SLACK: usize = 100;
     let mut single = Operations::pack(facts);
     let orders = order::Orders::gather(facts);
@@ -138,13 +138,13 @@ fn remarks(facts: &Facts<'_>) -> Vec<String> {
         .collect()
 }
 
-/// What the checker remarks without judging.
+/// The verdict's notes.
 fn notes(facts: &Facts<'_>) -> Vec<String> {
     let notes = facts.verdict.iter().flat_map(|verdict| &verdict.notes);
     notes.map(|note| clip(note, 600)).take(40).collect()
 }
 
-/// Operations listed in full, so that the references above them lead somewhere.
+/// The maximum number of operations listed in full as link targets.
 const MOST_OPERATIONS: usize = 2_000;
 
 fn operations(
@@ -212,7 +212,7 @@ fn word(slugs: &mut Slugs, word: &str, kind: &'static str, text: &str) -> Entry 
     }
 }
 
-/// Identifiers of the page: each is given out once.
+/// Allocates unique element ids.
 #[derive(Default)]
 struct Slugs(BTreeSet<String>);
 
@@ -230,7 +230,7 @@ impl Slugs {
     }
 }
 
-/// A name as an identifier: letters, digits and hyphens only, whatever the history says.
+/// Turns an untrusted name into an id of letters, digits and hyphens.
 fn slug(name: &str) -> String {
     let plain = name.chars().map(|c| match c {
         c if c.is_ascii_alphanumeric() => c,

@@ -1,4 +1,4 @@
-//! Neighbourhoods of offsets as tables: see [`crate::data::order`].
+//! Tables of the records around an offset: see [`crate::data::order`].
 
 use std::collections::BTreeMap;
 
@@ -11,9 +11,9 @@ use crate::witness;
 
 /// One cell.
 pub struct CellView {
-    /// What stands there.
+    /// The text.
     pub text: String,
-    /// How it looks: `silent`, `gap`, `same`, `other`.
+    /// The CSS class: `silent`, `gap`, `same`, `other`.
     pub class: &'static str,
     /// The column in question.
     pub focus: bool,
@@ -21,7 +21,7 @@ pub struct CellView {
 
 /// One row.
 pub struct RowView {
-    /// Who.
+    /// The observer.
     pub who: String,
     /// By offset.
     pub cells: Vec<CellView>,
@@ -30,7 +30,7 @@ pub struct RowView {
 /// One table; without rows, there is nothing to show.
 #[derive(Default)]
 pub struct OrderView {
-    /// What it is of.
+    /// The caption.
     pub caption: String,
     /// Columns: offset, and whether it is the one in question.
     pub offsets: Vec<(i64, bool)>,
@@ -47,7 +47,7 @@ pub struct Orders {
 const PER_TYPE: usize = 8;
 
 impl Orders {
-    /// Looks at the places of stories and witnesses.
+    /// Builds the tables for the offsets of stories and witnesses.
     #[must_use]
     pub fn gather(facts: &Facts<'_>) -> Orders {
         let Some(verdict) = facts.verdict else {

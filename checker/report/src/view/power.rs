@@ -1,4 +1,4 @@
-//! What the run exercised: a verdict is worth as much as the test behind it.
+//! The section on what the run exercised, which limits what its verdict proves.
 
 use std::collections::BTreeMap;
 
@@ -7,17 +7,17 @@ use checker_history::Outcome;
 
 use crate::facts::Facts;
 
-/// One demand on the run.
+/// One criterion.
 pub struct CriterionRow {
     /// Its name.
     pub name: String,
-    /// In words.
+    /// A description.
     pub says: String,
-    /// What was reached.
+    /// The measured value.
     pub achieved: String,
-    /// What was to be reached.
+    /// The required value.
     pub required: String,
-    /// Whether it was.
+    /// Whether it is met.
     pub met: bool,
 }
 
@@ -25,23 +25,23 @@ pub struct CriterionRow {
 pub struct MixRow {
     /// The operation.
     pub function: String,
-    /// How many ended ok, failed, are uncertain.
+    /// The number of `ok` operations.
     pub ok: String,
-    /// See `ok`.
+    /// The number of failed operations.
     pub fail: String,
-    /// See `ok`.
+    /// The number of indeterminate operations.
     pub info: String,
 }
 
 /// The section.
 pub struct Power {
-    /// Demands.
+    /// The criteria.
     pub criteria: Vec<CriterionRow>,
     /// Operations by kind.
     pub mix: Vec<MixRow>,
-    /// What the numbers allow to conclude.
+    /// The confidence bound from this run.
     pub bound: String,
-    /// What this run and those like it allow to conclude.
+    /// The conclusion from all runs with the same setup.
     pub runs: String,
 }
 
@@ -65,7 +65,7 @@ pub fn power(facts: &Facts<'_>) -> Power {
     }
 }
 
-/// Shares are written as they are, with three digits; counts as counts.
+/// Formats fractions with up to three decimals, and counts as on an axis.
 fn number(x: f64) -> String {
     if x.abs() < 10.0 && x.fract() != 0.0 {
         let text = format!("{x:.3}");

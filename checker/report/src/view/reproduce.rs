@@ -1,4 +1,4 @@
-//! How to get this run again: settings, versions, and the schedule as it was carried out.
+//! The section on reproducing the run: settings, versions, and the schedule as executed.
 
 use std::collections::BTreeSet;
 
@@ -11,9 +11,9 @@ use crate::facts::{DRAWN, Facts};
 pub struct ScheduleRow {
     /// `#3 partition`
     pub label: String,
-    /// At whom.
+    /// The targets.
     pub targets: String,
-    /// Asked, effective, healed, verified.
+    /// The times at which it was requested, effective, healed and verified.
     pub steps: [String; 4],
     /// What went wrong.
     pub trouble: String,
@@ -27,14 +27,14 @@ pub struct Reproduce {
     pub cut: usize,
     /// The schedule as executed.
     pub schedule: Vec<ScheduleRow>,
-    /// `schedule.json` as it stands, unless it is long.
+    /// The text of `schedule.json`, unless it is long.
     pub raw: String,
     /// Files of the folder.
     pub files: &'static [(&'static str, &'static str)],
 }
 
 const SETTINGS: usize = 150;
-/// A longer schedule is not repeated on the page, in bytes.
+/// The largest schedule included in the page, in bytes.
 const RAW: usize = 64 * 1024;
 
 const FILES: [(&str, &str); 9] = [
@@ -98,7 +98,7 @@ fn row(fault: &crate::data::faults::Fault) -> ScheduleRow {
     }
 }
 
-/// Leaves of nested objects, with dotted names; lists in one line.
+/// Flattens nested objects into dotted names. Lists stay on one line.
 fn flatten(prefix: &str, json: &Json, into: &mut Vec<(String, String)>) {
     let Json::Object(fields) = json else {
         let text = in_words(json);

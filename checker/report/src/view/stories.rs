@@ -1,5 +1,5 @@
-//! What is known of each message that is missing or wrong: its evidence in order of time, and a
-//! small picture of it against the faults.
+//! The stories section: each missing or anomalous message's evidence in chronological order, with a
+//! small chart against the faults.
 
 use std::collections::BTreeMap;
 
@@ -15,15 +15,15 @@ use crate::{glossary, witness};
 
 /// One piece of evidence.
 pub struct EvidenceRow {
-    /// When.
+    /// The time.
     pub time: String,
-    /// Who.
+    /// The source.
     pub actor: String,
-    /// What kind.
+    /// The kind.
     pub kind: String,
     /// `present`, `absent`, `claimed`, or nothing.
     pub shows: &'static str,
-    /// In words.
+    /// A description.
     pub says: String,
     /// The operation.
     pub op: Option<i64>,
@@ -37,21 +37,21 @@ pub struct StoryView {
     pub id: String,
     /// `message 3 of t-0 at offset 12`
     pub title: String,
-    /// Where it is, in words.
+    /// A description of where it is.
     pub whereabouts: &'static str,
     /// One sentence.
     pub sentence: String,
-    /// When it was last provably there, and first provably not.
+    /// The last proof of presence, and the first proof of absence.
     pub turning: String,
     /// The picture.
     pub svg: String,
-    /// Who saw what around its offset.
+    /// The table of records around its offset.
     pub order: OrderView,
     /// Evidence.
     pub rows: Vec<EvidenceRow>,
-    /// Evidence that is not listed.
+    /// The number of pieces of evidence omitted.
     pub cut: usize,
-    /// Whether it is unfolded.
+    /// Whether it starts expanded.
     pub open: bool,
 }
 
@@ -61,7 +61,7 @@ pub struct Chapter {
     pub title: String,
     /// Name as in the verdict.
     pub name: String,
-    /// Stretches of offsets without a gap, in words.
+    /// Descriptions of contiguous offset ranges.
     pub stretches: Vec<String>,
     /// Stories.
     pub stories: Vec<StoryView>,
@@ -87,7 +87,7 @@ impl Stories {
     }
 }
 
-/// Anomaly types whose stories are told.
+/// The maximum number of anomaly types with stories.
 const CHAPTERS: usize = 16;
 /// Stories of one type with a picture.
 const PICTURES: usize = 8;
@@ -138,10 +138,10 @@ pub fn stories(facts: &Facts<'_>, orders: &Orders) -> Stories {
     Stories { chapters }
 }
 
-/// Stretches listed per type.
+/// Offset ranges listed per type.
 const STRETCHES: usize = 12;
 
-/// Neighbouring offsets usually share one fate: they are summed up.
+/// Summarises adjacent offsets as ranges, because they usually share one outcome.
 fn stretches(stories: &[&Story]) -> Vec<String> {
     let mut places: Vec<(&str, i64)> = stories
         .iter()
@@ -225,7 +225,7 @@ fn row(facts: &Facts<'_>, evidence: &Evidence) -> EvidenceRow {
     }
 }
 
-/// A watermark that covers a message says that it should be there, and is no proof of it.
+/// A high watermark that covers a message claims that it exists, but does not prove it.
 fn is_claim(evidence: &Evidence) -> bool {
     ["watermark", "end-offset"].contains(&evidence.kind.as_str())
 }

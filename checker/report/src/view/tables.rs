@@ -6,33 +6,33 @@ use crate::data::availability::Recovery;
 use crate::data::names::Names;
 use crate::facts::{DRAWN, Facts};
 
-/// What one fault cost.
+/// The impact of one fault.
 pub struct AvailabilityRow {
     /// Its number, for highlighting.
     pub number: usize,
     /// Its kind.
     pub kind: String,
-    /// At whom.
+    /// Its targets.
     pub targets: String,
-    /// From its effect.
+    /// When it took effect.
     pub from: String,
-    /// To its healing.
+    /// When it was healed.
     pub until: String,
-    /// How long that is.
+    /// Its duration.
     pub lasted: String,
-    /// Operations invoked inside.
+    /// Operations invoked during it.
     pub ops: String,
-    /// Messages acknowledged inside.
+    /// Messages acknowledged during it.
     pub acknowledged: String,
     /// The longest gap.
     pub gap: String,
-    /// On which partition.
+    /// That gap's partition.
     pub gap_on: String,
-    /// Until nobody had to wait any more.
+    /// The time until the last gap ended.
     pub recovery: String,
     /// Leader changes.
     pub elections: String,
-    /// It did not bite: why, in a word.
+    /// Why it had no effect; empty if it had one.
     pub missed: &'static str,
 }
 
@@ -40,7 +40,7 @@ pub struct AvailabilityRow {
 pub struct AvailabilityTable {
     /// One row per fault.
     pub rows: Vec<AvailabilityRow>,
-    /// The same outside all faults, for comparison.
+    /// The longest gap outside all faults, for comparison.
     pub outside: String,
 }
 
@@ -131,11 +131,11 @@ pub struct ErrorView {
     pub fail: String,
     /// May have happened.
     pub info: String,
-    /// Succeeded all the same.
+    /// Succeeded despite the error.
     pub ok: String,
-    /// First and last.
+    /// The first and last occurrence.
     pub when: String,
-    /// A message that came with it.
+    /// A sample error message.
     pub message: String,
 }
 
@@ -143,7 +143,7 @@ pub struct ErrorView {
 pub struct ErrorTable {
     /// By code.
     pub rows: Vec<ErrorView>,
-    /// What to know about them as a whole.
+    /// A summary of the sends' outcomes.
     pub summary: String,
 }
 

@@ -1,4 +1,4 @@
-//! Lists: all orders of all transactions.
+//! The list-append oracle: tries all orders of the transactions.
 
 use std::collections::BTreeMap;
 use std::io::Cursor;
@@ -29,7 +29,7 @@ struct Txn {
 
 type State = [Vec<i64>; KEYS];
 
-/// Applies a transaction; `false` if it read anything else than what is there.
+/// Applies a transaction. Returns `false` if a read does not match the state.
 fn apply(state: &mut State, txn: &Txn) -> bool {
     txn.micro_ops.iter().all(|micro_op| match micro_op {
         MicroOp::Append(key, element) => {
@@ -40,7 +40,7 @@ fn apply(state: &mut State, txn: &Txn) -> bool {
     })
 }
 
-/// Whether the rest can be put into an order after `state`. Undecided transactions may be left out.
+/// Whether `rest` can be serialized after `state`. Indeterminate transactions may be omitted.
 fn orderable(state: &State, rest: &[&Txn]) -> bool {
     if rest.iter().all(|txn| txn.outcome != "ok") {
         return true;
@@ -91,11 +91,11 @@ fn verdict(txns: &[Txn]) -> Verdict {
     check(&history, &options).expect("good options")
 }
 
-/// What one transaction does, before anything is run.
+/// The plan of one transaction.
 type Plan = (Vec<(bool, usize)>, u8, u32, u32, u32, u8);
 
-/// Runs the plans on one store, each at a moment within its span; some reads are stale, or take a
-/// look too early or too late, and what failed may have happened.
+/// Runs the plans on one store, each at a moment within its span. Some reads are stale, too early
+/// or too late, and failed transactions may take effect.
 fn run(plans: &[Plan]) -> Vec<Txn> {
     let mut order: Vec<usize> = (0..plans.len()).collect();
     order.sort_by_key(|&at| (plans[at].3, at));
@@ -139,7 +139,7 @@ fn run(plans: &[Plan]) -> Vec<Txn> {
     }
     let last = states.pop().expect("there is a first state");
     let mut txns: Vec<Txn> = txns.into_iter().flatten().collect();
-    // Everything is read in the end.
+    // The final read.
     txns.push(Txn {
         micro_ops: (0..KEYS)
             .map(|key| MicroOp::Read(key, last[key].clone()))

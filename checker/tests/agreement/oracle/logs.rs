@@ -1,4 +1,4 @@
-//! Logs: the definitions of jepsen.tests.kafka, each as a loop over everything.
+//! The log oracle: the definitions of jepsen.tests.kafka, as exhaustive loops.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Cursor;
@@ -104,7 +104,7 @@ impl Oracle<'_> {
         log
     }
 
-    /// Whether some offset of any key is ambiguous, so that orders are a matter of taste.
+    /// Returns whether any key has an ambiguous offset, which makes the version order arbitrary.
     fn log_anomalies(&mut self) -> bool {
         let mut ambiguous = false;
         for key in KEYS {
@@ -169,7 +169,7 @@ impl Oracle<'_> {
         }
     }
 
-    /// Between neighbours of one list.
+    /// The distance between two values in the version order.
     fn delta(&self, key: u8, from: i64, to: i64) -> i64 {
         let log = self.log(key);
         let index = |value: i64| log.values().rposition(|set| set.contains(&value));
@@ -273,7 +273,7 @@ fn ours(ops: &[Op]) -> BTreeSet<String> {
     found.cloned().collect()
 }
 
-/// Like a real log, with something odd here and there: values stand at their own offset.
+/// Mostly realistic operations, in which a value equals its offset, with occasional anomalies.
 fn op() -> impl Strategy<Value = Op> {
     let odd = prop_oneof![12 => Just(0i64), 1 => Just(1), 1 => Just(-1)];
     let send = (

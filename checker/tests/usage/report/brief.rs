@@ -1,4 +1,4 @@
-//! What is told beside the page: digest, JUnit, Markdown, and the difference of two runs.
+//! Tests the outputs other than the HTML page: digest, JUnit, Markdown, and the diff of two runs.
 
 use std::fs;
 use std::path::Path;
@@ -25,7 +25,7 @@ fn written(lost: usize) -> tempfile::TempDir {
     dir
 }
 
-/// The payload has become no element of `junit.xml`, and is in `summary.md` as code alone.
+/// Asserts that the payload is not an element in `junit.xml`, and only code in `summary.md`.
 pub fn assert_inert(dir: &Path, payload: &str) {
     let [xml, text] =
         [junit::FILE, summary::FILE].map(|name| fs::read_to_string(dir.join(name)).expect(name));

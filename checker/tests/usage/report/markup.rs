@@ -1,6 +1,6 @@
-//! Just enough of HTML to hold a page to its promises: its tags in order, with attributes.
+//! A minimal HTML parser for assertions on a page: its tags in order, with attributes.
 
-/// A tag as it stands in the page.
+/// A tag as written in the page.
 #[derive(Debug)]
 pub struct Tag {
     pub name: String,
@@ -18,8 +18,7 @@ impl Tag {
 
 const VOID: [&str; 5] = ["meta", "input", "br", "!doctype", "rect/"];
 
-/// The tags of a page, and the text between them; what stands in scripts and style sheets is
-/// neither.
+/// Returns a page's tags and the text between them, skipping scripts and style sheets.
 pub fn parse(page: &str) -> (Vec<Tag>, String) {
     let mut tags: Vec<Tag> = Vec::new();
     let mut text = String::new();

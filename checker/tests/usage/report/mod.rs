@@ -1,4 +1,4 @@
-//! The report as a whole: made-up runs in, a page and pictures out.
+//! End-to-end tests of the report: renders synthetic runs, and checks the page and pictures.
 
 mod brief;
 mod markup;
@@ -56,7 +56,7 @@ const IMAGES: [&str; 11] = [
     "watermark-lag.png",
 ];
 
-/// What holds for every page, whatever is on it.
+/// Asserts the invariants of every page.
 fn assert_sound(page: &str) {
     markup::assert_balanced(page);
     let (tags, _) = markup::parse(page);
@@ -332,7 +332,7 @@ fn hostile_strings_are_shown_and_do_nothing() {
         let run = look(dir);
         assert_sound(&run.page);
         brief::assert_inert(run.dir.path(), payload);
-        // The numbers for the script are JSON, in which only `<` could do harm.
+        // The script's data is JSON, in which only `<` could do harm.
         let (start, _) = run.page.split_once("<script type=").expect("numbers");
         assert!(!start.contains(payload), "{payload:?} stands unescaped");
         let visible = payload.replace('<', "&lt;").replace('>', "&gt;");
@@ -378,7 +378,7 @@ fn a_large_run_makes_a_small_page_quickly() {
     assert!(took < Duration::from_secs(15), "{took:?}");
 }
 
-/// The words of the page, one line per block, without what changes with every touch of a style.
+/// The page's text, one line per block, without anything that depends on styling.
 fn outline(page: &str) -> String {
     let (_, text) = markup::parse(page);
     let lines = text.lines().map(|line| {
@@ -389,7 +389,7 @@ fn outline(page: &str) -> String {
     lines.join("\n") + "\n"
 }
 
-/// Set `UPDATE_GOLDEN=1` to accept what the report says now.
+/// Set `UPDATE_GOLDEN=1` to accept the report's current text.
 #[test]
 fn the_words_of_a_report_are_as_they_were() {
     let run = rendered(Plot {

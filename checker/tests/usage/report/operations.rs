@@ -1,4 +1,4 @@
-//! Single operations: all of them are in the page, or else in the file beside it.
+//! Every operation must be either in the page or in the file beside it.
 
 use std::fs;
 

@@ -1,7 +1,7 @@
-//! Runs made up for tests of the report: a small cluster of three brokers is acted out with a
-//! seeded generator, and written down as the harness writes a run down.
+//! Synthetic runs for report tests: a seeded simulation of three brokers, stored in the harness's
+//! format.
 //!
-//! They are plausible, not real: the point is that every picture and table has something to show.
+//! They are only plausible enough to give every picture and table something to show.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -15,7 +15,7 @@ use serde_json::{Value as Json, json};
 const MS: i64 = 1_000_000;
 const S: i64 = 1_000 * MS;
 
-/// What kind of run to make up.
+/// The parameters of a synthetic run.
 #[derive(Clone, Copy, Debug)]
 pub struct Plot {
     pub seed: u64,
@@ -27,7 +27,7 @@ pub struct Plot {
     pub lost: usize,
     /// The history ends in the middle of a line, and there is no verdict.
     pub cut_off: bool,
-    /// Each message has its own time of acknowledgement.
+    /// Each message has its own acknowledgement time.
     pub ack_times: bool,
 }
 
@@ -176,7 +176,7 @@ fn faults(rng: &mut ChaCha8Rng, begin: i64, end: i64) -> Vec<Fault> {
     faults
 }
 
-/// Every fault but a delay costs its target all leaderships, some time after its effect.
+/// Every fault except a delay makes its target lose leadership, some time after it takes effect.
 fn reigns(faults: &[Fault]) -> Vec<Partition> {
     let mut partitions: Vec<Partition> = (0..PARTITIONS)
         .map(|p| Partition {

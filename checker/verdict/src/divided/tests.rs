@@ -1,5 +1,4 @@
-//! A history checked in parts shows what it shows as a whole, key by key, and is never called
-//! valid.
+//! Checking in parts gives the same per-key findings as checking the whole, and never `valid`.
 
 use std::io::Write;
 
@@ -26,8 +25,8 @@ fn plan(seed: u64, model: Model) -> Plan {
     }
 }
 
-/// One clean history, and a damaged one for each share of transactions; with `CHECKER_EXHAUSTIVE=1`
-/// so many.
+/// One clean history, and a damaged one for each share of transactions; `all` histories with
+/// `CHECKER_EXHAUSTIVE=1`.
 fn seeds(all: u64) -> std::ops::Range<u64> {
     match std::env::var_os("CHECKER_EXHAUSTIVE") {
         Some(_) => 0..all,
@@ -52,7 +51,7 @@ fn checked(path: &Path, model: Model, memory: Option<u64>) -> Verdict {
     check_path(path, &options).expect("a good history")
 }
 
-/// What two keys can show together: the parts may miss some of it.
+/// Whether the anomaly can span keys, so that the parts may miss it.
 fn spans_keys(name: &str) -> bool {
     let kind = Kind::named(name).expect("a type");
     matches!(
@@ -70,7 +69,7 @@ fn compare(seed: u64, model: Model, share: u64) -> usize {
         let (history, _) = read_part(file.path(), Selection::default()).expect("readable");
         select::bytes(&history) as u64
     };
-    // Where most of it is of one key, that one does not fit into a small part.
+    // If one key holds most of the history, it does not fit into a small part.
     let shares = (2..=share).rev();
     let mut parts = shares.map(|share| checked(file.path(), model, Some(needed / share)));
     let parts = parts.find(|parts| !parts.sentence.contains("by itself"));
@@ -84,18 +83,18 @@ fn compare(seed: u64, model: Model, share: u64) -> usize {
         "seed {seed}: {said}"
     );
     assert_eq!(whole.counts.polled, parts.counts.polled);
-    // A lower bound: in a part less is known of how far a process had come.
+    // A lower bound: a part has less information about each process's progress.
     let lag = |verdict: &Verdict| verdict.worst_realtime_lag.as_ref().map(|lag| lag.lag);
     assert!(lag(&parts) <= lag(&whole), "seed {seed}");
     for (name, total) in &whole.totals {
         let found = parts.totals.get(name).copied().unwrap_or(0);
         match spans_keys(name) {
-            // Fewer, or more: how many cycles are shown depends on where components end.
+            // The number of reported cycles depends on where components end.
             true => {}
             false => assert_eq!(found, *total, "{name}, seed {seed}"),
         }
     }
-    // By which class a cycle is named depends on the edges that are there, too.
+    // A cycle's class also depends on which edges are present.
     let spanning = whole.totals.keys().any(|name| spans_keys(name));
     for name in parts.totals.keys() {
         let known = whole.totals.contains_key(name) || spanning && spans_keys(name);
@@ -106,7 +105,7 @@ fn compare(seed: u64, model: Model, share: u64) -> usize {
 
 #[test]
 fn parts_of_logs_show_what_the_whole_shows() {
-    // Where each operation touches most keys, the part of one key is nearly half of the whole.
+    // If each operation touches most keys, one key's part is nearly half of the whole.
     let share = |seed| if seed % 3 == 2 { 2 } else { 2 + seed % 2 };
     let types = seeds(12).map(|seed| compare(seed, Model::Kafka, share(seed)));
     assert!(types.sum::<usize>() > 40, "there was something to find");

@@ -1,14 +1,14 @@
-//! Checking while a run is still going: feed events, hear of violations at once, ask for the
-//! verdict so far.
+//! Online checking: feed events during a run, get violations immediately, and request the verdict
+//! so far.
 //!
-//! An alarm is about what no later event can excuse, so a run may stop at the first one: messages
-//! at two offsets, offsets with two messages, aborted and unwritten reads, and reads that go back
-//! (`watch`). What needs the whole history, above all that something is missing, is the verdict's
-//! part: [`Session::verdict`] checks everything fed so far, at the cost of a check.
+//! An alarm reports only what no later event can excuse, so a run may stop at the first one:
+//! duplicates, inconsistent offsets, aborted and unwritten reads, and nonmonotonic polls (`watch`).
+//! Anomalies that need the whole history, above all lost messages, are left to
+//! [`Session::verdict`], which runs a full check on everything fed so far.
 //!
-//! A session that only watches ([`Session::watching`]) keeps no history, and of each key no more
-//! than a window of messages: for histories larger than memory. What fell out of the window is
-//! counted, and [`Session::unchecked`] names the bound; it is never passed over in silence.
+//! A watch-only session ([`Session::watching`]) is for histories larger than memory. It keeps no
+//! history, only a window of messages per key. Records that could not be compared because of the
+//! window are counted, and reported by [`Session::unchecked`].
 
 mod watch;
 
@@ -29,7 +29,7 @@ pub struct Session {
     batch: Batch,
     builder: Builder,
     watch: Watch,
-    /// The profile, once there is an operation to judge.
+    /// The profile, set at the first data operation.
     applied: Option<AppliedProfile>,
     keeps: bool,
     lines: u64,
@@ -37,13 +37,13 @@ pub struct Session {
 }
 
 impl Session {
-    /// Keeps everything, so that the whole verdict can be asked for.
+    /// Creates a session that keeps the whole history, so that it can give a verdict.
     #[must_use]
     pub fn new(options: Options) -> Session {
         Session::with(options, usize::MAX)
     }
 
-    /// Watches only, and remembers at most so many messages of each key.
+    /// Creates a watch-only session that remembers at most `messages_per_key` messages per key.
     #[must_use]
     pub fn watching(options: Options, messages_per_key: usize) -> Session {
         Session::with(options, messages_per_key.max(1))
@@ -62,11 +62,12 @@ impl Session {
         }
     }
 
-    /// Takes the next event, one line of a history; gives back what is wrong since then, allowed by
-    /// the profile or not.
+    /// Takes the next event, one line of a history. Returns the new alarms, including those that
+    /// the profile allows.
     ///
     /// # Errors
-    /// [`CheckError`] where the line is no event, or an option names something that does not exist.
+    /// [`CheckError`] if the line is not an event, or an option names something that does not
+    /// exist.
     pub fn feed(&mut self, line: &str) -> Result<Vec<Alarm>, CheckError> {
         self.lines += 1;
         read_line(&mut self.batch, line.as_bytes(), self.lines)?;
@@ -107,8 +108,8 @@ impl Session {
         self.violation.as_ref()
     }
 
-    /// The verdict on everything fed so far, as if the run had ended here; `None` for a session
-    /// that only watches. Costs as much as a check of a history of this length.
+    /// The verdict on everything fed so far, as if the run had ended here; `None` for a watch-only
+    /// session. Costs as much as a full check.
     ///
     /// # Errors
     /// Those of [`check`].
@@ -119,8 +120,8 @@ impl Session {
         check(&self.builder.so_far(), &self.options).map(Some)
     }
 
-    /// What could not be watched because the window was too small, in words; `None` if everything
-    /// was. Where this says something and there is no violation, the answer is *unknown*.
+    /// Describes what was not checked because the window was too small. If this is `Some` and there
+    /// is no violation, the result is *unknown*.
     #[must_use]
     pub fn unchecked(&self) -> Option<String> {
         self.watch.unchecked()

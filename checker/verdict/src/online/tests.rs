@@ -1,4 +1,4 @@
-//! Alarms come with the operation that shows what is wrong, and never for a correct cluster.
+//! Alarms fire at the operation that reveals the anomaly, and never for a correct cluster.
 
 use checker_simulate::{Injection, Plan, generate};
 
@@ -132,7 +132,7 @@ fn what_a_later_election_may_excuse_is_no_violation_yet() {
         feed(&[sampled, sent, other, read]),
         Some("inconsistent-offsets")
     );
-    // A key that is new since the first operation.
+    // A key that did not exist at the first operation.
     let unsent = r#"{"process":1,"type":"ok","f":"poll","value":[["poll",{"y":[[0,9]]}]]}"#;
     let end = r#"{"process":1,"type":"ok","f":"poll","value":[["poll",{"y":[[1,8]]}]]}"#;
     assert_eq!(feed(&[sampled, sent, unsent, end]), Some("unwritten-read"));

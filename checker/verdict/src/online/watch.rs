@@ -1,9 +1,8 @@
-//! What can be said of each operation as it completes, at a cost that does not grow with the
-//! history.
+//! Checks each operation as it completes, at a cost independent of the history's length.
 //!
-//! Of each key the watch knows which messages were sent, which of them failed, and which stands at
-//! which offset. The oldest are forgotten when there are more than the window holds; whatever would
-//! have to be compared with a forgotten one is counted as unchecked.
+//! For each key, the watch tracks which messages were sent, which of them failed, and their
+//! offsets. The oldest are evicted when the window is full; a record that would have to be compared
+//! with an evicted one is counted as unchecked.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,10 +12,10 @@ use checker_history::build::Builder;
 use checker_history::{Function, History, KeyId, Op, Outcome, ProcessId, Record, RunKind, Value};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-/// Something is wrong that no later event can excuse.
+/// An anomaly that no later event can excuse.
 #[derive(Clone, Debug)]
 pub struct Alarm {
-    /// What.
+    /// The anomaly type.
     pub kind: Kind,
     /// The key's name.
     pub key: String,
@@ -35,20 +34,20 @@ impl Alarm {
     }
 }
 
-/// What is known of one message.
+/// The state of one message.
 #[derive(Clone, Copy, Debug, Default)]
 struct Known {
     sends: u32,
     failed: bool,
     read: bool,
     offset: Option<i64>,
-    /// Its producer went on under a new epoch while it sent it.
+    /// Its producer's epoch was bumped during the send.
     renewed: bool,
-    /// It stands at two offsets, and its operation is not over.
+    /// It was seen at two offsets, and its send has not completed.
     twice: bool,
 }
 
-/// What is known of one key.
+/// The state of one key.
 #[derive(Debug, Default)]
 struct KeyWatch {
     messages: FxHashMap<Value, Known>,
@@ -59,7 +58,7 @@ struct KeyWatch {
     forgotten_up_to: i64,
 }
 
-/// All keys, and where each process stands.
+/// The state of all keys, and each consumer's positions.
 #[derive(Debug)]
 pub(super) struct Watch {
     window: usize,
@@ -68,12 +67,12 @@ pub(super) struct Watch {
     unchecked: u64,
 }
 
-/// The operation that is being looked at, and what is wrong with it.
+/// The operation being checked, and its alarms.
 struct Look<'a> {
     builder: &'a Builder,
     op: &'a Op,
     alarms: &'a mut Vec<Alarm>,
-    /// What is being sent at this moment, once somebody wants to know.
+    /// The messages being sent right now, computed on first use.
     in_flight: Option<FxHashSet<(KeyId, Value)>>,
 }
 
@@ -122,7 +121,7 @@ impl Watch {
         })
     }
 
-    /// Looks at an operation that has just completed.
+    /// Checks an operation that has just completed.
     pub fn completed(&mut self, builder: &Builder, op: &Op, alarms: &mut Vec<Alarm>) {
         let history = &builder.history;
         self.keys
@@ -212,7 +211,7 @@ impl Watch {
         self.positions.insert(op.process, positions);
     }
 
-    /// A message was polled: somebody must have sent it, and not in vain.
+    /// Checks a polled message: it must have been sent, and its send must not have failed.
     fn read(&mut self, look: &mut Look, key: KeyId, value: Value, ok: bool) {
         let forgotten = self.keys[key.at()].forgotten;
         let known = self.know(key, value);
@@ -249,12 +248,12 @@ impl Watch {
         watch.messages.entry(value).or_default()
     }
 
-    /// The message stands at the offset.
+    /// Records the message's offset, and checks it for conflicts.
     fn place(&mut self, look: &mut Look, key: KeyId, record: Record) {
         let known = self.know(key, record.value);
         let before = known.offset.replace(record.offset);
         if before.is_some_and(|before| before != record.offset) {
-            // Only the end of its operation says whether its producer may have sent it again.
+            // Only the send's completion shows whether the producer may have resent it.
             known.twice = known.sends == 0;
             if !known.twice && !known.renewed {
                 look.alarm(Kind::Duplicate, key, record.value);

@@ -1,5 +1,4 @@
-//! Which polls returned a message, and which passed it by. One pass over the history serves all
-//! stories.
+//! Finds the polls that returned or skipped each message, in one scan of the history.
 
 use checker_analysis::facts::Facts;
 use checker_history::{History, KeyId, Op, OpId, Outcome, Process, ProcessId, RunKind};
@@ -7,7 +6,7 @@ use rustc_hash::FxHashMap;
 
 use super::{Piece, Subject};
 
-/// What polls did about each subject.
+/// For each subject, the polls that returned it and those that skipped it.
 #[derive(Debug, Default)]
 pub(super) struct Fetches {
     returned: Vec<Vec<OpId>>,
@@ -18,7 +17,7 @@ pub(super) struct Fetches {
 type ByOffset = Vec<(i64, usize)>;
 
 impl Fetches {
-    /// Looks at every poll of the subjects' keys.
+    /// Scans every poll of the subjects' keys.
     pub fn of(facts: &Facts, subjects: &[Subject], limit: usize) -> Fetches {
         let mut fetches = Fetches {
             returned: vec![Vec::new(); subjects.len()],
@@ -59,8 +58,8 @@ impl Fetches {
                     continue;
                 };
                 let lowest = offsets.min().expect("there is a highest");
-                // What lies between the last poll's end and this one's was passed by, if it is
-                // not here.
+                // A message between the previous poll's end and this one's was skipped unless this
+                // poll returned it.
                 let position = positions.entry((op.process, run.key)).or_insert(lowest - 1);
                 let from = (*position).min(lowest);
                 *position = highest;

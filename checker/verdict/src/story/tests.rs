@@ -1,4 +1,4 @@
-//! Stories of messages: their evidence in order, and where they are in the end.
+//! Tests the order of a story's evidence, and the message's final location.
 
 use checker_base::Options;
 use checker_history::script::script;

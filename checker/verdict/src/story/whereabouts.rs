@@ -1,4 +1,4 @@
-//! Where a missing message is, by what replicas, brokers and other readers say.
+//! Locates a missing message from replica audits, sampled offsets and other consumers' reads.
 
 use std::collections::BTreeSet;
 
@@ -97,7 +97,7 @@ pub(super) fn whereabouts(
         }
         brokers.insert(audit.broker);
     }
-    // A later reader got it: it was there, and the one who missed it was served badly.
+    // A later consumer received it, so it exists and the earlier fetch was served wrongly.
     let first_absent = pieces.iter().position(|piece| piece.present == Some(false));
     let found_again = first_absent.is_some_and(|at| {
         let later = pieces[at..]
@@ -138,7 +138,7 @@ fn offset_taken(facts: &Facts, subject: &Subject) -> bool {
     })
 }
 
-/// How many replicas a partition has: by the run's settings, or as many brokers as ever answered.
+/// The replication factor from the run's settings, or else the number of brokers that responded.
 fn replicas(facts: &Facts, evidence: &Evidence) -> usize {
     let configured = facts.history.replication_factor();
     let answered = || {
@@ -149,7 +149,7 @@ fn replicas(facts: &Facts, evidence: &Evidence) -> usize {
     configured.map_or_else(answered, |rf| usize::try_from(rf).unwrap_or(usize::MAX))
 }
 
-/// In words.
+/// A human-readable description.
 pub(super) fn says(whereabouts: Whereabouts) -> &'static str {
     match whereabouts {
         Whereabouts::NotYetVisible => {
