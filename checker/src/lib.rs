@@ -38,7 +38,7 @@
 //!   `cycles/elle/`). Where several names fit a cycle, Elle reports the one that it finds first.
 //!   `--profile jepsen` and `--model list-append` promise the same names, and the corpora in
 //!   `tests/corpus/` verify that.
-//! * Checks in parts (in `verdict`: `divided.rs`). This is `--memory`. Without it a history that
+//! * Checks in parts (in `verdict`: `in_parts.rs`). This is `--memory`. Without it a history that
 //!   does not fit gets the process killed; with it, single-key anomalies are still found.
 //! * The allocator for large tables ([`memory`]). It is public, and at ten million operations page
 //!   faults take a third of a check's time without it.

@@ -34,20 +34,20 @@ fn main() -> ExitCode {
     let cli = match Cli::try_parse() {
         Ok(cli) => cli,
         Err(error) => {
-            let asked = matches!(
+            let is_help = matches!(
                 error.kind(),
                 ErrorKind::DisplayHelp | ErrorKind::DisplayVersion
             );
             // There is nowhere to report a failure to print.
             let _ = error.print();
-            return ExitCode::from(if asked { 0 } else { USAGE });
+            return ExitCode::from(if is_help { 0 } else { USAGE });
         }
     };
     // A panic is a checker bug, and must not look like a verdict.
     match catch_unwind(AssertUnwindSafe(|| run(&cli.command))) {
         Ok(Ok(code)) => ExitCode::from(code),
         Ok(Err(error)) => {
-            complain(&format!("{error:#}"));
+            print_error(&format!("{error:#}"));
             ExitCode::from(exit_code(&error))
         }
         Err(_) => {
@@ -104,7 +104,7 @@ fn run(command: &Command) -> anyhow::Result<u8> {
 
 fn run_check(check: &Check) -> anyhow::Result<u8> {
     if let Some(warning) = check.by.of_the_other_model() {
-        complain(&warning.to_string());
+        print_error(&warning.to_string());
     }
     let verdict = check_path(&check.path, &check.by.options())?;
     let text = if check.json {
@@ -157,13 +157,13 @@ fn run_explain(arguments: &Explain) -> anyhow::Result<u8> {
     let witness = arguments.witness.as_ref();
     let witness = witness.map(|path| Ok((path, convert_to(path, Format::JsonLines)?)));
     let witness: Option<(_, Format)> = witness.transpose().map_err(|e: CheckError| e)?;
-    let options = as_in(&arguments.path, arguments.by.options());
-    let told = explain::explain_path(&arguments.path, &options, &name)?;
-    draw(&arguments.shown, &told.picture)?;
+    let options = with_stored_profile(&arguments.path, arguments.by.options());
+    let result = explain::explain_path(&arguments.path, &options, &name)?;
+    draw(&arguments.shown, &result.picture)?;
     if let Some((path, format)) = witness {
         into_file(path, |out| {
             let mut text = Vec::new();
-            let written = told.part.write_to(&mut text);
+            let written = result.part.write_to(&mut text);
             written.map_err(|error| unwritable(path, &error))?;
             let mut out = BufWriter::new(out);
             match format {
@@ -175,27 +175,27 @@ fn run_explain(arguments: &Explain) -> anyhow::Result<u8> {
         })?;
     }
     let text = match arguments.shown.json {
-        true => serde_json::to_string(&told).context("an explanation is JSON")? + "\n",
-        false => print::explanation(&told),
+        true => serde_json::to_string(&result).context("an explanation is JSON")? + "\n",
+        false => print::explanation(&result),
     };
     write_out(&text)?;
     Ok(0)
 }
 
 fn run_trace(arguments: &Trace) -> anyhow::Result<u8> {
-    let options = as_in(&arguments.path, arguments.by.options());
-    let told = explain::trace_path(&arguments.path, &options, &arguments.key, &arguments.value)?;
-    draw(&arguments.shown, &told.picture)?;
+    let options = with_stored_profile(&arguments.path, arguments.by.options());
+    let result = explain::trace_path(&arguments.path, &options, &arguments.key, &arguments.value)?;
+    draw(&arguments.shown, &result.picture)?;
     let text = match arguments.shown.json {
-        true => serde_json::to_string(&told).context("a story is JSON")? + "\n",
-        false => print::trace(&told),
+        true => serde_json::to_string(&result).context("a story is JSON")? + "\n",
+        false => print::trace(&result),
     };
     write_out(&text)?;
     Ok(0)
 }
 
 /// Defaults to the profile of the run's stored verdict, so that finding numbers match it.
-fn as_in(path: &Path, mut options: Options) -> Options {
+fn with_stored_profile(path: &Path, mut options: Options) -> Options {
     if options.profile.is_empty() && path.is_dir() {
         let verdict = std::fs::read(path.join("verdict.json")).ok();
         let verdict = verdict.and_then(|text| serde_json::from_slice::<Verdict>(&text).ok());
@@ -232,7 +232,7 @@ fn run_convert(path: &Path, output: &Path) -> anyhow::Result<u8> {
         Ok(whole)
     };
     let whole = match output == Path::new("-") {
-        true => translate(&mut ToReader(std::io::stdout().lock()))?,
+        true => translate(&mut ExitOnBrokenPipe(std::io::stdout().lock()))?,
         false => into_file(output, translate)?,
     };
     if !whole {
@@ -318,9 +318,9 @@ fn run_generate(arguments: &Generate) -> anyhow::Result<u8> {
 }
 
 /// A writer for standard output that exits successfully on a broken pipe (`| head`).
-struct ToReader<W>(W);
+struct ExitOnBrokenPipe<W>(W);
 
-impl<W: Write> Write for ToReader<W> {
+impl<W: Write> Write for ExitOnBrokenPipe<W> {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
         self.0.write(bytes).inspect_err(|error| {
             if error.kind() == std::io::ErrorKind::BrokenPipe {
@@ -335,7 +335,7 @@ impl<W: Write> Write for ToReader<W> {
 }
 
 /// Prints to standard error. Messages quote histories, so terminal and CI commands are escaped.
-fn complain(message: &str) {
+fn print_error(message: &str) {
     eprintln!("checker: {}", without_runner_commands(&visible(message)));
 }
 

@@ -27,12 +27,12 @@ pub fn verdict(verdict: &Verdict, explain: impl Fn(&str) -> Option<String>) -> S
     if !verdict.anomalies.is_empty() {
         text += "\nFound, and forbidden by the profile `";
         text += &format!("{}`:\n", verdict.profile);
-        for name in by_gravity(&verdict.anomalies) {
+        for name in by_severity(&verdict.anomalies) {
             let total = total(verdict, name);
             let clause = verdict.clauses.get(name).map_or("", String::as_str);
             line(&mut text, name, total, clause);
         }
-        let first = by_gravity(&verdict.anomalies)[0];
+        let first = by_severity(&verdict.anomalies)[0];
         if let Some(command) = explain(&format!("{first}/1")) {
             write_line(
                 &mut text,
@@ -42,7 +42,7 @@ pub fn verdict(verdict: &Verdict, explain: impl Fn(&str) -> Option<String>) -> S
     }
     if !verdict.allowed.is_empty() {
         let clause = |name: &&str| verdict.clauses.get(*name).map_or("", String::as_str);
-        let names = by_gravity(&verdict.allowed).into_iter();
+        let names = by_severity(&verdict.allowed).into_iter();
         let (protocols, others): (Vec<_>, Vec<_>) =
             names.partition(|name| clause(name).starts_with(PROTOCOL));
         for (title, names) in [
@@ -79,12 +79,12 @@ pub fn verdict(verdict: &Verdict, explain: impl Fn(&str) -> Option<String>) -> S
     }
     write_line(&mut text, &format!("\n{}", counted(verdict)));
     // Skip notes that the sentence already contains.
-    let said = |note: &str| {
+    let in_sentence = |note: &str| {
         let mut letters = note.trim_end_matches('.').chars();
         letters.next();
         verdict.sentence.contains(letters.as_str())
     };
-    for note in verdict.notes.iter().filter(|note| !said(note)) {
+    for note in verdict.notes.iter().filter(|note| !in_sentence(note)) {
         write_line(&mut text, &plain(note));
     }
     text
@@ -130,58 +130,62 @@ fn evidence(text: &mut String, evidence: &[Evidence]) {
 }
 
 /// Formats the explanation of a finding.
-pub fn explanation(told: &Explanation) -> String {
-    let (name, number, total) = (&told.anomaly, told.number, told.total);
-    let verb = if told.allowed { "allowed" } else { "forbidden" };
+pub fn explanation(result: &Explanation) -> String {
+    let (name, number, total) = (&result.anomaly, result.number, result.total);
+    let verb = if result.allowed {
+        "allowed"
+    } else {
+        "forbidden"
+    };
     let mut text = format!(
         "{name}, {number} of {total}; {verb} by `{}`:\n",
-        told.profile
+        result.profile
     );
     write_line(
         &mut text,
-        &format!("{}\n\n{}\n", told.clause, plain(&told.sentence)),
+        &format!("{}\n\n{}\n", result.clause, plain(&result.sentence)),
     );
-    for (at, step) in (1..).zip(&told.steps) {
+    for (at, step) in (1..).zip(&result.steps) {
         write_line(&mut text, &format!("  {at}. {}", plain(&step.says)));
     }
-    let witness = told.witness.iter().take(WITNESS_SHOWN);
+    let witness = result.witness.iter().take(WITNESS_SHOWN);
     let mut witness: Vec<String> = witness.map(i64::to_string).collect();
-    let more = told.witness.len() - witness.len();
+    let more = result.witness.len() - witness.len();
     if more > 0 {
         witness.push(format!("and {more} more"));
     }
     if !witness.is_empty() {
-        let few = match told.witness_is_minimal {
+        let few = match result.witness_is_minimal {
             true => "The fewest operations that show it",
             false => "Operations that show it (the search for fewer was given up)",
         };
         write_line(&mut text, &format!("\n{few}: {}.", witness.join(", ")));
     }
-    if !told.evidence.is_empty() {
+    if !result.evidence.is_empty() {
         text += "\nWhat is known of the message:\n";
-        evidence(&mut text, &told.evidence);
+        evidence(&mut text, &result.evidence);
     }
     // Skip the many polls of a full read, which no step refers to.
     let in_steps = |one: &&Operation| {
-        let mut steps = told.steps.iter();
+        let mut steps = result.steps.iter();
         steps.any(|step| step.operations.contains(&one.index))
     };
-    operations(&mut text, told.operations.iter().filter(in_steps));
+    operations(&mut text, result.operations.iter().filter(in_steps));
     text
 }
 
 /// Formats a message's story.
-pub fn trace(told: &Trace) -> String {
-    let mut text = format!("{}\n\n", plain(&told.story.sentence));
-    evidence(&mut text, &told.story.evidence);
-    match told.findings.is_empty() {
+pub fn trace(result: &Trace) -> String {
+    let mut text = format!("{}\n\n", plain(&result.story.sentence));
+    evidence(&mut text, &result.story.evidence);
+    match result.findings.is_empty() {
         true => text += "\nNo finding is about it.\n",
         false => write_line(
             &mut text,
-            &format!("\nFindings: {}", told.findings.join(", ")),
+            &format!("\nFindings: {}", result.findings.join(", ")),
         ),
     }
-    operations(&mut text, told.operations.iter());
+    operations(&mut text, result.operations.iter());
     text
 }
 
@@ -248,7 +252,7 @@ fn operations<'a>(text: &mut String, operations: impl Iterator<Item = &'a Operat
     }
 }
 
-fn by_gravity(found: &serde_json::Map<String, Json>) -> Vec<&str> {
+fn by_severity(found: &serde_json::Map<String, Json>) -> Vec<&str> {
     let mut names: Vec<&str> = found.keys().map(String::as_str).collect();
     names.sort_by_key(|name| Kind::named(name));
     names

@@ -16,7 +16,7 @@ use checker::analysis::list_append::models;
 use checker::explain::{Explanation, explain};
 use checker::history::OpId;
 use checker::history::read::{read_from, read_path};
-use checker::report::scene::{Scene, Shape, Theme, Words, png, svg};
+use checker::report::scene::{Scene, Shape, TextStyle, Theme, png, svg};
 use checker::simulate::{Injection, Plan, generate};
 use checker::verdict::profile::Profile;
 use checker::{History, Model, Options, Verdict, check};
@@ -34,8 +34,8 @@ fn shows(verdict: &Verdict, kind: Kind) -> bool {
 
 fn explained(case: &Case, history: &History, options: &Options) -> Explanation {
     let name = format!("{}/1", case.kind.name());
-    let told = explain(history, options, &name.parse().expect("a name"));
-    told.unwrap_or_else(|error| panic!("{}: {error}", case.name()))
+    let explanation = explain(history, options, &name.parse().expect("a name"));
+    explanation.unwrap_or_else(|error| panic!("{}: {error}", case.name()))
 }
 
 #[test]
@@ -63,35 +63,35 @@ fn the_bad_history_shows_it_and_the_good_one_does_not() {
 #[test]
 fn each_is_explained_with_a_picture_in_which_nothing_is_cut_off() {
     for case in cases() {
-        let told = explained(&case, &history(&case, "bad"), &case.options());
+        let explanation = explained(&case, &history(&case, "bad"), &case.options());
         let name = case.name();
         assert!(
-            !told.sentence.is_empty() && !told.clause.is_empty(),
+            !explanation.sentence.is_empty() && !explanation.clause.is_empty(),
             "{name}"
         );
-        let field_by_field = told.sentence.contains(" · ");
+        let field_by_field = explanation.sentence.contains(" · ");
         assert!(
             !field_by_field,
             "{name} is told in a sentence: {}",
-            told.sentence
+            explanation.sentence
         );
         assert!(
-            told.sentence.ends_with('.'),
+            explanation.sentence.ends_with('.'),
             "{name}: a sentence ends: {}",
-            told.sentence
+            explanation.sentence
         );
-        let drawn = told.picture.items.len() > 5;
+        let drawn = explanation.picture.items.len() > 5;
         assert!(
             drawn || case.kind == Kind::EmptyTransactionGraph,
             "{name} has a picture"
         );
-        within_bounds(&name, &told.picture);
-        apart(&name, &told.picture);
-        let text = svg::document(&told.picture, Theme::Light);
+        within_bounds(&name, &explanation.picture);
+        assert_no_overlap(&name, &explanation.picture);
+        let text = svg::document(&explanation.picture, Theme::Light);
         assert!(text.starts_with("<svg") && !text.contains("NaN"), "{name}");
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("a.png");
-        png::write(&told.picture, Theme::Dark, &path).expect("it can be drawn");
+        png::write(&explanation.picture, Theme::Dark, &path).expect("it can be drawn");
     }
 }
 
@@ -129,10 +129,10 @@ fn text_area(shape: &Shape) -> Option<(&str, Area)> {
     else {
         return None;
     };
-    let words = Words {
+    let words = TextStyle {
         size: *size,
         bold: *bold,
-        ..Words::SMALL
+        ..TextStyle::SMALL
     };
     let width = words.width(text);
     let left = match anchor {
@@ -163,7 +163,7 @@ fn within_bounds(name: &str, scene: &Scene) {
 }
 
 /// Asserts that no two texts overlap.
-fn apart(name: &str, scene: &Scene) {
+fn assert_no_overlap(name: &str, scene: &Scene) {
     let texts: Vec<_> = scene
         .items
         .iter()
@@ -178,10 +178,10 @@ fn apart(name: &str, scene: &Scene) {
 }
 
 /// Whether a subset of the history still shows the same finding.
-fn still(case: &Case, told: &Explanation, part: &History) -> bool {
+fn still_shows(case: &Case, explanation: &Explanation, part: &History) -> bool {
     let verdict = check(part, &case.options()).expect("a verdict");
     // A forbidden finding must also be forbidden in the subset.
-    let found = match told.allowed {
+    let found = match explanation.allowed {
         true => vec![&verdict.anomalies, &verdict.allowed],
         false => vec![&verdict.anomalies],
     };
@@ -191,12 +191,12 @@ fn still(case: &Case, told: &Explanation, part: &History) -> bool {
         one => vec![one.clone()],
     });
     details.any(|detail| {
-        let alike = |field: &str| detail.get(field) == told.detail.get(field);
+        let alike = |field: &str| detail.get(field) == explanation.detail.get(field);
         let keys = |detail: &serde_json::Value| -> Vec<String> {
             let unseen = detail.get("unseen").and_then(serde_json::Value::as_object);
             unseen.map_or_else(Vec::new, |unseen| unseen.keys().cloned().collect())
         };
-        alike("key") && alike("value") && keys(&detail) == keys(&told.detail)
+        alike("key") && alike("value") && keys(&detail) == keys(&explanation.detail)
     })
 }
 
@@ -204,15 +204,15 @@ fn still(case: &Case, told: &Explanation, part: &History) -> bool {
 fn a_witness_shows_it_alone_and_nothing_smaller_does() {
     for case in cases() {
         let whole = history(&case, "bad");
-        let told = explained(&case, &whole, &case.options());
+        let explanation = explained(&case, &whole, &case.options());
         let name = case.name();
-        assert!(told.witness_is_minimal, "{name}");
+        assert!(explanation.witness_is_minimal, "{name}");
         // The witness still shows the finding after a round trip through a file.
         let mut text = Vec::new();
-        told.part.write_to(&mut text).expect("memory");
+        explanation.part.write_to(&mut text).expect("memory");
         let part = read_from(Cursor::new(&text), "witness").expect("a history");
         assert!(
-            still(&case, &told, &part),
+            still_shows(&case, &explanation, &part),
             "{name}: {}",
             String::from_utf8_lossy(&text)
         );
@@ -222,7 +222,7 @@ fn a_witness_shows_it_alone_and_nothing_smaller_does() {
             .filter(|&id| !whole.is_context(id))
             .collect();
         for bits in 0u32..1 << ids.len() {
-            if bits.count_ones() as usize >= told.witness.len() {
+            if bits.count_ones() as usize >= explanation.witness.len() {
                 continue;
             }
             let chosen = ids.iter().enumerate().filter(|(at, _)| bits >> at & 1 == 1);
@@ -232,13 +232,13 @@ fn a_witness_shows_it_alone_and_nothing_smaller_does() {
             }
             let smaller = whole.subset(&chosen);
             assert!(
-                !still(&case, &told, &smaller),
+                !still_shows(&case, &explanation, &smaller),
                 "{name}: {:?} show it, not only {:?}",
                 chosen
                     .iter()
                     .map(|&id| whole.op(id).index)
                     .collect::<Vec<_>>(),
-                told.witness
+                explanation.witness
             );
         }
     }
@@ -271,13 +271,17 @@ fn so_is_a_finding_in_a_long_history() {
         let history = read_from(Cursor::new(&text), "generated").expect("a history");
         let name = format!("{model:?}/{}", injection.name());
         let finding = format!("{}/1", injection.name());
-        let told = explain(&history, &options, &finding.parse().expect("a name"));
-        let told = told.unwrap_or_else(|error| panic!("{name}: {error}"));
-        assert!(told.witness.len() <= 6, "{name}: {:?}", told.witness);
-        within_bounds(&name, &told.picture);
-        apart(&name, &told.picture);
+        let explanation = explain(&history, &options, &finding.parse().expect("a name"));
+        let explanation = explanation.unwrap_or_else(|error| panic!("{name}: {error}"));
+        assert!(
+            explanation.witness.len() <= 6,
+            "{name}: {:?}",
+            explanation.witness
+        );
+        within_bounds(&name, &explanation.picture);
+        assert_no_overlap(&name, &explanation.picture);
         let mut text = Vec::new();
-        told.part.write_to(&mut text).expect("memory");
+        explanation.part.write_to(&mut text).expect("memory");
         let part = read_from(Cursor::new(&text), "witness").expect("a history");
         let verdict = check(&part, &options).expect("a verdict");
         let types: Vec<_> = verdict.totals.keys().map(String::as_str).collect();

@@ -260,7 +260,7 @@ impl Scene {
     }
 
     /// Adds text that does not move on zoom.
-    pub fn words(&mut self, at: Point, text: impl Into<String>, style: Words) {
+    pub fn words(&mut self, at: Point, text: impl Into<String>, style: TextStyle) {
         self.fixed(style.at(at, text));
     }
 
@@ -297,7 +297,7 @@ impl Shape {
 
 /// A text style.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Words {
+pub struct TextStyle {
     /// Role of the colour.
     pub ink: Ink,
     /// Size of the em square.
@@ -310,9 +310,9 @@ pub struct Words {
     pub halo: bool,
 }
 
-impl Words {
+impl TextStyle {
     /// Labels of axes and bands.
-    pub const SMALL: Words = Words {
+    pub const SMALL: TextStyle = TextStyle {
         ink: Ink::Muted,
         size: 10.5,
         bold: false,
@@ -320,7 +320,7 @@ impl Words {
         halo: false,
     };
     /// Titles of pictures.
-    pub const TITLE: Words = Words {
+    pub const TITLE: TextStyle = TextStyle {
         ink: Ink::Text,
         size: 13.0,
         bold: true,
@@ -330,32 +330,32 @@ impl Words {
 
     /// The same with another alignment.
     #[must_use]
-    pub fn anchored(self, anchor: Anchor) -> Words {
-        Words { anchor, ..self }
+    pub fn anchored(self, anchor: Anchor) -> TextStyle {
+        TextStyle { anchor, ..self }
     }
 
     /// The same in another colour.
     #[must_use]
-    pub fn inked(self, ink: Ink) -> Words {
-        Words { ink, ..self }
+    pub fn inked(self, ink: Ink) -> TextStyle {
+        TextStyle { ink, ..self }
     }
 
     /// The same in another size.
     #[must_use]
-    pub fn sized(self, size: f64) -> Words {
-        Words { size, ..self }
+    pub fn sized(self, size: f64) -> TextStyle {
+        TextStyle { size, ..self }
     }
 
     /// The same with the background cleared around it.
     #[must_use]
-    pub fn haloed(self) -> Words {
-        Words { halo: true, ..self }
+    pub fn haloed(self) -> TextStyle {
+        TextStyle { halo: true, ..self }
     }
 
     /// The same in bold.
     #[must_use]
-    pub fn bold(self) -> Words {
-        Words { bold: true, ..self }
+    pub fn bold(self) -> TextStyle {
+        TextStyle { bold: true, ..self }
     }
 
     /// Creates a text shape at a point on the baseline.
@@ -378,3 +378,7 @@ impl Words {
         font::width(text, self.size, self.bold)
     }
 }
+
+#[doc(hidden)]
+#[deprecated = "renamed to `TextStyle`"]
+pub type Words = TextStyle;

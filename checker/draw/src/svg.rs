@@ -309,7 +309,7 @@ impl std::fmt::Display for Short2 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Ink, Words};
+    use crate::{Ink, TextStyle};
 
     #[test]
     fn numbers_are_short_and_keep_their_sign() {
@@ -323,7 +323,7 @@ mod tests {
             summary: "\"><script>".to_owned(),
             ..Scene::default()
         };
-        scene.words((1.0, 2.0), "<img src=x>", Words::SMALL);
+        scene.words((1.0, 2.0), "<img src=x>", TextStyle::SMALL);
         scene.noted(
             Shape::Rect(Frame::default(), Fill::plain(Ink::Ok, 0.5)),
             "</title><b>".to_owned(),

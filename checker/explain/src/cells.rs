@@ -97,8 +97,8 @@ pub fn marks(history: &History, key: KeyId, id: OpId) -> BTreeMap<Position, Vec<
                 Function::CommitOffsets => Mark::Committed,
                 _ => Mark::Fetched,
             };
-            let told = history.group_offsets.iter().filter(|told| told.op == id);
-            let of_key = told.flat_map(|told| &told.offsets);
+            let entry = history.group_offsets.iter().filter(|entry| entry.op == id);
+            let of_key = entry.flat_map(|entry| &entry.offsets);
             for &(_, offset) in of_key.filter(|(of, _)| *of == key) {
                 if let Some(offset) = offset {
                     add(Some(offset), mark);
@@ -169,9 +169,9 @@ pub fn head(history: &History, id: OpId, key: KeyId) -> String {
         other => other.name(),
     };
     let who = history.process(op.process).to_string();
-    let told = history.group_offsets.iter().find(|told| told.op == id);
-    let group = told.map_or_else(String::new, |told| {
-        format!(", group {}", clip(&told.group, 16))
+    let entry = history.group_offsets.iter().find(|entry| entry.op == id);
+    let group = entry.map_or_else(String::new, |entry| {
+        format!(", group {}", clip(&entry.group, 16))
     });
     format!(
         "{index} {who} {function} ({}){group}{}",

@@ -3,12 +3,12 @@
 
 use checker_analysis::Kind;
 use checker_base::text::{clip_middle, in_words};
-use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Point, Scene, Shape, Words, font};
+use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Point, Scene, Shape, TextStyle, font};
 use serde_json::Value as Json;
 
 use crate::Step;
 use crate::operations::{Operations, function, outcome};
-use crate::shapes::{ground, outline};
+use crate::shapes::{background, outline};
 use crate::steps::{numbers, short};
 
 const WIDTH: f64 = 1000.0;
@@ -115,17 +115,17 @@ pub fn picture(kind: Kind, operations: &Operations, detail: &Json, steps: &[Step
     let count = cycle.len().saturating_sub(1);
     let nodes = nodes(count);
     let layout = Layout::new(nodes.len());
-    let told = layout.bottom + 22.0;
+    let text_top = layout.bottom + 22.0;
     let wrapped: Vec<Vec<String>> = steps.iter().map(|step| wrap(&step.says)).collect();
     let lines: usize = wrapped.iter().map(Vec::len).sum();
     let mut scene = Scene {
-        size: (WIDTH, told + lines as f64 * LINE + MARGIN),
+        size: (WIDTH, text_top + lines as f64 * LINE + MARGIN),
         summary: format!("{}: a cycle of {count} operations", kind.name()),
         ..Scene::default()
     };
-    ground(&mut scene);
+    background(&mut scene);
     let title = format!("{}: orders that contradict each other", kind.name());
-    scene.words((MARGIN, 34.0), title, Words::TITLE.sized(16.0));
+    scene.words((MARGIN, 34.0), title, TextStyle::TITLE.sized(16.0));
     let labels = detail.get("steps").and_then(Json::as_array);
     for (at, &place) in layout.places.iter().enumerate() {
         let to = (at + 1) % nodes.len();
@@ -159,16 +159,16 @@ pub fn picture(kind: Kind, operations: &Operations, detail: &Json, steps: &[Step
             Node::Operation(at) => draw_node(&mut scene, operations, cycle[at], at, place),
             Node::More(more) => {
                 let text = format!("{more} more operations");
-                scene.words(place, text, Words::SMALL.anchored(Anchor::Middle));
+                scene.words(place, text, TextStyle::SMALL.anchored(Anchor::Middle));
             }
         }
     }
-    let mut y = told;
+    let mut y = text_top;
     for line in wrapped.iter().flatten() {
         scene.words(
             (MARGIN, y),
             line.as_str(),
-            Words::SMALL.inked(Ink::Text).sized(12.5),
+            TextStyle::SMALL.inked(Ink::Text).sized(12.5),
         );
         y += LINE;
     }
@@ -193,9 +193,9 @@ fn draw_node(scene: &mut Scene, operations: &Operations, index: i64, at: usize, 
         None => String::new(),
     };
     let name = format!("{}: operation {index}", short(at));
-    let middle = Words::TITLE.anchored(Anchor::Middle);
+    let middle = TextStyle::TITLE.anchored(Anchor::Middle);
     scene.words((x, y - 4.0), name, middle);
-    let small = Words::SMALL.anchored(Anchor::Middle);
+    let small = TextStyle::SMALL.anchored(Anchor::Middle);
     let who = font::fit(&who, small.size, false, BOX.0 - 12.0);
     scene.words((x, y + 14.0), who, small);
 }
@@ -260,7 +260,7 @@ fn arrow(scene: &mut Scene, ends: (Point, Point), centre: Point, bend: Bend, ste
         off if off < -60.0 => Anchor::End,
         _ => Anchor::Middle,
     };
-    let words = Words::SMALL.inked(ink).sized(12.0).bold().haloed();
+    let words = TextStyle::SMALL.inked(ink).sized(12.0).bold().haloed();
     scene.words(
         (middle.0 + nx * apart, middle.1 + ny * apart + 4.0),
         label,

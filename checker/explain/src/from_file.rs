@@ -53,10 +53,14 @@ pub fn explain_path(
         kind: name.kind,
         number: at as u64 + 1,
     };
-    let mut told = explain(&history, &options, &name_there)?;
-    told.number = name.number;
-    told.total = verdict.totals.get(what).copied().unwrap_or(told.total);
-    Ok(told)
+    let mut explanation = explain(&history, &options, &name_there)?;
+    explanation.number = name.number;
+    explanation.total = verdict
+        .totals
+        .get(what)
+        .copied()
+        .unwrap_or(explanation.total);
+    Ok(explanation)
 }
 
 /// Like [`trace`], for a history file.
@@ -137,25 +141,29 @@ mod tests {
         };
         assert!(super::whole(path, &tight).expect("readable").is_none());
         let name: Name = "lost-write/2".parse().expect("a name");
-        let told = explain_path(path, &tight, &name).expect("it is about one key");
+        let explanation = explain_path(path, &tight, &name).expect("it is about one key");
         let total = check(&whole, &Options::default())
             .expect("a verdict")
             .totals["lost-write"];
-        assert_eq!((told.number, told.total), (2, total));
+        assert_eq!((explanation.number, explanation.total), (2, total));
         // The finding has the same explanation in the whole history.
         let same = (1..=total).find_map(|number| {
             let name = Name {
                 number,
                 ..name.clone()
             };
-            let told_there = explain(&whole, &Options::default(), &name).expect("it is there");
-            (told_there.detail == told.detail).then_some(told_there)
+            let explanation_there =
+                explain(&whole, &Options::default(), &name).expect("it is there");
+            (explanation_there.detail == explanation.detail).then_some(explanation_there)
         });
         let same = same.expect("the whole shows it too");
-        assert_eq!((same.sentence, same.witness), (told.sentence, told.witness));
+        assert_eq!(
+            (same.sentence, same.witness),
+            (explanation.sentence, explanation.witness)
+        );
         let (key, value) = (
-            in_words(&told.detail["key"]),
-            told.detail["value"].to_string(),
+            in_words(&explanation.detail["key"]),
+            explanation.detail["value"].to_string(),
         );
         let story = trace_path(path, &tight, &key, &value).expect("it was sent");
         let known = trace(&whole, &Options::default(), &key, &value).expect("it was sent");

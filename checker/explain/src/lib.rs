@@ -4,9 +4,9 @@
 //! results. There is no separate analysis: a finding is explained from the same history and options
 //! that found it.
 
-mod answers;
 mod cells;
 mod cycle;
+mod epochs;
 mod from_file;
 mod lists;
 mod observed;
@@ -15,7 +15,7 @@ mod order;
 mod passes;
 mod recovery;
 mod shapes;
-mod smallest;
+mod shrink;
 mod steps;
 mod table;
 mod topics;
@@ -38,7 +38,7 @@ use operations::Operations;
 use order::Subject;
 
 pub use from_file::{explain_path, trace_path};
-pub use smallest::Witness;
+pub use shrink::Witness;
 pub use trace::{Trace, trace};
 
 pub use operations::Operation;
@@ -142,25 +142,25 @@ pub fn explain(
         found.allowed &= checker_verdict::lists::under_every_model(name.kind).is_none();
         let clause = checker_verdict::lists::clause(name.kind, &demand);
         let about = (name.kind, found.finding, !found.allowed);
-        let material = Material {
+        let material = Inputs {
             history,
             facts: None,
             story: None,
-            witness: smallest::find(history, &options, Dialect::Own, about)?,
+            witness: shrink::find(history, &options, Dialect::Own, about)?,
         };
         return Ok(material.explanation(name, &found, demand.named(", "), clause));
     }
     let applied = AppliedProfile::new(history, &options)?;
     let facts = Facts::judged_by(history, &applied);
     let (findings, evidence) = checker_analysis::run(&facts, &applied, &options);
-    let takes_writes = !options.ww_deps && name.kind.name().starts_with("G0");
-    let found = pick(&findings, name, takes_writes)?;
+    let needs_ww_deps = !options.ww_deps && name.kind.name().starts_with("G0");
+    let found = pick(&findings, name, needs_ww_deps)?;
     let clause = applied.explain(name.kind, found.allowed);
     let about = (name.kind, found.finding, !found.allowed);
-    let material = Material {
+    let material = Inputs {
         history,
         facts: Some(&facts),
-        witness: smallest::find(history, &options, facts.dialect, about)?,
+        witness: shrink::find(history, &options, facts.dialect, about)?,
         story: trace::of_finding(&facts, &findings, &evidence, name.kind, found.finding),
     };
     Ok(material.explanation(name, &found, applied.profile.name.to_owned(), clause))
@@ -178,7 +178,7 @@ struct Picked<'f> {
 fn pick<'f>(
     findings: &'f Findings,
     name: &Name,
-    takes_writes: bool,
+    needs_ww_deps: bool,
 ) -> Result<Picked<'f>, CheckError> {
     let of_kind = |(kind, _): &(Kind, _)| *kind == name.kind;
     let forbidden = findings.forbidden().find(of_kind).map(|(_, found)| found);
@@ -216,7 +216,7 @@ fn pick<'f>(
             true => ", nor anything else".to_owned(),
             false => format!("; it shows {}", found.join(", ")),
         };
-        if takes_writes {
+        if needs_ww_deps {
             message += "; cycles of writes are looked for with --ww-deps";
         }
     }
@@ -224,14 +224,14 @@ fn pick<'f>(
 }
 
 /// The inputs of an explanation.
-struct Material<'a, 'h> {
+struct Inputs<'a, 'h> {
     history: &'h History,
     facts: Option<&'a Facts<'h>>,
     story: Option<Story>,
     witness: Witness,
 }
 
-impl Material<'_, '_> {
+impl Inputs<'_, '_> {
     fn explanation(
         self,
         name: &Name,
@@ -240,7 +240,7 @@ impl Material<'_, '_> {
         clause: String,
     ) -> Explanation {
         let detail = Json::Object(picked.finding.details.clone());
-        let named = smallest::named(self.history, &detail, &self.witness);
+        let named = shrink::named(self.history, &detail, &self.witness);
         let operations = Operations::new(self.history, &named);
         let is_cycle = detail.get("cycle").is_some();
         let witness = self.witness.indices(self.history);
@@ -286,7 +286,7 @@ impl Material<'_, '_> {
         let history = self.history;
         let logs = self.facts.and(kind.definition().logs);
         let drawn = match logs.map(|logs| logs.picture) {
-            Some(Picture::Answers) => answers::picture(history, kind, detail),
+            Some(Picture::Answers) => epochs::picture(history, kind, detail),
             Some(Picture::Topic) => Some(topics::picture(history, kind, detail)),
             Some(Picture::Recovery) => observed::picture(history, kind, detail)
                 .or_else(|| recovery::picture(history, detail)),

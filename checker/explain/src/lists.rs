@@ -83,8 +83,8 @@ impl<'h> Lists<'h> {
             .partition(|op| self.named.contains(&op.index));
         named.truncate(ROWS / 2);
         // Prefer operations that share an element with the finding.
-        let tells = |op: &&Op| self.runs(op).any(|run| self.shares(&run));
-        let (near, far): (Vec<&'h Op>, Vec<&'h Op>) = others.into_iter().partition(tells);
+        let is_related = |op: &&Op| self.runs(op).any(|run| self.shares(&run));
+        let (near, far): (Vec<&'h Op>, Vec<&'h Op>) = others.into_iter().partition(is_related);
         let room = (ROWS / 2).saturating_sub(named.len());
         named.extend(near.into_iter().chain(far).take(room));
         named.sort_by_key(|op| op.completed.seq);
@@ -165,7 +165,7 @@ impl<'h> Lists<'h> {
                 true => "never read".to_owned(),
                 false => format!("#{}", self.from + at + 1),
             },
-            asked: false,
+            highlighted: false,
         });
         Table {
             title: format!("{}: who read and appended what of {name}", self.kind.name()),
@@ -240,7 +240,7 @@ impl<'h> Lists<'h> {
     /// The position at which an element was read, if any.
     fn place_of(&self, element: &Json) -> Option<usize> {
         let position = |list: &[Json]| list.iter().position(|known| known == element);
-        let at = position(&self.expected).or_else(|| position(self.should_be()));
+        let at = position(&self.expected).or_else(|| position(self.expected_read()));
         let mut elsewhere = self.elsewhere.iter();
         at.or_else(|| {
             elsewhere
@@ -251,12 +251,12 @@ impl<'h> Lists<'h> {
 
     /// The last column, for elements that were never read.
     fn unread(&self) -> usize {
-        let longest = self.expected.len().max(self.should_be().len());
+        let longest = self.expected.len().max(self.expected_read().len());
         (longest - self.from).min(COLUMNS)
     }
 
     /// What a transaction should have read.
-    fn should_be(&self) -> &[Json] {
+    fn expected_read(&self) -> &[Json] {
         let expected = self.detail.get("expected").and_then(Json::as_array);
         expected.map_or(&[], Vec::as_slice)
     }
@@ -275,7 +275,7 @@ impl<'h> Lists<'h> {
     /// The row for what a transaction should have read.
     fn expectation(&self) -> Option<Row> {
         let expected = self.detail.get("expected")?;
-        let elements = self.should_be();
+        let elements = self.expected_read();
         let open = elements.first().and_then(Json::as_str) == Some("...");
         let cells = elements.iter().enumerate().filter_map(|(at, element)| {
             let cell = Cell {

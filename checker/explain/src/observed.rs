@@ -59,7 +59,7 @@ pub fn picture(history: &History, kind: Kind, detail: &Json) -> Option<Scene> {
         hint: "what the test bed did and saw; time goes down".to_owned(),
         columns: vec![Column {
             label: "time".to_owned(),
-            asked: false,
+            highlighted: false,
         }],
         rows,
         legend: vec![(Ink::Series(0), "before"), (Ink::Alarm, "observed")],

@@ -8,13 +8,13 @@ use checker_analysis::Kind;
 use checker_analysis::definition::Picture;
 use checker_analysis::facts::{Facts, NONE};
 use checker_base::text::{clip, in_words};
-use checker_draw::{Ink, Scene, Words};
+use checker_draw::{Ink, Scene, TextStyle};
 use checker_history::{Function, History, KeyId, OpId, Value};
 use serde_json::Value as Json;
 
 use crate::cells::{Mark, Position, head, marks, outcome_ink, span};
 use crate::passes::polls_of_passes;
-use crate::shapes::ground;
+use crate::shapes::background;
 use crate::table::{Cell, Column, Row, Table};
 
 /// Offsets shown on each side of the finding's first offset.
@@ -68,7 +68,7 @@ pub fn picture(
         above.size.0 = above.size.0.max(below.size.0);
         above
     });
-    stacked.unwrap_or_else(|| words_only(subject.name()))
+    stacked.unwrap_or_else(|| name_only(subject.name()))
 }
 
 fn table(
@@ -92,7 +92,7 @@ fn table(
     let name = clip(history.keys().name(key), 60);
     let columns = places.iter().map(|place| Column {
         label: place.label(),
-        asked: matches!(place, Position::Offset(offset) if focus.contains(offset)),
+        highlighted: matches!(place, Position::Offset(offset) if focus.contains(offset)),
     });
     let drawn = rows.iter().map(|(id, marked)| {
         let op = history.op(*id);
@@ -303,8 +303,9 @@ fn rows(history: &History, focus: &Focus, named: &[i64]) -> Vec<Marked> {
             continue;
         }
         let mut cells = marks(history, key, id);
-        let told = |place: &Position| matches!(place, Position::Offset(offset) if shown(*offset));
-        is_named &= !of_passes.contains(&id) || cells.keys().any(told);
+        let is_shown =
+            |place: &Position| matches!(place, Position::Offset(offset) if shown(*offset));
+        is_named &= !of_passes.contains(&id) || cells.keys().any(is_shown);
         cells.retain(|place, marks| match place {
             Position::Offset(offset) => is_named || shown(*offset),
             // Show a message with an unknown offset only if the finding is about it.
@@ -334,14 +335,14 @@ fn rows(history: &History, focus: &Focus, named: &[i64]) -> Vec<Marked> {
 
 /// An operation's relevance: 0 if it observed or skipped one of the finding's offsets, 1 if it only
 /// came close.
-fn rank(cells: &BTreeMap<Position, Vec<Mark>>, asked: &BTreeSet<i64>) -> u8 {
+fn rank(cells: &BTreeMap<Position, Vec<Mark>>, focus_offsets: &BTreeSet<i64>) -> u8 {
     let offsets = cells.keys().filter_map(|place| match place {
         Position::Offset(offset) => Some(*offset),
         Position::Unknown => None,
     });
     let (first, last) = (offsets.clone().min(), offsets.max());
     let past = first.zip(last).is_some_and(|(first, last)| {
-        let mut within = asked.range(first..=last);
+        let mut within = focus_offsets.range(first..=last);
         within.next().is_some()
     });
     u8::from(!past && !cells.contains_key(&Position::Unknown))
@@ -350,12 +351,12 @@ fn rank(cells: &BTreeMap<Position, Vec<Mark>>, asked: &BTreeSet<i64>) -> u8 {
 /// Whether an operation involves a key, even without observing an offset of it.
 fn concerns(history: &History, id: OpId, key: KeyId) -> bool {
     let op = history.op(id);
-    let nothing_told = matches!(
+    let is_offset_op = matches!(
         op.function,
         Function::CommitOffsets | Function::FetchOffsets
     );
     let mut runs = history.runs(op).iter();
-    runs.any(|run| run.key == key) || span(history, id, key).is_some() || nothing_told
+    runs.any(|run| run.key == key) || span(history, id, key).is_some() || is_offset_op
 }
 
 /// The at most [`COLUMNS`] positions nearest to the focus.
@@ -364,7 +365,7 @@ fn nearest(places: &BTreeSet<Position>, focus: &BTreeSet<i64>) -> Vec<Position> 
         Position::Offset(offset) => {
             let focus = focus.iter();
             focus
-                .map(|asked| asked.abs_diff(*offset))
+                .map(|focus_offsets| focus_offsets.abs_diff(*offset))
                 .min()
                 .unwrap_or(0)
         }
@@ -408,15 +409,15 @@ fn cell(history: &History, marks: &[Mark], expected: Option<&Value>) -> Cell {
 }
 
 /// A picture of only the name, for findings that involve no message.
-fn words_only(name: &str) -> Scene {
+fn name_only(name: &str) -> Scene {
     let mut scene = Scene {
         size: (640.0, 90.0),
         summary: name.to_owned(),
         ..Scene::default()
     };
-    ground(&mut scene);
-    scene.words((24.0, 38.0), name, Words::TITLE.sized(16.0));
+    background(&mut scene);
+    scene.words((24.0, 38.0), name, TextStyle::TITLE.sized(16.0));
     let why = "This finding is about no offset: there is nothing to draw.";
-    scene.words((24.0, 62.0), why, Words::SMALL.sized(12.0));
+    scene.words((24.0, 62.0), why, TextStyle::SMALL.sized(12.0));
     scene
 }

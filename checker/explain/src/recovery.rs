@@ -2,12 +2,12 @@
 
 use checker_analysis::Kind;
 use checker_base::text::{clip, duration, in_words, moment};
-use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Scene, Shape, Words, font};
+use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Scene, Shape, TextStyle, font};
 use checker_history::{FaultStage, History, Moment, Op, RunKind};
 use serde_json::Value as Json;
 
 use crate::cells::outcome_ink;
-use crate::shapes::ground;
+use crate::shapes::background;
 
 const MARGIN: f64 = 24.0;
 const HEAD: f64 = 250.0;
@@ -54,13 +54,13 @@ pub fn picture(history: &History, detail: &Json) -> Option<Scene> {
         summary: format!("not-recovered: attempts to send to {name} after the last fault"),
         ..Scene::default()
     };
-    ground(&mut scene);
+    background(&mut scene);
     let title = format!(
         "{}: {} after the last fault",
         Kind::NotRecovered.name(),
         clip(&name, 60)
     );
-    scene.words((MARGIN, 34.0), title, Words::TITLE.sized(16.0));
+    scene.words((MARGIN, 34.0), title, TextStyle::TITLE.sized(16.0));
     let recovered = match field("recovered") {
         Some(_) => format!("acknowledged after {}", duration(waited)),
         None => format!("nothing was acknowledged for {}", duration(waited)),
@@ -69,7 +69,7 @@ pub fn picture(history: &History, detail: &Json) -> Option<Scene> {
         "there were {}; {recovered}; time goes right",
         duration(limit)
     );
-    scene.words((MARGIN, 54.0), hint, Words::SMALL.sized(11.5));
+    scene.words((MARGIN, 54.0), hint, TextStyle::SMALL.sized(11.5));
     allowed(&mut scene, (x(first), x(deadline)), bottom);
     for (at, bar) in bars.iter().enumerate() {
         draw(&mut scene, bar, TOP + at as f64 * ROW, &x);
@@ -131,7 +131,7 @@ fn allowed(scene: &mut Scene, (from, to): (f64, f64), bottom: f64) {
         width: 1.6,
         dash: Dash::Long,
     });
-    let words = Words::SMALL.inked(Ink::Alarm).bold().haloed();
+    let words = TextStyle::SMALL.inked(Ink::Alarm).bold().haloed();
     let words = words.anchored(Anchor::Middle);
     let half = words.width("the time that there was") / 2.0;
     let middle = ((from + to) / 2.0).clamp(HEAD + half, HEAD + PLOT - half);
@@ -139,7 +139,7 @@ fn allowed(scene: &mut Scene, (from, to): (f64, f64), bottom: f64) {
 }
 
 fn draw(scene: &mut Scene, bar: &Bar, y: f64, x: &impl Fn(i64) -> f64) {
-    let words = Words::SMALL.inked(Ink::Text).sized(11.5);
+    let words = TextStyle::SMALL.inked(Ink::Text).sized(11.5);
     let head = font::fit(&bar.head, words.size, false, HEAD - MARGIN - 10.0);
     scene.words((MARGIN, y + 16.0), head, words);
     let frame = Frame {
@@ -160,7 +160,7 @@ fn axis(scene: &mut Scene, times: &[i64], bottom: f64, x: &impl Fn(i64) -> f64) 
     });
     let mut free = f64::MIN;
     for &time in times {
-        let words = Words::SMALL.anchored(Anchor::Middle);
+        let words = TextStyle::SMALL.anchored(Anchor::Middle);
         let (at, text) = (x(time), moment(time));
         let half = words.width(&text) / 2.0;
         // Skip labels that would overlap the previous one.

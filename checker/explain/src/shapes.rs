@@ -3,7 +3,7 @@
 use checker_draw::{Dash, Fill, Frame, Ink, Scene, Shape};
 
 /// Fills the background, so that a picture looks the same on any page.
-pub fn ground(scene: &mut Scene) {
+pub fn background(scene: &mut Scene) {
     let all = Frame {
         x: 0.0,
         y: 0.0,

@@ -298,7 +298,7 @@ fn did(operations: &Operations, index: i64, about: &About) -> String {
     let Some(op) = operations.op(index) else {
         return String::new();
     };
-    let mut told: Vec<(&str, KeyId, Vec<Record>)> = Vec::new();
+    let mut actions: Vec<(&str, KeyId, Vec<Record>)> = Vec::new();
     for run in history.runs(op) {
         let name = history.keys().name(run.key);
         if !about.is_of(name) {
@@ -314,24 +314,27 @@ fn did(operations: &Operations, index: i64, about: &About) -> String {
         let records = history.records(run);
         // Merge a batch's per-message micro-ops, but keep separate reads of a list apart.
         let joins = matches!(run.kind, RunKind::Send | RunKind::Poll);
-        let known = told
+        let known = actions
             .iter_mut()
             .find(|(v, k, _)| (*v, *k) == (verb, run.key));
         match known.filter(|_| joins) {
             Some((.., all)) => all.extend(records),
             None if records.is_empty() && joins => {}
-            None => told.push((verb, run.key, records.to_vec())),
+            None => actions.push((verb, run.key, records.to_vec())),
         }
     }
-    let keys = told.len();
-    let told = told.into_iter().take(LISTED).map(|(verb, key, records)| {
-        let name = history.keys().name(key);
-        let shown = listed(operations, name, &records, about);
-        let name = clip(name, 60);
-        let to = if verb == "appended" { "to" } else { "of" };
-        format!("{verb} {shown} {to} {name}")
-    });
-    let mut parts: Vec<String> = told.collect();
+    let keys = actions.len();
+    let actions = actions
+        .into_iter()
+        .take(LISTED)
+        .map(|(verb, key, records)| {
+            let name = history.keys().name(key);
+            let shown = listed(operations, name, &records, about);
+            let name = clip(name, 60);
+            let to = if verb == "appended" { "to" } else { "of" };
+            format!("{verb} {shown} {to} {name}")
+        });
+    let mut parts: Vec<String> = actions.collect();
     if keys > LISTED {
         parts.push(format!("and did so to {} more keys", keys - LISTED));
     }
@@ -432,16 +435,16 @@ fn committed(operations: &Operations, index: i64, about: &About) -> Vec<String> 
         (_, Outcome::Fail) => "failed to commit",
         _ => "may have committed",
     };
-    let told = history.group_offsets.iter();
-    let told = told.filter(|told| history.op(told.op).index == index);
-    let told = told.flat_map(|told| {
-        let offsets = told.offsets.iter();
-        offsets.map(|&(key, offset)| (told.group.as_str(), key, offset))
+    let entry = history.group_offsets.iter();
+    let entry = entry.filter(|entry| history.op(entry.op).index == index);
+    let entry = entry.flat_map(|entry| {
+        let offsets = entry.offsets.iter();
+        offsets.map(|&(key, offset)| (entry.group.as_str(), key, offset))
     });
     // Offsets committed as part of a transaction.
     let sent = history.detail(op).map(|detail| detail.offsets_to_commit());
     let sent = sent.into_iter().flatten();
-    let all = told.chain(sent.map(|(group, key, offset)| (group, key, Some(offset))));
+    let all = entry.chain(sent.map(|(group, key, offset)| (group, key, Some(offset))));
     let of_key = all.filter(|&(_, key, _)| about.is_of(history.keys().name(key)));
     let says = of_key.map(|(group, key, offset)| {
         let offset = offset.map_or_else(|| "none".to_owned(), |offset| offset.to_string());
@@ -465,7 +468,7 @@ fn sampled(operations: &Operations, index: i64, about: &About) -> Vec<String> {
         .samples
         .iter()
         .filter(|sample| of_key(sample.op, sample.key));
-    let answers = samples.map(|sample| {
+    let responses = samples.map(|sample| {
         let number = |name: &str, of: Option<i64>| of.map(|n| format!("{name} {n}"));
         let fields = [
             number("log start", sample.log_start.filter(|&start| start > 0)),
@@ -485,7 +488,7 @@ fn sampled(operations: &Operations, index: i64, about: &About) -> Vec<String> {
         .iter()
         .filter(|drain| of_key(drain.op, drain.key));
     let passes = passes.map(|drain| format!("read everything from {} to {}", drain.from, drain.to));
-    answers.chain(passes).take(LISTED).collect()
+    responses.chain(passes).take(LISTED).collect()
 }
 
 /// The numbers in a field: one, or a list.

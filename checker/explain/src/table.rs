@@ -4,9 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use checker_draw::{Anchor, Fill, Frame, Ink, Scene, Shape, Words, font};
+use checker_draw::{Anchor, Fill, Frame, Ink, Scene, Shape, TextStyle, font};
 
-use crate::shapes::{ground, outline};
+use crate::shapes::{background, outline};
 
 const MARGIN: f64 = 24.0;
 const ROW: f64 = 24.0;
@@ -22,7 +22,7 @@ pub struct Column {
     /// The column heading.
     pub label: String,
     /// The finding is about this column.
-    pub asked: bool,
+    pub highlighted: bool,
 }
 
 /// One cell.
@@ -66,18 +66,18 @@ pub struct Table {
     pub legend: Vec<(Ink, &'static str)>,
 }
 
-const TITLE: Words = Words {
+const TITLE: TextStyle = TextStyle {
     size: 16.0,
-    ..Words::TITLE
+    ..TextStyle::TITLE
 };
-const HINT: Words = Words {
+const HINT: TextStyle = TextStyle {
     size: 11.5,
-    ..Words::SMALL
+    ..TextStyle::SMALL
 };
-const ROW_HEAD: Words = Words {
+const ROW_HEAD: TextStyle = TextStyle {
     ink: Ink::Text,
     size: 11.5,
-    ..Words::SMALL
+    ..TextStyle::SMALL
 };
 
 impl Table {
@@ -87,10 +87,10 @@ impl Table {
         let heads = self.rows.iter().map(|row| self.head(row).width(&row.head));
         let head = heads.fold(HEAD.0, f64::max).min(HEAD.1);
         let left = MARGIN + head + 18.0;
-        let label = |column: &Column| Words::SMALL.bold().width(&column.label);
+        let label = |column: &Column| TextStyle::SMALL.bold().width(&column.label);
         let labels = self.columns.iter().map(label);
         let cells = self.rows.iter().flat_map(|row| row.cells.values());
-        let cells = cells.map(|cell| Words::SMALL.width(&cell.text));
+        let cells = cells.map(|cell| TextStyle::SMALL.width(&cell.text));
         let column = labels.chain(cells).fold(COLUMN.0 - 12.0, f64::max) + 12.0;
         let column = column.min(COLUMN.1);
         let table = left + self.columns.len() as f64 * column + MARGIN;
@@ -112,12 +112,12 @@ impl Table {
         }
         let end = legend(&mut content, &self.legend, width, bottom + 30.0);
         scene.size.1 = end + 20.0;
-        ground(&mut scene);
+        background(&mut scene);
         scene.items.extend(content.items);
         scene
     }
 
-    fn head(&self, row: &Row) -> Words {
+    fn head(&self, row: &Row) -> TextStyle {
         match row.named {
             true => ROW_HEAD.bold(),
             false => ROW_HEAD,
@@ -127,8 +127,8 @@ impl Table {
     fn draw_columns(&self, scene: &mut Scene, left: f64, width: f64) {
         for (at, column) in self.columns.iter().enumerate() {
             let x = left + at as f64 * width;
-            let mut words = Words::SMALL.anchored(Anchor::Middle);
-            if column.asked {
+            let mut words = TextStyle::SMALL.anchored(Anchor::Middle);
+            if column.highlighted {
                 let frame = Frame {
                     x,
                     y: TOP,
@@ -141,7 +141,7 @@ impl Table {
             let label = font::fit(&column.label, words.size, words.bold, width - 4.0);
             scene.words((x + width / 2.0, TOP - 8.0), label, words);
         }
-        scene.words((MARGIN, TOP - 8.0), "operation", Words::SMALL);
+        scene.words((MARGIN, TOP - 8.0), "operation", TextStyle::SMALL);
     }
 
     fn draw_row(&self, scene: &mut Scene, row: &Row, at: (f64, f64), head: f64, column: f64) {
@@ -177,7 +177,7 @@ impl Table {
             scene.fixed(Shape::Rect(frame, Fill::plain(Ink::Ground, 1.0)));
             scene.fixed(Shape::Rect(frame, Fill::plain(cell.ink, 0.16)));
             scene.fixed(outline(&frame, cell.ink));
-            let words = Words::SMALL.inked(Ink::Text).anchored(Anchor::Middle);
+            let words = TextStyle::SMALL.inked(Ink::Text).anchored(Anchor::Middle);
             let text = font::fit(&cell.text, words.size, false, column - 6.0);
             scene.words((frame.x + frame.w / 2.0, y + 16.0), text, words);
         }
@@ -188,7 +188,7 @@ impl Table {
 fn legend(scene: &mut Scene, entries: &[(Ink, &'static str)], width: f64, top: f64) -> f64 {
     let (mut x, mut y) = (MARGIN, top);
     for &(ink, word) in entries {
-        let room = 34.0 + Words::SMALL.width(word);
+        let room = 34.0 + TextStyle::SMALL.width(word);
         if x + room > width && x > MARGIN {
             (x, y) = (MARGIN, y + 18.0);
         }
@@ -201,7 +201,7 @@ fn legend(scene: &mut Scene, entries: &[(Ink, &'static str)], width: f64, top: f
             h: 11.0,
         };
         scene.fixed(Shape::Rect(frame, Fill::plain(ink, 0.9)));
-        scene.words((x + 16.0, y), word, Words::SMALL);
+        scene.words((x + 16.0, y), word, TextStyle::SMALL);
         x += room;
     }
     y

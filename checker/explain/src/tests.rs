@@ -20,14 +20,15 @@ fn explained(text: &str, finding: &str, options: &Options) -> Explanation {
 
 #[test]
 fn a_lost_write_step_by_step() {
-    let told = explained(LOST, "lost-write/1", &Options::default());
-    assert_eq!((told.number, told.total, told.allowed), (1, 1, false));
-    assert!(told.clause.contains("never lost"), "{}", told.clause);
+    let result = explained(LOST, "lost-write/1", &Options::default());
+    assert_eq!((result.number, result.total, result.allowed), (1, 1, false));
+    assert!(result.clause.contains("never lost"), "{}", result.clause);
     assert!(
-        told.sentence
+        result
+            .sentence
             .starts_with("Message 2 of x was acknowledged at offset 1")
     );
-    let says: Vec<_> = told.steps.iter().map(|step| step.says.as_str()).collect();
+    let says: Vec<_> = result.steps.iter().map(|step| step.says.as_str()).collect();
     assert_eq!(
         says,
         [
@@ -37,14 +38,14 @@ fn a_lost_write_step_by_step() {
         ]
     );
     assert_eq!(
-        told.operations[1].value,
+        result.operations[1].value,
         json!([["poll", {"x": [[0, 1], [2, 3]]}]])
     );
-    assert!(told.picture.items.len() > 10);
+    assert!(result.picture.items.len() > 10);
 }
 
 #[test]
-fn of_a_large_batch_only_the_neighbours_are_told() {
+fn only_neighbouring_messages_of_a_large_batch_are_listed() {
     // Two interleaved keys, as in a batch for several partitions.
     let sent: String = (0..500).map(|n| format!(" x={n}@{n} y={n}@{n}")).collect();
     let read: String = (0..500)
@@ -52,20 +53,20 @@ fn of_a_large_batch_only_the_neighbours_are_told() {
         .filter(|one| one != "250@250")
         .collect::<Vec<_>>()
         .join(",");
-    let told = explained(
+    let result = explained(
         &format!("0 ok send{sent}\n1 ok poll x:{read}"),
         "lost-write/1",
         &Options::default(),
     );
     assert_eq!(
-        told.steps[0].says,
+        result.steps[0].says,
         "It was sent by operation 1 (process 0, send, ok): it sent 247 at 247, 248 at 248, 249 at \
          249, 250 at 250, 251 at 251, 252 at 252, 494 more of x."
     );
     // A finding without a message is located by its offset.
     let text = format!("0 ok send{sent}\n1 ok poll x:7@250");
-    let told = explained(&text, "inconsistent-offsets/1", &Options::default());
-    let says: Vec<_> = told.steps.iter().map(|step| step.says.as_str()).collect();
+    let result = explained(&text, "inconsistent-offsets/1", &Options::default());
+    let says: Vec<_> = result.steps.iter().map(|step| step.says.as_str()).collect();
     assert!(
         says[0].contains("it sent 247 at 247, 248 at 248"),
         "{says:?}"
@@ -73,7 +74,7 @@ fn of_a_large_batch_only_the_neighbours_are_told() {
 }
 
 #[test]
-fn a_complete_pass_is_one_step_with_its_polls() {
+fn a_full_read_is_one_step_with_its_polls() {
     let text = r#"
         0 ok send x=1@0 x=2@1
         1 ok poll x:1@0,2@1
@@ -82,13 +83,13 @@ fn a_complete_pass_is_one_step_with_its_polls() {
         2 ok poll x:
         {"process":2,"type":"ok","f":"drain","value":{"x":[0,2]}}
     "#;
-    let told = explained(text, "vanished/1", &Options::default());
-    let of_pass: Vec<_> = told
+    let result = explained(text, "vanished/1", &Options::default());
+    let of_pass: Vec<_> = result
         .steps
         .iter()
         .filter(|step| step.says.contains("process 2"))
         .collect();
-    assert_eq!(of_pass.len(), 1, "{:#?}", told.steps);
+    assert_eq!(of_pass.len(), 1, "{:#?}", result.steps);
     assert!(
         of_pass[0]
             .says
@@ -97,7 +98,7 @@ fn a_complete_pass_is_one_step_with_its_polls() {
         of_pass[0].says
     );
     // The full read's polls that returned other messages are not in the witness.
-    assert_eq!(told.witness, [3, 9]);
+    assert_eq!(result.witness, [3, 9]);
 }
 
 #[test]
@@ -108,13 +109,13 @@ fn a_cycle_says_why_each_came_before_the_next() {
         0< ok txn x=1@7 y:2@0
         1< ok txn y=2 x:1@7
     ";
-    let told = explained(text, "G1c", &Options::default());
+    let result = explained(text, "G1c", &Options::default());
     assert_eq!(
-        told.steps[0].says,
+        result.steps[0].says,
         "T1 came before T2, because T2 read 1, which T1 sent to x at offset 7."
     );
     assert_eq!(
-        told.steps[1].says,
+        result.steps[1].says,
         "T2 came before T1, because T1 read 2, which T2 sent to y at offset 0."
     );
 }
@@ -126,16 +127,16 @@ fn every_operation_that_it_takes_has_its_sentence() {
         1 ok poll x:1@0
         1 ok poll x:3@2
     ";
-    let told = explained(text, "poll-skip", &Options::default());
-    assert_eq!(told.witness, [1, 3, 5]);
+    let result = explained(text, "poll-skip", &Options::default());
+    assert_eq!(result.witness, [1, 3, 5]);
     assert_eq!(
-        told.steps[2].says,
+        result.steps[2].says,
         "It also takes operation 1 (process 0, send, ok): it sent 1 at 0, 2 at 1, 3 at 2 of x."
     );
     // A finding that names no operation is explained by those of its witness.
     let text = "0 ok send x=1@3\n1 ok poll x:2@3,1@4\n2 ok send x=2@3";
-    let told = explained(text, "inconsistent-offsets", &Options::default());
-    assert!(!told.steps.is_empty() && told.steps.len() == told.witness.len());
+    let result = explained(text, "inconsistent-offsets", &Options::default());
+    assert!(!result.steps.is_empty() && result.steps.len() == result.witness.len());
 }
 
 #[test]
@@ -145,26 +146,26 @@ fn what_counts_under_every_model_is_not_called_allowed() {
         model: Model::ListAppend,
         ..Options::default()
     };
-    let told = explained(text, "unwritten-read", &options);
-    assert!(!told.allowed);
+    let result = explained(text, "unwritten-read", &options);
+    assert!(!result.allowed);
     assert_eq!(
-        told.clause,
+        result.clause,
         "only what was appended is read, under every model"
     );
 }
 
 #[test]
 fn unseen_messages_are_named() {
-    let told = explained("0 ok send x=7@0 x=8@1 y=9@0", "unseen", &Options::default());
-    assert_eq!((told.number, told.total), (1, 1));
+    let result = explained("0 ok send x=7@0 x=8@1 y=9@0", "unseen", &Options::default());
+    assert_eq!((result.number, result.total), (1, 1));
     assert_eq!(
-        told.sentence,
+        result.sentence,
         "Never read: 2 messages of x (7, 8), 1 message of y (9)."
     );
 }
 
 #[test]
-fn what_there_is_not_is_said_clearly() {
+fn a_nonexistent_finding_is_a_clear_error() {
     let history = script(LOST);
     let error = |finding: &str| {
         let error = finding
@@ -188,18 +189,19 @@ fn what_there_is_not_is_said_clearly() {
 
 #[test]
 fn a_message_from_end_to_end() {
-    let told = trace(&script(LOST), &Options::default(), "x", "2").expect("a message");
-    assert_eq!(told.findings, ["lost-write/1", "int-poll-skip/1"]);
-    let kinds: Vec<_> = told
+    let result = trace(&script(LOST), &Options::default(), "x", "2").expect("a message");
+    assert_eq!(result.findings, ["lost-write/1", "int-poll-skip/1"]);
+    let kinds: Vec<_> = result
         .story
         .evidence
         .iter()
         .map(|piece| piece.kind.as_str())
         .collect();
     assert_eq!(kinds, ["sent", "acknowledged", "fetch"]);
-    let told = trace(&script(LOST), &Options::default(), "x", "3").expect("a message");
+    let result = trace(&script(LOST), &Options::default(), "x", "3").expect("a message");
     assert!(
-        told.story
+        result
+            .story
             .sentence
             .ends_with("every poll that went over its place was given it.")
     );

@@ -40,8 +40,8 @@ pub fn picture(history: &History, kind: Kind, detail: &Json) -> Scene {
             None if state.exists? => "there".to_owned(),
             None => "deleted".to_owned(),
         };
-        let is_answer = op.function == Function::InspectTopic;
-        let ink = if is_answer {
+        let is_response = op.function == Function::InspectTopic;
+        let ink = if is_response {
             Ink::Alarm
         } else {
             Ink::Series(0)
@@ -57,12 +57,12 @@ pub fn picture(history: &History, kind: Kind, detail: &Json) -> Scene {
             named: true,
             outcome: Some(outcome_ink(op.outcome)),
             span: None,
-            cells: [(usize::from(is_answer), Cell { text, ink })].into(),
+            cells: [(usize::from(is_response), Cell { text, ink })].into(),
         })
     });
     let column = |label: &str| Column {
         label: label.to_owned(),
-        asked: false,
+        highlighted: false,
     };
     let title = format!(
         "{}: {}",

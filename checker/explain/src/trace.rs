@@ -86,10 +86,10 @@ fn find(facts: &Facts, key: KeyId, value: &str) -> Result<u32, CheckError> {
     let values = facts.history.values();
     let of_key = &facts.key(key).messages;
     // Accept the value as printed or as JSON.
-    let asked = serde_json::from_str::<Json>(value).ok();
+    let parsed = serde_json::from_str::<Json>(value).ok();
     let is_it = |message: &Message| {
         let json = values.json(message.value);
-        in_words(&json) == value || asked.as_ref() == Some(&json)
+        in_words(&json) == value || parsed.as_ref() == Some(&json)
     };
     let found = of_key.iter().position(is_it);
     if let Some(number) = found {

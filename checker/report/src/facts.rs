@@ -147,8 +147,11 @@ impl<'a> Facts<'a> {
 
     /// The number of faults that took effect.
     #[must_use]
-    pub fn bitten(&self) -> usize {
-        self.faults.iter().filter(|fault| fault.bit()).count()
+    pub fn effective_faults(&self) -> usize {
+        self.faults
+            .iter()
+            .filter(|fault| fault.took_effect())
+            .count()
     }
 
     /// All pictures, in the order of the page.
@@ -194,5 +197,14 @@ impl<'a> Facts<'a> {
     #[must_use]
     pub fn ticks(&self) -> Vec<i64> {
         scale::time_ticks(self.end)
+    }
+}
+
+impl Facts<'_> {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `effective_faults`"]
+    #[must_use]
+    pub fn bitten(&self) -> usize {
+        self.effective_faults()
     }
 }

@@ -106,7 +106,7 @@ pub fn render_within(dir: &Path, bytes: usize) -> Result<RenderedFiles, RenderEr
     let folder = folder::read(dir)?;
     let nothing = History::default();
     let (brief, facts) = parallel::both(
-        || write_brief(dir, &folder.digest()),
+        || write_digest(dir, &folder.digest()),
         || Facts::gather(&folder, &nothing),
     );
     brief?;
@@ -129,7 +129,7 @@ pub fn render_within(dir: &Path, bytes: usize) -> Result<RenderedFiles, RenderEr
     Ok(RenderedFiles { html, images })
 }
 
-fn write_brief(dir: &Path, run: &digest::Digest) -> Result<(), RenderError> {
+fn write_digest(dir: &Path, run: &digest::Digest) -> Result<(), RenderError> {
     let stored = serde_json::to_string(run).expect("a digest is JSON");
     write(&dir.join(digest::FILE), &(stored + "\n"))?;
     write(

@@ -64,7 +64,7 @@ fn item_1_a_poll_that_names_a_key_without_records_is_no_crash() {
 }
 
 #[test]
-fn item_2_what_nobody_sent_is_a_finding() {
+fn item_2_an_unwritten_read_is_a_finding() {
     let text = format!(
         r#"{SENT}
         1 ok poll [["poll",{{"x":[[0,1],[1,2],[2,3],[3,99]]}}]]"#
@@ -204,7 +204,7 @@ fn item_8_a_subscription_excuses_only_what_a_rebalance_explains() {
 }
 
 #[test]
-fn item_9_a_lost_tail_is_told_from_a_slow_one() {
+fn item_9_a_lost_tail_is_distinguished_from_a_slow_one() {
     let ends_at = |end: i64| {
         format!(
             r#"{SENT}

@@ -142,23 +142,23 @@ impl Broken {
     }
 
     /// (event, key) of every response that the sampler recorded.
-    fn answers(&self) -> Vec<(usize, String)> {
-        let mut answers = Vec::new();
+    fn responses(&self) -> Vec<(usize, String)> {
+        let mut responses = Vec::new();
         for event in self.completions("list-offsets", "ok") {
             for key in self.events[event]["value"]
                 .as_object()
                 .into_iter()
                 .flatten()
             {
-                answers.push((event, key.0.clone()));
+                responses.push((event, key.0.clone()));
             }
         }
-        answers
+        responses
     }
 
     /// The last response for each key, which comes after the full reads.
-    fn last_answers(&self) -> BTreeMap<String, usize> {
-        self.answers()
+    fn last_responses(&self) -> BTreeMap<String, usize> {
+        self.responses()
             .into_iter()
             .map(|(event, key)| (key, event))
             .collect()
@@ -173,8 +173,8 @@ impl Broken {
     /// The last response for some fully read key, and the offset of its last message.
     fn last_end(&mut self) -> Option<(String, usize, i64)> {
         self.completions("drain", "ok").first()?;
-        let answers: Vec<_> = self.last_answers().into_iter().collect();
-        let (key, event) = self.pick(&answers)?;
+        let responses: Vec<_> = self.last_responses().into_iter().collect();
+        let (key, event) = self.pick(&responses)?;
         let reads = self.reads().into_iter();
         let top = reads.filter(|read| read.key == key).map(|read| read.offset);
         let top = top.max()?;
@@ -457,7 +457,7 @@ const ALL: &[Mutation] = &[
         damage: |broken| {
             // The full reads end with the same offset queries, sent twice.
             broken.completions("drain", "ok").first()?;
-            let keys: Vec<_> = broken.last_answers().into_iter().collect();
+            let keys: Vec<_> = broken.last_responses().into_iter().collect();
             let (key, event) = broken.pick(&keys)?;
             let watermark = &mut broken.events[event]["value"][&key]["high-watermark"];
             *watermark = json!(watermark.as_i64().filter(|&offset| offset > 0)? - 1);
@@ -468,11 +468,11 @@ const ALL: &[Mutation] = &[
         name: "a log is said to begin later",
         caught_as: &["wrong-log-start"],
         damage: |broken| {
-            let keys: Vec<_> = broken.last_answers().into_iter().collect();
+            let keys: Vec<_> = broken.last_responses().into_iter().collect();
             let (key, event) = broken.pick(&keys)?;
-            let answer = &mut broken.events[event]["value"][&key];
-            let end = answer["high-watermark"].as_i64().filter(|&end| end > 0)?;
-            answer["log-start"] = json!(end);
+            let response = &mut broken.events[event]["value"][&key];
+            let end = response["high-watermark"].as_i64().filter(|&end| end > 0)?;
+            response["log-start"] = json!(end);
             Some(())
         },
     },
@@ -481,7 +481,7 @@ const ALL: &[Mutation] = &[
         caught_as: &["stale-watermark"],
         damage: |broken| {
             let acknowledged = broken.acknowledged();
-            let keys: Vec<_> = broken.last_answers().into_iter().collect();
+            let keys: Vec<_> = broken.last_responses().into_iter().collect();
             let (key, event) = broken.pick(&keys)?;
             let of_key = acknowledged
                 .iter()
@@ -496,7 +496,7 @@ const ALL: &[Mutation] = &[
         caught_as: &["visible-above-watermark"],
         damage: |broken| {
             let reads = broken.reads();
-            let keys: Vec<_> = broken.last_answers().into_iter().collect();
+            let keys: Vec<_> = broken.last_responses().into_iter().collect();
             let (key, event) = broken.pick(&keys)?;
             let top = reads
                 .iter()
@@ -511,8 +511,8 @@ const ALL: &[Mutation] = &[
         name: "two brokers lead in one epoch",
         caught_as: &["dual-leader"],
         damage: |broken| {
-            let answers = broken.answers();
-            let (event, key) = broken.pick(&answers)?;
+            let responses = broken.responses();
+            let (event, key) = broken.pick(&responses)?;
             let mut other = broken.events[event].clone();
             let leader = other["value"][&key]["leader"].as_i64()? % 3 + 1;
             other["value"] = json!({&key: other["value"][&key].clone()});
@@ -528,7 +528,7 @@ const ALL: &[Mutation] = &[
         damage: |broken| {
             // The full reads end with the same offset queries, sent twice.
             broken.completions("drain", "ok").first()?;
-            let mut keys: Vec<_> = broken.last_answers().into_iter().collect();
+            let mut keys: Vec<_> = broken.last_responses().into_iter().collect();
             // No epoch is below 0.
             keys.retain(|(key, event)| broken.events[*event]["value"][key]["epoch"] != json!(0));
             let (key, event) = broken.pick(&keys)?;

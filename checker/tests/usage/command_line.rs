@@ -216,7 +216,7 @@ fn operations_without_a_name_are_transactions_over_lists() {
 }
 
 #[test]
-fn who_reads_only_the_beginning_of_a_translation_has_enough() {
+fn convert_tolerates_a_broken_pipe() {
     let mut file = tempfile::NamedTempFile::with_suffix(".jsonl").expect("a file");
     // More than a pipe holds.
     let event = GOOD.lines().next().expect("an event");
@@ -235,7 +235,7 @@ fn who_reads_only_the_beginning_of_a_translation_has_enough() {
 }
 
 #[test]
-fn what_is_wrong_with_a_file_is_said_plainly() {
+fn file_errors_are_reported_clearly() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = |name: &str| folder.path().join(name).to_str().expect("text").to_owned();
     std::fs::write(path("h.jsonl"), format!("\u{feff}{}", lost())).expect("written");
@@ -311,6 +311,9 @@ fn how_often_a_subscriber_was_given_a_message_is_counted() {
     assert_eq!(counts["distribution"], json!({"1": 1, "2": 1}));
     let again = json!([{"key": "x", "value": 2, "process": 1, "count": 2}]);
     assert_eq!(counts["dup-counts"], again);
-    let told = stdout(&checker(&["consume-counts", &path]));
-    assert!(told.contains("process 1 was given 2 2 times"), "{told}");
+    let printed = stdout(&checker(&["consume-counts", &path]));
+    assert!(
+        printed.contains("process 1 was given 2 2 times"),
+        "{printed}"
+    );
 }

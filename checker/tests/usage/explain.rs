@@ -48,15 +48,15 @@ fn a_finding_of_a_run_with_pictures() {
         "--png",
         "a.png",
     ];
-    let (code, told, _) = checker(folder.path(), &arguments);
+    let (code, printed, _) = checker(folder.path(), &arguments);
     assert_eq!(code, 0);
     assert!(
-        told.starts_with("lost-write, 1 of 1; forbidden by `safe`:"),
-        "{told}"
+        printed.starts_with("lost-write, 1 of 1; forbidden by `safe`:"),
+        "{printed}"
     );
     assert!(
-        told.contains("1. It was sent by operation 1 (process 0, send, ok"),
-        "{told}"
+        printed.contains("1. It was sent by operation 1 (process 0, send, ok"),
+        "{printed}"
     );
     let svg = fs::read_to_string(folder.path().join("a.svg")).expect("a picture");
     assert!(
@@ -66,20 +66,20 @@ fn a_finding_of_a_run_with_pictures() {
     let png = fs::read(folder.path().join("a.png")).expect("a picture");
     assert!(png.starts_with(b"\x89PNG"));
 
-    let (_, told, _) = checker(folder.path(), &["explain", ".", "lost-write", "--json"]);
-    let told: Json = serde_json::from_str(&told).expect("one object");
+    let (_, printed, _) = checker(folder.path(), &["explain", ".", "lost-write", "--json"]);
+    let printed: Json = serde_json::from_str(&printed).expect("one object");
     assert_eq!(
-        (&told["anomaly"], &told["total"]),
+        (&printed["anomaly"], &printed["total"]),
         (&json!("lost-write"), &json!(1))
     );
     assert_eq!(
-        told["operations"][0]["value"][0],
+        printed["operations"][0]["value"][0],
         json!(["send", "x", [0, 1]])
     );
 }
 
 #[test]
-fn errors_say_what_there_is() {
+fn errors_list_what_exists() {
     let folder = folder();
     for (finding, says) in [
         ("lost-wirte/1", "did you mean `lost-write`?"),
@@ -105,10 +105,13 @@ fn errors_say_what_there_is() {
 fn a_message_from_end_to_end() {
     let folder = folder();
     let arguments = ["trace", ".", "--key", "x", "--value", "1", "--json"];
-    let (code, told, _) = checker(folder.path(), &arguments);
-    let told: Json = serde_json::from_str(&told).expect("one object");
-    assert_eq!((code, &told["findings"]), (0, &json!(["lost-write/1"])));
-    assert_eq!(told["story"]["evidence"][1]["kind"], json!("acknowledged"));
+    let (code, printed, _) = checker(folder.path(), &arguments);
+    let printed: Json = serde_json::from_str(&printed).expect("one object");
+    assert_eq!((code, &printed["findings"]), (0, &json!(["lost-write/1"])));
+    assert_eq!(
+        printed["story"]["evidence"][1]["kind"],
+        json!("acknowledged")
+    );
 }
 
 #[test]

@@ -120,12 +120,12 @@ fn verdict(path: &Path, options: &[&str]) -> Json {
         command.output().expect("it runs")
     };
     let (json, words) = (run(&["--json"]), run(&[]));
-    let said = String::from_utf8_lossy(&json.stderr);
+    let stderr = String::from_utf8_lossy(&json.stderr);
     let verdict: Json = serde_json::from_slice(&json.stdout)
-        .unwrap_or_else(|error| panic!("{options:?}: {error}: {said}"));
+        .unwrap_or_else(|error| panic!("{options:?}: {error}: {stderr}"));
     let exit = EXITS.iter().find(|(word, _)| verdict["verdict"] == **word);
     let exit = exit.map(|(_, exit)| *exit);
-    assert_eq!(json.status.code(), exit, "{options:?}: {said}");
+    assert_eq!(json.status.code(), exit, "{options:?}: {stderr}");
     assert_eq!(words.status.code(), exit, "{options:?}");
     let words = String::from_utf8(words.stdout).expect("text");
     let sentence = verdict["sentence"].as_str().expect("a sentence");
@@ -138,7 +138,7 @@ fn exit(verdict: &Json) -> &str {
 }
 
 /// Checks the properties above for every combination of options.
-fn hold(path: &Path, table: &[Choice]) {
+fn check_combinations(path: &Path, table: &[Choice]) {
     let all = combinations(table);
     let half = all.len().div_ceil(2);
     let verdicts: BTreeMap<Combination, Json> = thread::scope(|scope| {
@@ -238,8 +238,8 @@ fn logs(transactions: f64) -> Plan {
 #[test]
 fn logs_under_every_combination() {
     let dir = tempfile::tempdir().expect("a folder");
-    hold(&written(dir.path(), "good.jsonl", &logs(0.3)), &KAFKA);
-    hold(
+    check_combinations(&written(dir.path(), "good.jsonl", &logs(0.3)), &KAFKA);
+    check_combinations(
         &written(dir.path(), "bad.jsonl", &damaged(logs(0.5))),
         &KAFKA,
     );
@@ -252,13 +252,13 @@ fn lists_under_every_combination() {
         model: Model::ListAppend,
         ..logs(1.0)
     };
-    hold(&written(dir.path(), "good.jsonl", &plan), &LISTS);
-    hold(&written(dir.path(), "bad.jsonl", &damaged(plan)), &LISTS);
+    check_combinations(&written(dir.path(), "good.jsonl", &plan), &LISTS);
+    check_combinations(&written(dir.path(), "bad.jsonl", &damaged(plan)), &LISTS);
 }
 
 /// An option of the other model has no effect, and causes a warning.
 #[test]
-fn an_option_of_the_other_model_is_told() {
+fn an_option_of_the_other_model_causes_a_warning() {
     let dir = tempfile::tempdir().expect("a folder");
     let lists = Plan {
         model: Model::ListAppend,
@@ -268,26 +268,29 @@ fn an_option_of_the_other_model_is_told() {
         written(dir.path(), "lists.jsonl", &lists),
         written(dir.path(), "logs.jsonl", &logs(0.0)),
     );
-    let told = |path: &Path, model: &str, option: &[&str]| {
+    let warning = |path: &Path, model: &str, option: &[&str]| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_checker"));
         command.args(["check", "--model", model]).arg(path);
         let output = command.args(option).output().expect("it runs");
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
         // Strict reads find rw cycles in any log that several clients poll.
         let fine = [Some(0), Some(i32::from(option == ["--strict-reads"]))];
-        assert!(fine.contains(&output.status.code()), "{option:?}: {said}");
-        said
+        assert!(fine.contains(&output.status.code()), "{option:?}: {stderr}");
+        stderr
     };
     let model = &["--consistency-model", "serializable"];
-    assert_eq!(told(&lists, "list-append", model), "");
-    assert!(told(&logs, "kafka", model).contains("--consistency-model: not used"));
+    assert_eq!(warning(&lists, "list-append", model), "");
+    assert!(warning(&logs, "kafka", model).contains("--consistency-model: not used"));
     for option in [
         ["--ww-deps"].as_slice(),
         &["--strict-reads"],
         &["--sub-via", "assign"],
     ] {
-        assert_eq!(told(&logs, "kafka", option), "");
-        let said = told(&lists, "list-append", option);
-        assert!(said.contains(&format!("{}: not used", option[0])), "{said}");
+        assert_eq!(warning(&logs, "kafka", option), "");
+        let stderr = warning(&lists, "list-append", option);
+        assert!(
+            stderr.contains(&format!("{}: not used", option[0])),
+            "{stderr}"
+        );
     }
 }

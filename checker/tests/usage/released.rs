@@ -33,3 +33,18 @@ fn what_was_renamed_has_its_old_name_too() {
     let bench = Bench::new(&checker::History::default(), &checker::Options::default());
     assert_eq!(bench.expect("good options").profile.name, "safe");
 }
+
+#[test]
+#[expect(deprecated, reason = "the old names are what is tested")]
+fn deprecated_names_of_the_report_still_compile() {
+    use checker::report::{chart, data, digest, facts, scene};
+
+    assert_eq!(scene::Words::SMALL, scene::TextStyle::SMALL);
+    assert_eq!(None::<data::leaders::Reign>, None);
+    assert!(!data::faults::Fault::default().bit());
+    let _ = (
+        chart::lanes::called,
+        digest::Finding::told,
+        facts::Facts::bitten,
+    );
+}

@@ -9,13 +9,13 @@ use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 
 /// The exit code and output of one command.
-struct Answer {
+struct CommandResult {
     code: i32,
     out: String,
     errors: String,
 }
 
-impl Answer {
+impl CommandResult {
     fn json(&self) -> Json {
         serde_json::from_str(&self.out).unwrap_or_else(|_| panic!("{}", self.errors))
     }
@@ -27,19 +27,19 @@ fn trial(name: &str) -> PathBuf {
         .join(name)
 }
 
-fn run(command: &str, path: &Path, options: &[&str]) -> Answer {
+fn run(command: &str, path: &Path, options: &[&str]) -> CommandResult {
     let mut checker = Command::new(env!("CARGO_BIN_EXE_checker"));
     let output = checker.arg(command).arg(path).args(options).output();
     let output = output.expect("it runs");
     let text = |bytes| String::from_utf8(bytes).expect("text");
-    Answer {
+    CommandResult {
         code: output.status.code().expect("it ends by itself"),
         out: text(output.stdout),
         errors: text(output.stderr),
     }
 }
 
-fn check(path: &Path, options: &[&str]) -> Answer {
+fn check(path: &Path, options: &[&str]) -> CommandResult {
     run("check", path, options)
 }
 
@@ -87,16 +87,16 @@ const AS_WRITTEN: &str = "loss-in-the-last-polls-as-jepsen-writes-it.edn";
 const TRUTH: &str = "loss-in-the-last-polls-truth.edn";
 
 #[test]
-fn what_an_operation_was_asked_with_says_nothing_of_what_it_read() {
+fn an_invocation_value_is_not_taken_as_a_poll_result() {
     for profile in PROFILES {
-        let answer = check(&trial(AS_WRITTEN), profile);
-        assert_eq!(answer.code, 2, "{profile:?}: {}", answer.out);
+        let result = check(&trial(AS_WRITTEN), profile);
+        assert_eq!(result.code, 2, "{profile:?}: {}", result.out);
         assert!(
-            answer.out.starts_with("Unknown: 1 operation"),
+            result.out.starts_with("Unknown: 1 operation"),
             "{}",
-            answer.out
+            result.out
         );
-        assert!(answer.out.contains("history.txt"), "{}", answer.out);
+        assert!(result.out.contains("history.txt"), "{}", result.out);
         assert_eq!(check(&trial(TRUTH), profile).code, 1, "{profile:?}");
     }
     // Messages that such polls may have returned are neither lost nor skipped.
@@ -120,10 +120,10 @@ fn the_truth_is_taken_from_the_text_beside_it() {
             assert_eq!(lost[0]["value"], json!(5), "{profile:?} {path:?}: {found}");
         }
     }
-    let said = check(folder.path(), &[]).out;
+    let printed_text = check(folder.path(), &[]).out;
     assert!(
-        said.contains("1 operation ended with is taken from"),
-        "{said}"
+        printed_text.contains("1 operation ended with is taken from"),
+        "{printed_text}"
     );
     // The same holds when the history is converted.
     let converted = folder.path().join("converted.jsonl");
@@ -134,9 +134,9 @@ fn the_truth_is_taken_from_the_text_beside_it() {
     // The text of another run is unusable, which is reported.
     let other = printed(&read(TRUTH)).replace(":poll\t", ":txn\t");
     written(&folder, "history.txt", &other);
-    let answer = check(&edn, &[]);
-    assert_eq!(answer.code, 2, "{}", answer.out);
-    assert!(answer.out.contains("was not made use of"), "{}", answer.out);
+    let result = check(&edn, &[]);
+    assert_eq!(result.code, 2, "{}", result.out);
+    assert!(result.out.contains("was not made use of"), "{}", result.out);
 }
 
 #[test]
@@ -159,13 +159,13 @@ fn what_jepsen_prints_is_read_without_its_other_file() {
     // Errors are reported with their position.
     let bad = text.replace("[[:poll {9 [[0 0] [1 1] [2 2]]}]]", "[[:poll {9 [[x 0]]}]]");
     let path = written(&folder, "history.txt", &bad);
-    let answer = check(&path, &[]);
+    let result = check(&path, &[]);
     let place = format!(
         "line 24, column {}",
         "1\t:ok\t:poll\t[[:poll {9 [[".len() + 1
     );
-    assert_eq!(answer.code, 65);
-    assert!(answer.errors.contains(&place), "{}", answer.errors);
+    assert_eq!(result.code, 65);
+    assert!(result.errors.contains(&place), "{}", result.errors);
 }
 
 #[test]
@@ -191,12 +191,12 @@ fn events_are_judged_in_the_order_in_which_they_happened() {
     let sorted = verdict(&trial("two-files-sorted.jsonl"), &[]);
     assert_eq!(sorted["verdict"], json!("valid"));
     for name in ["two-files-one-after-the-other.jsonl", "unsorted.jsonl"] {
-        let answer = check(&trial(name), &[]);
-        assert_eq!(answer.code, 0, "{name}: {}", answer.out);
+        let result = check(&trial(name), &[]);
+        assert_eq!(result.code, 0, "{name}: {}", result.out);
         assert!(
-            answer.out.contains("put in the order"),
+            result.out.contains("put in the order"),
             "{name}: {}",
-            answer.out
+            result.out
         );
     }
     // Two runs with separate clocks are not interleaved.
@@ -207,15 +207,15 @@ fn events_are_judged_in_the_order_in_which_they_happened() {
         "h.jsonl",
         &(run.clone() + &run.replace("a-0", "b-0")),
     );
-    let answer = check(&path, &[]);
-    assert_eq!(answer.code, 0, "{}", answer.out);
-    assert!(!answer.out.contains("put in the order"), "{}", answer.out);
+    let result = check(&path, &[]);
+    assert_eq!(result.code, 0, "{}", result.out);
+    assert!(!result.out.contains("put in the order"), "{}", result.out);
     // A clock read shortly before the line is written may appear to go backwards.
     let hurried = run.replace("1020000000", "1025000900");
     let path = written(&folder, "h.jsonl", &hurried);
-    let answer = check(&path, &[]);
-    assert_eq!(answer.code, 0, "{}", answer.out);
-    assert!(!answer.out.contains("order of"), "{}", answer.out);
+    let result = check(&path, &[]);
+    assert_eq!(result.code, 0, "{}", result.out);
+    assert!(!result.out.contains("order of"), "{}", result.out);
 }
 
 #[test]
@@ -255,11 +255,11 @@ fn registers_are_refused_where_they_stand() {
         let text = read(name);
         let line = text.lines().nth(at.0 - 1).expect("a line");
         let column = line.find(at.1).expect("it is there") + 1;
-        let answer = check(&trial(name), &lists);
-        assert_eq!(answer.code, 65, "{name}");
+        let result = check(&trial(name), &lists);
+        assert_eq!(result.code, 65, "{name}");
         let place = format!("{name}, line {}, column {column}:", at.0);
-        assert!(answer.errors.contains(&place), "{}", answer.errors);
-        assert!(answer.errors.contains("registers"), "{}", answer.errors);
+        assert!(result.errors.contains(&place), "{}", result.errors);
+        assert!(result.errors.contains("registers"), "{}", result.errors);
     }
 }
 
@@ -269,8 +269,8 @@ fn a_run_in_which_nothing_was_acknowledged_proves_nothing() {
     let refused = r#"{"process":0,"type":"fail","f":"send","value":[["send","x",1]]}"#;
     let path = written(&folder, "h.jsonl", refused);
     for profile in PROFILES {
-        let answer = check(&path, profile);
-        assert_eq!(answer.code, 2, "{profile:?}: {}", answer.out);
+        let result = check(&path, profile);
+        assert_eq!(result.code, 2, "{profile:?}: {}", result.out);
     }
 }
 
@@ -283,12 +283,12 @@ fn an_error_that_proves_nothing_is_no_failure() {
             "NOT_ENOUGH_REPLICAS_AFTER_APPEND",
         ),
     ] {
-        let answer = check(&trial(name), &[]);
-        assert_eq!(answer.code, 1, "{name}: {}", answer.out);
+        let result = check(&trial(name), &[]);
+        assert_eq!(result.code, 1, "{name}: {}", result.out);
         assert!(verdict(&trial(name), &[])["anomalies"].get("G1a").is_some());
         let hint = format!("{error} leaves open");
-        assert!(answer.out.contains(&hint), "{}", answer.out);
-        assert!(answer.out.contains("write `info`"), "{}", answer.out);
+        assert!(result.out.contains(&hint), "{}", result.out);
+        assert!(result.out.contains("write `info`"), "{}", result.out);
         let explained = run("explain", &trial(name), &["G1a"]);
         assert!(explained.out.contains(&hint), "{}", explained.out);
     }
@@ -297,22 +297,22 @@ fn an_error_that_proves_nothing_is_no_failure() {
 #[test]
 fn a_topic_that_is_made_again_wants_new_keys() {
     let name = trial("topic-made-again.jsonl");
-    let answer = check(&name, &[]);
-    assert_eq!(answer.code, 1, "{}", answer.out);
+    let result = check(&name, &[]);
+    assert_eq!(result.code, 1, "{}", result.out);
     assert!(
         verdict(&name, &[])["anomalies"]
             .get("inconsistent-offsets")
             .is_some()
     );
-    assert!(answer.out.contains("new keys"), "{}", answer.out);
+    assert!(result.out.contains("new keys"), "{}", result.out);
 }
 
 #[test]
 fn json_need_not_stand_one_event_a_line() {
     let folder = tempfile::tempdir().expect("a folder");
     for name in ["array.json", "pretty.json"] {
-        let answer = check(&trial(name), &[]);
-        assert_eq!(answer.code, 0, "{name}: {}{}", answer.out, answer.errors);
+        let result = check(&trial(name), &[]);
+        assert_eq!(result.code, 0, "{name}: {}{}", result.out, result.errors);
         assert_eq!(
             verdict(&trial(name), &[])["counts"]["acknowledged"],
             json!(5)
@@ -336,11 +336,11 @@ fn anomalies_are_forbidden_without_a_model() {
     let lists = ["--model", "list-append", "--anomalies"];
     let stale = trial("stale-read.edn");
     let only = |names: &'static str| check(&stale, &[&lists[..], &[names]].concat());
-    let answer = only("G0,G1a");
-    assert_eq!(answer.code, 0, "{}", answer.out);
-    assert!(answer.out.contains("no G0 and no G1a"), "{}", answer.out);
-    let answer = only("G-single-item-realtime");
-    assert_eq!(answer.code, 1, "{}", answer.out);
+    let result = only("G0,G1a");
+    assert_eq!(result.code, 0, "{}", result.out);
+    assert!(result.out.contains("no G0 and no G1a"), "{}", result.out);
+    let result = only("G-single-item-realtime");
+    assert_eq!(result.code, 1, "{}", result.out);
     // With a model, it has to hold as well.
     let both = [
         "--anomalies",
@@ -364,8 +364,8 @@ fn offsets_may_be_nanoseconds_or_ids() {
         ];
         let text = events.map(|event| event.to_string()).join("\n");
         let path = written(&folder, "h.jsonl", &text);
-        let answer = check(&path, &[]);
-        assert_eq!(answer.code, 0, "{}", answer.out);
+        let result = check(&path, &[]);
+        assert_eq!(result.code, 0, "{}", result.out);
         // A lost message is still found.
         let polled = format!(",[{},4]", begin + 4 * step);
         let at = text.rfind(&polled).expect("it was read");
@@ -375,7 +375,7 @@ fn offsets_may_be_nanoseconds_or_ids() {
 }
 
 #[test]
-fn what_was_read_is_there_whatever_end_a_broker_names() {
+fn a_read_proves_presence_despite_the_reported_end_offset() {
     let name = trial("a-stale-end-is-no-loss.jsonl");
     let found = verdict(&name, &[]);
     let types: Vec<_> = found["anomalies"]
@@ -389,10 +389,10 @@ fn what_was_read_is_there_whatever_end_a_broker_names() {
 
 /// Asserts the exit code, and that the sentence contains `words`.
 #[track_caller]
-fn assert_says(path: &Path, code: i32, words: &str) -> Json {
-    let answer = check(path, &["--json"]);
-    let verdict = answer.json();
-    assert_eq!(answer.code, code, "{verdict}");
+fn assert_sentence(path: &Path, code: i32, words: &str) -> Json {
+    let result = check(path, &["--json"]);
+    let verdict = result.json();
+    assert_eq!(result.code, code, "{verdict}");
     let sentence = verdict["sentence"].as_str().expect("a sentence");
     assert!(sentence.contains(words), "{sentence}");
     verdict
@@ -400,30 +400,30 @@ fn assert_says(path: &Path, code: i32, words: &str) -> Json {
 
 #[test]
 fn the_last_stable_offset_bounds_reads_and_explains_a_stall() {
-    assert_says(
+    assert_sentence(
         &trial("read-past-lso.jsonl"),
         1,
         "past the last stable offset",
     );
     let words = "the last stable offset of a stayed at 2";
-    assert_says(&trial("hanging-transaction.jsonl"), 4, words);
+    assert_sentence(&trial("hanging-transaction.jsonl"), 4, words);
 }
 
 #[test]
 fn retention_explains_only_records_that_are_old_enough() {
-    let fresh = assert_says(&trial("retention-takes-fresh-records.jsonl"), 1, "");
+    let fresh = assert_sentence(&trial("retention-takes-fresh-records.jsonl"), 1, "");
     assert_eq!(fresh["totals"], json!({"wrong-log-start": 1}));
-    assert_says(&trial("retention-fine.jsonl"), 0, "Valid");
+    assert_sentence(&trial("retention-fine.jsonl"), 0, "Valid");
     let folder = TempDir::new().expect("a folder");
-    let untold = read("retention-takes-fresh-records.jsonl").replace("3600000", "unknown");
-    let untold = written(&folder, "untold.jsonl", &untold);
-    assert_says(&untold, 2, "does not report its retention");
+    let no_retention = read("retention-takes-fresh-records.jsonl").replace("3600000", "unknown");
+    let no_retention = written(&folder, "untold.jsonl", &no_retention);
+    assert_sentence(&no_retention, 2, "does not report its retention");
 }
 
 #[test]
 fn a_watermark_that_goes_back_is_found_without_leader_epochs() {
-    let with = assert_says(&trial("end-goes-back-with-epochs.jsonl"), 1, "");
-    let without = assert_says(&trial("end-goes-back-without-epochs.jsonl"), 1, "");
+    let with = assert_sentence(&trial("end-goes-back-with-epochs.jsonl"), 1, "");
+    let without = assert_sentence(&trial("end-goes-back-without-epochs.jsonl"), 1, "");
     assert_eq!(with["totals"], without["totals"]);
     assert_eq!(
         without["not-checked"]["dual-leader"],
@@ -434,7 +434,7 @@ fn a_watermark_that_goes_back_is_found_without_leader_epochs() {
 
 #[test]
 fn an_aborted_message_counts_once_however_often_it_is_read() {
-    assert_says(
+    assert_sentence(
         &trial("one-aborted-message-counted-twice.jsonl"),
         1,
         "1 message was delivered",
@@ -448,7 +448,7 @@ const UNREAD: &str = r#"{"process":0,"type":"invoke","f":"send","value":[["send"
 "#;
 
 #[test]
-fn a_history_whose_writer_was_killed_accuses_nobody() {
+fn a_history_whose_recorder_was_killed_is_not_invalid() {
     let folder = TempDir::new().expect("a folder");
     let event = |f: &str, value: Json| {
         format!(
@@ -458,18 +458,18 @@ fn a_history_whose_writer_was_killed_accuses_nobody() {
     };
     let killed =
         event("config", json!({"final-phase": "end"})) + &event("phase", json!("main")) + UNREAD;
-    assert_says(&written(&folder, "killed.jsonl", &killed), 2, "was killed");
+    assert_sentence(&written(&folder, "killed.jsonl", &killed), 2, "was killed");
     let whole = killed + &event("phase", json!("end"));
-    assert_says(&written(&folder, "whole.jsonl", &whole), 4, "not read");
+    assert_sentence(&written(&folder, "whole.jsonl", &whole), 4, "not read");
 }
 
 #[test]
 fn a_check_that_could_not_have_failed_says_so() {
-    let said = check(&trial("retention-fine.jsonl"), &[]).out;
-    let (_, listed) = said.split_once("Not checked:").expect("a section");
+    let printed_text = check(&trial("retention-fine.jsonl"), &[]).out;
+    let (_, listed) = printed_text.split_once("Not checked:").expect("a section");
     assert!(
         listed.contains("torn-transaction: there were no transactions"),
-        "{said}"
+        "{printed_text}"
     );
 }
 
@@ -479,15 +479,17 @@ fn a_key_is_no_command_to_a_terminal_or_a_runner() {
     let key = r"a\n::error::x\u001b[2J##[error]";
     let lost = UNREAD.replace("[[0,1]]}", "[[1,2]]}").replace("KEY", key);
     let path = written(&folder, "history.jsonl", &lost);
-    for answer in [
+    for result in [
         check(&path, &[]),
         run("trace", &path, &["--key", "z", "--value", "1"]),
     ] {
-        let said = answer.out + &answer.errors;
-        assert!(said.contains("::error::x"), "{said}");
+        let printed_text = result.out + &result.errors;
+        assert!(printed_text.contains("::error::x"), "{printed_text}");
         assert!(
-            !said.contains("\n::") && !said.contains('\u{1b}') && !said.contains("##["),
-            "{said}"
+            !printed_text.contains("\n::")
+                && !printed_text.contains('\u{1b}')
+                && !printed_text.contains("##["),
+            "{printed_text}"
         );
     }
 }
@@ -501,11 +503,11 @@ fn utf_16_is_named() {
         .flat_map(u16::to_le_bytes)
         .collect();
     fs::write(&path, bytes).expect("it can be written");
-    let answer = check(&path, &[]);
+    let result = check(&path, &[]);
     assert!(
-        answer.code == 65 && answer.errors.contains("UTF-16"),
+        result.code == 65 && result.errors.contains("UTF-16"),
         "{}",
-        answer.errors
+        result.errors
     );
 }
 
@@ -518,10 +520,10 @@ fn a_line_that_is_too_long_for_the_memory_is_refused_with_the_limit() {
         .args(["-c", script, env!("CARGO_BIN_EXE_checker")])
         .output()
         .expect("it runs");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(65), "{said}");
+    let printed_text = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(65), "{printed_text}");
     assert!(
-        said.contains("512 MiB") || said.contains("536870912"),
-        "{said}"
+        printed_text.contains("512 MiB") || printed_text.contains("536870912"),
+        "{printed_text}"
     );
 }

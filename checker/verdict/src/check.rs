@@ -13,7 +13,7 @@ use checker_history::History;
 use crate::{Verdict, conclude, lists};
 
 /// For an excerpt, keeps only findings of the type that it was made to show.
-fn heed_excerpt(history: &History, findings: &mut Findings) {
+fn restrict_to_excerpt(history: &History, findings: &mut Findings) {
     if let Some(kind) = history.excerpt_for().and_then(Kind::named) {
         findings.keep_only(kind);
     }
@@ -28,7 +28,7 @@ pub fn check(history: &History, options: &Options) -> Result<Verdict, CheckError
         let demand = Demand::new(options)?;
         let facts = Lists::derive(history);
         let mut findings = checker_analysis::list_append::find(&facts, &demand, options);
-        heed_excerpt(history, &mut findings);
+        restrict_to_excerpt(history, &mut findings);
         // Dropping the facts takes as long as building the verdict.
         let ((), verdict) = parallel::both_if(
             history.is_worth_threads(),
@@ -43,16 +43,16 @@ pub fn check(history: &History, options: &Options) -> Result<Verdict, CheckError
     // Forbidding write cycles implies write-write dependencies, except under the `jepsen` profile,
     // where `--ww-deps` would allow other anomalies.
     let of_writes = |name: &String| name.starts_with("G0") || name.contains("PL-1-");
-    let asks = options.profile != "jepsen" && options.anomalies.iter().any(of_writes);
-    let asked = Options {
-        ww_deps: options.ww_deps || asks,
+    let needs_ww_deps = options.profile != "jepsen" && options.anomalies.iter().any(of_writes);
+    let effective = Options {
+        ww_deps: options.ww_deps || needs_ww_deps,
         ..options.clone()
     };
-    let options = &asked;
+    let options = &effective;
     let applied = AppliedProfile::new(history, options)?;
     let facts = Facts::judged_by(history, &applied);
     let (mut findings, evidence) = checker_analysis::run(&facts, &applied, options);
-    heed_excerpt(history, &mut findings);
+    restrict_to_excerpt(history, &mut findings);
     let (rechecked, verdict) = parallel::both_if(
         history.is_worth_threads(),
         || checker_analysis::recheck::kafka(history, &findings),
@@ -77,9 +77,9 @@ mod tests {
             "#
             ));
             let verdict = check(&history, &Options::default()).expect("a verdict");
-            let said = |words: &str| verdict.notes.iter().any(|note| note.contains(words));
-            let everything = said("no type of anomaly: everything was judged");
-            assert_ne!(everything, said("nothing else was judged"));
+            let has_note = |words: &str| verdict.notes.iter().any(|note| note.contains(words));
+            let everything = has_note("no type of anomaly: everything was judged");
+            assert_ne!(everything, has_note("nothing else was judged"));
             (verdict.anomalies.contains_key("unwritten-read"), everything)
         };
         assert_eq!(judged("unwritten-read"), (true, false));

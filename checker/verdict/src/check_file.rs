@@ -8,7 +8,7 @@ use checker_history::History;
 use checker_history::read::{STDIN, read_parallel, read_part};
 use checker_history::select::Selection;
 
-use crate::{Verdict, check, divided};
+use crate::{Verdict, check, in_parts};
 
 /// Checks a history file, the history of a run's folder, or standard input (`-`). A file that does
 /// not fit into memory ([`Options::memory`]) is read once for each subset of its keys. Anomalies
@@ -56,6 +56,6 @@ fn check_parts(
     if selection.whole() {
         return check(&history, options);
     }
-    let first = divided::Part { history, selection };
-    divided::check_rest(first, again, options, bound)
+    let first = in_parts::Part { history, selection };
+    in_parts::check_rest(first, again, options, bound)
 }

@@ -18,10 +18,10 @@ use checker_history::{History, KeyId, Outcome, Process, RunKind};
 use rustc_hash::FxHashSet;
 use serde_json::{Map, Value as Json};
 
-use crate::cut_short::{broken_off, cut_short};
 use crate::faults::faults;
+use crate::missing_results::{fix_hint, missing_results};
 use crate::sentence::{self, Summary};
-use crate::untold::{mend, untold};
+use crate::unfinished::{truncated_history, unfinished};
 use crate::{
     Conclusion, Counts, Criterion, Lag, Verdict, hints, reasons, settings, story, testbed, vacuity,
 };
@@ -57,15 +57,16 @@ pub fn conclude(
         Vec::new()
     };
     let counts = count(facts, evidence);
-    let troubles = if own {
+    let testbed_failures = if own {
         testbed::failures(history, &faults)
     } else {
         Vec::new()
     };
-    let cut = cut_short(history, &faults, &counts, findings).filter(|_| own);
-    let shortage = untold(history).or_else(|| shortage(&counts, findings));
-    let undecided = || undecided(facts, applied, findings, evidence).filter(|_| own);
-    let cut = cut.or_else(|| broken_off(history, findings).filter(|_| own));
+    let cut = unfinished(history, &faults, &counts, findings).filter(|_| own);
+    let insufficient_data =
+        missing_results(history).or_else(|| insufficient_data(&counts, findings));
+    let why_unknown = || why_unknown(facts, applied, findings, evidence).filter(|_| own);
+    let cut = cut.or_else(|| truncated_history(history, findings).filter(|_| own));
     let excused = cut.as_ref().is_some_and(|cut| cut.excuses);
     let mut forbidden = findings.forbidden().map(|(kind, _)| kind);
     let throttled = forbidden.any(|kind| reasons::is_throttled(history, kind)) && own;
@@ -75,19 +76,25 @@ pub fn conclude(
         !(excused && excusable || reasons::is_throttled(history, kind))
     };
     let too_slow = throttled.then(|| "the clients gave up waiting for the cluster".to_owned());
-    let shortage = cut.map(|cut| cut.says).or(too_slow).or(shortage);
-    let shortage = shortage.or_else(undecided);
+    let insufficient_data = cut.map(|cut| cut.reason).or(too_slow).or(insufficient_data);
+    let insufficient_data = insufficient_data.or_else(why_unknown);
     let verdict = match own {
         true => rank(
             findings,
             &stalls,
-            &troubles,
+            &testbed_failures,
             &criteria,
-            shortage.as_deref(),
+            insufficient_data.as_deref(),
             excused,
         ),
-        false if findings.forbidden().any(|(kind, _)| !vain(kind, &counts)) => Conclusion::Invalid,
-        false if shortage.is_some() => Conclusion::Unknown,
+        false
+            if findings
+                .forbidden()
+                .any(|(kind, _)| !is_vacuous(kind, &counts)) =>
+        {
+            Conclusion::Invalid
+        }
+        false if insufficient_data.is_some() => Conclusion::Unknown,
         false => Conclusion::Valid,
     };
     let because = match verdict {
@@ -109,33 +116,35 @@ pub fn conclude(
         }
         _ => Vec::new(),
     };
-    let said = Summary {
+    let summary = Summary {
         verdict,
         findings,
         counts: &counts,
         criteria: &criteria,
         faults: &faults,
-        troubles: &troubles,
-        shortage: shortage.as_deref(),
+        testbed_failures: &testbed_failures,
+        insufficient_data: insufficient_data.as_deref(),
         because: &because,
         unreplicated: history.replication_factor() == Some(1),
     };
     let listed = if own { ALLOWED_LISTED } else { usize::MAX };
     let notes = notes(history).into_iter();
-    let notes = notes.chain(troubles.iter().cloned());
+    let notes = notes.chain(testbed_failures.iter().cloned());
     let notes = notes.chain(observed_notes(history));
     let notes = notes.chain(without_epochs(evidence).filter(|_| own));
-    let notes = notes.chain(mend(history));
-    let notes = notes.chain(unlooked(evidence));
+    let notes = notes.chain(fix_hint(history));
+    let notes = notes.chain(skipped_searches(evidence));
     let notes = notes.chain(of_lists(history, &counts));
     let notes = notes.chain(excuse(history, applied, findings));
     let notes = notes.chain(hints::hints(history, findings));
     let notes = notes.chain(renewed(history, findings));
-    let notes = notes.chain(nameless(history).filter(|_| own)).collect();
+    let notes = notes
+        .chain(missing_process_note(history).filter(|_| own))
+        .collect();
     Verdict {
         schema: 1,
         verdict,
-        sentence: excerpt(history, &said).unwrap_or_else(|| sentence::sentence(&said)),
+        sentence: excerpt(history, &summary).unwrap_or_else(|| sentence::sentence(&summary)),
         anomalies: list(findings.forbidden(), usize::MAX),
         allowed: list(findings.allowed(), listed),
         totals: totals(findings),
@@ -144,7 +153,7 @@ pub fn conclude(
         info_txn_causes: causes(history),
         profile: applied.profile.name.to_owned(),
         clauses: clauses(applied, findings),
-        stories: story::tell(facts, findings, evidence, &faults, options.stories),
+        stories: story::stories(facts, findings, evidence, &faults, options.stories),
         criteria,
         faults: faults.into_iter().map(|fault| fault.window).collect(),
         not: Vec::new(),
@@ -156,10 +165,10 @@ pub fn conclude(
 }
 
 /// The sentence for a valid excerpt. It makes no claim about the omitted operations.
-fn excerpt(history: &History, said: &Summary) -> Option<String> {
+fn excerpt(history: &History, summary: &Summary) -> Option<String> {
     let kind = history.excerpt_for().and_then(Kind::named)?.name();
-    let shown = said.findings.allowed().next().is_some();
-    (said.verdict == Conclusion::Valid).then(|| match shown {
+    let shown = summary.findings.allowed().next().is_some();
+    (summary.verdict == Conclusion::Valid).then(|| match shown {
         true => format!("Valid: this excerpt shows `{kind}`, which the profile allows."),
         false => format!("Valid: this excerpt was to show `{kind}`, and does not."),
     })
@@ -187,22 +196,22 @@ fn clauses(applied: &AppliedProfile, findings: &Findings) -> BTreeMap<String, St
 fn rank(
     findings: &Findings,
     stalls: &dyn Fn(Kind) -> bool,
-    troubles: &[String],
+    testbed_failures: &[String],
     criteria: &[Criterion],
-    shortage: Option<&str>,
+    insufficient_data: Option<&str>,
     excused: bool,
 ) -> Conclusion {
     let found = |kinds: &dyn Fn(Kind) -> bool| findings.forbidden().any(|(kind, _)| kinds(kind));
     let proves_nothing = |kind: Kind| kind == Kind::NonUniqueWrite;
     if found(&|kind| !kind.is(Tag::Liveness) && !proves_nothing(kind)) {
         Conclusion::Invalid
-    } else if !troubles.is_empty() {
+    } else if !testbed_failures.is_empty() {
         Conclusion::Infrastructure
     } else if found(&|kind| kind.is(Tag::Liveness) && stalls(kind)) {
         Conclusion::Stalled
     } else if !excused && criteria.iter().any(|criterion| !criterion.met) {
         Conclusion::Vacuous
-    } else if shortage.is_some() || found(&proves_nothing) {
+    } else if insufficient_data.is_some() || found(&proves_nothing) {
         Conclusion::Unknown
     } else {
         Conclusion::Valid
@@ -261,9 +270,9 @@ fn count(facts: &Facts, evidence: &Evidence) -> Counts {
             let further = earlier.all(|one| one.drain.to <= pass.drain.to);
             let before = answers
                 .iter()
-                .filter(|answer| answer.completed < pass.invoked);
+                .filter(|response| response.completed < pass.invoked);
             let end = before
-                .filter_map(|answer| answer.sample.high_watermark)
+                .filter_map(|response| response.sample.high_watermark)
                 .max();
             further && end.is_none_or(|end| pass.drain.to >= end)
         });
@@ -321,9 +330,9 @@ pub(super) fn causes(history: &History) -> Vec<Json> {
     // Most operations share their error details.
     let mut looked_at = FxHashSet::default();
     let mut causes: Vec<Json> = Vec::new();
-    let undecided = history.ops().iter();
-    let undecided = undecided.filter(|op| op.function.is_data() && op.outcome == Outcome::Info);
-    for op in undecided.filter(|op| looked_at.insert(op.detail)) {
+    let why_unknown = history.ops().iter();
+    let why_unknown = why_unknown.filter(|op| op.function.is_data() && op.outcome == Outcome::Info);
+    for op in why_unknown.filter(|op| looked_at.insert(op.detail)) {
         let error = history.detail(op).and_then(|detail| detail.error.as_ref());
         if let Some(error) = error.filter(|error| !causes.contains(error)) {
             causes.push(error.clone());
@@ -336,7 +345,7 @@ pub(super) fn causes(history: &History) -> Vec<Json> {
 }
 
 /// Returns why the result is unknown although messages were acknowledged and read.
-fn undecided(
+fn why_unknown(
     facts: &Facts,
     applied: &AppliedProfile,
     findings: &Findings,
@@ -381,8 +390,8 @@ fn short_pass(facts: &Facts, evidence: &Evidence) -> Option<(KeyId, i64, i64)> {
             open.then_some(offset)
         });
         let offset = behind?;
-        let told = final_end(key.key, &evidence.passes, &evidence.watermarks).is_some();
-        let known = told && (last.asked_on || !ends.lag(key.key));
+        let has_end = final_end(key.key, &evidence.passes, &evidence.watermarks).is_some();
+        let known = has_end && (last.asked_on || !ends.lag(key.key));
         (!known).then_some((key.key, last.drain.to, offset))
     })
 }
@@ -403,15 +412,15 @@ fn renewed(history: &History, findings: &Findings) -> Option<String> {
 
 /// If nothing was acknowledged, an empty dependency graph is expected and is not the broker's
 /// fault.
-fn vain(kind: Kind, counts: &Counts) -> bool {
+fn is_vacuous(kind: Kind, counts: &Counts) -> bool {
     kind == Kind::EmptyTransactionGraph && counts.acknowledged == 0
 }
 
 /// Returns the reason if there is too little data for a verdict.
-fn shortage(counts: &Counts, findings: &Findings) -> Option<String> {
+fn insufficient_data(counts: &Counts, findings: &Findings) -> Option<String> {
     if findings
         .forbidden()
-        .any(|(kind, _)| kind != Kind::NonUniqueWrite && !vain(kind, counts))
+        .any(|(kind, _)| kind != Kind::NonUniqueWrite && !is_vacuous(kind, counts))
     {
         return None;
     }
@@ -465,7 +474,7 @@ fn without_epochs(evidence: &Evidence) -> Option<String> {
 }
 
 /// A note on cycle searches that were limited or skipped because of a bound.
-fn unlooked(evidence: &Evidence) -> Option<String> {
+fn skipped_searches(evidence: &Evidence) -> Option<String> {
     let how = match evidence.read_skew {
         Looked::Throughout => return None,
         Looked::Within => "were looked for within a bound: there may be more, or shorter ones",
@@ -515,7 +524,7 @@ fn of_lists(history: &History, counts: &Counts) -> Option<String> {
 }
 
 pub(super) fn notes(history: &History) -> Vec<String> {
-    let mut notes = settings::passed_over(history);
+    let mut notes = settings::ignored(history);
     notes.extend(history.remarks.iter().cloned());
     if history.truncated {
         notes.push(CUT_OFF.to_owned());
@@ -549,7 +558,7 @@ pub(super) fn notes(history: &History) -> Vec<String> {
 }
 
 /// A note on operations without a `process`, if there are any.
-fn nameless(history: &History) -> Option<String> {
+fn missing_process_note(history: &History) -> Option<String> {
     let unknown = history.process_of(Process::Unknown)?;
     let ops = history.ops().iter();
     let ops = ops.filter(|op| op.process == unknown && op.function.is_data());

@@ -15,7 +15,7 @@ use crate::Criterion;
 use crate::faults::Fault;
 
 /// `operations-in-faults`.
-pub(super) fn met_by_operations(history: &History, faults: &[Fault]) -> Option<Criterion> {
+pub(super) fn operations_in_faults(history: &History, faults: &[Fault]) -> Option<Criterion> {
     let effective: Vec<&Fault> = faults.iter().filter(|f| f.effective.is_some()).collect();
     if effective.is_empty() {
         return None;
@@ -50,7 +50,7 @@ pub(super) fn met_by_operations(history: &History, faults: &[Fault]) -> Option<C
 /// Acknowledgement statistics over all partitions.
 pub(super) struct Partitions {
     /// Partitions that the sampler queried.
-    asked: u64,
+    sampled: u64,
     /// Those with acknowledged messages.
     used: u64,
     /// The first few without any.
@@ -83,10 +83,10 @@ impl Partitions {
         let idle = watermarks.iter().filter(|(key, _)| counts[key.at()] == 0);
         let idle = idle.map(|(key, _)| history.keys().name(key).to_owned());
         let idle: Vec<String> = idle.collect();
-        let asked = watermarks.iter().count() as u64;
+        let sampled = watermarks.iter().count() as u64;
         Self {
-            asked,
-            used: asked - idle.len() as u64,
+            sampled,
+            used: sampled - idle.len() as u64,
             idle: idle.into_iter().take(NAMED).collect(),
             at_risk,
         }
@@ -109,15 +109,15 @@ impl Partitions {
 
     /// `partitions-in-use`.
     pub(super) fn in_use(&self) -> Option<Criterion> {
-        if self.asked == 0 {
+        if self.sampled == 0 {
             return None;
         }
         let mut says = format!(
             "messages were acknowledged in {} of {} partitions",
-            self.used, self.asked
+            self.used, self.sampled
         );
         if !self.idle.is_empty() {
-            let more = self.asked - self.used - self.idle.len() as u64;
+            let more = self.sampled - self.used - self.idle.len() as u64;
             let more = if more > 0 {
                 format!(" and {more} more")
             } else {
@@ -128,7 +128,7 @@ impl Partitions {
         Some(Criterion {
             name: "partitions-in-use".to_owned(),
             achieved: self.used as f64,
-            required: self.asked as f64,
+            required: self.sampled as f64,
             met: self.idle.is_empty(),
             says,
         })
@@ -138,12 +138,12 @@ impl Partitions {
 /// The last event before `until` that reported a new highest leader epoch.
 fn last_change(answers: &KeyAnswers, until: u32) -> Option<u32> {
     let (mut known, mut last) = (None, None);
-    for answer in answers.answers.iter().filter(|a| a.completed < until) {
-        let Some(epoch) = answer.term else {
+    for response in answers.answers.iter().filter(|a| a.completed < until) {
+        let Some(epoch) = response.term else {
             continue;
         };
         if known.is_some_and(|known| epoch > known) {
-            last = Some(answer.completed);
+            last = Some(response.completed);
         }
         known = known.max(Some(epoch));
     }
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_that_nobody_met_tested_nothing() {
+    fn a_fault_without_concurrent_operations_is_vacuous() {
         let step = |id: u32, step: &str| {
             format!(
                 r#"{{"process":"nemesis","type":"info","f":"kill","value":{{"fault":"kill","id":{id},"step":"{step}","targets":[1]}}}}"#
@@ -226,7 +226,7 @@ mod tests {
             step(2, "verified"),
         ));
         let faults = faults(&history, &Watermarks::collect(&history));
-        let criterion = met_by_operations(&history, &faults).expect("there are faults");
+        let criterion = operations_in_faults(&history, &faults).expect("there are faults");
         assert!(!criterion.met);
         assert!(
             criterion.says.ends_with("(not: kill 2)"),

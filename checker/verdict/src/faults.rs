@@ -75,7 +75,7 @@ pub fn faults(history: &History, watermarks: &Watermarks) -> Vec<Fault> {
             faults.push(begin(step));
             faults.len() - 1
         });
-        take_in(&mut faults[at], step);
+        apply_step(&mut faults[at], step);
     }
     for at in 0..faults.len() {
         faults[at].window.leader_changes = leader_changes(history, watermarks, &faults, at);
@@ -108,7 +108,7 @@ fn begin(step: &NemesisStep) -> Fault {
     }
 }
 
-fn take_in(fault: &mut Fault, step: &NemesisStep) {
+fn apply_step(fault: &mut Fault, step: &NemesisStep) {
     let (seq, time) = (step.at.seq, (step.at.time >= 0).then_some(step.at.time));
     if !step.targets.is_null() {
         fault.window.targets = step.targets.clone();
@@ -224,15 +224,15 @@ fn is_partition(key: &str, partition: &Json) -> bool {
 
 fn epochs_passed(watermarks: &Watermarks, key: KeyId, from: u32, until: u32) -> u64 {
     let answers = &watermarks.of(key).answers;
-    let before = answers.iter().filter(|answer| answer.completed < from);
+    let before = answers.iter().filter(|response| response.completed < from);
     let within = || {
         let within = answers
             .iter()
             .filter(|a| (from..until).contains(&a.completed));
-        within.filter_map(|answer| answer.term)
+        within.filter_map(|response| response.term)
     };
     let before = before
-        .filter_map(|answer| answer.term)
+        .filter_map(|response| response.term)
         .max()
         .or(within().min());
     match (before, within().max()) {

@@ -31,7 +31,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_that_proves_nothing_is_told_whatever_it_is_called() {
+    fn an_indefinite_error_gets_a_hint_whatever_its_name() {
         let failed = |error: &str| {
             notes(&format!(
                 r#"{{"process":0,"type":"fail","f":"send","value":[["send","x",1]],"error":{error}}}

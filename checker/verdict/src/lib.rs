@@ -6,12 +6,12 @@
 mod check;
 mod check_file;
 mod conclude;
-mod cut_short;
-mod divided;
 mod exercise;
 mod faults;
 pub mod hints;
+mod in_parts;
 pub mod lists;
+mod missing_results;
 pub mod online;
 mod phrase;
 mod reasons;
@@ -19,7 +19,7 @@ mod sentence;
 pub mod settings;
 pub mod story;
 mod testbed;
-mod untold;
+mod unfinished;
 mod vacuity;
 
 use std::collections::BTreeMap;

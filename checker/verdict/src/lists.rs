@@ -124,8 +124,8 @@ fn repeated(findings: &Findings, anomalies: &serde_json::Map<String, Json>) -> V
     let (weakest, stronger) = models::ruled_out(others.map(|kind| kind.name()));
     let adds_nothing = |kind: Kind| {
         let model = model_of(kind)?;
-        let asked = findings.get(kind).is_some();
-        (!asked || weakest.contains(model) || stronger.contains(model)).then_some(kind.name())
+        let requested = findings.get(kind).is_some();
+        (!requested || weakest.contains(model) || stronger.contains(model)).then_some(kind.name())
     };
     Kind::ALL.iter().copied().filter_map(adds_nothing).collect()
 }
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn events_with_one_index_are_told_apart_by_their_place() {
+    fn events_with_the_same_index_are_numbered_by_position() {
         let event = r#"{"index":3,"process":0,"type":"ok","f":"txn","value":[["append","x",1]]}"#;
         let read = r#"{"index":3,"process":1,"type":"ok","f":"txn","value":[["r","x",[1]]]}"#;
         let text = format!("{event}\n{read}");

@@ -121,7 +121,7 @@ fn open_transaction(facts: &Facts, evidence: &Evidence) -> Option<String> {
     let history = facts.history;
     facts.keys.iter().find_map(|key| {
         let all = evidence.watermarks.of(key.key).answers.iter().rev();
-        let newest_first = all.filter(|answer| !answer.is_of_follower());
+        let newest_first = all.filter(|response| !response.is_of_follower());
         let last = newest_first.clone().next()?.sample;
         let (stable, end) = last.last_stable.zip(last.high_watermark)?;
         let held_back = |message: &Message| {
@@ -131,7 +131,7 @@ fn open_transaction(facts: &Facts, evidence: &Evidence) -> Option<String> {
         if stable >= end || history.reads_uncommitted() || !key.messages.iter().any(held_back) {
             return None;
         }
-        let same = newest_first.take_while(|answer| answer.sample.last_stable == Some(stable));
+        let same = newest_first.take_while(|response| response.sample.last_stable == Some(stable));
         let time = |op| history.op(op).completed.time;
         let since = time(same.last()?.sample.op);
         let stayed = match time(last.op) - since {

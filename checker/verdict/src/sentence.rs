@@ -14,8 +14,8 @@ pub(super) struct Summary<'a, 'j> {
     pub counts: &'a Counts,
     pub criteria: &'a [Criterion],
     pub faults: &'a [Fault],
-    pub troubles: &'a [String],
-    pub shortage: Option<&'a str>,
+    pub testbed_failures: &'a [String],
+    pub insufficient_data: Option<&'a str>,
     /// Clauses that give the cause ([`crate::reasons`]).
     pub because: &'a [String],
     /// Each partition has one replica.
@@ -23,33 +23,33 @@ pub(super) struct Summary<'a, 'j> {
 }
 
 /// Builds the sentence.
-pub(super) fn sentence(said: &Summary) -> String {
-    let mut text = result(said);
-    if !said.because.is_empty() && dead_broker(said).is_none() {
+pub(super) fn sentence(summary: &Summary) -> String {
+    let mut text = result(summary);
+    if !summary.because.is_empty() && dead_broker(summary).is_none() {
         text = format!(
             "{}; {}.",
             text.trim_end_matches('.'),
-            said.because.join("; ")
+            summary.because.join("; ")
         );
     }
-    if said.unreplicated && said.verdict == Conclusion::Valid {
+    if summary.unreplicated && summary.verdict == Conclusion::Valid {
         text += " With one replica, replication was not tested.";
     }
     text
 }
 
-fn result(said: &Summary) -> String {
-    match said.verdict {
-        Conclusion::Invalid => invalid(said),
+fn result(summary: &Summary) -> String {
+    match summary.verdict {
+        Conclusion::Invalid => invalid(summary),
         Conclusion::Infrastructure => {
             format!(
                 "Infrastructure: {}; the run says nothing about the broker.",
-                said.troubles[0].trim_end_matches('.')
+                summary.testbed_failures[0].trim_end_matches('.')
             )
         }
-        Conclusion::Stalled => stalled(said),
+        Conclusion::Stalled => stalled(summary),
         Conclusion::Vacuous => {
-            let unmet: Vec<_> = said
+            let unmet: Vec<_> = summary
                 .criteria
                 .iter()
                 .filter(|c| !c.met)
@@ -62,23 +62,23 @@ fn result(said: &Summary) -> String {
         }
         Conclusion::Unknown => format!(
             "Unknown: {}.",
-            said.shortage.unwrap_or(
+            summary.insufficient_data.unwrap_or(
                 "the workload sent the same value twice, so its messages cannot be told apart"
             )
         ),
-        Conclusion::Valid => valid(said),
+        Conclusion::Valid => valid(summary),
     }
 }
 
-fn invalid(said: &Summary) -> String {
+fn invalid(summary: &Summary) -> String {
     let mut parts = Vec::new();
     let losses: u64 = Kind::tagged(Tag::Loss)
-        .filter_map(|kind| said.findings.get(kind))
+        .filter_map(|kind| summary.findings.get(kind))
         .map(|f| f.total)
         .sum();
     if losses > 0 {
         // One message may count as lost under several types.
-        let lost = said.counts.lost.min(losses);
+        let lost = summary.counts.lost.min(losses);
         let verb = if lost == 1 {
             "message was"
         } else {
@@ -89,13 +89,13 @@ fn invalid(said: &Summary) -> String {
             grouped(lost)
         ));
     }
-    for (kind, found) in said.findings.forbidden() {
+    for (kind, found) in summary.findings.forbidden() {
         if !kind.is(Tag::Loss) && kind != Kind::Unseen {
             parts.push(phrase(kind, found.total));
         }
     }
     if parts.is_empty() {
-        parts.push(phrase(Kind::Unseen, said.findings.total(Kind::Unseen)));
+        parts.push(phrase(Kind::Unseen, summary.findings.total(Kind::Unseen)));
     }
     let more = parts.len().saturating_sub(4);
     parts.truncate(4);
@@ -104,29 +104,35 @@ fn invalid(said: &Summary) -> String {
         let kinds = if more == 1 { "kind" } else { "kinds" };
         text += &format!(", and {more} more {kinds} of anomaly");
     }
-    if losses > 0 && said.counts.acknowledged > 0 {
-        text += &format!(" (of {} acknowledged)", grouped(said.counts.acknowledged));
+    if losses > 0 && summary.counts.acknowledged > 0 {
+        text += &format!(
+            " (of {} acknowledged)",
+            grouped(summary.counts.acknowledged)
+        );
     }
     text + "."
 }
 
 /// The dead-broker finding that stalled the run, if any. The sentence begins with it.
-fn dead_broker(said: &Summary) -> Option<Kind> {
+fn dead_broker(summary: &Summary) -> Option<Kind> {
     let mut kinds = [Kind::BrokerUnavailable, Kind::BrokerExit].into_iter();
-    kinds.find(|kind| said.verdict == Conclusion::Stalled && said.findings.get(*kind).is_some())
+    kinds.find(|kind| {
+        summary.verdict == Conclusion::Stalled && summary.findings.get(*kind).is_some()
+    })
 }
 
-fn stalled(said: &Summary) -> String {
-    let dead = dead_broker(said);
+fn stalled(summary: &Summary) -> String {
+    let dead = dead_broker(summary);
     let parts: Vec<_> = Kind::tagged(Tag::Liveness)
-        .filter(|&kind| Some(kind) != dead || said.findings.total(kind) > 1)
+        .filter(|&kind| Some(kind) != dead || summary.findings.total(kind) > 1)
         .filter_map(|kind| {
-            said.findings
+            summary
+                .findings
                 .get(kind)
                 .map(|found| phrase(kind, found.total))
         })
         .collect();
-    let mut allowed = said.findings.allowed();
+    let mut allowed = summary.findings.allowed();
     let proven = match allowed.any(|(kind, _)| kind.is(Tag::Loss)) {
         true => "nothing is proven lost that may not be",
         false => "nothing is proven lost",
@@ -135,21 +141,21 @@ fn stalled(said: &Summary) -> String {
         true => String::new(),
         false => format!(", but {}", joined(&parts)),
     };
-    match said.because.first().filter(|_| dead.is_some()) {
+    match summary.because.first().filter(|_| dead.is_some()) {
         Some(what) => format!(
             "Stalled: {}. Of {} acknowledged messages {proven}{but}.",
             what.trim_end_matches('.'),
-            grouped(said.counts.acknowledged)
+            grouped(summary.counts.acknowledged)
         ),
         None => format!("Stalled: {proven}{but}."),
     }
 }
 
-fn valid(said: &Summary) -> String {
-    let counts = said.counts;
+fn valid(summary: &Summary) -> String {
+    let counts = summary.counts;
     let read_back = match counts.passes {
         // Retention deleted some before the full reads.
-        _ if !said.because.is_empty() => "read",
+        _ if !summary.because.is_empty() => "read",
         0 => "read",
         1 => "read back",
         2 => "read back, twice",
@@ -160,7 +166,7 @@ fn valid(said: &Summary) -> String {
     } else {
         "were"
     };
-    let mut losses = said.findings.allowed();
+    let mut losses = summary.findings.allowed();
     let mut text = match losses.any(|(kind, _)| kind.is(Tag::Loss) || kind == Kind::Unseen) {
         // Not all were read; the end of the sentence gives the number.
         true => format!(
@@ -180,7 +186,7 @@ fn valid(said: &Summary) -> String {
             }
         ),
     };
-    let faults = said
+    let faults = summary
         .faults
         .iter()
         .filter(|fault| fault.effective.is_some())
@@ -197,7 +203,7 @@ fn valid(said: &Summary) -> String {
             );
         }
     }
-    let allowed = allowed(said);
+    let allowed = allowed(summary);
     match allowed.is_empty() {
         true => text + "; nothing was lost, duplicated, reordered or invented.",
         false => text + &format!("; allowed by these settings: {}.", joined(&allowed)),
@@ -205,17 +211,24 @@ fn valid(said: &Summary) -> String {
 }
 
 /// Whether findings of that type are severe, unless the settings allow them.
-pub(super) fn is_grave(kind: Kind) -> bool {
+pub(super) fn is_severe(kind: Kind) -> bool {
     kind.is(Tag::Loss) || kind.is(Tag::Grave)
 }
 
 /// Describes the severe findings that the settings allow.
-fn allowed(said: &Summary) -> Vec<String> {
+fn allowed(summary: &Summary) -> Vec<String> {
     let mut parts = Vec::new();
-    if said.findings.allowed().any(|(kind, _)| kind.is(Tag::Loss)) {
-        parts.push(format!("{} messages were lost", grouped(said.counts.lost)));
+    if summary
+        .findings
+        .allowed()
+        .any(|(kind, _)| kind.is(Tag::Loss))
+    {
+        parts.push(format!(
+            "{} messages were lost",
+            grouped(summary.counts.lost)
+        ));
     }
-    for (kind, found) in said.findings.allowed() {
+    for (kind, found) in summary.findings.allowed() {
         if kind.is(Tag::Grave) {
             parts.push(phrase(kind, found.total));
         }

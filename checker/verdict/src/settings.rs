@@ -74,9 +74,9 @@ fn all() -> impl Iterator<Item = &'static Setting> {
 }
 
 /// Notes on settings that were ignored because of an invalid value or a misspelled name.
-pub(super) fn passed_over(history: &History) -> Vec<String> {
-    let said = history.config.iter().filter(|(_, value)| !value.is_null());
-    let notes = said.filter_map(|(name, value)| {
+pub(super) fn ignored(history: &History) -> Vec<String> {
+    let given = history.config.iter().filter(|(_, value)| !value.is_null());
+    let notes = given.filter_map(|(name, value)| {
         let known = all().find(|setting| setting.name == name);
         if let Some(setting) = known {
             let understood = (setting.understood)(history, value);
@@ -86,7 +86,7 @@ pub(super) fn passed_over(history: &History) -> Vec<String> {
             });
         }
         let mut settings = all().map(|setting| setting.name);
-        let meant = settings.find(|known| is_meant(name, known))?;
+        let meant = settings.find(|known| is_typo_of(name, known))?;
         Some(format!(
             "The run's setting `{name}` was passed over: did it mean `{meant}`?"
         ))
@@ -95,7 +95,7 @@ pub(super) fn passed_over(history: &History) -> Vec<String> {
 }
 
 /// Whether an unknown name is a typo of the setting, or Kafka's name for it.
-fn is_meant(given: &str, setting: &str) -> bool {
+fn is_typo_of(given: &str, setting: &str) -> bool {
     let given = given.to_lowercase().replace(['.', '_'], "-");
     let slips = if setting.len() > 8 { 2 } else { 1 };
     let kafkas = given == "min-insync-replicas" && setting == "min-isr";
@@ -109,20 +109,20 @@ mod tests {
 
     fn notes(config: &str) -> Vec<String> {
         let event = format!(r#"{{"process":"sampler","type":"ok","f":"config","value":{config}}}"#);
-        passed_over(&script(&event))
+        ignored(&script(&event))
     }
 
     #[test]
-    fn what_is_meant_to_count_and_does_not_is_told() {
-        let said = notes(r#"{"acks":"quorum","idempotence":"no","isolaton":"read_committed"}"#);
-        let all = said.join("\n");
+    fn invalid_and_misspelled_settings_are_reported() {
+        let found = notes(r#"{"acks":"quorum","idempotence":"no","isolaton":"read_committed"}"#);
+        let all = found.join("\n");
         assert!(
             all.contains(r#"`acks` was passed over: "quorum" is not 0, 1 or "all""#),
             "{all}"
         );
         assert!(all.contains("`idempotence` was passed over"), "{all}");
         assert!(all.contains("did it mean `isolation`?"), "{all}");
-        assert_eq!(said.len(), 3);
+        assert_eq!(found.len(), 3);
         for name in [
             "idempotent",
             "enable.idempotence",
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_understood_or_about_something_else_is_not() {
+    fn valid_and_unrelated_settings_are_not_reported() {
         let config = r#"{"acks":-1,"idempotence":true,"isolation":"read-committed","min-isr":"2",
             "sub-via":["subscribe"],"auto-commit":null,"seed":7,"hot":0.5,"brokers":3,"simulation":"","size":[1,2],"batch":5,
             "rate":1,"workload":"batch","transactions":false,"partitions":6,"messages":9}"#;

@@ -35,7 +35,7 @@ struct Subject {
 
 /// Builds at most `limit` stories, one for each message.
 #[must_use]
-pub(super) fn tell(
+pub(super) fn stories(
     facts: &Facts,
     findings: &Findings,
     evidence: &Evidence,
@@ -44,7 +44,7 @@ pub(super) fn tell(
 ) -> Vec<Story> {
     let subjects = subjects(facts, findings, evidence, limit);
     let fetches = Fetches::of(facts, &subjects, PIECES_MAX);
-    let teller = Teller {
+    let builder = StoryBuilder {
         facts,
         evidence,
         faults,
@@ -53,7 +53,7 @@ pub(super) fn tell(
     subjects
         .iter()
         .enumerate()
-        .map(|(at, subject)| teller.story(subject, fetches.pieces(facts.history, at)))
+        .map(|(at, subject)| builder.story(subject, fetches.pieces(facts.history, at)))
         .collect()
 }
 
@@ -69,13 +69,13 @@ pub fn trace(
     let faults = faults(facts.history, &evidence.watermarks);
     let subject = subject(facts, kind, key, number);
     let fetches = Fetches::of(facts, &[subject], TRACE_PIECES_MAX);
-    let teller = Teller {
+    let builder = StoryBuilder {
         facts,
         evidence,
         faults: &faults,
         pieces_max: TRACE_PIECES_MAX,
     };
-    teller.story(&subject, fetches.pieces(facts.history, 0))
+    builder.story(&subject, fetches.pieces(facts.history, 0))
 }
 
 fn subject(facts: &Facts, kind: Option<Kind>, key: KeyId, number: u32) -> Subject {
@@ -126,14 +126,14 @@ fn subjects(facts: &Facts, findings: &Findings, evidence: &Evidence, limit: usiz
     subjects
 }
 
-struct Teller<'a, 'h> {
+struct StoryBuilder<'a, 'h> {
     facts: &'a Facts<'h>,
     evidence: &'a Evidence,
     faults: &'a [Fault],
     pieces_max: usize,
 }
 
-impl Teller<'_, '_> {
+impl StoryBuilder<'_, '_> {
     fn story(&self, subject: &Subject, fetched: Vec<(u32, Piece)>) -> Story {
         let history = self.facts.history;
         let message = &self.facts.key(subject.key).messages[subject.number as usize];
@@ -184,9 +184,9 @@ impl Teller<'_, '_> {
         let runs = self.facts.history.runs(op).iter();
         let sends = runs.filter(|run| run.kind == RunKind::Send && run.key == subject.key);
         let mut records = sends.flat_map(|run| self.facts.history.records(run));
-        let told = records.find(|record| record.value == message.value);
-        let told = told.and_then(|record| record.offset());
-        let says = match (message.acknowledged(), told) {
+        let record = records.find(|record| record.value == message.value);
+        let offset = record.and_then(|record| record.offset());
+        let says = match (message.acknowledged(), offset) {
             (false, _) if op.outcome == Outcome::Fail => {
                 "was told that it is not stored".to_owned()
             }
@@ -215,7 +215,7 @@ impl Teller<'_, '_> {
             return Vec::new();
         };
         let answers = &self.evidence.watermarks.of(subject.key).answers;
-        let mut told: Vec<usize> = Vec::new();
+        let mut chosen: Vec<usize> = Vec::new();
         let begins_behind = |at: usize| answers[at].sample.log_start.filter(|&from| from > offset);
         let held_back_at = |at: usize| {
             let sample = &answers[at].sample;
@@ -230,26 +230,26 @@ impl Teller<'_, '_> {
                 && held_back_at(at).is_none()
         };
         let all = || 0..answers.len();
-        told.extend(all().rfind(|&at| answers[at].completed < known_from));
-        told.extend(all().find(|&at| covers(at)));
-        told.extend(
+        chosen.extend(all().rfind(|&at| answers[at].completed < known_from));
+        chosen.extend(all().find(|&at| covers(at)));
+        chosen.extend(
             all()
                 .filter(|&at| answers[at].invoked > known_from && !covers(at))
                 .take(self.pieces_max),
         );
-        told.extend(all().next_back());
-        told.sort_unstable();
-        told.dedup();
-        let pieces = told.into_iter().filter_map(|at| {
-            let answer = &answers[at];
-            let watermark = answer.sample.high_watermark?;
-            let op = self.facts.history.op(answer.sample.op);
-            let broker = answer.sample.asked.or(answer.sample.leader);
-            let epoch = answer
+        chosen.extend(all().next_back());
+        chosen.sort_unstable();
+        chosen.dedup();
+        let pieces = chosen.into_iter().filter_map(|at| {
+            let response = &answers[at];
+            let watermark = response.sample.high_watermark?;
+            let op = self.facts.history.op(response.sample.op);
+            let broker = response.sample.asked.or(response.sample.leader);
+            let epoch = response
                 .sample
                 .epoch
                 .map_or(String::new(), |e| format!(" in epoch {e}"));
-            let settled = answer.invoked > known_from;
+            let settled = response.invoked > known_from;
             let covers = covers(at);
             let piece = Piece {
                 time: op.completed.time,

@@ -35,7 +35,7 @@ fn a_skip_without_a_rebalance_is_forbidden_under_subscribe_too() {
 }
 
 #[test]
-fn who_took_its_keys_by_hand_is_moved_by_no_rebalance() {
+fn a_rebalance_does_not_excuse_a_manually_assigned_consumer() {
     let assigned = r#"{"process":1,"type":"ok","f":"assign","value":["x"]}"#;
     let verdict = |before: &str| {
         let text = format!(

@@ -20,7 +20,7 @@ use checker_history::{History, Op, RunKind};
 use serde_json::Value as Json;
 
 use crate::Criterion;
-use crate::exercise::{Partitions, met_by_operations};
+use crate::exercise::{Partitions, operations_in_faults};
 use crate::faults::{Fault, acknowledged_in, is_of};
 
 const ACKNOWLEDGED_INSIDE: f64 = 0.10;
@@ -29,13 +29,13 @@ const ACKNOWLEDGED_OUTSIDE: f64 = 0.95;
 /// Evaluates the criteria for a run. Returns none if it had no nemesis.
 #[must_use]
 pub fn criteria(history: &History, faults: &[Fault], watermarks: &Watermarks) -> Vec<Criterion> {
-    let promised = Promised::of(history);
-    if !promised.by_config && faults.is_empty() {
-        return promised.asked(faults).into_iter().collect();
+    let announced = Announced::of(history);
+    if !announced.by_config && faults.is_empty() {
+        return announced.asked(faults).into_iter().collect();
     }
     let partitions = Partitions::of(history, watermarks);
-    let mut criteria: Vec<_> = promised.asked(faults).into_iter().collect();
-    if promised.by_config {
+    let mut criteria: Vec<_> = announced.asked(faults).into_iter().collect();
+    if announced.by_config {
         criteria.extend(partitions.in_use());
     }
     if faults.is_empty() {
@@ -43,7 +43,7 @@ pub fn criteria(history: &History, faults: &[Fault], watermarks: &Watermarks) ->
         return criteria;
     }
     criteria.push(effective(faults));
-    criteria.extend(met_by_operations(history, faults));
+    criteria.extend(operations_in_faults(history, faults));
     let drastic = |fault: &&Fault| is_of(&fault.window.fault, &["partition", "kill", "pause"]);
     if !faults.iter().any(|fault| drastic(&fault)) {
         return criteria;
@@ -81,7 +81,7 @@ pub(super) fn is_about_acknowledgements(criterion: &Criterion) -> bool {
 }
 
 /// The faults that the run's `config` announces.
-struct Promised {
+struct Announced {
     /// The `config` names a nemesis.
     by_config: bool,
     /// The number of scheduled faults, if given.
@@ -90,7 +90,7 @@ struct Promised {
     faults: u64,
 }
 
-impl Promised {
+impl Announced {
     fn of(history: &History) -> Self {
         let nemesis = history.config.get("nemesis").and_then(Json::as_str);
         let scheduled = history.config.get("faults").and_then(Json::as_u64);
@@ -296,14 +296,14 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_bit_is_worth_something() {
+    fn a_run_with_effective_faults_is_not_vacuous() {
         let criteria = judged("5 ok send x-0=3@2\n6 info send x-0=4", 4);
         assert_eq!(criteria.len(), 6);
         assert!(unmet(&criteria).is_empty(), "{criteria:?}");
     }
 
     #[test]
-    fn no_new_leader_or_nobody_writing() {
+    fn a_run_without_a_new_leader_or_writes_is_vacuous() {
         let none = ["leader-changes", "acks-at-risk"];
         assert_eq!(unmet(&judged("5 ok send x-0=3@2", 3)), none);
         let alone = ["operations-in-faults", "acks-in-faults"];
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_is_held_to_what_its_config_promises() {
+    fn a_run_must_apply_the_faults_in_its_config() {
         let config = |nemesis: &str, faults: u64| {
             format!(
                 r#"{{"process":"sampler","type":"ok","f":"config","value":{{"nemesis":"{nemesis}","faults":{faults}}}}}"#
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_that_its_client_aborts_is_nobodys_fault() {
+    fn a_deliberate_abort_does_not_count_as_unavailability() {
         let history = |code: &str| {
             let aborted = format!(
                 r#"{{"process":1,"type":"fail","f":"txn","value":[["send","x",9]],"error":{{"code":"{code}"}}}}"#

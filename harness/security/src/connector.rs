@@ -16,7 +16,7 @@ use crate::properties::{Properties, SettingError};
 use crate::tls::{self, Tls};
 
 /// Far larger than any response before authentication.
-const ANSWER_BYTES_MAX: u32 = 1 << 20;
+const RESPONSE_BYTES_MAX: u32 = 1 << 20;
 
 /// A plaintext or TLS connection. Writes must be flushed.
 pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send + Sync {}
@@ -139,19 +139,19 @@ impl Connector {
         within: Duration,
     ) -> Result<Secured, Failure> {
         if let Some(tls) = &self.tls {
-            let shaking = timeout(
+            let handshake = timeout(
                 within,
                 tls.connect(self.name.as_deref().unwrap_or(host), stream),
             );
             stream = Box::new(
-                shaking
+                handshake
                     .await
                     .map_err(|_| Failure::Silent("the handshake of TLS"))??,
             );
         }
         // Sent even without SASL: in TLS 1.3, a rejected client certificate only shows now.
         let request = login::frame(&ApiVersionsRequest::default(), 0);
-        let offered: ApiVersionsResponse = login::listing(
+        let offered: ApiVersionsResponse = login::decode_list(
             &exchange(&mut stream, "ApiVersions", &request, within).await?,
             0,
         )?;
@@ -170,7 +170,7 @@ impl Connector {
         let mut session = Session::new(mechanism.clone(), version);
         let (mut login, mut request) = session.login().await?;
         while let Some(next) =
-            login.hear(&exchange(&mut stream, "the login", &request, within).await?)?
+            login.handle_response(&exchange(&mut stream, "the login", &request, within).await?)?
         {
             request = next;
         }
@@ -201,12 +201,12 @@ async fn exchange(
         // Read even if the write failed: the peer may have sent an alert before closing.
         let length = stream.read_u32().await.map_err(failed)?;
         sent.map_err(failed)?;
-        if length > ANSWER_BYTES_MAX {
-            return Err(Failure::of_length(length).unwrap_or_else(login::foreign));
+        if length > RESPONSE_BYTES_MAX {
+            return Err(Failure::of_length(length).unwrap_or_else(login::not_kafka));
         }
-        let mut answer = vec![0; length as usize];
-        stream.read_exact(&mut answer).await.map_err(failed)?;
-        Ok(answer)
+        let mut response = vec![0; length as usize];
+        stream.read_exact(&mut response).await.map_err(failed)?;
+        Ok(response)
     };
     timeout(within, exchanging)
         .await

@@ -49,23 +49,23 @@ fn acceptor(issued: &Issued, clients: Option<&Authority>) -> TlsAcceptor {
 }
 
 /// A mock broker that responds to each SASL message with `respond(request)`.
-async fn serve(mut stream: impl Stream, says: fn(&str) -> String) {
+async fn serve(mut stream: impl Stream, respond: fn(&str) -> String) {
     while let Ok(length) = stream.read_u32().await {
         let mut request = vec![0; length as usize];
         stream.read_exact(&mut request).await.unwrap();
-        let mut answer = bytes::BytesMut::from(&request[4..8]);
+        let mut response = bytes::BytesMut::from(&request[4..8]);
         match request[1] {
             18 => ApiVersionsResponse::default()
                 .with_api_keys(vec![ApiVersion::default().with_api_key(36)])
-                .encode(&mut answer, 0),
-            17 => SaslHandshakeResponse::default().encode(&mut answer, 1),
+                .encode(&mut response, 0),
+            17 => SaslHandshakeResponse::default().encode(&mut response, 1),
             _ => SaslAuthenticateResponse::default()
-                .with_auth_bytes(says(&String::from_utf8_lossy(&request)).into())
-                .encode(&mut answer, 0),
+                .with_auth_bytes(respond(&String::from_utf8_lossy(&request)).into())
+                .encode(&mut response, 0),
         }
         .unwrap();
-        stream.write_u32(answer.len() as u32).await.unwrap();
-        stream.write_all(&answer).await.unwrap();
+        stream.write_u32(response.len() as u32).await.unwrap();
+        stream.write_all(&response).await.unwrap();
         stream.flush().await.unwrap();
     }
 }
@@ -94,21 +94,21 @@ async fn by_tls(settings: &str, acceptor: TlsAcceptor) -> String {
     }
 }
 
-async fn by_sasl(connector: &Connector, says: fn(&str) -> String) -> String {
+async fn by_sasl(connector: &Connector, respond: fn(&str) -> String) -> String {
     let (here, there) = tokio::io::duplex(1 << 16);
-    tokio::spawn(serve(there, says));
+    tokio::spawn(serve(there, respond));
     outcome(connector, here).await
 }
 
 #[track_caller]
-fn assert_says(said: &str, expected: &str) {
+fn assert_contains(text: &str, expected: &str) {
     assert!(
         if expected == "in" {
-            said == "in"
+            text == "in"
         } else {
-            said.contains(expected)
+            text.contains(expected)
         },
-        "`{said}` is not `{expected}`"
+        "`{text}` is not `{expected}`"
     );
 }
 
@@ -121,7 +121,7 @@ fn expired(authority: &Authority) -> Issued {
 }
 
 #[tokio::test]
-async fn a_brokers_certificate_is_believed_or_it_is_said_why_not() {
+async fn a_broker_certificate_is_accepted_or_rejected_with_a_reason() {
     let authority = Authority::new().unwrap();
     let [good, other] = ["one.test", "two.test"].map(|name| authority.issue(name).unwrap());
     let [bare, other_bare] = ["one.test", "two.test"].map(|name| {
@@ -129,7 +129,7 @@ async fn a_brokers_certificate_is_believed_or_it_is_said_why_not() {
             .issue_with(name, |params| params.subject_alt_names.clear())
             .unwrap()
     });
-    let (old, foreign) = (
+    let (old, not_kafka) = (
         expired(&authority),
         Authority::new().unwrap().issue("one.test").unwrap(),
     );
@@ -146,18 +146,18 @@ async fn a_brokers_certificate_is_believed_or_it_is_said_why_not() {
         (&usual, &other, "is for two.test, not for one.test"),
         (&usual, &other_bare, "is for CN=two.test, not for one.test"),
         (&usual, &old, "expired at 2020-02-03"),
-        (&usual, &foreign, "not signed by an authority"),
+        (&usual, &not_kafka, "not signed by an authority"),
         (&nameless, &other, "in"),
-        (&nameless, &foreign, "not signed by an authority"),
-        (&trusting(&foreign.certificate), &foreign, "in"),
+        (&nameless, &not_kafka, "not signed by an authority"),
+        (&trusting(&not_kafka.certificate), &not_kafka, "in"),
         (&trusting(&old.certificate), &old, "expired at 2020-02-03"),
         (
             &format!("{usual}enable.ssl.certificate.verification=false"),
-            &foreign,
+            &not_kafka,
             "in",
         ),
     ] {
-        assert_says(&by_tls(settings, acceptor(issued, None)).await, expected);
+        assert_contains(&by_tls(settings, acceptor(issued, None)).await, expected);
     }
 }
 
@@ -165,7 +165,7 @@ async fn a_brokers_certificate_is_believed_or_it_is_said_why_not() {
 async fn a_client_shows_its_certificate() {
     let authority = Authority::new().unwrap();
     let [broker, client] = ["one.test", "client"].map(|name| authority.issue(name).unwrap());
-    let (old, foreign) = (
+    let (old, not_kafka) = (
         expired(&authority),
         Authority::new().unwrap().issue("client").unwrap(),
     );
@@ -173,8 +173,8 @@ async fn a_client_shows_its_certificate() {
         (client.certificate.as_str(), client.key.as_str(), "in"),
         ("", "", "wants a client certificate"),
         (
-            &foreign.certificate,
-            &foreign.key,
+            &not_kafka.certificate,
+            &not_kafka.key,
             "wants a client certificate",
         ),
         (
@@ -190,7 +190,7 @@ async fn a_client_shows_its_certificate() {
             "{}ssl.certificate.pem={certificate}\nssl.key.pem={key}",
             trusting(&authority.certificate())
         );
-        assert_says(
+        assert_contains(
             &by_tls(&settings, acceptor(&broker, Some(&authority))).await,
             expected,
         );
@@ -239,14 +239,14 @@ async fn stores_are_read_as_openssl_and_keytool_write_them() {
         assert!(made.status.success(), "{made:?}");
         let path = dir.path().join(store);
         for (password, expected) in [("sesame", "in"), ("barley", "password")] {
-            let stores = ["trust", "key"].map(|sort| {
+            let stores = ["trust", "key"].map(|kind| {
                 format!(
-                    "ssl.{sort}store.location={}\nssl.{sort}store.password={password}\n",
+                    "ssl.{kind}store.location={}\nssl.{kind}store.password={password}\n",
                     path.display()
                 )
             });
             let settings = format!("security.protocol=ssl\n{}", stores.concat());
-            assert_says(
+            assert_contains(
                 &by_tls(&settings, acceptor(&broker, Some(&authority))).await,
                 expected,
             );
@@ -259,14 +259,14 @@ async fn stores_are_read_as_openssl_and_keytool_write_them() {
 }
 
 #[tokio::test]
-async fn a_broker_that_does_not_know_the_password_is_not_believed() {
+async fn a_broker_that_does_not_know_the_password_is_rejected() {
     let connector = connector("security.protocol=sasl_plaintext\nsasl.mechanisms=SCRAM-SHA-256\nsasl.username=u\nsasl.password=pencil").unwrap();
     let pretends = |request: &str| match request.split_once("n=u,") {
         Some((_, nonce)) => format!("{nonce}x,s=AAAA,i=4096"),
         None => "v=AAAA".to_owned(),
     };
-    assert_says(&by_sasl(&connector, pretends).await, "does not prove");
-    assert_says(&connector.take_refusals()[0], "broker one.test:1: SCRAM");
+    assert_contains(&by_sasl(&connector, pretends).await, "does not prove");
+    assert_contains(&connector.take_refusals()[0], "broker one.test:1: SCRAM");
 }
 
 #[tokio::test]
@@ -295,29 +295,29 @@ async fn a_token_is_fetched_once_and_never_quoted() {
                 request.push(stream.read_u8().await.unwrap().into());
             }
             assert!(request.starts_with("POST /token ") && request.contains("Basic YTpi"));
-            let answer = format!(
+            let response = format!(
                 "HTTP/1.1 {status} -\r\ncontent-length: {}\r\n\r\n{body}",
                 body.len()
             );
-            stream.write_all(answer.as_bytes()).await.unwrap();
+            stream.write_all(response.as_bytes()).await.unwrap();
             stream.shutdown().await.unwrap();
         }
     });
     let first = connector(&settings).unwrap();
-    assert_says(
+    assert_contains(
         &by_sasl(&first, str::to_owned).await,
         "n,, auth=Bearer ***** pool=e  )",
     );
-    assert_says(&by_sasl(&first, |_| String::new()).await, "in");
+    assert_contains(&by_sasl(&first, |_| String::new()).await, "in");
     assert!(first.take_refusals().is_empty());
-    assert_says(
+    assert_contains(
         &by_sasl(&connector(&settings).unwrap(), str::to_owned).await,
         "401 Unauthorized (invalid_client)",
     );
 }
 
 #[test]
-fn what_is_wrong_is_told_with_its_line_and_without_its_value() {
+fn errors_name_the_line_and_omit_the_value() {
     for (text, expected) in [
         ("TLS", "f:1: security.protocol: possible are `PLAINTEXT`"),
         ("SASL_PLAINTEXT", "it needs sasl.mechanism"),
@@ -339,12 +339,12 @@ fn what_is_wrong_is_told_with_its_line_and_without_its_value() {
         ),
         ("SSL\nssl.key.pem=sesame", "cannot be read as PEM"),
     ] {
-        let said = connector(&format!("security.protocol={text}"))
+        let text = connector(&format!("security.protocol={text}"))
             .unwrap_err()
             .0;
         assert!(
-            said.contains(expected) && !said.contains("sesame"),
-            "{said}"
+            text.contains(expected) && !text.contains("sesame"),
+            "{text}"
         );
     }
 }

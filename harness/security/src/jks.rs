@@ -56,7 +56,7 @@ fn entry<'a>(rest: &mut &'a [u8]) -> Option<Entry<'a>> {
         2 => (None, 1),
         _ => return None,
     };
-    let certificates = (0..count).map(|_| field(rest, 2).and_then(|_sort| field(rest, 4)));
+    let certificates = (0..count).map(|_| field(rest, 2).and_then(|_kind| field(rest, 4)));
     Some(Entry {
         key,
         certificates: certificates.collect::<Option<_>>()?,

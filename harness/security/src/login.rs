@@ -35,21 +35,21 @@ pub(crate) fn frame<R: Request>(request: &R, version: i16) -> Bytes {
 }
 
 /// Decodes the response to a [`frame`].
-fn answer<M: Decodable>(frame: &[u8], version: i16) -> Result<M, Failure> {
+fn decode<M: Decodable>(frame: &[u8], version: i16) -> Result<M, Failure> {
     let body = frame.strip_prefix(&CORRELATION.to_be_bytes());
     body.and_then(|mut body| M::decode(&mut body, version).ok())
-        .ok_or_else(foreign)
+        .ok_or_else(not_kafka)
 }
 
 /// Decodes an error code and a list. Bounds the list's length, which the decoder allocates blindly.
-pub(crate) fn listing<M: Decodable>(frame: &[u8], version: i16) -> Result<M, Failure> {
+pub(crate) fn decode_list<M: Decodable>(frame: &[u8], version: i16) -> Result<M, Failure> {
     match frame.get(6..8) {
-        Some([0, 0]) => answer(frame, version),
-        _ => Err(foreign()),
+        Some([0, 0]) => decode(frame, version),
+        _ => Err(not_kafka()),
     }
 }
 
-pub(crate) fn foreign() -> Failure {
+pub(crate) fn not_kafka() -> Failure {
     Failure::Refused("its answer is not of Kafka's protocol; see to the port".to_owned())
 }
 
@@ -125,37 +125,38 @@ impl Login<'_> {
     ///
     /// # Errors
     /// If one side rejects the other.
-    pub fn hear(&mut self, frame: &[u8]) -> Result<Option<Bytes>, Failure> {
+    pub fn handle_response(&mut self, frame: &[u8]) -> Result<Option<Bytes>, Failure> {
         if let Some(first) = self.first.take() {
-            self.agreed(&listing(frame, 1)?)?;
-            return Ok(Some(self.say(first)));
+            self.check_handshake(&decode_list(frame, 1)?)?;
+            return Ok(Some(self.authenticate(first)));
         }
-        let heard: SaslAuthenticateResponse = answer(frame, self.session.version)?;
-        if let Some(error) = ResponseError::try_from_code(heard.error_code) {
-            return Err(self.refused(heard.error_message.as_deref().unwrap_or(&error.to_string())));
+        let response: SaslAuthenticateResponse = decode(frame, self.session.version)?;
+        if let Some(error) = ResponseError::try_from_code(response.error_code) {
+            let message = response.error_message.as_deref();
+            return Err(self.refused(message.unwrap_or(&error.to_string())));
         }
-        let said = String::from_utf8_lossy(&heard.auth_bytes);
+        let text = String::from_utf8_lossy(&response.auth_bytes);
         match (&self.session.mechanism.credentials, &self.signature) {
-            (Credentials::Scram(_), _) if said.starts_with("e=") => return Err(self.refused(&said)),
+            (Credentials::Scram(_), _) if text.starts_with("e=") => return Err(self.refused(&text)),
             (Credentials::Scram(scram), None) => {
                 let (last, signature) = scram
-                    .last(&self.nonce, &said)
+                    .last(&self.nonce, &text)
                     .map_err(|why| Failure::Refused(format!("SCRAM: {why}")))?;
                 self.signature = Some(signature);
-                return Ok(Some(self.say(last)));
+                return Ok(Some(self.authenticate(last)));
             }
             (Credentials::Scram(_), Some(signature))
-                if said.split(',').next() != Some(signature) =>
+                if text.split(',').next() != Some(signature) =>
             {
                 return Err(Failure::Refused(
                     "SCRAM: it does not prove that it knows the password".to_owned(),
                 ));
             }
             // The broker rejects a token with a challenge, not an error code.
-            (Credentials::Bearer(_), _) if !said.is_empty() => return Err(self.refused(&said)),
+            (Credentials::Bearer(_), _) if !text.is_empty() => return Err(self.refused(&text)),
             (Credentials::Plain(_) | Credentials::Scram(_) | Credentials::Bearer(_), _) => {}
         }
-        let life = u64::try_from(heard.session_lifetime_ms)
+        let life = u64::try_from(response.session_lifetime_ms)
             .ok()
             .filter(|ms| *ms > 0);
         self.session.renew_at =
@@ -163,9 +164,9 @@ impl Login<'_> {
         Ok(None)
     }
 
-    fn agreed(&self, heard: &SaslHandshakeResponse) -> Result<(), Failure> {
-        let offered: Vec<&str> = heard.mechanisms.iter().map(StrBytes::as_str).collect();
-        match (heard.error_code, offered.is_empty()) {
+    fn check_handshake(&self, response: &SaslHandshakeResponse) -> Result<(), Failure> {
+        let offered: Vec<&str> = response.mechanisms.iter().map(StrBytes::as_str).collect();
+        match (response.error_code, offered.is_empty()) {
             (0, _) => Ok(()),
             (_, true) => Err(without_sasl()),
             (_, false) => Err(Failure::Refused(format!(
@@ -176,14 +177,14 @@ impl Login<'_> {
         }
     }
 
-    fn say(&self, message: String) -> Bytes {
+    fn authenticate(&self, message: String) -> Bytes {
         frame(
             &SaslAuthenticateRequest::default().with_auth_bytes(message.into()),
             self.session.version,
         )
     }
 
-    fn refused(&self, said: &str) -> Failure {
+    fn refused(&self, text: &str) -> Failure {
         let Mechanism {
             name,
             place,
@@ -193,8 +194,14 @@ impl Login<'_> {
             Credentials::Plain(_) | Credentials::Scram(_) => "user name or password",
             Credentials::Bearer(_) => "token",
         };
-        let said = secrets::hidden(said).replace(char::is_control, " ");
-        Failure::Refused(format!("it refuses the {what} of {place} ({name}: {said})"))
+        let text = secrets::hidden(text).replace(char::is_control, " ");
+        Failure::Refused(format!("it refuses the {what} of {place} ({name}: {text})"))
+    }
+
+    #[doc(hidden)]
+    #[deprecated = "renamed to `handle_response`"]
+    pub fn hear(&mut self, frame: &[u8]) -> Result<Option<Bytes>, Failure> {
+        self.handle_response(frame)
     }
 }
 

@@ -12,7 +12,6 @@ pub enum Credentials {
     Bearer(Box<Bearer>),
 }
 
-/// A SASL mechanism with its credentials.
 pub struct Mechanism {
     /// The name sent in SaslHandshake.
     pub name: String,
@@ -22,17 +21,17 @@ pub struct Mechanism {
 }
 
 #[derive(Clone, Copy)]
-enum Sort {
+enum Kind {
     Plain,
     Scram(Hash),
     Bearer,
 }
 
-const SORTS: [(&str, Sort); 4] = [
-    ("PLAIN", Sort::Plain),
-    ("SCRAM-SHA-256", Sort::Scram(Hash::Sha256)),
-    ("SCRAM-SHA-512", Sort::Scram(Hash::Sha512)),
-    ("OAUTHBEARER", Sort::Bearer),
+const KINDS: [(&str, Kind); 4] = [
+    ("PLAIN", Kind::Plain),
+    ("SCRAM-SHA-256", Kind::Scram(Hash::Sha256)),
+    ("SCRAM-SHA-512", Kind::Scram(Hash::Sha512)),
+    ("OAUTHBEARER", Kind::Bearer),
 ];
 
 impl Mechanism {
@@ -43,7 +42,7 @@ impl Mechanism {
                 "it needs sasl.mechanism: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER",
             )
         })?;
-        let sort = named.one_of(&SORTS)?;
+        let kind = named.one_of(&KINDS)?;
         let mut options = properties.sibling();
         if let Some(module) = properties.take(&["sasl.jaas.config"]) {
             for (name, value) in jaas::options(&module.value).map_err(|why| module.wrong(why))? {
@@ -57,15 +56,15 @@ impl Mechanism {
                 named.wrong("it needs username and password in sasl.jaas.config, or sasl.username and sasl.password")
             })
         };
-        let (place, credentials) = match sort {
-            Sort::Plain => {
+        let (place, credentials) = match kind {
+            Kind::Plain => {
                 let (user, password) = account()?;
                 (
                     password.place,
                     Credentials::Plain(format!("\0{}\0{}", user.value, password.value)),
                 )
             }
-            Sort::Scram(hash) => {
+            Kind::Scram(hash) => {
                 let (user, password) = account()?;
                 let token = options
                     .take(&["tokenauth"])
@@ -80,7 +79,7 @@ impl Mechanism {
                     ))),
                 )
             }
-            Sort::Bearer => {
+            Kind::Bearer => {
                 let bearer = Bearer::take(properties, options, &named)?;
                 (bearer.place.clone(), Credentials::Bearer(Box::new(bearer)))
             }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use crate::secrets;
 
 /// Names unique to librdkafka. A file with one is parsed as kcat does, without backslash escapes.
-const LIBRDKAFKAS: [&str; 6] = [
+const LIBRDKAFKA_KEYS: [&str; 6] = [
     "sasl.username",
     "sasl.password",
     "sasl.mechanisms",
@@ -117,8 +117,8 @@ impl Properties {
             .lines()
             .map(|line| split(line.trim_start()).0)
             .collect();
-        let java =
-            keys.contains(&"sasl.jaas.config") || !keys.iter().any(|key| LIBRDKAFKAS.contains(key));
+        let java = keys.contains(&"sasl.jaas.config")
+            || !keys.iter().any(|key| LIBRDKAFKA_KEYS.contains(key));
         let mut lines = (1..).zip(text.lines().map(str::trim_start));
         while let Some((number, first)) = lines.next() {
             if first.is_empty() || first.starts_with(['#', '!']) {
@@ -174,8 +174,7 @@ impl Properties {
         self.all.remove(name)
     }
 
-    /// Resolves a path against the working directory, as Kafka's tools do, then the settings
-    /// file's.
+    /// Finds a file in the working directory, as Kafka's tools do, or beside the settings file.
     pub(crate) fn locate(&self, path: &Path) -> PathBuf {
         let mut places = self.dirs.iter().map(|dir| dir.join(path));
         places

@@ -21,7 +21,6 @@ struct Salted {
     key: hmac::Key,
 }
 
-/// SCRAM credentials.
 pub struct Scram {
     hash: Hash,
     user: String,
@@ -136,10 +135,10 @@ mod tests {
         let scram = Scram::new(Hash::Sha256, "user", "pencil".to_owned(), false);
         assert_eq!(scram.first(NONCE), "n,,n=user,r=rOprNGfwEbeRWgbNEkqO");
         let with_another_salt = scram.last(NONCE, &CHALLENGE.replace("W22", "A22")).unwrap();
-        let (last, answer) = scram.last(NONCE, CHALLENGE).unwrap();
+        let (last, response) = scram.last(NONCE, CHALLENGE).unwrap();
         assert!(last.ends_with(",p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="));
-        assert_eq!(answer, "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=");
-        assert_ne!(with_another_salt.1, answer);
+        assert_eq!(response, "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=");
+        assert_ne!(with_another_salt.1, response);
         assert!(scram.last("another", CHALLENGE).is_err());
         assert!(scram.last(NONCE, &CHALLENGE.replace("4096", "1")).is_err());
     }

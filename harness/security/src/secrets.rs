@@ -168,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_secret_is_told_from_where_it_is_kept() {
+    fn a_secret_is_distinguished_from_its_location() {
         for name in [
             "sasl.password",
             "listener.name.a.plain.sasl.jaas.config",

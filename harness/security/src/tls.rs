@@ -19,7 +19,7 @@ use tokio_rustls::client::TlsStream;
 use crate::failure::Failure;
 use crate::properties::{Properties, Property, SettingError};
 use crate::stores::{self, Chain};
-use crate::verifier::{Checks, Verifier, in_force};
+use crate::verifier::{Checks, Verifier, valid_at};
 
 /// A client's trust store and identity.
 #[derive(Clone)]
@@ -156,7 +156,7 @@ fn identity(properties: &mut Properties) -> Result<Option<CertifiedKey>, Setting
     properties.take(&["ssl.keystore.type"]);
     let [password, key_password] = ["ssl.keystore.password", "ssl.key.password"]
         .map(|name| properties.take(&[name]).map(|set| set.value));
-    let apart = properties.take(&[
+    let chain_setting = properties.take(&[
         "ssl.keystore.certificate.chain",
         "ssl.certificate.pem",
         "ssl.certificate.location",
@@ -168,20 +168,20 @@ fn identity(properties: &mut Properties) -> Result<Option<CertifiedKey>, Setting
         "ssl.key.location",
     ]);
     let Some(store) = store else {
-        return apart.map_or(Ok(None), |set| {
+        return chain_setting.map_or(Ok(None), |set| {
             Err(set.wrong("its key is missing: set ssl.keystore.key or ssl.key.location"))
         });
     };
     let (key, mut chain) = open(properties, &store, |bytes| {
         stores::key(bytes, password.as_deref(), key_password.as_deref())
     })?;
-    if let Some(set) = &apart {
+    if let Some(set) = &chain_setting {
         chain = open(properties, set, |bytes| stores::certificates(bytes, None))?;
     }
-    let named = apart.as_ref().unwrap_or(&store);
+    let named = chain_setting.as_ref().unwrap_or(&store);
     let own = chain.first().ok_or_else(|| named.wrong("the key's certificate is missing: set ssl.keystore.certificate.chain or ssl.certificate.location"))?;
-    in_force(own, UnixTime::now())
-        .map_err(|error| named.wrong(format!("the client's certificate {}", unbelieved(&error))))?;
+    valid_at(own, UnixTime::now())
+        .map_err(|error| named.wrong(format!("the client's certificate {}", invalidity(&error))))?;
     let key = any_supported_type(&key).map_err(|_| {
         store.wrong("the key is none of RSA (2048 to 4096 bits), P-256, P-384, Ed25519")
     })?;
@@ -202,7 +202,7 @@ pub fn failure(what: &str, error: &io::Error) -> Failure {
         return Failure::Broken(format!("it hung up during {what} ({})", error.kind()));
     };
     Failure::Refused(match error {
-        Error::InvalidCertificate(error) => format!("its certificate {}", unbelieved(error)),
+        Error::InvalidCertificate(error) => format!("its certificate {}", invalidity(error)),
         Error::AlertReceived(
             alert @ (Alert::CertificateRequired
             | Alert::BadCertificate
@@ -228,7 +228,7 @@ pub fn failure(what: &str, error: &io::Error) -> Failure {
 }
 
 /// Describes a certificate error, as the end of a sentence about the certificate.
-fn unbelieved(error: &CertificateError) -> String {
+fn invalidity(error: &CertificateError) -> String {
     const UNTRUSTED: &str = "is not signed by an authority that is trusted; name that in ssl.truststore.location or ssl.ca.location";
     let date = |time: &UnixTime| {
         jiff::Timestamp::from_second(time.as_secs().cast_signed()).unwrap_or(jiff::Timestamp::MAX)

@@ -18,12 +18,12 @@ use crate::properties::{Properties, Property, SettingError};
 use crate::secrets;
 use crate::tls::Tls;
 
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
 /// The token lifetime if the provider gives none.
-const USUAL_SECONDS: u64 = 60;
+const DEFAULT_SECONDS: u64 = 60;
 /// The backoff after a failed request, shared by all connections.
-const REST: Duration = Duration::from_secs(2);
+const BACKOFF: Duration = Duration::from_secs(2);
 
 type Anyhow<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -119,14 +119,13 @@ impl TokenEndpoint {
         })
     }
 
-    /// Returns a token, refreshed at half its lifetime. Keeps an unexpired one if the refresh
-    /// fails.
+    /// Returns a token, refreshed at half its lifetime. If that fails, keeps it until it expires.
     pub async fn token(&self) -> Result<String, String> {
         let mut held = self.held.lock().await;
         if let Some(held) = held.as_ref().filter(|held| Instant::now() < held.renew_at) {
             return held.token.clone();
         }
-        let fetched = timeout(ANSWER_WITHIN, self.fetch())
+        let fetched = timeout(REQUEST_TIMEOUT, self.fetch())
             .await
             .unwrap_or_else(|_| Err("it does not answer".into()));
         let now = Instant::now();
@@ -137,7 +136,7 @@ impl TokenEndpoint {
                 ends_at: now + life,
             },
             (Err(_), Some(old)) => Held {
-                renew_at: now + REST,
+                renew_at: now + BACKOFF,
                 ..old
             },
             (Err(why), None) => Held {
@@ -145,7 +144,7 @@ impl TokenEndpoint {
                     "identity provider {}:{}: {why}",
                     self.host, self.port
                 )),
-                renew_at: now + REST,
+                renew_at: now + BACKOFF,
                 ends_at: now,
             },
         };
@@ -155,12 +154,12 @@ impl TokenEndpoint {
     async fn fetch(&self) -> Anyhow<(String, Duration)> {
         let stream = TcpStream::connect((self.host.as_str(), self.port)).await?;
         match &self.tls {
-            Some(tls) => self.ask(tls.connect(&self.host, stream).await?).await,
-            None => self.ask(stream).await,
+            Some(tls) => self.post(tls.connect(&self.host, stream).await?).await,
+            None => self.post(stream).await,
         }
     }
 
-    async fn ask(
+    async fn post(
         &self,
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     ) -> Anyhow<(String, Duration)> {
@@ -172,19 +171,19 @@ impl TokenEndpoint {
             .send_request(self.request.clone())
             .await?
             .into_parts();
-        let body = Limited::new(body, ANSWER_BYTES_MAX)
+        let body = Limited::new(body, RESPONSE_BYTES_MAX)
             .collect()
             .await?
             .to_bytes();
-        let answer: Json = serde_json::from_slice(&body).unwrap_or_default();
-        let Some(token) = answer["access_token"]
+        let response: Json = serde_json::from_slice(&body).unwrap_or_default();
+        let Some(token) = response["access_token"]
             .as_str()
             .filter(|_| head.status.is_success())
         else {
-            let why = secrets::hidden(answer["error"].as_str().unwrap_or("no access_token"));
+            let why = secrets::hidden(response["error"].as_str().unwrap_or("no access_token"));
             return Err(format!("it answers {} ({})", head.status, why.escape_debug()).into());
         };
-        let seconds = answer["expires_in"].as_u64().unwrap_or(USUAL_SECONDS);
+        let seconds = response["expires_in"].as_u64().unwrap_or(DEFAULT_SECONDS);
         Ok((token.to_owned(), Duration::from_secs(seconds.min(86_400))))
     }
 }

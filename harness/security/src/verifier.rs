@@ -40,7 +40,7 @@ impl Verifier {
 }
 
 /// Checks a certificate's validity period.
-pub fn in_force(certificate: &[u8], time: UnixTime) -> Result<(), CertificateError> {
+pub fn valid_at(certificate: &[u8], time: UnixTime) -> Result<(), CertificateError> {
     let (_, parsed) =
         parse_x509_certificate(certificate).map_err(|_| CertificateError::BadEncoding)?;
     let [not_before, not_after] =
@@ -83,7 +83,7 @@ impl ServerCertVerifier for Verifier {
         }
         let parsed = ParsedCertificate::try_from(certificate)?;
         if self.trusted.contains(certificate) {
-            in_force(certificate, now)?;
+            valid_at(certificate, now)?;
         } else {
             verify_server_cert_signed_by_trust_anchor(
                 &parsed,

@@ -2,7 +2,7 @@
 //! acknowledgement and got none.
 
 use checker_base::text::{clip, duration, plural};
-use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Shape, Words};
+use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Shape, TextStyle};
 use checker_history::KeyId;
 
 use super::{Chart, Head, Key, Picture, Sample, Timeline, span};
@@ -122,7 +122,7 @@ fn bar(chart: &mut Chart<'_>, key: &str, gap: &Gap, top: f64) {
         note,
         None,
     );
-    let words = Words::SMALL.inked(Ink::Ground).sized(10.0).bold();
+    let words = TextStyle::SMALL.inked(Ink::Ground).sized(10.0).bold();
     if words.width(&length) + 6.0 <= x1 - x0 {
         let at = (f64::midpoint(x0, x1), top + ROW / 2.0 + 3.5);
         chart

@@ -5,7 +5,7 @@
 //! get separate strips.
 
 use checker_base::text::clip;
-use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Scene, Shape, Words};
+use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Scene, Shape, TextStyle};
 
 use super::{Timeline, span};
 use crate::data::faults::Fault;
@@ -14,7 +14,7 @@ const STRIP: f64 = 15.0;
 /// The maximum number of strips. Further overlapping faults share the last one.
 const MOST_STRIPS: usize = 3;
 /// With more faults than this, bands have no labels.
-const APART: usize = 80;
+const MOST_LABELLED: usize = 80;
 
 /// Assigns each fault a strip, using as few as possible.
 #[must_use]
@@ -65,7 +65,7 @@ pub fn note(fault: &Fault, end: i64) -> String {
 
 /// Draws all bands behind the plot, and their strips starting at `top`.
 pub fn draw(scene: &mut Scene, time: &Timeline<'_>, plot: &Frame, rows: &[usize], top: f64) {
-    if time.faults.len() > APART {
+    if time.faults.len() > MOST_LABELLED {
         plain(scene, time, plot, rows, top);
         return;
     }
@@ -184,7 +184,7 @@ fn label(scene: &mut Scene, time: &Timeline<'_>, fault: &Fault, top: f64) {
     let (x0, x1) = (time.x(from), time.x(fault.until(time.end)));
     let room = x1 - x0 - 4.0;
     let number = format!("#{}", fault.number);
-    let words = Words::SMALL.sized(10.0).inked(Ink::Text).bold();
+    let words = TextStyle::SMALL.sized(10.0).inked(Ink::Text).bold();
     let full = fault.label();
     let first = fault.kind.split('-').next().unwrap_or_default();
     let candidates = [full, format!("{number} {first}"), number];

@@ -1,7 +1,7 @@
 //! The run at a glance: its phases, its faults in lanes by kind, and the times of anomalies.
 
 use checker_base::text::{moment, plural};
-use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Mark, Shape, Words, font};
+use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Mark, Shape, TextStyle, font};
 
 use super::{Chart, Head, Key, Picture, Sample, Timeline, bands};
 use crate::data::faults::Fault;
@@ -28,12 +28,12 @@ struct Lane<'a> {
 /// Draws phases, lanes and sightings.
 #[must_use]
 pub fn lanes(time: Timeline<'_>, sightings: &[Sighting]) -> Picture {
-    called(("faults", "The run"), time, sightings)
+    titled(("faults", "The run"), time, sightings)
 }
 
 /// Like [`lanes`], with the given identifier and title.
 #[must_use]
-pub fn called(
+pub fn titled(
     (id, title): (&'static str, &str),
     time: Timeline<'_>,
     sightings: &[Sighting],
@@ -41,7 +41,11 @@ pub fn called(
     let lanes = sort(&time);
     let rows: usize = lanes.iter().map(|lane| lane.rows.len()).sum();
     let extra = 1 + usize::from(!sightings.is_empty());
-    let bitten = time.faults.iter().filter(|fault| fault.bit()).count();
+    let effective = time
+        .faults
+        .iter()
+        .filter(|fault| fault.took_effect())
+        .count();
     let head = Head {
         title,
         hint: "phases, faults, and what was found",
@@ -82,7 +86,7 @@ pub fn called(
         }
     }
     let summary = format!(
-        "The run of {}: {}, of which {bitten} took effect.",
+        "The run of {}: {}, of which {effective} took effect.",
         moment(time.end),
         plural(time.faults.len() as u64, "fault", "faults")
     );
@@ -134,8 +138,8 @@ fn legend(time: &Timeline<'_>) -> Vec<Key> {
 }
 
 fn name(chart: &mut Chart<'_>, text: &str, top: f64) {
-    let text = font::fit(text, Words::SMALL.size, false, super::LEFT - 14.0);
-    let words = Words::SMALL.anchored(Anchor::End).inked(Ink::Text);
+    let text = font::fit(text, TextStyle::SMALL.size, false, super::LEFT - 14.0);
+    let words = TextStyle::SMALL.anchored(Anchor::End).inked(Ink::Text);
     let at = (super::LEFT - 7.0, top + ROW / 2.0 + 3.5);
     chart.scene.words(at, text, words);
 }
@@ -155,7 +159,7 @@ fn phases(chart: &mut Chart<'_>, top: f64) {
         let note = format!("phase {word}: {}", super::span(*from, until));
         let fill = Fill::plain(Ink::Axis, if at % 2 == 0 { 0.22 } else { 0.36 });
         chart.scene.noted(Shape::Rect(frame, fill), note, None);
-        let words = Words::SMALL.inked(Ink::Text).sized(10.0);
+        let words = TextStyle::SMALL.inked(Ink::Text).sized(10.0);
         if words.width(word) + 6.0 <= frame.w {
             let at = (x0 + 4.0, top + ROW / 2.0 + 3.5);
             chart.scene.timed(words.at(at, word.clone()));
@@ -195,7 +199,7 @@ fn bar(chart: &mut Chart<'_>, fault: &Fault, top: f64, end: i64) {
         });
     }
     let (x0, x1) = (chart.x(from), chart.x(fault.until(end)));
-    let words = Words::SMALL.inked(Ink::Text).sized(10.0).bold();
+    let words = TextStyle::SMALL.inked(Ink::Text).sized(10.0).bold();
     let room = x1 - x0 - 8.0;
     let number = format!("#{}", fault.number);
     let whom = fault.role.as_deref().unwrap_or(&fault.targets);
@@ -235,3 +239,7 @@ fn gathered(chart: &Chart<'_>, sightings: &[Sighting]) -> Vec<(i64, String)> {
         })
         .collect()
 }
+
+#[doc(hidden)]
+#[deprecated = "renamed to `titled`"]
+pub use titled as called;

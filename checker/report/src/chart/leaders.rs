@@ -1,11 +1,11 @@
 //! The leadership chart: one row per partition, one block per leader epoch.
 
 use checker_base::text::{clip, plural};
-use checker_draw::{Dash, Fill, Frame, Ink, Shape, Words};
+use checker_draw::{Dash, Fill, Frame, Ink, Shape, TextStyle};
 use checker_history::KeyId;
 
 use super::{Chart, Head, Key, Picture, Sample, Timeline, span};
-use crate::data::leaders::{Leaders, Reign};
+use crate::data::leaders::{LeaderTerm, Leaders};
 use crate::data::names::Names;
 
 /// Rows drawn; with more partitions, those with the most changes.
@@ -44,11 +44,11 @@ pub fn leaders(time: Timeline<'_>, names: &Names<'_>, leaders: &Leaders) -> Pict
         let top = chart.plot().y + at as f64 * ROW;
         chart.name_row(names.short(*key), top + ROW / 2.0);
         let mut drawn_to = f64::MIN;
-        for reign in &leaders.keys[key.at()] {
+        for term in &leaders.keys[key.at()] {
             // Of several adjacent very narrow blocks, draw only the first.
-            let (x0, x1) = (chart.x(reign.from), chart.x(reign.until));
+            let (x0, x1) = (chart.x(term.from), chart.x(term.until));
             if x1 - x0 >= SLIVER || x0 - drawn_to >= SLIVER {
-                block(&mut chart, names.full(*key), reign, top, &brokers);
+                block(&mut chart, names.full(*key), term, top, &brokers);
                 drawn_to = x0;
             }
         }
@@ -78,8 +78,8 @@ fn rows(names: &Names<'_>, leaders: &Leaders) -> (Vec<KeyId>, usize) {
 }
 
 fn brokers(leaders: &Leaders) -> Vec<i64> {
-    let reigns = leaders.keys.iter().flatten();
-    let mut brokers: Vec<i64> = reigns.filter_map(|reign| reign.leader).collect();
+    let terms = leaders.keys.iter().flatten();
+    let mut brokers: Vec<i64> = terms.filter_map(|term| term.leader).collect();
     brokers.sort_unstable();
     brokers.dedup();
     brokers
@@ -90,28 +90,28 @@ fn ink(brokers: &[i64], leader: Option<i64>) -> Ink {
     at.map_or(Ink::Alarm, Ink::Series)
 }
 
-fn block(chart: &mut Chart<'_>, key: &str, reign: &Reign, top: f64, brokers: &[i64]) {
-    let (x0, x1) = (chart.x(reign.from), chart.x(reign.until));
+fn block(chart: &mut Chart<'_>, key: &str, term: &LeaderTerm, top: f64, brokers: &[i64]) {
+    let (x0, x1) = (chart.x(term.from), chart.x(term.until));
     let frame = Frame {
         x: x0,
         y: top + 1.5,
         w: (x1 - x0).max(1.0),
         h: ROW - 3.0,
     };
-    let ink = ink(brokers, reign.leader);
-    let epoch = reign
+    let ink = ink(brokers, term.leader);
+    let epoch = term
         .epoch
         .map_or_else(|| "?".to_owned(), |epoch| epoch.to_string());
-    let leader = reign.leader.map_or_else(
+    let leader = term.leader.map_or_else(
         || "no leader".to_owned(),
         |leader| format!("broker {leader}"),
     );
     let note = format!(
         "{}: {leader}, epoch {epoch}, {}",
         clip(key, 100),
-        span(reign.from, reign.until)
+        span(term.from, term.until)
     );
-    let alpha = if reign.leader.is_some() { 0.38 } else { 0.15 };
+    let alpha = if term.leader.is_some() { 0.38 } else { 0.15 };
     let ground = Shape::Rect(frame, Fill::plain(Ink::Ground, 1.0));
     chart.scene.timed(ground);
     chart
@@ -123,8 +123,8 @@ fn block(chart: &mut Chart<'_>, key: &str, reign: &Reign, top: f64, brokers: &[i
         width: 2.0,
         dash: Dash::Solid,
     });
-    let words = Words::SMALL.inked(Ink::Text).sized(10.0);
-    let short = reign.leader.map_or_else(
+    let words = TextStyle::SMALL.inked(Ink::Text).sized(10.0);
+    let short = term.leader.map_or_else(
         || "none".to_owned(),
         |leader| format!("{leader} · e{epoch}"),
     );

@@ -10,7 +10,7 @@ use crate::data::Bins;
 pub type Series = (String, Vec<Option<f64>>);
 
 /// The maximum number of lines. The series with the highest values are drawn.
-const APART: usize = 8;
+const MOST_LINES: usize = 8;
 const DASHES: [Dash; 4] = [Dash::Solid, Dash::Long, Dash::Short, Dash::Dots];
 
 /// Sorts series by their maximum, highest first.
@@ -42,7 +42,7 @@ pub struct About<'a> {
     pub empty: Option<&'a str>,
 }
 
-/// Draws the first [`APART`] series as lines.
+/// Draws the first [`MOST_LINES`] series as lines.
 #[must_use]
 pub fn lines(
     time: Timeline<'_>,
@@ -50,8 +50,8 @@ pub fn lines(
     about: About<'_>,
     mut series: Vec<Series>,
 ) -> Picture {
-    let hidden = series.len().saturating_sub(APART);
-    series.truncate(APART);
+    let hidden = series.len().saturating_sub(MOST_LINES);
+    series.truncate(MOST_LINES);
     series.sort_by(|a, b| (a.0.len(), &a.0).cmp(&(b.0.len(), &b.0)));
     let values = || {
         series

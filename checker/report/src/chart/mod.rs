@@ -17,7 +17,7 @@ pub mod unseen;
 pub mod watermark;
 
 use checker_base::text::moment;
-use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Mark, Scene, Shape, Words, font};
+use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Mark, Scene, Shape, TextStyle, font};
 
 use crate::data::faults::Fault;
 use scale::Scale;
@@ -132,23 +132,23 @@ impl<'a> Chart<'a> {
     #[must_use]
     pub fn begin(time: Timeline<'a>, head: Head<'_>) -> Chart<'a> {
         let mut scene = Scene::default();
-        scene.words((4.0, 17.0), head.title, Words::TITLE);
-        let title = Words::TITLE.width(head.title);
+        scene.words((4.0, 17.0), head.title, TextStyle::TITLE);
+        let title = TextStyle::TITLE.width(head.title);
         let mut below = 26.0;
         let legend = legend_width(&head.legend);
         let hint_from = 4.0 + title + 12.0;
         let mut hint_room = WIDTH - RIGHT - hint_from;
         if !head.legend.is_empty() {
             let beside = WIDTH - RIGHT - legend;
-            if beside > hint_from + Words::SMALL.width(head.hint) + 16.0 {
+            if beside > hint_from + TextStyle::SMALL.width(head.hint) + 16.0 {
                 draw_legend(&mut scene, &head.legend, (beside, 17.0));
                 hint_room = beside - hint_from - 16.0;
             } else {
                 below = draw_legend(&mut scene, &head.legend, (LEFT, 35.0)) + 9.0;
             }
         }
-        let hint = font::fit(head.hint, Words::SMALL.size, false, hint_room);
-        scene.words((hint_from, 17.0), hint, Words::SMALL);
+        let hint = font::fit(head.hint, TextStyle::SMALL.size, false, hint_room);
+        scene.words((hint_from, 17.0), hint, TextStyle::SMALL);
         let strips = bands::rows(&time);
         let plot = Frame {
             x: LEFT,
@@ -214,8 +214,8 @@ impl<'a> Chart<'a> {
 
     /// Writes the name of a row to the left of the plot.
     fn name_row(&mut self, name: &str, middle: f64) {
-        let name = font::fit(name, Words::SMALL.size, false, LEFT - 14.0);
-        let words = Words::SMALL.anchored(Anchor::End);
+        let name = font::fit(name, TextStyle::SMALL.size, false, LEFT - 14.0);
+        let words = TextStyle::SMALL.anchored(Anchor::End);
         self.scene.words((LEFT - 7.0, middle + 3.5), name, words);
     }
 
@@ -223,7 +223,7 @@ impl<'a> Chart<'a> {
     pub fn empty(&mut self, why: &str) {
         let plot = self.plot();
         let at = (plot.x + plot.w / 2.0, plot.y + plot.h / 2.0 + 4.0);
-        let words = Words::SMALL.sized(12.0).anchored(Anchor::Middle);
+        let words = TextStyle::SMALL.sized(12.0).anchored(Anchor::Middle);
         self.scene.words(at, why, words.haloed());
     }
 
@@ -233,7 +233,7 @@ impl<'a> Chart<'a> {
                 let y = plot.bottom() - scale.share(tick) * plot.h;
                 self.scene
                     .fixed(line(&[(plot.x, y), (plot.right(), y)], Ink::Grid, 1.0));
-                let words = Words::SMALL.anchored(Anchor::End);
+                let words = TextStyle::SMALL.anchored(Anchor::End);
                 self.scene
                     .words((plot.x - 7.0, y + 3.5), scale.label(tick), words);
             }
@@ -261,7 +261,7 @@ impl<'a> Chart<'a> {
                 true => Anchor::End,
                 false => Anchor::Middle,
             };
-            let words = Words::SMALL.anchored(anchor);
+            let words = TextStyle::SMALL.anchored(anchor);
             let label = words.at((x, foot + 15.0), scale::time_label(tick));
             self.scene.tick(label);
         }
@@ -284,7 +284,7 @@ const BETWEEN: f64 = 16.0;
 
 fn legend_width(legend: &[Key]) -> f64 {
     let keys = legend.iter();
-    keys.map(|key| SAMPLE + 5.0 + Words::SMALL.width(&key.word) + BETWEEN)
+    keys.map(|key| SAMPLE + 5.0 + TextStyle::SMALL.width(&key.word) + BETWEEN)
         .sum::<f64>()
         - BETWEEN
 }
@@ -293,7 +293,7 @@ fn legend_width(legend: &[Key]) -> f64 {
 fn draw_legend(scene: &mut Scene, legend: &[Key], from: (f64, f64)) -> f64 {
     let (mut x, mut y) = from;
     for key in legend {
-        let width = SAMPLE + 5.0 + Words::SMALL.width(&key.word);
+        let width = SAMPLE + 5.0 + TextStyle::SMALL.width(&key.word);
         if x + width > WIDTH - RIGHT + 1.0 && x > from.0 {
             x = from.0;
             y += 16.0;
@@ -322,7 +322,7 @@ fn draw_legend(scene: &mut Scene, legend: &[Key], from: (f64, f64)) -> f64 {
                 scene.fixed(Shape::Rect(frame, fill));
             }
         }
-        let words = Words::SMALL.inked(Ink::Text);
+        let words = TextStyle::SMALL.inked(Ink::Text);
         scene.words((x + SAMPLE + 5.0, y), key.word.clone(), words);
         x += width + BETWEEN;
     }

@@ -1,6 +1,6 @@
 //! The overview image for a README: the verdict, key numbers, and the most important charts.
 
-use checker_draw::{Fill, Frame, Ink, Scene, Shape, Words, font};
+use checker_draw::{Fill, Frame, Ink, Scene, Shape, TextStyle, font};
 
 use super::{Picture, RIGHT, WIDTH};
 use crate::view::{Head, Tile};
@@ -38,7 +38,7 @@ fn verdict(scene: &mut Scene, head: &Head) -> f64 {
         _ => Ink::Info,
     };
     let pill = format!("{} {}", head.sign, head.word.to_uppercase());
-    let words = Words::TITLE.sized(17.0).inked(Ink::Ground);
+    let words = TextStyle::TITLE.sized(17.0).inked(Ink::Ground);
     let width = words.width(&pill) + 26.0;
     let frame = Frame {
         x: 14.0,
@@ -55,9 +55,9 @@ fn verdict(scene: &mut Scene, head: &Head) -> f64 {
         .collect();
     let room = WIDTH - RIGHT - width - 32.0;
     let settings = font::fit(&settings.join("  ·  "), 11.5, false, room);
-    scene.words((28.0 + width, 34.0), settings, Words::SMALL.sized(11.5));
+    scene.words((28.0 + width, 34.0), settings, TextStyle::SMALL.sized(11.5));
     let mut y = 50.0;
-    let style = Words::TITLE.sized(15.0);
+    let style = TextStyle::TITLE.sized(15.0);
     for line in wrapped(&head.sentence, style, WIDTH - 14.0 - RIGHT) {
         y += 20.0;
         scene.words((14.0, y), line, style);
@@ -65,7 +65,7 @@ fn verdict(scene: &mut Scene, head: &Head) -> f64 {
     y
 }
 
-fn wrapped(text: &str, style: Words, room: f64) -> Vec<String> {
+fn wrapped(text: &str, style: TextStyle, room: f64) -> Vec<String> {
     let mut lines = vec![String::new()];
     for word in text.split_whitespace() {
         let at = lines.len() - 1;
@@ -103,12 +103,12 @@ fn tiles(scene: &mut Scene, tiles: &[Tile], top: f64) -> f64 {
         scene.fixed(Shape::Rect(edge, Fill::plain(ink, 1.0)));
         let value = font::fit(&tile.value, 19.0, true, width - 18.0);
         let ink = if tile.alarm { Ink::Alarm } else { Ink::Text };
-        let words = Words::TITLE.sized(19.0).inked(ink);
+        let words = TextStyle::TITLE.sized(19.0).inked(ink);
         scene.words((x + 12.0, top + 25.0), value, words);
-        let label = Words::SMALL.inked(Ink::Text).sized(11.0);
+        let label = TextStyle::SMALL.inked(Ink::Text).sized(11.0);
         scene.words((x + 12.0, top + 42.0), tile.label, label);
         let detail = font::fit(&tile.detail, 9.0, false, width - 16.0);
-        scene.words((x + 12.0, top + 56.0), detail, Words::SMALL.sized(9.0));
+        scene.words((x + 12.0, top + 56.0), detail, TextStyle::SMALL.sized(9.0));
     }
     top + 66.0
 }

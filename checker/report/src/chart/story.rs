@@ -2,7 +2,7 @@
 //! returned or skipped it, and the replicas that hold it.
 
 use checker_base::text::{clip, moment};
-use checker_draw::{Anchor, Ink, Mark, Scene, Shape, Words};
+use checker_draw::{Anchor, Ink, Mark, Scene, Shape, TextStyle};
 use checker_verdict::{Evidence, Story};
 
 use super::{Chart, Head, Key, Sample, Timeline};
@@ -38,7 +38,7 @@ pub fn strip(time: Timeline<'_>, story: &Story) -> Scene {
     let top = chart.plot().y;
     for (at, (name, kinds)) in ROWS.iter().enumerate() {
         let middle = top + (at as f64 + 0.5) * ROW;
-        let words = Words::SMALL.anchored(Anchor::End);
+        let words = TextStyle::SMALL.anchored(Anchor::End);
         chart
             .scene
             .words((super::LEFT - 7.0, middle + 3.5), *name, words);

@@ -1,7 +1,7 @@
 //! Unseen messages over time, stacked by partition. The total must return to zero.
 
 use checker_base::text::{count, plural};
-use checker_draw::{Anchor, Dash, Fill, Ink, Mark, Point, Shape, Words, font};
+use checker_draw::{Anchor, Dash, Fill, Ink, Mark, Point, Shape, TextStyle, font};
 
 use super::scale::Scale;
 use super::{Chart, Head, Key, Picture, Readout, Sample, Timeline};
@@ -10,7 +10,7 @@ use crate::data::names::Names;
 use crate::data::unseen::Unseen;
 
 /// The number of partitions with their own layer. The others are summed into one.
-const APART: usize = 7;
+const MOST_LAYERS: usize = 7;
 
 /// One layer of the stack.
 struct Layer {
@@ -76,11 +76,11 @@ fn layers(bins: &Bins, names: &Names<'_>, unseen: &Unseen) -> Vec<Layer> {
         .iter()
         .filter(|key| unseen.acknowledged[key.at()] > 0);
     let written = names.sorted(written.collect());
-    let apart = match written.len() {
-        few if few <= APART + 1 => few,
-        _ => APART,
+    let separate = match written.len() {
+        few if few <= MOST_LAYERS + 1 => few,
+        _ => MOST_LAYERS,
     };
-    let mut layers: Vec<Layer> = written[..apart]
+    let mut layers: Vec<Layer> = written[..separate]
         .iter()
         .enumerate()
         .map(|(at, key)| Layer {
@@ -89,7 +89,7 @@ fn layers(bins: &Bins, names: &Names<'_>, unseen: &Unseen) -> Vec<Layer> {
             values: unseen.keys[key.at()].clone(),
         })
         .collect();
-    if let rest @ [_, ..] = &written[apart..] {
+    if let rest @ [_, ..] = &written[separate..] {
         let sum = |bin: usize| rest.iter().map(|key| unseen.keys[key.at()][bin]).sum();
         layers.push(Layer {
             name: format!("{} other partitions", rest.len()),
@@ -166,7 +166,7 @@ fn verdict(chart: &mut Chart<'_>, never: u64, acknowledged: u64) {
             Some(Mark::Diamond),
         ),
     };
-    let words = Words::SMALL.sized(11.5).bold().inked(ink);
+    let words = TextStyle::SMALL.sized(11.5).bold().inked(ink);
     let at = (plot.right() - 8.0, plot.y + 17.5);
     chart
         .scene

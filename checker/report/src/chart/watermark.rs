@@ -17,11 +17,11 @@ pub fn by_partition(
     names: &Names<'_>,
     lag: &WatermarkLag,
 ) -> Picture {
-    let asked = names
+    let sampled = names
         .keys
         .iter()
         .filter(|key| lag.keys[key.at()].iter().any(Option::is_some));
-    let series = asked.map(|key| {
+    let series = sampled.map(|key| {
         let values = lag.keys[key.at()].iter();
         let values = values
             .map(|value| value.map(|value| value as f64))

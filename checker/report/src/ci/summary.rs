@@ -40,7 +40,7 @@ pub fn document(run: &Digest) -> String {
     }));
     parts.extend(run.findings.iter().map(|finding| {
         let heading = prose(&format!("{} ({})", finding.heading(), finding.name));
-        format!("### {heading}\n\n{}", block("text", &finding.told()))
+        format!("### {heading}\n\n{}", block("text", &finding.text()))
     }));
     if !run.notes.is_empty() {
         parts.push(format!(

@@ -279,7 +279,7 @@ mod tests {
     const S: i64 = 1_000_000_000;
 
     #[test]
-    fn nobody_waits_between_two_sends() {
+    fn idle_time_between_sends_is_not_a_gap() {
         let events = [
             (0, Event::Invoked),
             (S, Event::Acknowledged),
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn who_gives_up_for_good_ends_a_gap_without_an_acknowledgement() {
+    fn giving_up_ends_a_gap_without_an_acknowledgement() {
         let events = [
             (0, Event::Invoked),
             (5 * S, Event::GivenUp),

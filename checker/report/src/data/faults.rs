@@ -74,7 +74,7 @@ impl Fault {
 
     /// Whether its effect was observed.
     #[must_use]
-    pub fn bit(&self) -> bool {
+    pub fn took_effect(&self) -> bool {
         self.effective.is_some()
     }
 
@@ -190,5 +190,14 @@ fn nodes(targets: &Json) -> String {
             all.collect::<Vec<_>>().join(", ")
         }
         other => in_words(other),
+    }
+}
+
+impl Fault {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `took_effect`"]
+    #[must_use]
+    pub fn bit(&self) -> bool {
+        self.took_effect()
     }
 }

@@ -4,7 +4,7 @@ use checker_history::{History, KeyId};
 
 /// One leader's term for one key, from the first response that reported it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Reign {
+pub struct LeaderTerm {
     /// When it was first observed.
     pub from: i64,
     /// When the next term was first observed.
@@ -19,7 +19,7 @@ pub struct Reign {
 #[derive(Clone, Debug, Default)]
 pub struct Leaders {
     /// By key (dense), in order of time.
-    pub keys: Vec<Vec<Reign>>,
+    pub keys: Vec<Vec<LeaderTerm>>,
 }
 
 impl Leaders {
@@ -32,26 +32,23 @@ impl Leaders {
     /// Epoch changes of all keys.
     #[must_use]
     pub fn changes_in_all(&self) -> u64 {
-        let changes = self
-            .keys
-            .iter()
-            .map(|reigns| reigns.len().saturating_sub(1));
+        let changes = self.keys.iter().map(|terms| terms.len().saturating_sub(1));
         changes.sum::<usize>() as u64
     }
 
     /// Epoch changes observed in `[from, until]`.
     #[must_use]
     pub fn changes_within(&self, from: i64, until: i64) -> u64 {
-        let begun = self.keys.iter().flat_map(|reigns| reigns.iter().skip(1));
+        let begun = self.keys.iter().flat_map(|terms| terms.iter().skip(1));
         begun
-            .filter(|reign| (from..=until).contains(&reign.from))
+            .filter(|term| (from..=until).contains(&term.from))
             .count() as u64
     }
 
     /// Whether any response reported a leader or an epoch.
     #[must_use]
     pub fn known(&self) -> bool {
-        self.keys.iter().any(|reigns| !reigns.is_empty())
+        self.keys.iter().any(|terms| !terms.is_empty())
     }
 }
 
@@ -67,8 +64,8 @@ pub fn leaders(history: &History, end: i64) -> Leaders {
         if sample.epoch.is_none() && leader.is_none() {
             continue;
         }
-        let reigns = &mut leaders.keys[sample.key.at()];
-        let new = match reigns.last() {
+        let terms = &mut leaders.keys[sample.key.at()];
+        let new = match terms.last() {
             None => true,
             Some(last) => match (sample.epoch, last.epoch) {
                 (Some(epoch), Some(known)) => epoch > known,
@@ -78,16 +75,16 @@ pub fn leaders(history: &History, end: i64) -> Leaders {
             },
         };
         if new {
-            if let Some(last) = reigns.last_mut() {
+            if let Some(last) = terms.last_mut() {
                 last.until = time;
             }
-            reigns.push(Reign {
+            terms.push(LeaderTerm {
                 from: time,
                 until: end,
                 leader,
                 epoch: sample.epoch,
             });
-        } else if let Some(last) = reigns.last_mut()
+        } else if let Some(last) = terms.last_mut()
             && last.leader.is_none()
             && sample.epoch == last.epoch
         {
@@ -96,3 +93,7 @@ pub fn leaders(history: &History, end: i64) -> Leaders {
     }
     leaders
 }
+
+#[doc(hidden)]
+#[deprecated = "renamed to `LeaderTerm`"]
+pub type Reign = LeaderTerm;

@@ -116,7 +116,7 @@ pub fn pictures(both: &[Facts<'_>; 2]) -> (i64, Vec<Picture>) {
 }
 
 /// The lanes chart of one run, shifted earlier by `zero`.
-fn run(facts: &Facts<'_>, zero: i64, end: i64, called: (&'static str, &str)) -> Picture {
+fn run(facts: &Facts<'_>, zero: i64, end: i64, titled: (&'static str, &str)) -> Picture {
     let moved = |time: Option<i64>| time.map(|time| time.saturating_sub(zero));
     let faults = facts.timeline().faults.iter().map(|fault| Fault {
         asked: moved(fault.asked),
@@ -139,8 +139,8 @@ fn run(facts: &Facts<'_>, zero: i64, end: i64, called: (&'static str, &str)) -> 
         faults: &faults.collect::<Vec<_>>(),
         phases: &phases,
     };
-    let mut picture = lanes::called(called, time, &sightings.collect::<Vec<_>>());
-    let (bitten, all) = (facts.bitten(), facts.faults.len());
-    picture.scene.summary = format!("{}: {bitten} of {all} faults took effect.", called.1);
+    let mut picture = lanes::titled(titled, time, &sightings.collect::<Vec<_>>());
+    let (effective, all) = (facts.effective_faults(), facts.faults.len());
+    picture.scene.summary = format!("{}: {effective} of {all} faults took effect.", titled.1);
     picture
 }

@@ -130,7 +130,7 @@ pub fn figures(both: &[Facts<'_>; 2], digests: [&Digest; 2]) -> Vec<Row> {
 }
 
 pub fn faults(both: [&Digest; 2]) -> Vec<Row> {
-    let told = |at: usize| {
+    let describe = |at: usize| {
         both.map(|run| {
             let fault = run.figures.as_ref()?.faults.get(at)?;
             let recovery = match fault.recovery_ms {
@@ -146,7 +146,7 @@ pub fn faults(both: [&Digest; 2]) -> Vec<Row> {
         })
     };
     let all = (0..DRAWN)
-        .map(told)
+        .map(describe)
         .take_while(|both| *both != [None, None]);
     all.zip(1..)
         .map(|(both, number)| row(&format!("{number}."), both))

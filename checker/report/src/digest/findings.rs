@@ -42,7 +42,7 @@ impl Finding {
 
     /// The first witness and the story, as lines of text.
     #[must_use]
-    pub fn told(&self) -> String {
+    pub fn text(&self) -> String {
         format!("{}\n{}", self.first, self.story.join("\n"))
     }
 }
@@ -94,10 +94,14 @@ fn finding(verdict: &Verdict, history: &History, name: &str, details: &Json) -> 
             injected.unwrap_or_default()
         )
     }));
-    let mut evidence: Vec<String> = match verdict.stories.iter().find(|told| told.anomaly == name) {
-        Some(told) => {
-            story.push(told.sentence.clone());
-            let pieces = told.evidence.iter();
+    let mut evidence: Vec<String> = match verdict
+        .stories
+        .iter()
+        .find(|of_message| of_message.anomaly == name)
+    {
+        Some(of_message) => {
+            story.push(of_message.sentence.clone());
+            let pieces = of_message.evidence.iter();
             pieces
                 .map(|one| format!("{:>9}  {}: {}", moment(one.time), one.actor, one.says))
                 .collect()
@@ -130,4 +134,13 @@ fn operation(lookup: &Lookup<'_>, index: i64) -> Option<String> {
         op.invoked, op.process, op.function, op.outcome, op.took, op.did, op.error
     );
     Some(line.trim_end().to_owned())
+}
+
+impl Finding {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `text`"]
+    #[must_use]
+    pub fn told(&self) -> String {
+        self.text()
+    }
 }

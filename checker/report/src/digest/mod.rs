@@ -144,8 +144,9 @@ pub fn stamp(moment: jiff::Timestamp) -> String {
 
 /// The start time from `run.json`, or else from the folder's name.
 fn started(name: &str, run: &Json) -> Option<String> {
-    let said = run["started"].as_str().and_then(|text| text.parse().ok());
-    said.or_else(|| name.split('-').next()?.parse().ok())
+    let recorded = run["started"].as_str().and_then(|text| text.parse().ok());
+    recorded
+        .or_else(|| name.split('-').next()?.parse().ok())
         .map(stamp)
 }
 

@@ -45,7 +45,7 @@ pub type Span = Option<(i64, i64)>;
 #[serde(untagged)]
 enum Cell {
     /// The difference from the previous number in its lane.
-    FaultStage(i64),
+    Delta(i64),
     /// Any other value, as displayed.
     Text(String),
 }
@@ -71,7 +71,7 @@ impl Deltas {
         if self.last.len() <= lane {
             self.last.resize(lane + 1, 0);
         }
-        self.cells.push(Cell::FaultStage(number - self.last[lane]));
+        self.cells.push(Cell::Delta(number - self.last[lane]));
         self.last[lane] = number;
     }
 }

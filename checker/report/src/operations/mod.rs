@@ -52,13 +52,13 @@ impl Operations {
         let named = facts.verdict.map(witness::violating).unwrap_or_default();
         let is_named = |id: &OpId| named.binary_search(&history.op(*id).index).is_ok();
         let stories = facts.verdict.iter().flat_map(|verdict| &verdict.stories);
-        let told: FxHashSet<i64> = stories
+        let in_stories: FxHashSet<i64> = stories
             .flat_map(|story| &story.evidence)
             .filter_map(|one| one.op)
             .collect();
         let again = order
             .iter()
-            .filter(|id| is_named(id) || told.contains(&history.op(**id).index));
+            .filter(|id| is_named(id) || in_stories.contains(&history.op(**id).index));
         let again: Vec<OpId> = again.copied().collect();
         let mut parts = cut(history, &order);
         let whole = parts.len();

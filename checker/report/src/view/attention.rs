@@ -108,7 +108,7 @@ pub fn attention(facts: &Facts<'_>, orders: &Orders) -> Attention {
             plural(skipped as u64, "fault", "faults")
         ));
     }
-    let missed = |fault: &&Fault| !fault.bit() && !fault.skipped;
+    let missed = |fault: &&Fault| !fault.took_effect() && !fault.skipped;
     for fault in facts.faults.iter().filter(missed) {
         let why = fault
             .trouble
@@ -122,7 +122,7 @@ pub fn attention(facts: &Facts<'_>, orders: &Orders) -> Attention {
     let unhealed = facts
         .faults
         .iter()
-        .filter(|fault| fault.bit() && fault.verified.is_none());
+        .filter(|fault| fault.took_effect() && fault.verified.is_none());
     for fault in unhealed {
         weak.push(format!(
             "Fault {} was never seen to be healed.",
@@ -170,7 +170,7 @@ fn card(facts: &Facts<'_>, orders: &Orders, id: String, name: &str, details: &Js
         (0, ..) | (_, 0, _) | (_, _, 0) => String::new(),
         (within, all, _) => format!("{within} of {all} came to light during a fault"),
     };
-    let told = verdict.is_some_and(|verdict| {
+    let has_story = verdict.is_some_and(|verdict| {
         let mut stories = verdict.stories.iter();
         stories.any(|story| story.anomaly == name)
     });
@@ -204,7 +204,7 @@ fn card(facts: &Facts<'_>, orders: &Orders, id: String, name: &str, details: &Js
             .first()
             .map_or_else(String::new, |row| row.sentence.clone()),
         within,
-        order: match told {
+        order: match has_story {
             true => OrderView::default(),
             false => all
                 .first()
@@ -218,13 +218,13 @@ fn card(facts: &Facts<'_>, orders: &Orders, id: String, name: &str, details: &Js
 fn further(name: &str, witnesses: &[&Json], mut room: usize) -> Vec<(String, Vec<i64>)> {
     /// Bytes of markup around a sentence or an index, at most.
     const MARKUP: usize = 44;
-    let told = witnesses.iter().map_while(|one| {
+    let listed = witnesses.iter().map_while(|one| {
         let (sentence, mut operations) = (witness::sentence(name, one), witness::points_at(one));
         operations.truncate(4);
         room = room.checked_sub(escape(&sentence).len() + MARKUP * (operations.len() + 1))?;
         Some((sentence, operations))
     });
-    told.collect()
+    listed.collect()
 }
 
 fn row(facts: &Facts<'_>, name: &str, one: &Json) -> WitnessRow {

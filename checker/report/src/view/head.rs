@@ -120,9 +120,9 @@ fn tiles(facts: &Facts<'_>) -> Vec<Tile> {
     };
     let [_, uncertain, failed, _] = facts.rates.totals();
     let (worst, worst_is, long) = worst_gap(facts);
-    let bitten = facts.bitten();
+    let effective = facts.effective_faults();
     let skipped = facts.faults.iter().filter(|fault| fault.skipped).count();
-    let asked = facts.faults.len() - skipped;
+    let requested = facts.faults.len() - skipped;
     vec![
         Tile {
             value: count(acknowledged),
@@ -155,14 +155,14 @@ fn tiles(facts: &Facts<'_>) -> Vec<Tile> {
             alarm: false,
         },
         Tile {
-            value: format!("{bitten} of {asked}"),
+            value: format!("{effective} of {requested}"),
             label: "faults that bit",
-            detail: match asked {
+            detail: match requested {
                 0 if skipped == 0 => "none were asked for".to_owned(),
                 _ if skipped > 0 => format!("{}; {skipped} skipped", kinds(facts)),
                 _ => kinds(facts),
             },
-            alarm: bitten < asked,
+            alarm: effective < requested,
         },
     ]
 }
@@ -171,11 +171,7 @@ fn leaders_known_of(facts: &Facts<'_>) -> String {
     if !facts.leaders.known() {
         return "nobody was asked".to_owned();
     }
-    let led = facts
-        .leaders
-        .keys
-        .iter()
-        .filter(|reigns| !reigns.is_empty());
+    let led = facts.leaders.keys.iter().filter(|terms| !terms.is_empty());
     format!(
         "on {}",
         plural(led.count() as u64, "partition", "partitions")
@@ -190,8 +186,8 @@ fn passes(facts: &Facts<'_>) -> String {
 }
 
 fn kinds(facts: &Facts<'_>) -> String {
-    let bitten = facts.faults.iter().filter(|fault| fault.bit());
-    let mut kinds: Vec<&str> = bitten.map(|fault| fault.kind.as_str()).collect();
+    let effective = facts.faults.iter().filter(|fault| fault.took_effect());
+    let mut kinds: Vec<&str> = effective.map(|fault| fault.kind.as_str()).collect();
     kinds.sort_unstable();
     let groups = kinds.chunk_by(|a, b| a == b);
     let words: Vec<String> = groups

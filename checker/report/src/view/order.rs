@@ -56,11 +56,11 @@ impl Orders {
             };
         };
         let mut places = Vec::new();
-        let mut told: BTreeMap<&str, usize> = BTreeMap::new();
+        let mut shown: BTreeMap<&str, usize> = BTreeMap::new();
         for story in &verdict.stories {
-            let told = told.entry(&story.anomaly).or_default();
-            if *told < PER_TYPE {
-                *told += 1;
+            let shown = shown.entry(&story.anomaly).or_default();
+            if *shown < PER_TYPE {
+                *shown += 1;
                 places.extend(place(facts, &story.key, story.offset));
             }
         }

@@ -108,21 +108,21 @@ fn runs(facts: &Facts<'_>) -> String {
 /// With no failure in n trials, the probability of one is below 1 - 0.05^(1/n) with 95 %
 /// confidence (Clopper and Pearson, for zero successes).
 fn bound(facts: &Facts<'_>) -> String {
-    let bitten = facts.bitten() as u64;
+    let effective = facts.effective_faults() as u64;
     let clean = facts
         .verdict
         .is_some_and(|verdict| verdict.anomalies.is_empty());
     if !clean {
         return String::new();
     }
-    if bitten == 0 {
+    if effective == 0 {
         return "No fault took effect, so this run says nothing about faults.".to_owned();
     }
-    let bound = 1.0 - 0.05f64.powf(1.0 / bitten as f64);
+    let bound = 1.0 - 0.05f64.powf(1.0 / effective as f64);
     format!(
         "None of {} that took effect led to a forbidden anomaly. With 95 % confidence, fewer than \
          {:.1} % of faults like these would; more runs make this number smaller.",
-        plural(bitten, "fault", "faults"),
+        plural(effective, "fault", "faults"),
         bound * 100.0
     )
 }

@@ -151,7 +151,7 @@ fn stretches(stories: &[&Story]) -> Vec<String> {
     places.dedup();
     let near = |a: &(&str, i64), b: &(&str, i64)| a.0 == b.0 && a.1.checked_add(1) == Some(b.1);
     let all: Vec<&[(&str, i64)]> = places.chunk_by(near).collect();
-    let tell = |stretch: &&[(&str, i64)]| {
+    let describe = |stretch: &&[(&str, i64)]| {
         let (key, first) = stretch[0];
         let key = clip(key, 100);
         match stretch.len() as u64 {
@@ -165,7 +165,7 @@ fn stretches(stories: &[&Story]) -> Vec<String> {
             }
         }
     };
-    let mut words: Vec<String> = all.iter().take(STRETCHES).map(tell).collect();
+    let mut words: Vec<String> = all.iter().take(STRETCHES).map(describe).collect();
     if all.len() > STRETCHES {
         words.push(format!("and {} further stretches", all.len() - STRETCHES));
     }
@@ -236,23 +236,23 @@ fn turning(evidence: &[Evidence]) -> String {
     let first = evidence
         .iter()
         .find(|one| one.present == Some(false) && last.is_none_or(|last| one.time >= last.time));
-    let tell = |one: &Evidence| match one.time {
+    let describe = |one: &Evidence| match one.time {
         time if time >= 0 => format!("{} ({}, {})", moment(time), one.actor, one.kind),
         _ => format!("{} ({})", one.actor, one.kind),
     };
     match (last, first) {
         (Some(last), Some(first)) => format!(
             "Last provably there: {}. First provably gone: {}.",
-            tell(last),
-            tell(first)
+            describe(last),
+            describe(first)
         ),
         (Some(last), None) => format!(
             "Last provably there: {}. Nothing after that proves it gone.",
-            tell(last)
+            describe(last)
         ),
         (None, Some(first)) => format!(
             "Nothing proves that it was ever there. First provably not: {}.",
-            tell(first)
+            describe(first)
         ),
         (None, None) => String::new(),
     }

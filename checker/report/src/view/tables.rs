@@ -82,7 +82,7 @@ pub fn availability(facts: &Facts<'_>) -> AvailabilityTable {
                 Recovery::Never => "never".to_owned(),
             },
             elections: count(facts.leaders.changes_within(injected, until)),
-            missed: match (fault.bit(), fault.skipped) {
+            missed: match (fault.took_effect(), fault.skipped) {
                 (true, _) => "",
                 (false, true) => "skipped",
                 (false, false) => "did not bite",

@@ -176,7 +176,7 @@ proptest! {
 }
 
 #[test]
-fn both_answers_occur() {
+fn both_verdicts_occur() {
     let append = |element| MicroOp::Append(0, element);
     let read = |list: &[i64]| MicroOp::Read(0, list.to_vec());
     let txn = |micro_op, from| Txn {

@@ -67,13 +67,13 @@ struct Message {
 struct Partition {
     log: Vec<Message>,
     next_value: i64,
-    reigns: Vec<(i64, i64, i64)>,
+    leaders: Vec<(i64, i64, i64)>,
 }
 
 impl Partition {
-    fn reign(&self, time: i64) -> (i64, i64, i64) {
-        let at = self.reigns.partition_point(|(from, ..)| *from <= time);
-        self.reigns[at.saturating_sub(1)]
+    fn leader_at(&self, time: i64) -> (i64, i64, i64) {
+        let at = self.leaders.partition_point(|(from, ..)| *from <= time);
+        self.leaders[at.saturating_sub(1)]
     }
 }
 
@@ -115,7 +115,7 @@ pub fn write(dir: &Path, plot: Plot) {
     tape.note(1, "sampler", "phase", json!("setup"));
     tape.note(begin, "sampler", "phase", json!("main"));
     let faults = faults(&mut rng, begin, end);
-    let mut partitions = reigns(&faults);
+    let mut partitions = leaders(&faults);
     for fault in &faults {
         steps(&mut tape, fault);
     }
@@ -177,10 +177,10 @@ fn faults(rng: &mut ChaCha8Rng, begin: i64, end: i64) -> Vec<Fault> {
 }
 
 /// Every fault except a delay makes its target lose leadership, some time after it takes effect.
-fn reigns(faults: &[Fault]) -> Vec<Partition> {
+fn leaders(faults: &[Fault]) -> Vec<Partition> {
     let mut partitions: Vec<Partition> = (0..PARTITIONS)
         .map(|p| Partition {
-            reigns: vec![(0, p as i64 % 3 + 1, 0)],
+            leaders: vec![(0, p as i64 % 3 + 1, 0)],
             ..Partition::default()
         })
         .collect();
@@ -189,10 +189,10 @@ fn reigns(faults: &[Fault]) -> Vec<Partition> {
         .filter(|fault| fault.kind != "delay-watermark")
     {
         for (p, partition) in partitions.iter_mut().enumerate() {
-            let (_, leader, epoch) = partition.reign(fault.effective);
+            let (_, leader, epoch) = partition.leader_at(fault.effective);
             if leader == fault.target {
                 let from = fault.effective + (1_400 + 130 * p as i64) * MS;
-                partition.reigns.push((from, leader % 3 + 1, epoch + 1));
+                partition.leaders.push((from, leader % 3 + 1, epoch + 1));
             }
         }
     }
@@ -218,7 +218,7 @@ fn steps(tape: &mut Tape, fault: &Fault) {
 fn acknowledged(rng: &mut ChaCha8Rng, time: i64, faults: &[Fault], partition: &Partition) -> i64 {
     let normal = time + rng.random_range(3_000..24_000) * MS / 1_000;
     let hit = faults.iter().find(|fault| {
-        let (_, leader, _) = partition.reign(fault.effective);
+        let (_, leader, _) = partition.leader_at(fault.effective);
         leader == fault.target && (fault.effective..fault.healed).contains(&time)
     });
     let Some(fault) = hit else {
@@ -228,7 +228,7 @@ fn acknowledged(rng: &mut ChaCha8Rng, time: i64, faults: &[Fault], partition: &P
         return normal + rng.random_range(120..260) * MS;
     }
     let next = partition
-        .reigns
+        .leaders
         .iter()
         .find(|(from, ..)| *from > fault.effective);
     let elected = next.map_or(fault.healed, |(from, ..)| *from);
@@ -258,25 +258,29 @@ fn produce(
         for n in 0..plot.batch {
             let p = n as usize % partitions.len();
             let sent = from + n * 40_000;
-            let heard = acknowledged(rng, sent, faults, &partitions[p]);
+            let acked_at = acknowledged(rng, sent, faults, &partitions[p]);
             let partition = &mut partitions[p];
             let value = partition.next_value;
             partition.next_value += 1;
             let key = format!("batch-{p}");
             invoked.push(json!(["send", key, value]));
-            let gives_up = heard - from > 2 * S && rng.random_bool(0.3);
+            let gives_up = acked_at - from > 2 * S && rng.random_bool(0.3);
             timed_out |= gives_up;
-            done = done.max(if gives_up { from + 2 * S } else { heard });
+            done = done.max(if gives_up { from + 2 * S } else { acked_at });
             let offset = partition.log.len() as i64;
             let message = Message {
-                visible: heard,
+                visible: acked_at,
                 value,
                 lost: false,
             };
             partition.log.push(message);
             let offset = if gives_up { json!(null) } else { json!(offset) };
             completed.push(json!(["send", key, [offset, value]]));
-            times.push(if gives_up { json!(null) } else { json!(heard) });
+            times.push(if gives_up {
+                json!(null)
+            } else {
+                json!(acked_at)
+            });
         }
         tape.add(
             from,
@@ -358,17 +362,17 @@ fn visible(log: &[Message], at: &mut usize, time: i64, most: usize) -> Vec<Json>
 fn sample(tape: &mut Tape, (from, until): (i64, i64), partitions: &[Partition]) {
     let mut time = from;
     while time < until {
-        let mut answer = BTreeMap::new();
+        let mut response = BTreeMap::new();
         for (p, partition) in partitions.iter().enumerate() {
             let end = partition.log.partition_point(|m| m.visible <= time);
-            let (_, leader, epoch) = partition.reign(time);
-            answer.insert(
+            let (_, leader, epoch) = partition.leader_at(time);
+            response.insert(
                 format!("batch-{p}"),
                 json!({"log-start": 0, "lso": end, "high-watermark": end, "leader": leader,
                     "epoch": epoch, "asked": leader}),
             );
         }
-        let values = [json!(null), json!(answer)];
+        let values = [json!(null), json!(response)];
         tape.op(
             json!("sampler"),
             "list-offsets",

@@ -60,7 +60,7 @@ fn the_verdict_so_far_knows_what_is_in_flight() {
 }
 
 #[test]
-fn what_is_wrong_alarms_at_once() {
+fn an_anomaly_raises_an_alarm_immediately() {
     for injection in [
         Injection::AbortedRead,
         Injection::UnwrittenRead,
@@ -88,7 +88,7 @@ fn what_is_wrong_alarms_at_once() {
 }
 
 #[test]
-fn a_small_window_is_never_passed_over_in_silence() {
+fn a_window_that_is_too_small_is_reported() {
     let mut session = Session::watching(Options::default(), 20);
     for line in lines(&plan(2)).lines() {
         let alarms = session.feed(line).expect("a good line");

@@ -36,7 +36,7 @@ impl Alarm {
 
 /// The state of one message.
 #[derive(Clone, Copy, Debug, Default)]
-struct Known {
+struct MessageState {
     sends: u32,
     failed: bool,
     read: bool,
@@ -50,7 +50,7 @@ struct Known {
 /// The state of one key.
 #[derive(Debug, Default)]
 struct KeyWatch {
-    messages: FxHashMap<Value, Known>,
+    messages: FxHashMap<Value, MessageState>,
     /// In the order of their first appearance.
     order: VecDeque<Value>,
     by_offset: BTreeMap<i64, Value>,
@@ -68,7 +68,7 @@ pub(super) struct Watch {
 }
 
 /// The operation being checked, and its alarms.
-struct Look<'a> {
+struct OpCheck<'a> {
     builder: &'a Builder,
     op: &'a Op,
     alarms: &'a mut Vec<Alarm>,
@@ -76,7 +76,7 @@ struct Look<'a> {
     in_flight: Option<FxHashSet<(KeyId, Value)>>,
 }
 
-impl Look<'_> {
+impl OpCheck<'_> {
     fn is_being_sent(&mut self, key: KeyId, value: Value) -> bool {
         let builder = self.builder;
         let in_flight = self.in_flight.get_or_insert_with(|| builder.in_flight());
@@ -129,14 +129,14 @@ impl Watch {
         match op.function {
             Function::Assign | Function::Subscribe => self.assigned(history, op),
             Function::Send | Function::Poll | Function::Txn => {
-                let mut look = Look {
+                let mut check = OpCheck {
                     builder,
                     op,
                     alarms,
                     in_flight: None,
                 };
-                self.sent(&mut look);
-                self.polled(&mut look);
+                self.sent(&mut check);
+                self.polled(&mut check);
             }
             _ => {}
         }
@@ -155,31 +155,31 @@ impl Watch {
         }
     }
 
-    fn sent(&mut self, look: &mut Look) {
-        let (history, op) = (&look.builder.history, look.op);
+    fn sent(&mut self, check: &mut OpCheck) {
+        let (history, op) = (&check.builder.history, check.op);
         for run in history.runs_of(op, RunKind::Send) {
             for &record in history.records(run).iter().filter(|r| !r.value.is_null()) {
-                let known = self.know(run.key, record.value);
+                let known = self.state_of(run.key, record.value);
                 known.sends += 1;
                 let acknowledged = acknowledged(op, record);
                 known.failed |= op.outcome == Outcome::Fail && !acknowledged;
                 known.renewed |= history.renewed(op);
                 if std::mem::take(&mut known.twice) && !known.renewed {
-                    look.alarm(Kind::Duplicate, run.key, record.value);
+                    check.alarm(Kind::Duplicate, run.key, record.value);
                 }
-                let known = self.know(run.key, record.value);
+                let known = self.state_of(run.key, record.value);
                 if known.failed && known.read && known.sends == 1 {
-                    look.alarm(Kind::G1a, run.key, record.value);
+                    check.alarm(Kind::G1a, run.key, record.value);
                 }
                 if acknowledged && record.offset().is_some_and(|offset| offset >= 0) {
-                    self.place(look, run.key, record);
+                    self.place(check, run.key, record);
                 }
             }
         }
     }
 
-    fn polled(&mut self, look: &mut Look) {
-        let (history, op) = (&look.builder.history, look.op);
+    fn polled(&mut self, check: &mut OpCheck) {
+        let (history, op) = (&check.builder.history, check.op);
         let ok = op.outcome == Outcome::Ok;
         let rebalanced = |key| {
             let detail = history.detail(op);
@@ -194,12 +194,12 @@ impl Watch {
             for &record in history.records(run).iter().filter(|r| !r.value.is_null()) {
                 if record.offset >= 0 {
                     if last.is_some_and(|last| record.offset <= last) {
-                        look.alarm(Kind::NonmonotonicPoll, run.key, record.value);
+                        check.alarm(Kind::NonmonotonicPoll, run.key, record.value);
                     }
                     last = Some(record.offset);
-                    self.place(look, run.key, record);
+                    self.place(check, run.key, record);
                 }
-                self.read(look, run.key, record.value, ok);
+                self.read(check, run.key, record.value, ok);
             }
             if let Some(last) = last.filter(|_| ok) {
                 match known {
@@ -212,24 +212,24 @@ impl Watch {
     }
 
     /// Checks a polled message: it must have been sent, and its send must not have failed.
-    fn read(&mut self, look: &mut Look, key: KeyId, value: Value, ok: bool) {
+    fn read(&mut self, check: &mut OpCheck, key: KeyId, value: Value, ok: bool) {
         let forgotten = self.keys[key.at()].forgotten;
-        let known = self.know(key, value);
+        let known = self.state_of(key, value);
         known.read |= ok;
         let (failed, sends) = (known.failed, known.sends);
         if ok && failed && sends == 1 {
-            look.alarm(Kind::G1a, key, value);
+            check.alarm(Kind::G1a, key, value);
         }
-        if sends == 0 && !look.is_being_sent(key, value) {
+        if sends == 0 && !check.is_being_sent(key, value) {
             if forgotten {
                 self.unchecked += 1;
             } else {
-                look.alarm(Kind::UnwrittenRead, key, value);
+                check.alarm(Kind::UnwrittenRead, key, value);
             }
         }
     }
 
-    fn know(&mut self, key: KeyId, value: Value) -> &mut Known {
+    fn state_of(&mut self, key: KeyId, value: Value) -> &mut MessageState {
         let watch = &mut self.keys[key.at()];
         if !watch.messages.contains_key(&value) {
             watch.order.push_back(value);
@@ -249,20 +249,20 @@ impl Watch {
     }
 
     /// Records the message's offset, and checks it for conflicts.
-    fn place(&mut self, look: &mut Look, key: KeyId, record: Record) {
-        let known = self.know(key, record.value);
+    fn place(&mut self, check: &mut OpCheck, key: KeyId, record: Record) {
+        let known = self.state_of(key, record.value);
         let before = known.offset.replace(record.offset);
         if before.is_some_and(|before| before != record.offset) {
             // Only the send's completion shows whether the producer may have resent it.
             known.twice = known.sends == 0;
             if !known.twice && !known.renewed {
-                look.alarm(Kind::Duplicate, key, record.value);
+                check.alarm(Kind::Duplicate, key, record.value);
             }
         }
         let watch = &mut self.keys[key.at()];
         match watch.by_offset.get(&record.offset) {
             Some(&other) if other != record.value => {
-                look.alarm(Kind::InconsistentOffsets, key, record.value);
+                check.alarm(Kind::InconsistentOffsets, key, record.value);
             }
             Some(_) => {}
             None if watch.forgotten && record.offset <= watch.forgotten_up_to => {

@@ -34,13 +34,13 @@ fn the_story_of_a_vanished_message() {
         .expect("a story");
     assert_eq!((story.key.as_str(), story.offset), ("x", Some(1)));
     assert_eq!(story.whereabouts, Whereabouts::Replaced);
-    let told: Vec<_> = story
+    let pieces: Vec<_> = story
         .evidence
         .iter()
         .map(|piece| (piece.kind.as_str(), piece.present))
         .collect();
     assert_eq!(
-        told,
+        pieces,
         [
             ("watermark", None),
             ("sent", None),

@@ -141,12 +141,14 @@ fn offset_taken(facts: &Facts, subject: &Subject) -> bool {
 /// The replication factor from the run's settings, or else the number of brokers that responded.
 fn replicas(facts: &Facts, evidence: &Evidence) -> usize {
     let configured = facts.history.replication_factor();
-    let answered = || {
+    let responding = || {
         let answers = evidence.watermarks.iter().flat_map(|(_, key)| &key.answers);
-        let brokers: BTreeSet<_> = answers.filter_map(|answer| answer.sample.asked).collect();
+        let brokers: BTreeSet<_> = answers
+            .filter_map(|response| response.sample.asked)
+            .collect();
         brokers.len().max(1)
     };
-    configured.map_or_else(answered, |rf| usize::try_from(rf).unwrap_or(usize::MAX))
+    configured.map_or_else(responding, |rf| usize::try_from(rf).unwrap_or(usize::MAX))
 }
 
 /// A human-readable description.

@@ -49,7 +49,7 @@ pub fn picture(history: &History, kind: Kind, detail: &Json) -> Option<Scene> {
     let name = clip(history.keys().name(key), 60);
     let columns = epochs.iter().map(|&of| Column {
         label: format!("epoch {of}"),
-        asked: Some(of) == epoch || Some(of) == to_of(detail),
+        highlighted: Some(of) == epoch || Some(of) == to_of(detail),
     });
     let rows = shown.iter().map(|sample| Row {
         named: is_named(sample),

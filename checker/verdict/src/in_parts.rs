@@ -22,7 +22,7 @@ use crate::phrase::{grouped, phrase};
 use crate::{Conclusion, Criterion, Verdict, check};
 
 /// Anomalies that can only be decided on the whole history.
-const OF_THE_WHOLE: [Kind; 1] = [Kind::EmptyTransactionGraph];
+const WHOLE_HISTORY_ONLY: [Kind; 1] = [Kind::EmptyTransactionGraph];
 
 /// The share of the bound that a part fills, leaving room for keys larger than estimated.
 const FILLED: f64 = 0.85;
@@ -105,7 +105,7 @@ impl Sum {
         }
         let mut verdict = check(&history, options)?;
         let known = Kind::tagged(Tag::Keyless).filter(|_| self.parts > 0);
-        for kind in known.chain(OF_THE_WHOLE) {
+        for kind in known.chain(WHOLE_HISTORY_ONLY) {
             verdict.anomalies.remove(kind.name());
             verdict.allowed.remove(kind.name());
             verdict.totals.remove(kind.name());
@@ -132,7 +132,7 @@ impl Sum {
             other => other,
         };
         let gib = bound as f64 / (1u64 << 30) as f64;
-        let mut says = format!(
+        let mut caveat = format!(
             "the history does not fit into {gib:.2} GiB of memory (--memory): its {} keys were \
              checked in {} parts, and what spans keys of two parts was not looked for: {}",
             self.keys,
@@ -151,7 +151,7 @@ impl Sum {
                     0 => String::new(),
                     more => format!(" (and {more} more)"),
                 };
-                says += &format!("; key {first}{more} was not checked: it {why}");
+                caveat += &format!("; key {first}{more} was not checked: it {why}");
             }
         }
         if options.model == Model::ListAppend {
@@ -162,8 +162,8 @@ impl Sum {
             verdict.not = weakest.into_iter().map(str::to_owned).collect();
             verdict.also_not = stronger.into_iter().map(str::to_owned).collect();
         }
-        verdict.sentence = sentence(&verdict, options.model, &says);
-        verdict.notes.push(format!("{}.", capitalised(&says)));
+        verdict.sentence = sentence(&verdict, options.model, &caveat);
+        verdict.notes.push(format!("{}.", capitalised(&caveat)));
         verdict
     }
 }
@@ -202,20 +202,20 @@ fn found(verdict: &Verdict, model: Model) -> Vec<String> {
     lost.into_iter().chain(others).collect()
 }
 
-fn sentence(verdict: &Verdict, model: Model, says: &str) -> String {
+fn sentence(verdict: &Verdict, model: Model, caveat: &str) -> String {
     let found = found(verdict, model);
     match verdict.verdict {
-        Conclusion::Invalid => format!("Invalid: {}; {says}.", found.join(", ")),
+        Conclusion::Invalid => format!("Invalid: {}; {caveat}.", found.join(", ")),
         Conclusion::Stalled => format!(
-            "Stalled: nothing is proven lost, but {}; {says}.",
+            "Stalled: nothing is proven lost, but {}; {caveat}.",
             found.join(", ")
         ),
         Conclusion::Infrastructure => verdict.sentence.clone(),
         Conclusion::Vacuous => {
-            format!("Vacuous: what the run was to exercise did not happen; {says}.")
+            format!("Vacuous: what the run was to exercise did not happen; {caveat}.")
         }
         Conclusion::Unknown | Conclusion::Valid => {
-            format!("Unknown: nothing wrong was found, but {says}.")
+            format!("Unknown: nothing wrong was found, but {caveat}.")
         }
     }
 }

@@ -8,45 +8,45 @@ use serde_json::Value as Json;
 
 use crate::Counts;
 use crate::faults::Fault;
-use crate::sentence::is_grave;
+use crate::sentence::is_severe;
 
 /// The maximum number of incomplete reads that the sentence mentions.
-const SHORTFALLS_TOLD: usize = 2;
+const SHORTFALLS_LISTED: usize = 2;
 
 /// A run that did not finish.
-pub(super) struct CutShort {
+pub(super) struct Unfinished {
     /// How far it got.
-    pub says: String,
+    pub reason: String,
     /// The run was stopped from outside, so unmet criteria and unread messages do not count.
     pub excuses: bool,
 }
 
 /// Detects a run that was interrupted, or made fewer full reads than its `config` announces.
-pub(super) fn cut_short(
+pub(super) fn unfinished(
     history: &History,
     faults: &[Fault],
     counts: &Counts,
     findings: &Findings,
-) -> Option<CutShort> {
-    let promised = |what: &str| history.config.get(what).and_then(Json::as_u64);
+) -> Option<Unfinished> {
+    let announced = |what: &str| history.config.get(what).and_then(Json::as_u64);
     let mut phases = history.phases.iter();
     if let Some(phase) = phases.find(|phase| phase.name == "interrupted") {
         let seconds = phase.at.time.max(0) as f64 / 1e9;
-        let mut says = format!("the run was interrupted after {seconds:.1} s");
-        if let Some(scheduled) = promised("faults").filter(|n| *n > 0) {
-            says += &format!(", with {} of {scheduled} faults begun", faults.len());
+        let mut reason = format!("the run was interrupted after {seconds:.1} s");
+        if let Some(scheduled) = announced("faults").filter(|n| *n > 0) {
+            reason += &format!(", with {} of {scheduled} faults begun", faults.len());
         }
-        says += match findings.allowed().any(|(kind, _)| is_grave(kind)) {
+        reason += match findings.allowed().any(|(kind, _)| is_severe(kind)) {
             true => "; up to there nothing was found that these settings do not allow",
             false => "; up to there nothing was lost, duplicated, reordered or invented",
         };
         let excuses = true;
-        return Some(CutShort { says, excuses });
+        return Some(Unfinished { reason, excuses });
     }
     if history.is_unfinished() && !history.truncated {
         let during = history.phases.last().map_or("setup", |phase| &phase.name);
-        return Some(CutShort {
-            says: format!(
+        return Some(Unfinished {
+            reason: format!(
                 "the history ends in the phase `{}`, so the harness was killed or is still running",
                 clip(during, 60)
             ),
@@ -54,10 +54,10 @@ pub(super) fn cut_short(
         });
     }
     // Without an acknowledgement there is nothing to read, so the harness makes no full read.
-    let passes = promised("passes").filter(|_| counts.acknowledged > 0 || history.truncated);
-    let passes = passes.filter(|promised| counts.passes < *promised)?;
+    let passes = announced("passes").filter(|_| counts.acknowledged > 0 || history.truncated);
+    let passes = passes.filter(|announced| counts.passes < *announced)?;
     let made = counts.passes;
-    let says = match (history.truncated, shortfalls(history)) {
+    let reason = match (history.truncated, shortfalls(history)) {
         (true, _) => format!(
             "the history ends in a half-written line, after {made} of {passes} complete passes"
         ),
@@ -70,18 +70,18 @@ pub(super) fn cut_short(
         }
     };
     let excuses = history.truncated;
-    Some(CutShort { says, excuses })
+    Some(Unfinished { reason, excuses })
 }
 
 /// Detects a file truncated before all messages were read, in a run that announced no full reads.
-pub(super) fn broken_off(history: &History, findings: &Findings) -> Option<CutShort> {
+pub(super) fn truncated_history(history: &History, findings: &Findings) -> Option<Unfinished> {
     let unseen = findings.get(Kind::Unseen).filter(|_| history.truncated)?;
     let (left, noun) = match unseen.total {
         1 => ("1".to_owned(), "message"),
         more => (more.to_string(), "messages"),
     };
-    Some(CutShort {
-        says: format!(
+    Some(Unfinished {
+        reason: format!(
             "the history ends in a half-written line, before {left} acknowledged {noun} had been read"
         ),
         excuses: true,
@@ -90,21 +90,22 @@ pub(super) fn broken_off(history: &History, findings: &Findings) -> Option<CutSh
 
 /// The first few distinct error messages of incomplete reads.
 fn shortfalls(history: &History) -> Vec<String> {
-    let mut told: Vec<String> = Vec::new();
+    let mut messages: Vec<String> = Vec::new();
     for drain in &history.drains {
         let detail = history.detail(history.op(drain.op));
         let error = detail.and_then(|detail| detail.error.as_ref());
         let message = error.and_then(|error| error.get("message")?.as_str());
-        if let Some(message) = message.filter(|&message| !told.iter().any(|one| one == message)) {
-            told.push(message.to_owned());
+        if let Some(message) = message.filter(|&message| !messages.iter().any(|one| one == message))
+        {
+            messages.push(message.to_owned());
         }
     }
-    let more = told.len().saturating_sub(SHORTFALLS_TOLD);
+    let more = messages.len().saturating_sub(SHORTFALLS_LISTED);
     if more > 0 {
-        told.truncate(SHORTFALLS_TOLD);
-        told.push(format!("and {more} more readers had the like"));
+        messages.truncate(SHORTFALLS_LISTED);
+        messages.push(format!("and {more} more readers had the like"));
     }
-    told
+    messages
 }
 
 #[cfg(test)]
@@ -117,7 +118,7 @@ mod tests {
     use checker_history::read::read_from;
 
     #[test]
-    fn a_pass_that_met_its_end_early_says_where_and_why() {
+    fn an_incomplete_read_is_reported_with_its_offset_and_cause() {
         let drain = |process: u32, to: u32, error: &str| {
             let reads: String = (0..to).map(|at| format!("[{at},{at}],")).collect();
             let reads = reads.trim_end_matches(',');

@@ -92,7 +92,7 @@ pub(super) fn named(history: &History, detail: &Json, witness: &Witness) -> Vec<
 }
 
 /// The search's budget, roughly in operations analysed.
-const EFFORT: usize = 20_000_000;
+const BUDGET: usize = 20_000_000;
 
 /// With at most this many operations, smaller subsets are tried exhaustively, up to [`CHOICES`] of
 /// each size.
@@ -127,7 +127,7 @@ pub fn find(
         forbidden,
         polls_of: polls_of_passes(history),
         returned: FxHashMap::default(),
-        effort: EFFORT,
+        budget: BUDGET,
     };
     Ok(search.run())
 }
@@ -144,13 +144,13 @@ struct Search<'h> {
     polls_of: FxHashMap<OpId, Vec<OpId>>,
     /// For each message, the (full read, poll) pairs that returned it.
     returned: FxHashMap<Message, Vec<(OpId, OpId)>>,
-    effort: usize,
+    budget: usize,
 }
 
 impl Search<'_> {
     fn run(&mut self) -> Witness {
         let (around, mut part) = self.first();
-        let mut minimal = self.leave_out(&mut part, |part| &mut part.operations);
+        let mut minimal = self.shrink_list(&mut part, |part| &mut part.operations);
         if minimal && around.len() <= FEW {
             self.try_smaller(&around, &mut part);
         }
@@ -158,11 +158,11 @@ impl Search<'_> {
             if part.messages.is_none() {
                 self.keep_messages_of(&mut part);
             }
-            minimal &= self.leave_out(&mut part, |part| part.messages.get_or_insert_default());
+            minimal &= self.shrink_list(&mut part, |part| part.messages.get_or_insert_default());
             // Some operations were needed only for messages that are now removed.
-            minimal &= self.leave_out(&mut part, |part| &mut part.operations);
+            minimal &= self.shrink_list(&mut part, |part| &mut part.operations);
         }
-        minimal &= self.leave_out(&mut part, |part| &mut part.faults);
+        minimal &= self.shrink_list(&mut part, |part| &mut part.faults);
         Witness {
             operations: self.with_polls(&part),
             minimal,
@@ -239,7 +239,7 @@ impl Search<'_> {
         let ops = operations.iter().map(|&id| history.op(id));
         let runs = ops.flat_map(|op| history.runs(op));
         let runs = runs.filter(|run| matches!(run.kind, RunKind::Send | RunKind::Poll));
-        let told = runs.flat_map(|run| {
+        let carried = runs.flat_map(|run| {
             let records = history.records(run).iter();
             records.map(|record| (run.key, record.value))
         });
@@ -249,14 +249,14 @@ impl Search<'_> {
             let records = audit.records.iter();
             records.map(|record| (audit.key, record.value))
         });
-        told.chain(held).collect()
+        carried.chain(held).collect()
     }
 
     /// The operations that carry one of these messages, or no message at all.
     fn about(&self, operations: &[OpId], messages: &[Message]) -> Vec<OpId> {
         let wanted: FxHashSet<&Message> = messages.iter().collect();
         let ops = operations.iter().copied();
-        let told = ops.filter(|&id| {
+        let relevant = ops.filter(|&id| {
             let mut runs = self.history.runs(self.history.op(id)).iter();
             let mut any = false;
             let wanted = runs.any(|run| {
@@ -267,7 +267,7 @@ impl Search<'_> {
             });
             wanted || !any
         });
-        told.collect()
+        relevant.collect()
     }
 
     /// Lists the remaining messages explicitly, so that they can be removed.
@@ -305,7 +305,7 @@ impl Search<'_> {
         let operations = self.with_polls(part);
         let messages = part.messages.as_ref().map_or(0, Vec::len);
         let cost = operations.len() + messages + 100;
-        self.effort = self.effort.saturating_sub(cost);
+        self.budget = self.budget.saturating_sub(cost);
         let part = part.cut(self.history, &operations);
         let is_it = |(kind, found): (Kind, &checker_analysis::Found)| {
             kind == self.kind && found.listed.iter().any(|one| same(self.finding, one))
@@ -330,13 +330,13 @@ impl Search<'_> {
 
     /// Removes as much as possible from one of a part's lists. Returns `false` if the budget ran
     /// out.
-    fn leave_out<T>(&mut self, part: &mut Part, list: fn(&mut Part) -> &mut Vec<T>) -> bool {
+    fn shrink_list<T>(&mut self, part: &mut Part, list: fn(&mut Part) -> &mut Vec<T>) -> bool {
         let mut size = list(part).len().div_ceil(2).max(1);
         loop {
             let mut smaller = false;
             let mut from = list(part).len();
             while from > 0 {
-                if self.effort == 0 {
+                if self.budget == 0 {
                     return false;
                 }
                 let to = from.min(list(part).len());
@@ -360,7 +360,7 @@ impl Search<'_> {
     fn try_smaller(&mut self, around: &[OpId], part: &mut Part) {
         for size in 0..part.operations.len() {
             for (tried, choice) in choices(around.len(), size).enumerate() {
-                if tried >= CHOICES || self.effort == 0 {
+                if tried >= CHOICES || self.budget == 0 {
                     return;
                 }
                 let chosen = Part {
@@ -404,8 +404,8 @@ impl Search<'_> {
         let named = points_at(&detail);
         let keys = self.keys(&detail);
         let values = self.values(&detail);
-        let speak = match level >= Level::SameKeys {
-            true => self.speaking_of(&keys),
+        let observers = match level >= Level::SameKeys {
+            true => self.observing(&keys),
             false => FxHashSet::default(),
         };
         let ops = self.history.iter().filter(|&(id, op)| {
@@ -421,20 +421,21 @@ impl Search<'_> {
                         of_key && records.any(|record| values.contains(&record.value))
                     })
                 || level >= Level::SameKeys
-                    && (runs.any(|run| keys.contains(&run.key)) || speak.contains(&id))
+                    && (runs.any(|run| keys.contains(&run.key)) || observers.contains(&id))
                 || level >= Level::SameKeys && op.function == Function::Crash
         });
         ops.map(|(id, _)| id).collect()
     }
 
     /// Samples, full reads, audits and offset operations on these keys.
-    fn speaking_of(&self, keys: &[KeyId]) -> FxHashSet<OpId> {
+    fn observing(&self, keys: &[KeyId]) -> FxHashSet<OpId> {
         let history = self.history;
         let samples = history.samples.iter().map(|one| (one.op, one.key));
         let drains = history.drains.iter().map(|one| (one.op, one.key));
         let audits = history.audits.iter().map(|one| (one.op, one.key));
         let offsets = history.group_offsets.iter();
-        let offsets = offsets.flat_map(|told| told.offsets.iter().map(|&(key, _)| (told.op, key)));
+        let offsets =
+            offsets.flat_map(|entry| entry.offsets.iter().map(|&(key, _)| (entry.op, key)));
         let all = samples.chain(drains).chain(audits).chain(offsets);
         all.filter(|(_, key)| keys.contains(key))
             .map(|(op, _)| op)

@@ -76,11 +76,14 @@ fn compare(seed: u64, model: Model, share: u64) -> usize {
     let parts = parts.expect("half of it holds any key");
     assert_ne!(parts.verdict, Conclusion::Valid);
     assert!(parts.sentence.contains("--memory"), "{}", parts.sentence);
-    let said = &parts.sentence;
-    assert_eq!(whole.counts.ops, parts.counts.ops, "seed {seed}: {said}");
+    let sentence = &parts.sentence;
+    assert_eq!(
+        whole.counts.ops, parts.counts.ops,
+        "seed {seed}: {sentence}"
+    );
     assert_eq!(
         whole.counts.acknowledged, parts.counts.acknowledged,
-        "seed {seed}: {said}"
+        "seed {seed}: {sentence}"
     );
     assert_eq!(whole.counts.polled, parts.counts.polled);
     // A lower bound: a part has less information about each process's progress.

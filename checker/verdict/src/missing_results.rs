@@ -5,7 +5,7 @@ use checker_base::text::plural;
 use checker_history::History;
 
 /// The reason for an unknown verdict, if the history has such polls.
-pub(super) fn untold(history: &History) -> Option<String> {
+pub(super) fn missing_results(history: &History) -> Option<String> {
     if history.untold == 0 {
         return None;
     }
@@ -23,7 +23,7 @@ pub(super) fn untold(history: &History) -> Option<String> {
 }
 
 /// A note on how to fix such a history.
-pub(super) fn mend(history: &History) -> Option<String> {
+pub(super) fn fix_hint(history: &History) -> Option<String> {
     (history.untold > 0).then(|| {
         "Jepsen writes operations with further fields to history.edn as they were asked for, and \
          what they returned to history.txt alone: put the run's history.txt beside its \
