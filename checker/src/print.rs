@@ -1,5 +1,5 @@
-//! Verdicts and profiles for people: the sentence first, then what stands behind it. Whatever comes
-//! from a history is put on one line, in which nothing acts on a terminal.
+//! Formats verdicts and profiles for the terminal: the sentence first, then the evidence. Text from
+//! a history is put on one line, with control characters escaped.
 
 use std::fmt::Write;
 
@@ -13,26 +13,26 @@ use checker::report::text::visible;
 use checker::verdict::Evidence;
 use checker::verdict::profile::{PROTOCOL, Profile};
 
-/// Stories shown; `--json` has more.
+/// The number of stories printed; `--json` has more.
 const STORIES_SHOWN: usize = 3;
 
-/// A text of a history on one line.
+/// Escapes text from a history and puts it on one line.
 fn plain(text: &str) -> String {
     visible(text).replace(['\n', '\t'], " ")
 }
 
-/// The verdict; `explain` gives the command that explains a finding, if there is one.
+/// Formats a verdict. `explain` returns the command that explains a finding, if there is one.
 pub fn verdict(verdict: &Verdict, explain: impl Fn(&str) -> Option<String>) -> String {
     let mut text = format!("{}\n", plain(&verdict.sentence));
     if !verdict.anomalies.is_empty() {
         text += "\nFound, and forbidden by the profile `";
         text += &format!("{}`:\n", verdict.profile);
-        for name in by_gravity(&verdict.anomalies) {
+        for name in by_severity(&verdict.anomalies) {
             let total = total(verdict, name);
             let clause = verdict.clauses.get(name).map_or("", String::as_str);
             line(&mut text, name, total, clause);
         }
-        let first = by_gravity(&verdict.anomalies)[0];
+        let first = by_severity(&verdict.anomalies)[0];
         if let Some(command) = explain(&format!("{first}/1")) {
             write_line(
                 &mut text,
@@ -42,7 +42,7 @@ pub fn verdict(verdict: &Verdict, explain: impl Fn(&str) -> Option<String>) -> S
     }
     if !verdict.allowed.is_empty() {
         let clause = |name: &&str| verdict.clauses.get(*name).map_or("", String::as_str);
-        let names = by_gravity(&verdict.allowed).into_iter();
+        let names = by_severity(&verdict.allowed).into_iter();
         let (protocols, others): (Vec<_>, Vec<_>) =
             names.partition(|name| clause(name).starts_with(PROTOCOL));
         for (title, names) in [
@@ -78,19 +78,19 @@ pub fn verdict(verdict: &Verdict, explain: impl Fn(&str) -> Option<String>) -> S
         }
     }
     write_line(&mut text, &format!("\n{}", counted(verdict)));
-    // What the sentence says is not said again.
-    let said = |note: &str| {
+    // Skip notes that the sentence already contains.
+    let in_sentence = |note: &str| {
         let mut letters = note.trim_end_matches('.').chars();
         letters.next();
         verdict.sentence.contains(letters.as_str())
     };
-    for note in verdict.notes.iter().filter(|note| !said(note)) {
+    for note in verdict.notes.iter().filter(|note| !in_sentence(note)) {
         write_line(&mut text, &plain(note));
     }
     text
 }
 
-/// How much there was of everything.
+/// Formats the totals.
 fn counted(verdict: &Verdict) -> String {
     let counts = &verdict.counts;
     let events = if counts.ops == 1 { "event" } else { "events" };
@@ -108,7 +108,7 @@ fn counted(verdict: &Verdict) -> String {
     text + &format!("; profile `{}`", verdict.profile)
 }
 
-/// What one says again and again without anybody between is told once.
+/// Formats evidence, collapsing consecutive identical entries.
 fn evidence(text: &mut String, evidence: &[Evidence]) {
     for same in evidence.chunk_by(|a, b| (&a.actor, &a.says) == (&b.actor, &b.says)) {
         let (first, last) = (&same[0], &same[same.len() - 1]);
@@ -129,66 +129,70 @@ fn evidence(text: &mut String, evidence: &[Evidence]) {
     }
 }
 
-/// A finding, explained.
-pub fn explanation(told: &Explanation) -> String {
-    let (name, number, total) = (&told.anomaly, told.number, told.total);
-    let verb = if told.allowed { "allowed" } else { "forbidden" };
+/// Formats the explanation of a finding.
+pub fn explanation(result: &Explanation) -> String {
+    let (name, number, total) = (&result.anomaly, result.number, result.total);
+    let verb = if result.allowed {
+        "allowed"
+    } else {
+        "forbidden"
+    };
     let mut text = format!(
         "{name}, {number} of {total}; {verb} by `{}`:\n",
-        told.profile
+        result.profile
     );
     write_line(
         &mut text,
-        &format!("{}\n\n{}\n", told.clause, plain(&told.sentence)),
+        &format!("{}\n\n{}\n", result.clause, plain(&result.sentence)),
     );
-    for (at, step) in (1..).zip(&told.steps) {
+    for (at, step) in (1..).zip(&result.steps) {
         write_line(&mut text, &format!("  {at}. {}", plain(&step.says)));
     }
-    let witness = told.witness.iter().take(WITNESS_SHOWN);
+    let witness = result.witness.iter().take(WITNESS_SHOWN);
     let mut witness: Vec<String> = witness.map(i64::to_string).collect();
-    let more = told.witness.len() - witness.len();
+    let more = result.witness.len() - witness.len();
     if more > 0 {
         witness.push(format!("and {more} more"));
     }
     if !witness.is_empty() {
-        let few = match told.witness_is_minimal {
+        let few = match result.witness_is_minimal {
             true => "The fewest operations that show it",
             false => "Operations that show it (the search for fewer was given up)",
         };
         write_line(&mut text, &format!("\n{few}: {}.", witness.join(", ")));
     }
-    if !told.evidence.is_empty() {
+    if !result.evidence.is_empty() {
         text += "\nWhat is known of the message:\n";
-        evidence(&mut text, &told.evidence);
+        evidence(&mut text, &result.evidence);
     }
-    // The polls of a complete pass are many, and no step names them.
+    // Skip the many polls of a full read, which no step refers to.
     let in_steps = |one: &&Operation| {
-        let mut steps = told.steps.iter();
+        let mut steps = result.steps.iter();
         steps.any(|step| step.operations.contains(&one.index))
     };
-    operations(&mut text, told.operations.iter().filter(in_steps));
+    operations(&mut text, result.operations.iter().filter(in_steps));
     text
 }
 
-/// A message's story.
-pub fn trace(told: &Trace) -> String {
-    let mut text = format!("{}\n\n", plain(&told.story.sentence));
-    evidence(&mut text, &told.story.evidence);
-    match told.findings.is_empty() {
+/// Formats a message's story.
+pub fn trace(result: &Trace) -> String {
+    let mut text = format!("{}\n\n", plain(&result.story.sentence));
+    evidence(&mut text, &result.story.evidence);
+    match result.findings.is_empty() {
         true => text += "\nNo finding is about it.\n",
         false => write_line(
             &mut text,
-            &format!("\nFindings: {}", told.findings.join(", ")),
+            &format!("\nFindings: {}", result.findings.join(", ")),
         ),
     }
-    operations(&mut text, told.operations.iter());
+    operations(&mut text, result.operations.iter());
     text
 }
 
-/// Messages listed that a consumer was given more than once; `--json` has all.
+/// The number of redelivered messages printed; `--json` has all.
 const AGAIN_SHOWN: usize = 20;
 
-/// How often consumers were given messages.
+/// Formats how often messages were delivered to consumers.
 pub fn consume_counts(counts: &ConsumeCounts) -> String {
     if counts.distribution.is_empty() {
         return "Nobody who had subscribed was given a message.\n".to_owned();
@@ -213,13 +217,13 @@ pub fn consume_counts(counts: &ConsumeCounts) -> String {
     text
 }
 
-/// Operations of a witness whose numbers are shown; `--json` has all.
+/// The number of a witness's operation indexes printed; `--json` has all.
 const WITNESS_SHOWN: usize = 20;
 
 /// Characters of an operation's value that are shown; `--json` has all.
 const VALUE_SHOWN: usize = 200;
 
-/// Operations as they were recorded, but for very long values.
+/// Formats operations as recorded, truncating very long values.
 fn operations<'a>(text: &mut String, operations: impl Iterator<Item = &'a Operation>) {
     for (at, operation) in operations.enumerate() {
         if at == 0 {
@@ -248,7 +252,7 @@ fn operations<'a>(text: &mut String, operations: impl Iterator<Item = &'a Operat
     }
 }
 
-fn by_gravity(found: &serde_json::Map<String, Json>) -> Vec<&str> {
+fn by_severity(found: &serde_json::Map<String, Json>) -> Vec<&str> {
     let mut names: Vec<&str> = found.keys().map(String::as_str).collect();
     names.sort_by_key(|name| Kind::named(name));
     names
@@ -269,7 +273,7 @@ fn write_line(text: &mut String, line: &str) {
     writeln!(text, "{line}").expect("writing to a string cannot fail");
 }
 
-/// Profiles as tables.
+/// Formats profiles as tables.
 pub fn profiles(profiles: &[&Profile]) -> String {
     let mut text = String::new();
     for profile in profiles {
@@ -291,7 +295,7 @@ pub fn profiles(profiles: &[&Profile]) -> String {
     text
 }
 
-/// Which profile holds where nobody names one (`Profile::fitting`).
+/// Describes how the default profile is chosen (`Profile::fitting`).
 const CHOSEN: &str = "\
 Without --profile the settings in the history's `config` choose: its `profile`, else `acks` 0
 at-most-once, `acks` 1 acks1, and else safe. The others must be asked for.

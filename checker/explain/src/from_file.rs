@@ -1,5 +1,5 @@
-//! Findings and messages of a history file, also where it does not fit into memory: then the one
-//! key that it is about is read alone.
+//! Explains findings and traces messages from a history file. If the file does not fit into memory,
+//! only the relevant key is read.
 
 use std::path::Path;
 
@@ -14,11 +14,11 @@ use serde_json::{Map, Value as Json};
 
 use crate::{Explanation, Name, Trace, explain, trace};
 
-/// Explains one finding of a check of this file with these options, as [`explain`].
+/// Like [`explain`], for a history file.
 ///
 /// # Errors
-/// As [`explain`], and those of reading the file; [`CheckError::Usage`] also where the file does
-/// not fit into memory ([`Options::memory`]) and the finding is not about one key that does.
+/// As [`explain`], and read errors. Also [`CheckError::Usage`] if the file does not fit into memory
+/// ([`Options::memory`]) and the finding is not about one key that does.
 pub fn explain_path(
     path: &Path,
     options: &Options,
@@ -45,7 +45,7 @@ pub fn explain_path(
     let key = detail.get("key").map(in_words);
     let key = key.ok_or_else(|| too_large(&format!("this {what} is not about one key")))?;
     let history = of_key(path, &options, &key)?;
-    // Among those of its key it has another number.
+    // The finding has a different number within its key.
     let alone = check(&history, &options)?;
     let at = listed(&alone, what).iter().position(|one| one == detail);
     let at = at.ok_or_else(|| too_large(&format!("key {key} alone does not show this {what}")))?;
@@ -53,17 +53,21 @@ pub fn explain_path(
         kind: name.kind,
         number: at as u64 + 1,
     };
-    let mut told = explain(&history, &options, &name_there)?;
-    told.number = name.number;
-    told.total = verdict.totals.get(what).copied().unwrap_or(told.total);
-    Ok(told)
+    let mut explanation = explain(&history, &options, &name_there)?;
+    explanation.number = name.number;
+    explanation.total = verdict
+        .totals
+        .get(what)
+        .copied()
+        .unwrap_or(explanation.total);
+    Ok(explanation)
 }
 
-/// Traces a message of this file, as [`trace`].
+/// Like [`trace`], for a history file.
 ///
 /// # Errors
-/// As [`trace`], and those of reading the file; [`CheckError::Usage`] also where not even the
-/// message's key fits into memory.
+/// As [`trace`], and read errors. Also [`CheckError::Usage`] if not even the message's key fits
+/// into memory.
 pub fn trace_path(
     path: &Path,
     options: &Options,
@@ -86,7 +90,7 @@ fn whole(path: &Path, options: &Options) -> Result<Option<History>, CheckError> 
     Ok(selection.whole().then_some(history))
 }
 
-/// What the file says of one key.
+/// Reads only one key's history.
 fn of_key(path: &Path, options: &Options, key: &str) -> Result<History, CheckError> {
     let wanted = FxHashSet::from_iter([key.to_owned()]);
     let (history, selection) = read_part(path, Selection::new(bound(options), Some(wanted)))?;
@@ -102,7 +106,7 @@ fn too_large(why: &str) -> CheckError {
     ))
 }
 
-/// What a verdict lists of a type, in the order of its numbers.
+/// A verdict's findings of one type, in the order in which they are numbered.
 fn listed<'v>(verdict: &'v Verdict, name: &str) -> Vec<&'v Json> {
     let of = |found: &'v Map<String, Json>| found.get(name).and_then(Json::as_array);
     let all = [&verdict.anomalies, &verdict.allowed].into_iter();
@@ -137,25 +141,29 @@ mod tests {
         };
         assert!(super::whole(path, &tight).expect("readable").is_none());
         let name: Name = "lost-write/2".parse().expect("a name");
-        let told = explain_path(path, &tight, &name).expect("it is about one key");
+        let explanation = explain_path(path, &tight, &name).expect("it is about one key");
         let total = check(&whole, &Options::default())
             .expect("a verdict")
             .totals["lost-write"];
-        assert_eq!((told.number, told.total), (2, total));
-        // The same finding has the same explanation in the whole.
+        assert_eq!((explanation.number, explanation.total), (2, total));
+        // The finding has the same explanation in the whole history.
         let same = (1..=total).find_map(|number| {
             let name = Name {
                 number,
                 ..name.clone()
             };
-            let told_there = explain(&whole, &Options::default(), &name).expect("it is there");
-            (told_there.detail == told.detail).then_some(told_there)
+            let explanation_there =
+                explain(&whole, &Options::default(), &name).expect("it is there");
+            (explanation_there.detail == explanation.detail).then_some(explanation_there)
         });
         let same = same.expect("the whole shows it too");
-        assert_eq!((same.sentence, same.witness), (told.sentence, told.witness));
+        assert_eq!(
+            (same.sentence, same.witness),
+            (explanation.sentence, explanation.witness)
+        );
         let (key, value) = (
-            in_words(&told.detail["key"]),
-            told.detail["value"].to_string(),
+            in_words(&explanation.detail["key"]),
+            explanation.detail["value"].to_string(),
         );
         let story = trace_path(path, &tight, &key, &value).expect("it was sent");
         let known = trace(&whole, &Options::default(), &key, &value).expect("it was sent");

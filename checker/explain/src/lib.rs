@@ -1,13 +1,12 @@
-//! Explanations: one finding, step by step, with the operations behind it and a picture; and the
-//! whole story of one message.
+//! Explains one finding step by step, with its operations and a picture, or traces one message.
 //!
-//! `checker explain DIR lost-write/3` and `checker trace DIR --key K --value V` print what is put
-//! together here. Nothing is judged anew: a finding is explained out of the same history, by the
-//! same options, that found it.
+//! `checker explain DIR lost-write/3` and `checker trace DIR --key K --value V` print these
+//! results. There is no separate analysis: a finding is explained from the same history and options
+//! that found it.
 
-mod answers;
 mod cells;
 mod cycle;
+mod epochs;
 mod from_file;
 mod lists;
 mod observed;
@@ -16,7 +15,7 @@ mod order;
 mod passes;
 mod recovery;
 mod shapes;
-mod smallest;
+mod shrink;
 mod steps;
 mod table;
 mod topics;
@@ -39,7 +38,7 @@ use operations::Operations;
 use order::Subject;
 
 pub use from_file::{explain_path, trace_path};
-pub use smallest::Witness;
+pub use shrink::Witness;
 pub use trace::{Trace, trace};
 
 pub use operations::Operation;
@@ -73,47 +72,47 @@ impl std::str::FromStr for Name {
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Step {
-    /// In words.
+    /// A human-readable description.
     pub says: String,
-    /// The operations that it speaks of, by index.
+    /// The operations that it refers to, by index.
     pub operations: Vec<i64>,
 }
 
-/// A finding, explained.
+/// The explanation of a finding.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Explanation {
     /// Its type.
     pub anomaly: String,
-    /// Which of its type, from 1.
+    /// Its number among the findings of its type, from 1.
     pub number: u64,
-    /// Of how many.
+    /// The number of findings of its type.
     pub total: u64,
     /// Whether the profile allows it.
     pub allowed: bool,
-    /// The profile, or the consistency models that had to hold.
+    /// The profile, or the required consistency models.
     pub profile: String,
-    /// The clause that it breaks, or that allows it.
+    /// The clause that it violates, or that allows it.
     pub clause: String,
-    /// In one sentence.
+    /// A one-sentence summary.
     pub sentence: String,
-    /// Step by step.
+    /// The steps.
     pub steps: Vec<Step>,
     /// The operations named, in order, and those of the witness.
     pub operations: Vec<Operation>,
-    /// The fewest operations that show it by themselves, by index.
+    /// The smallest set of operations that reproduces the finding, by index.
     pub witness: Vec<i64>,
-    /// No fewer do; not so only where the search for them was given up.
+    /// False only if the search for a smaller witness was abandoned.
     pub witness_is_minimal: bool,
-    /// What is known of the message over time, where it is about one that is missing.
+    /// The message's timeline, if the finding is about a missing message.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub evidence: Vec<Evidence>,
-    /// The detail as the verdict has it.
+    /// The finding's details, as in the verdict.
     pub detail: Json,
     /// The cycle, or offsets by operation.
     #[serde(skip)]
     pub picture: Scene,
-    /// The history of the witness alone: a check of it has the same finding.
+    /// The witness as a history. Checking it gives the same finding.
     #[serde(skip)]
     pub part: History,
 }
@@ -121,13 +120,14 @@ pub struct Explanation {
 /// Explains one finding of a check with these options.
 ///
 /// # Errors
-/// [`CheckError::Usage`] where there is no such finding, or an option names what does not exist.
+/// [`CheckError::Usage`] if there is no such finding, or an option names something that does not
+/// exist.
 pub fn explain(
     history: &History,
     options: &Options,
     name: &Name,
 ) -> Result<Explanation, CheckError> {
-    // As many are kept as it takes to get to this one.
+    // Keep enough findings to include the requested one.
     let options = Options {
         limit: usize::try_from(name.number)
             .unwrap_or(usize::MAX)
@@ -142,25 +142,25 @@ pub fn explain(
         found.allowed &= checker_verdict::lists::under_every_model(name.kind).is_none();
         let clause = checker_verdict::lists::clause(name.kind, &demand);
         let about = (name.kind, found.finding, !found.allowed);
-        let material = Material {
+        let material = Inputs {
             history,
             facts: None,
             story: None,
-            witness: smallest::find(history, &options, Dialect::Own, about)?,
+            witness: shrink::find(history, &options, Dialect::Own, about)?,
         };
         return Ok(material.explanation(name, &found, demand.named(", "), clause));
     }
     let applied = AppliedProfile::new(history, &options)?;
     let facts = Facts::judged_by(history, &applied);
     let (findings, evidence) = checker_analysis::run(&facts, &applied, &options);
-    let takes_writes = !options.ww_deps && name.kind.name().starts_with("G0");
-    let found = pick(&findings, name, takes_writes)?;
+    let needs_ww_deps = !options.ww_deps && name.kind.name().starts_with("G0");
+    let found = pick(&findings, name, needs_ww_deps)?;
     let clause = applied.explain(name.kind, found.allowed);
     let about = (name.kind, found.finding, !found.allowed);
-    let material = Material {
+    let material = Inputs {
         history,
         facts: Some(&facts),
-        witness: smallest::find(history, &options, facts.dialect, about)?,
+        witness: shrink::find(history, &options, facts.dialect, about)?,
         story: trace::of_finding(&facts, &findings, &evidence, name.kind, found.finding),
     };
     Ok(material.explanation(name, &found, applied.profile.name.to_owned(), clause))
@@ -173,12 +173,12 @@ struct Picked<'f> {
     allowed: bool,
 }
 
-/// Forbidden ones come first, then those that the profile allows. `takes_writes`: none can be found
-/// without write dependencies, which nobody asked for.
+/// Selects a finding; forbidden ones are numbered before allowed ones. `needs_ww_deps` means that
+/// this type cannot be found because `--ww-deps` is off.
 fn pick<'f>(
     findings: &'f Findings,
     name: &Name,
-    takes_writes: bool,
+    needs_ww_deps: bool,
 ) -> Result<Picked<'f>, CheckError> {
     let of_kind = |(kind, _): &(Kind, _)| *kind == name.kind;
     let forbidden = findings.forbidden().find(of_kind).map(|(_, found)| found);
@@ -187,7 +187,7 @@ fn pick<'f>(
         |found: Option<&'f checker_analysis::Found>| found.map_or(&[][..], |f| &f.listed[..]);
     let first = listed(forbidden).iter().map(|finding| (finding, false));
     let all = first.chain(listed(allowed).iter().map(|finding| (finding, true)));
-    // One finding stands for all messages that were not seen.
+    // One finding covers all unseen messages.
     let total = match name.kind {
         Kind::Unseen => findings.total(name.kind).min(1),
         kind => findings.total(kind),
@@ -216,22 +216,22 @@ fn pick<'f>(
             true => ", nor anything else".to_owned(),
             false => format!("; it shows {}", found.join(", ")),
         };
-        if takes_writes {
+        if needs_ww_deps {
             message += "; cycles of writes are looked for with --ww-deps";
         }
     }
     Err(CheckError::Usage(message))
 }
 
-/// What an explanation is told from.
-struct Material<'a, 'h> {
+/// The inputs of an explanation.
+struct Inputs<'a, 'h> {
     history: &'h History,
     facts: Option<&'a Facts<'h>>,
     story: Option<Story>,
     witness: Witness,
 }
 
-impl Material<'_, '_> {
+impl Inputs<'_, '_> {
     fn explanation(
         self,
         name: &Name,
@@ -240,7 +240,7 @@ impl Material<'_, '_> {
         clause: String,
     ) -> Explanation {
         let detail = Json::Object(picked.finding.details.clone());
-        let named = smallest::named(self.history, &detail, &self.witness);
+        let named = shrink::named(self.history, &detail, &self.witness);
         let operations = Operations::new(self.history, &named);
         let is_cycle = detail.get("cycle").is_some();
         let witness = self.witness.indices(self.history);
@@ -286,7 +286,7 @@ impl Material<'_, '_> {
         let history = self.history;
         let logs = self.facts.and(kind.definition().logs);
         let drawn = match logs.map(|logs| logs.picture) {
-            Some(Picture::Answers) => answers::picture(history, kind, detail),
+            Some(Picture::Answers) => epochs::picture(history, kind, detail),
             Some(Picture::Topic) => Some(topics::picture(history, kind, detail)),
             Some(Picture::Recovery) => observed::picture(history, kind, detail)
                 .or_else(|| recovery::picture(history, detail)),
@@ -299,7 +299,7 @@ impl Material<'_, '_> {
     }
 }
 
-/// A finding made up of details, for pictures of what is no finding.
+/// Builds details like a finding's, to draw a message that is not part of one.
 fn detail_of(
     history: &History,
     key: checker_history::KeyId,

@@ -1,14 +1,13 @@
-//! What happened between a fault and the recovery that did not come: faults and attempts to send
-//! over time, and the time that there was.
+//! Draws a failed recovery: faults and send attempts over time, and the recovery limit.
 
 use checker_analysis::Kind;
 use checker_base::text::{clip, duration, in_words, moment};
-use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Scene, Shape, Words, font};
+use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Scene, Shape, TextStyle, font};
 use checker_history::{FaultStage, History, Moment, Op, RunKind};
 use serde_json::Value as Json;
 
 use crate::cells::outcome_ink;
-use crate::shapes::ground;
+use crate::shapes::background;
 
 const MARGIN: f64 = 24.0;
 const HEAD: f64 = 250.0;
@@ -19,7 +18,7 @@ const ROW: f64 = 24.0;
 const FAULTS: usize = 6;
 const ATTEMPTS: usize = 14;
 
-/// A bar: from, to (ns), its colour and its words.
+/// A bar: its start and end in ns, its colour and its label.
 struct Bar {
     from: i64,
     to: i64,
@@ -27,7 +26,7 @@ struct Bar {
     head: String,
 }
 
-/// Draws the faults before it, and what was tried after them.
+/// Draws the last faults, and the send attempts after them.
 pub fn picture(history: &History, detail: &Json) -> Option<Scene> {
     let name = detail.get("key").map(in_words)?;
     let key = history.keys().find(&name)?;
@@ -55,13 +54,13 @@ pub fn picture(history: &History, detail: &Json) -> Option<Scene> {
         summary: format!("not-recovered: attempts to send to {name} after the last fault"),
         ..Scene::default()
     };
-    ground(&mut scene);
+    background(&mut scene);
     let title = format!(
         "{}: {} after the last fault",
         Kind::NotRecovered.name(),
         clip(&name, 60)
     );
-    scene.words((MARGIN, 34.0), title, Words::TITLE.sized(16.0));
+    scene.words((MARGIN, 34.0), title, TextStyle::TITLE.sized(16.0));
     let recovered = match field("recovered") {
         Some(_) => format!("acknowledged after {}", duration(waited)),
         None => format!("nothing was acknowledged for {}", duration(waited)),
@@ -70,7 +69,7 @@ pub fn picture(history: &History, detail: &Json) -> Option<Scene> {
         "there were {}; {recovered}; time goes right",
         duration(limit)
     );
-    scene.words((MARGIN, 54.0), hint, Words::SMALL.sized(11.5));
+    scene.words((MARGIN, 54.0), hint, TextStyle::SMALL.sized(11.5));
     allowed(&mut scene, (x(first), x(deadline)), bottom);
     for (at, bar) in bars.iter().enumerate() {
         draw(&mut scene, bar, TOP + at as f64 * ROW, &x);
@@ -79,7 +78,7 @@ pub fn picture(history: &History, detail: &Json) -> Option<Scene> {
     Some(scene)
 }
 
-/// Faults from their asking to their verified end, the last ones.
+/// The last faults, each from its request to its verified healing.
 fn faults(history: &History) -> Vec<Bar> {
     let time = |at: Moment| at.time;
     let asked = history
@@ -117,7 +116,7 @@ fn attempt(history: &History, op: &Op, until: i64) -> Bar {
     }
 }
 
-/// The time that there was.
+/// Draws the time allowed for recovery.
 fn allowed(scene: &mut Scene, (from, to): (f64, f64), bottom: f64) {
     let frame = Frame {
         x: from,
@@ -132,7 +131,7 @@ fn allowed(scene: &mut Scene, (from, to): (f64, f64), bottom: f64) {
         width: 1.6,
         dash: Dash::Long,
     });
-    let words = Words::SMALL.inked(Ink::Alarm).bold().haloed();
+    let words = TextStyle::SMALL.inked(Ink::Alarm).bold().haloed();
     let words = words.anchored(Anchor::Middle);
     let half = words.width("the time that there was") / 2.0;
     let middle = ((from + to) / 2.0).clamp(HEAD + half, HEAD + PLOT - half);
@@ -140,7 +139,7 @@ fn allowed(scene: &mut Scene, (from, to): (f64, f64), bottom: f64) {
 }
 
 fn draw(scene: &mut Scene, bar: &Bar, y: f64, x: &impl Fn(i64) -> f64) {
-    let words = Words::SMALL.inked(Ink::Text).sized(11.5);
+    let words = TextStyle::SMALL.inked(Ink::Text).sized(11.5);
     let head = font::fit(&bar.head, words.size, false, HEAD - MARGIN - 10.0);
     scene.words((MARGIN, y + 16.0), head, words);
     let frame = Frame {
@@ -161,10 +160,10 @@ fn axis(scene: &mut Scene, times: &[i64], bottom: f64, x: &impl Fn(i64) -> f64) 
     });
     let mut free = f64::MIN;
     for &time in times {
-        let words = Words::SMALL.anchored(Anchor::Middle);
+        let words = TextStyle::SMALL.anchored(Anchor::Middle);
         let (at, text) = (x(time), moment(time));
         let half = words.width(&text) / 2.0;
-        // Words that would lie over those before them are left out.
+        // Skip labels that would overlap the previous one.
         if at - half < free {
             continue;
         }

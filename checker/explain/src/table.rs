@@ -1,18 +1,17 @@
-//! A table as a picture: a row for each operation, in the order of time; words in cells.
+//! Draws a table with one row per operation, in chronological order.
 //!
-//! Columns and heads are as wide as their words need, within bounds, so that nothing is cut off
-//! that a person has to read; what is longer still ends in dots.
+//! Columns and row headings grow to fit their text, up to a limit. Longer text ends in an ellipsis.
 
 use std::collections::BTreeMap;
 
-use checker_draw::{Anchor, Fill, Frame, Ink, Scene, Shape, Words, font};
+use checker_draw::{Anchor, Fill, Frame, Ink, Scene, Shape, TextStyle, font};
 
-use crate::shapes::{ground, outline};
+use crate::shapes::{background, outline};
 
 const MARGIN: f64 = 24.0;
 const ROW: f64 = 24.0;
 const TOP: f64 = 96.0;
-/// Widths of a column, and of the heads of rows.
+/// The minimum and maximum widths of a column, and of the row headings.
 const COLUMN: (f64, f64) = (58.0, 150.0);
 const HEAD: (f64, f64) = (150.0, 460.0);
 const WIDTH_MIN: f64 = 640.0;
@@ -20,16 +19,16 @@ const WIDTH_MIN: f64 = 640.0;
 /// One column.
 #[derive(Clone, Debug)]
 pub struct Column {
-    /// What stands above it.
+    /// The column heading.
     pub label: String,
-    /// It is what the finding is about.
-    pub asked: bool,
+    /// The finding is about this column.
+    pub highlighted: bool,
 }
 
 /// One cell.
 #[derive(Clone, Debug)]
 pub struct Cell {
-    /// Its words.
+    /// Its text.
     pub text: String,
     /// Role of its colour.
     pub ink: Ink,
@@ -38,11 +37,11 @@ pub struct Cell {
 /// One row.
 #[derive(Clone, Debug)]
 pub struct Row {
-    /// Who, and what it did.
+    /// The row heading: the process and what it did.
     pub head: String,
     /// The finding names it.
     pub named: bool,
-    /// How it ended; nothing for rows that are no operation.
+    /// The outcome's colour; `None` if the row is not an operation.
     pub outcome: Option<Ink>,
     /// Columns that the row as a whole covers, from and to (exclusive).
     pub span: Option<(usize, usize)>,
@@ -50,14 +49,14 @@ pub struct Row {
     pub cells: BTreeMap<usize, Cell>,
 }
 
-/// The whole.
+/// A table.
 #[derive(Clone, Debug)]
 pub struct Table {
-    /// Above it.
+    /// The title.
     pub title: String,
-    /// What the words in the cells mean.
+    /// Explains the text in the cells.
     pub hint: String,
-    /// For those who cannot see it.
+    /// The alt text.
     pub summary: String,
     /// Columns, from the left.
     pub columns: Vec<Column>,
@@ -67,31 +66,31 @@ pub struct Table {
     pub legend: Vec<(Ink, &'static str)>,
 }
 
-const TITLE: Words = Words {
+const TITLE: TextStyle = TextStyle {
     size: 16.0,
-    ..Words::TITLE
+    ..TextStyle::TITLE
 };
-const HINT: Words = Words {
+const HINT: TextStyle = TextStyle {
     size: 11.5,
-    ..Words::SMALL
+    ..TextStyle::SMALL
 };
-const ROW_HEAD: Words = Words {
+const ROW_HEAD: TextStyle = TextStyle {
     ink: Ink::Text,
     size: 11.5,
-    ..Words::SMALL
+    ..TextStyle::SMALL
 };
 
 impl Table {
-    /// Draws it.
+    /// Draws the table.
     #[must_use]
     pub fn draw(&self) -> Scene {
         let heads = self.rows.iter().map(|row| self.head(row).width(&row.head));
         let head = heads.fold(HEAD.0, f64::max).min(HEAD.1);
         let left = MARGIN + head + 18.0;
-        let label = |column: &Column| Words::SMALL.bold().width(&column.label);
+        let label = |column: &Column| TextStyle::SMALL.bold().width(&column.label);
         let labels = self.columns.iter().map(label);
         let cells = self.rows.iter().flat_map(|row| row.cells.values());
-        let cells = cells.map(|cell| Words::SMALL.width(&cell.text));
+        let cells = cells.map(|cell| TextStyle::SMALL.width(&cell.text));
         let column = labels.chain(cells).fold(COLUMN.0 - 12.0, f64::max) + 12.0;
         let column = column.min(COLUMN.1);
         let table = left + self.columns.len() as f64 * column + MARGIN;
@@ -113,12 +112,12 @@ impl Table {
         }
         let end = legend(&mut content, &self.legend, width, bottom + 30.0);
         scene.size.1 = end + 20.0;
-        ground(&mut scene);
+        background(&mut scene);
         scene.items.extend(content.items);
         scene
     }
 
-    fn head(&self, row: &Row) -> Words {
+    fn head(&self, row: &Row) -> TextStyle {
         match row.named {
             true => ROW_HEAD.bold(),
             false => ROW_HEAD,
@@ -128,8 +127,8 @@ impl Table {
     fn draw_columns(&self, scene: &mut Scene, left: f64, width: f64) {
         for (at, column) in self.columns.iter().enumerate() {
             let x = left + at as f64 * width;
-            let mut words = Words::SMALL.anchored(Anchor::Middle);
-            if column.asked {
+            let mut words = TextStyle::SMALL.anchored(Anchor::Middle);
+            if column.highlighted {
                 let frame = Frame {
                     x,
                     y: TOP,
@@ -142,7 +141,7 @@ impl Table {
             let label = font::fit(&column.label, words.size, words.bold, width - 4.0);
             scene.words((x + width / 2.0, TOP - 8.0), label, words);
         }
-        scene.words((MARGIN, TOP - 8.0), "operation", Words::SMALL);
+        scene.words((MARGIN, TOP - 8.0), "operation", TextStyle::SMALL);
     }
 
     fn draw_row(&self, scene: &mut Scene, row: &Row, at: (f64, f64), head: f64, column: f64) {
@@ -178,22 +177,22 @@ impl Table {
             scene.fixed(Shape::Rect(frame, Fill::plain(Ink::Ground, 1.0)));
             scene.fixed(Shape::Rect(frame, Fill::plain(cell.ink, 0.16)));
             scene.fixed(outline(&frame, cell.ink));
-            let words = Words::SMALL.inked(Ink::Text).anchored(Anchor::Middle);
+            let words = TextStyle::SMALL.inked(Ink::Text).anchored(Anchor::Middle);
             let text = font::fit(&cell.text, words.size, false, column - 6.0);
             scene.words((frame.x + frame.w / 2.0, y + 16.0), text, words);
         }
     }
 }
 
-/// The colours and their meaning, in as many lines as it takes; returns the last line's place.
+/// Draws the legend, wrapping as needed. Returns the y coordinate of the last line.
 fn legend(scene: &mut Scene, entries: &[(Ink, &'static str)], width: f64, top: f64) -> f64 {
     let (mut x, mut y) = (MARGIN, top);
     for &(ink, word) in entries {
-        let room = 34.0 + Words::SMALL.width(word);
+        let room = 34.0 + TextStyle::SMALL.width(word);
         if x + room > width && x > MARGIN {
             (x, y) = (MARGIN, y + 18.0);
         }
-        // How operations ended is told by a thin bar, there as here.
+        // Outcomes are thin bars, as in the rows.
         let bar = matches!(ink, Ink::Ok | Ink::Info | Ink::Fail);
         let frame = Frame {
             x: if bar { x + 7.0 } else { x },
@@ -202,7 +201,7 @@ fn legend(scene: &mut Scene, entries: &[(Ink, &'static str)], width: f64, top: f
             h: 11.0,
         };
         scene.fixed(Shape::Rect(frame, Fill::plain(ink, 0.9)));
-        scene.words((x + 16.0, y), word, Words::SMALL);
+        scene.words((x + 16.0, y), word, TextStyle::SMALL);
         x += room;
     }
     y

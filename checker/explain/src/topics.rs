@@ -1,4 +1,4 @@
-//! A change of a topic beside the answers that contradict it.
+//! Draws a topic change next to the responses that contradict it.
 
 use checker_analysis::Kind;
 use checker_analysis::wording::points_at;
@@ -10,7 +10,7 @@ use serde_json::Value as Json;
 use crate::cells::outcome_ink;
 use crate::table::{Cell, Column, Row, Table};
 
-/// What an operation did to a topic or heard of one, if it is about one.
+/// Describes an operation that changed or inspected a topic.
 pub fn did(history: &History, op: &Op) -> Option<String> {
     let state = history.topic_state(op)?;
     let topic = clip(&state.topic, 60);
@@ -40,8 +40,8 @@ pub fn picture(history: &History, kind: Kind, detail: &Json) -> Scene {
             None if state.exists? => "there".to_owned(),
             None => "deleted".to_owned(),
         };
-        let is_answer = op.function == Function::InspectTopic;
-        let ink = if is_answer {
+        let is_response = op.function == Function::InspectTopic;
+        let ink = if is_response {
             Ink::Alarm
         } else {
             Ink::Series(0)
@@ -57,12 +57,12 @@ pub fn picture(history: &History, kind: Kind, detail: &Json) -> Scene {
             named: true,
             outcome: Some(outcome_ink(op.outcome)),
             span: None,
-            cells: [(usize::from(is_answer), Cell { text, ink })].into(),
+            cells: [(usize::from(is_response), Cell { text, ink })].into(),
         })
     });
     let column = |label: &str| Column {
         label: label.to_owned(),
-        asked: false,
+        highlighted: false,
     };
     let title = format!(
         "{}: {}",

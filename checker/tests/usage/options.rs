@@ -1,9 +1,9 @@
-//! Every option of `check` together with every other: each combination ends in a verdict whose exit
-//! code is the documented one, and options only do what they say.
+//! Tests combinations of `check` options: each gives a verdict with the documented exit code, and
+//! each option has only its documented effect.
 //!
-//! What holds of any history: `--json` and words tell the same verdict; `--limit` shortens lists
-//! and changes no total; `--memory` that suffices changes nothing; whoever forbids more
-//! (`--anomalies`, `--strict-reads`, one more `--consistency-model`) never gets a better verdict.
+//! For any history: `--json` and the text give the same verdict; `--limit` shortens lists and
+//! changes no total; a sufficient `--memory` changes nothing; and stricter options (`--anomalies`,
+//! `--strict-reads`, another `--consistency-model`) never improve the verdict.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use checker::Model;
 use checker::simulate::{Injection, Plan, generate};
 use serde_json::Value as Json;
 
-/// What each word of a verdict exits with.
+/// The exit code of each conclusion.
 const EXITS: [(&str, i32); 6] = [
     ("valid", 0),
     ("invalid", 1),
@@ -24,7 +24,7 @@ const EXITS: [(&str, i32); 6] = [
     ("infrastructure", 5),
 ];
 
-/// One option and what it may be; the first is not to give it at all.
+/// An option and its values. The first value omits the option.
 type Choice = (&'static str, &'static [&'static [&'static str]]);
 
 const KAFKA: [Choice; 6] = [
@@ -86,7 +86,7 @@ const LISTS: [Choice; 5] = [
     ("shown", &[&[], &["--limit", "1"], &["--memory", "1"]]),
 ];
 
-/// A place in the table: which value of each option is given.
+/// The index of the chosen value for each option.
 type Combination = Vec<usize>;
 
 /// Every pair of values; with `CHECKER_EXHAUSTIVE=1` every combination, in some 4,000 processes.
@@ -112,7 +112,7 @@ fn arguments(table: &[Choice], combination: &[usize]) -> Vec<&'static str> {
         .collect()
 }
 
-/// The verdict as JSON. Panics if words and JSON disagree, or the exit is not the word's.
+/// The verdict as JSON. Panics if the text, the JSON and the exit code disagree.
 fn verdict(path: &Path, options: &[&str]) -> Json {
     let run = |more: &[&str]| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_checker"));
@@ -120,12 +120,12 @@ fn verdict(path: &Path, options: &[&str]) -> Json {
         command.output().expect("it runs")
     };
     let (json, words) = (run(&["--json"]), run(&[]));
-    let said = String::from_utf8_lossy(&json.stderr);
+    let stderr = String::from_utf8_lossy(&json.stderr);
     let verdict: Json = serde_json::from_slice(&json.stdout)
-        .unwrap_or_else(|error| panic!("{options:?}: {error}: {said}"));
+        .unwrap_or_else(|error| panic!("{options:?}: {error}: {stderr}"));
     let exit = EXITS.iter().find(|(word, _)| verdict["verdict"] == **word);
     let exit = exit.map(|(_, exit)| *exit);
-    assert_eq!(json.status.code(), exit, "{options:?}: {said}");
+    assert_eq!(json.status.code(), exit, "{options:?}: {stderr}");
     assert_eq!(words.status.code(), exit, "{options:?}");
     let words = String::from_utf8(words.stdout).expect("text");
     let sentence = verdict["sentence"].as_str().expect("a sentence");
@@ -137,8 +137,8 @@ fn exit(verdict: &Json) -> &str {
     verdict["verdict"].as_str().expect("a word")
 }
 
-/// Holds every combination of options against what they promise.
-fn hold(path: &Path, table: &[Choice]) {
+/// Checks the properties above for every combination of options.
+fn check_combinations(path: &Path, table: &[Choice]) {
     let all = combinations(table);
     let half = all.len().div_ceil(2);
     let verdicts: BTreeMap<Combination, Json> = thread::scope(|scope| {
@@ -164,7 +164,7 @@ fn hold(path: &Path, table: &[Choice]) {
             without[place] = 0;
             let given = values[combination[place]];
             let options = arguments(table, combination);
-            // Anomalies that are named without a model are all that is forbidden.
+            // Without a model, only the named anomalies are forbidden.
             let alone = table[0].0 == "first model" && combination[..2] == [0, 0];
             match (*name, given.first()) {
                 ("anomalies", Some(_)) if alone => {}
@@ -181,7 +181,7 @@ fn hold(path: &Path, table: &[Choice]) {
     }
 }
 
-/// `--limit 1`: no list is longer, no total differs.
+/// Asserts that `--limit 1` cuts every list to one entry and changes no total.
 fn limited(whole: &Json, limited: &Json, options: &[&str]) {
     assert_eq!(exit(whole), exit(limited), "{options:?}");
     assert_eq!(whole["totals"], limited["totals"], "{options:?}");
@@ -192,7 +192,7 @@ fn limited(whole: &Json, limited: &Json, options: &[&str]) {
     }
 }
 
-/// Whoever forbids more still has everything that was forbidden before.
+/// Asserts that stricter options keep every forbidden finding.
 fn stricter(milder: &Json, stricter: &Json, options: &[&str]) {
     let forbidden = |verdict: &Json| -> Vec<String> {
         let types = verdict["anomalies"].as_object().expect("an object");
@@ -238,8 +238,8 @@ fn logs(transactions: f64) -> Plan {
 #[test]
 fn logs_under_every_combination() {
     let dir = tempfile::tempdir().expect("a folder");
-    hold(&written(dir.path(), "good.jsonl", &logs(0.3)), &KAFKA);
-    hold(
+    check_combinations(&written(dir.path(), "good.jsonl", &logs(0.3)), &KAFKA);
+    check_combinations(
         &written(dir.path(), "bad.jsonl", &damaged(logs(0.5))),
         &KAFKA,
     );
@@ -252,13 +252,13 @@ fn lists_under_every_combination() {
         model: Model::ListAppend,
         ..logs(1.0)
     };
-    hold(&written(dir.path(), "good.jsonl", &plan), &LISTS);
-    hold(&written(dir.path(), "bad.jsonl", &damaged(plan)), &LISTS);
+    check_combinations(&written(dir.path(), "good.jsonl", &plan), &LISTS);
+    check_combinations(&written(dir.path(), "bad.jsonl", &damaged(plan)), &LISTS);
 }
 
-/// What belongs to the other model changes nothing, and the user is told.
+/// An option of the other model has no effect, and causes a warning.
 #[test]
-fn an_option_of_the_other_model_is_told() {
+fn an_option_of_the_other_model_causes_a_warning() {
     let dir = tempfile::tempdir().expect("a folder");
     let lists = Plan {
         model: Model::ListAppend,
@@ -268,26 +268,29 @@ fn an_option_of_the_other_model_is_told() {
         written(dir.path(), "lists.jsonl", &lists),
         written(dir.path(), "logs.jsonl", &logs(0.0)),
     );
-    let told = |path: &Path, model: &str, option: &[&str]| {
+    let warning = |path: &Path, model: &str, option: &[&str]| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_checker"));
         command.args(["check", "--model", model]).arg(path);
         let output = command.args(option).output().expect("it runs");
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
         // Strict reads find rw cycles in any log that several clients poll.
         let fine = [Some(0), Some(i32::from(option == ["--strict-reads"]))];
-        assert!(fine.contains(&output.status.code()), "{option:?}: {said}");
-        said
+        assert!(fine.contains(&output.status.code()), "{option:?}: {stderr}");
+        stderr
     };
     let model = &["--consistency-model", "serializable"];
-    assert_eq!(told(&lists, "list-append", model), "");
-    assert!(told(&logs, "kafka", model).contains("--consistency-model: not used"));
+    assert_eq!(warning(&lists, "list-append", model), "");
+    assert!(warning(&logs, "kafka", model).contains("--consistency-model: not used"));
     for option in [
         ["--ww-deps"].as_slice(),
         &["--strict-reads"],
         &["--sub-via", "assign"],
     ] {
-        assert_eq!(told(&logs, "kafka", option), "");
-        let said = told(&lists, "list-append", option);
-        assert!(said.contains(&format!("{}: not used", option[0])), "{said}");
+        assert_eq!(warning(&logs, "kafka", option), "");
+        let stderr = warning(&lists, "list-append", option);
+        assert!(
+            stderr.contains(&format!("{}: not used", option[0])),
+            "{stderr}"
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! Programs written against the first release compile unchanged.
 
-/// `cargo test` compiles the examples. This keeps them as commit 4ce238e has them, so that a change
-/// which breaks the library's users cannot be mended here instead. What is new gets a new example.
+/// `cargo test` compiles the examples. This test pins them to commit 4ce238e, so that a breaking
+/// change cannot be hidden by editing them. New features get new examples.
 #[test]
 fn the_examples_are_those_that_were_released() {
     for (name, released) in [
@@ -32,4 +32,19 @@ fn what_was_renamed_has_its_old_name_too() {
     assert_eq!(data::faults::people(&serde_json::json!([1, "a"])), "1, a");
     let bench = Bench::new(&checker::History::default(), &checker::Options::default());
     assert_eq!(bench.expect("good options").profile.name, "safe");
+}
+
+#[test]
+#[expect(deprecated, reason = "the old names are what is tested")]
+fn deprecated_names_of_the_report_still_compile() {
+    use checker::report::{chart, data, digest, facts, scene};
+
+    assert_eq!(scene::Words::SMALL, scene::TextStyle::SMALL);
+    assert_eq!(None::<data::leaders::Reign>, None);
+    assert!(!data::faults::Fault::default().bit());
+    let _ = (
+        chart::lanes::called,
+        digest::Finding::told,
+        facts::Facts::bitten,
+    );
 }

@@ -1,8 +1,8 @@
-//! From findings to a verdict.
+//! Derives the verdict from the findings.
 //!
-//! Where several conclusions hold, the order of history.md decides: invalid, infrastructure,
-//! stalled, vacuous, unknown, valid. Under `--profile jepsen` there are only invalid and valid, as
-//! in the checker that it stands for, and unknown where the history does not say enough for either.
+//! If several conclusions apply, the order in history.md decides: invalid, infrastructure, stalled,
+//! vacuous, unknown, valid. `--profile jepsen` yields only invalid or valid, like Jepsen's checker,
+//! and unknown if the history has too little data for either.
 
 use std::collections::BTreeMap;
 
@@ -18,28 +18,28 @@ use checker_history::{History, KeyId, Outcome, Process, RunKind};
 use rustc_hash::FxHashSet;
 use serde_json::{Map, Value as Json};
 
-use crate::cut_short::{broken_off, cut_short};
 use crate::faults::faults;
+use crate::missing_results::{fix_hint, missing_results};
 use crate::sentence::{self, Summary};
-use crate::untold::{mend, untold};
+use crate::unfinished::{truncated_history, unfinished};
 use crate::{
     Conclusion, Counts, Criterion, Lag, Verdict, hints, reasons, settings, story, testbed, vacuity,
 };
 
-/// Operations that are known without being read: one is there for the reader of a history, of the
-/// other it counts that it happened.
+/// Operations that are not parsed, yet not reported as unknown: one is for human readers, and of
+/// the other only its occurrence matters.
 const NOTED: [&str; 2] = ["recovered", "delete-records"];
 
-/// Said of a history whose last line is not whole.
+/// The note for a history whose last line is incomplete.
 pub(super) const CUT_OFF: &str = "The history ends in a half-written line: it was cut off there.";
 
-/// Allowed findings are for information: this many of each are listed.
+/// Allowed findings are informational: at most this many of each type are listed.
 const ALLOWED_LISTED: usize = 32;
 
-/// Distinct errors of undecided operations that are listed.
+/// The maximum number of distinct errors listed for indeterminate operations.
 const CAUSES_LISTED: usize = 32;
 
-/// Puts the verdict together.
+/// Builds the verdict.
 #[must_use]
 pub fn conclude(
     facts: &Facts,
@@ -57,37 +57,44 @@ pub fn conclude(
         Vec::new()
     };
     let counts = count(facts, evidence);
-    let troubles = if own {
+    let testbed_failures = if own {
         testbed::failures(history, &faults)
     } else {
         Vec::new()
     };
-    let cut = cut_short(history, &faults, &counts, findings).filter(|_| own);
-    let shortage = untold(history).or_else(|| shortage(&counts, findings));
-    let undecided = || undecided(facts, applied, findings, evidence).filter(|_| own);
-    let cut = cut.or_else(|| broken_off(history, findings).filter(|_| own));
+    let cut = unfinished(history, &faults, &counts, findings).filter(|_| own);
+    let insufficient_data =
+        missing_results(history).or_else(|| insufficient_data(&counts, findings));
+    let why_unknown = || why_unknown(facts, applied, findings, evidence).filter(|_| own);
+    let cut = cut.or_else(|| truncated_history(history, findings).filter(|_| own));
     let excused = cut.as_ref().is_some_and(|cut| cut.excuses);
     let mut forbidden = findings.forbidden().map(|(kind, _)| kind);
     let throttled = forbidden.any(|kind| reasons::is_throttled(history, kind)) && own;
     let stalls = |kind: Kind| {
-        // A broker that died did so whether or not the run went on to its end.
+        // A dead broker is a failure even if the run was interrupted.
         let excusable = ![Kind::BrokerExit, Kind::BrokerUnavailable].contains(&kind);
         !(excused && excusable || reasons::is_throttled(history, kind))
     };
     let too_slow = throttled.then(|| "the clients gave up waiting for the cluster".to_owned());
-    let shortage = cut.map(|cut| cut.says).or(too_slow).or(shortage);
-    let shortage = shortage.or_else(undecided);
+    let insufficient_data = cut.map(|cut| cut.reason).or(too_slow).or(insufficient_data);
+    let insufficient_data = insufficient_data.or_else(why_unknown);
     let verdict = match own {
         true => rank(
             findings,
             &stalls,
-            &troubles,
+            &testbed_failures,
             &criteria,
-            shortage.as_deref(),
+            insufficient_data.as_deref(),
             excused,
         ),
-        false if findings.forbidden().any(|(kind, _)| !vain(kind, &counts)) => Conclusion::Invalid,
-        false if shortage.is_some() => Conclusion::Unknown,
+        false
+            if findings
+                .forbidden()
+                .any(|(kind, _)| !is_vacuous(kind, &counts)) =>
+        {
+            Conclusion::Invalid
+        }
+        false if insufficient_data.is_some() => Conclusion::Unknown,
         false => Conclusion::Valid,
     };
     let because = match verdict {
@@ -109,33 +116,35 @@ pub fn conclude(
         }
         _ => Vec::new(),
     };
-    let said = Summary {
+    let summary = Summary {
         verdict,
         findings,
         counts: &counts,
         criteria: &criteria,
         faults: &faults,
-        troubles: &troubles,
-        shortage: shortage.as_deref(),
+        testbed_failures: &testbed_failures,
+        insufficient_data: insufficient_data.as_deref(),
         because: &because,
         unreplicated: history.replication_factor() == Some(1),
     };
     let listed = if own { ALLOWED_LISTED } else { usize::MAX };
     let notes = notes(history).into_iter();
-    let notes = notes.chain(troubles.iter().cloned());
+    let notes = notes.chain(testbed_failures.iter().cloned());
     let notes = notes.chain(observed_notes(history));
     let notes = notes.chain(without_epochs(evidence).filter(|_| own));
-    let notes = notes.chain(mend(history));
-    let notes = notes.chain(unlooked(evidence));
+    let notes = notes.chain(fix_hint(history));
+    let notes = notes.chain(skipped_searches(evidence));
     let notes = notes.chain(of_lists(history, &counts));
     let notes = notes.chain(excuse(history, applied, findings));
     let notes = notes.chain(hints::hints(history, findings));
     let notes = notes.chain(renewed(history, findings));
-    let notes = notes.chain(nameless(history).filter(|_| own)).collect();
+    let notes = notes
+        .chain(missing_process_note(history).filter(|_| own))
+        .collect();
     Verdict {
         schema: 1,
         verdict,
-        sentence: excerpt(history, &said).unwrap_or_else(|| sentence::sentence(&said)),
+        sentence: excerpt(history, &summary).unwrap_or_else(|| sentence::sentence(&summary)),
         anomalies: list(findings.forbidden(), usize::MAX),
         allowed: list(findings.allowed(), listed),
         totals: totals(findings),
@@ -144,7 +153,7 @@ pub fn conclude(
         info_txn_causes: causes(history),
         profile: applied.profile.name.to_owned(),
         clauses: clauses(applied, findings),
-        stories: story::tell(facts, findings, evidence, &faults, options.stories),
+        stories: story::stories(facts, findings, evidence, &faults, options.stories),
         criteria,
         faults: faults.into_iter().map(|fault| fault.window).collect(),
         not: Vec::new(),
@@ -155,17 +164,17 @@ pub fn conclude(
     }
 }
 
-/// What is said of an excerpt in which nothing is forbidden: what it leaves out is not praised.
-fn excerpt(history: &History, said: &Summary) -> Option<String> {
+/// The sentence for a valid excerpt. It makes no claim about the omitted operations.
+fn excerpt(history: &History, summary: &Summary) -> Option<String> {
     let kind = history.excerpt_for().and_then(Kind::named)?.name();
-    let shown = said.findings.allowed().next().is_some();
-    (said.verdict == Conclusion::Valid).then(|| match shown {
+    let shown = summary.findings.allowed().next().is_some();
+    (summary.verdict == Conclusion::Valid).then(|| match shown {
         true => format!("Valid: this excerpt shows `{kind}`, which the profile allows."),
         false => format!("Valid: this excerpt was to show `{kind}`, and does not."),
     })
 }
 
-/// The clause that each type breaks; for what the protocol itself permits, that it does.
+/// The clause that each forbidden type violates, and a note for types that the protocol permits.
 fn clauses(applied: &AppliedProfile, findings: &Findings) -> BTreeMap<String, String> {
     let text = |kind: Kind, allowed| applied.explain(kind, allowed);
     let forbidden = findings
@@ -183,26 +192,26 @@ fn clauses(applied: &AppliedProfile, findings: &Findings) -> BTreeMap<String, St
     permitted.chain(forbidden).collect()
 }
 
-/// Which of the conclusions that hold stands.
+/// Picks the highest-ranking conclusion that applies.
 fn rank(
     findings: &Findings,
     stalls: &dyn Fn(Kind) -> bool,
-    troubles: &[String],
+    testbed_failures: &[String],
     criteria: &[Criterion],
-    shortage: Option<&str>,
+    insufficient_data: Option<&str>,
     excused: bool,
 ) -> Conclusion {
     let found = |kinds: &dyn Fn(Kind) -> bool| findings.forbidden().any(|(kind, _)| kinds(kind));
     let proves_nothing = |kind: Kind| kind == Kind::NonUniqueWrite;
     if found(&|kind| !kind.is(Tag::Liveness) && !proves_nothing(kind)) {
         Conclusion::Invalid
-    } else if !troubles.is_empty() {
+    } else if !testbed_failures.is_empty() {
         Conclusion::Infrastructure
     } else if found(&|kind| kind.is(Tag::Liveness) && stalls(kind)) {
         Conclusion::Stalled
     } else if !excused && criteria.iter().any(|criterion| !criterion.met) {
         Conclusion::Vacuous
-    } else if shortage.is_some() || found(&proves_nothing) {
+    } else if insufficient_data.is_some() || found(&proves_nothing) {
         Conclusion::Unknown
     } else {
         Conclusion::Valid
@@ -255,21 +264,21 @@ fn count(facts: &Facts, evidence: &Evidence) -> Counts {
     let passes = facts.keys.iter().filter(holds_data).map(|key| {
         let answers = &evidence.watermarks.of(key.key).answers;
         let of_key = evidence.passes.of(key.key).iter();
-        // A pass that was cut short covers less than what was known to be there when it began.
+        // An incomplete read ends below an offset that was known to exist when it began.
         let complete = of_key.clone().filter(|pass| {
             let mut earlier = of_key.clone().filter(|one| one.completed < pass.invoked);
             let further = earlier.all(|one| one.drain.to <= pass.drain.to);
             let before = answers
                 .iter()
-                .filter(|answer| answer.completed < pass.invoked);
+                .filter(|response| response.completed < pass.invoked);
             let end = before
-                .filter_map(|answer| answer.sample.high_watermark)
+                .filter_map(|response| response.sample.high_watermark)
                 .max();
             further && end.is_none_or(|end| pass.drain.to >= end)
         });
         complete.count() as u64
     });
-    // The harness itself restarts every broker in the end: those elections are no fault's.
+    // The harness restarts every broker at the end; no fault caused those elections.
     let restart = history.phases.iter().find(|p| p.name == "restart");
     let restart = restart.map_or(u32::MAX, |phase| phase.at.seq);
     Counts {
@@ -288,7 +297,7 @@ fn count(facts: &Facts, evidence: &Evidence) -> Counts {
     }
 }
 
-/// Acknowledged, never read, and below where the log begins now.
+/// Counts messages that were acknowledged, never read, and are below the log start offset.
 fn deleted(facts: &Facts, evidence: &Evidence) -> u64 {
     let of_key = |key: &KeyFacts| {
         let start = evidence.watermarks.of(key.key).log_start.unwrap_or(0);
@@ -305,7 +314,7 @@ fn deleted(facts: &Facts, evidence: &Evidence) -> u64 {
     facts.keys.iter().map(of_key).sum()
 }
 
-/// Counts of events alone.
+/// The counts that need no analysis, only the events.
 pub(super) fn client_counts(history: &History) -> Counts {
     Counts {
         ops: u64::from(history.events),
@@ -316,14 +325,14 @@ pub(super) fn client_counts(history: &History) -> Counts {
     }
 }
 
-/// Why operations that carry messages were left undecided, as jepsen.tests.kafka lists it.
+/// The errors of indeterminate data operations, as jepsen.tests.kafka lists them.
 pub(super) fn causes(history: &History) -> Vec<Json> {
-    // Most operations share what they say of their errors.
+    // Most operations share their error details.
     let mut looked_at = FxHashSet::default();
     let mut causes: Vec<Json> = Vec::new();
-    let undecided = history.ops().iter();
-    let undecided = undecided.filter(|op| op.function.is_data() && op.outcome == Outcome::Info);
-    for op in undecided.filter(|op| looked_at.insert(op.detail)) {
+    let why_unknown = history.ops().iter();
+    let why_unknown = why_unknown.filter(|op| op.function.is_data() && op.outcome == Outcome::Info);
+    for op in why_unknown.filter(|op| looked_at.insert(op.detail)) {
         let error = history.detail(op).and_then(|detail| detail.error.as_ref());
         if let Some(error) = error.filter(|error| !causes.contains(error)) {
             causes.push(error.clone());
@@ -335,8 +344,8 @@ pub(super) fn causes(history: &History) -> Vec<Json> {
     causes
 }
 
-/// What the history leaves open although something was read and acknowledged.
-fn undecided(
+/// Returns why the result is unknown although messages were acknowledged and read.
+fn why_unknown(
     facts: &Facts,
     applied: &AppliedProfile,
     findings: &Findings,
@@ -361,8 +370,8 @@ fn undecided(
     ))
 }
 
-/// A key whose last complete pass ended early, if nobody knows whether the log did: with that end,
-/// and the offset of a message behind it.
+/// Finds a key whose last full read ended early while its log end offset is unknown. Returns the
+/// key, the read's end offset, and the offset of a message beyond it.
 fn short_pass(facts: &Facts, evidence: &Evidence) -> Option<(KeyId, i64, i64)> {
     let ends = NamedEnds::new(facts, &evidence.watermarks);
     facts.keys.iter().find_map(|key| {
@@ -381,13 +390,13 @@ fn short_pass(facts: &Facts, evidence: &Evidence) -> Option<(KeyId, i64, i64)> {
             open.then_some(offset)
         });
         let offset = behind?;
-        let told = final_end(key.key, &evidence.passes, &evidence.watermarks).is_some();
-        let known = told && (last.asked_on || !ends.lag(key.key));
+        let has_end = final_end(key.key, &evidence.passes, &evidence.watermarks).is_some();
+        let known = has_end && (last.asked_on || !ends.lag(key.key));
         (!known).then_some((key.key, last.drain.to, offset))
     })
 }
 
-/// Why an idempotent producer's message may be there twice.
+/// A note on why an idempotent producer's message may be duplicated.
 fn renewed(history: &History, findings: &Findings) -> Option<String> {
     let mut allowed = findings.allowed();
     let twice = allowed.find(|&(kind, _)| kind == Kind::Duplicate)?.1.total;
@@ -401,16 +410,17 @@ fn renewed(history: &History, findings: &Findings) -> Option<String> {
     })
 }
 
-/// Where nothing was acknowledged, nothing could flow, and that says nothing of the broker.
-fn vain(kind: Kind, counts: &Counts) -> bool {
+/// If nothing was acknowledged, an empty dependency graph is expected and is not the broker's
+/// fault.
+fn is_vacuous(kind: Kind, counts: &Counts) -> bool {
     kind == Kind::EmptyTransactionGraph && counts.acknowledged == 0
 }
 
-/// Too little data to say anything.
-fn shortage(counts: &Counts, findings: &Findings) -> Option<String> {
+/// Returns the reason if there is too little data for a verdict.
+fn insufficient_data(counts: &Counts, findings: &Findings) -> Option<String> {
     if findings
         .forbidden()
-        .any(|(kind, _)| kind != Kind::NonUniqueWrite && !vain(kind, counts))
+        .any(|(kind, _)| kind != Kind::NonUniqueWrite && !is_vacuous(kind, counts))
     {
         return None;
     }
@@ -439,14 +449,14 @@ fn lag(facts: &Facts, evidence: &Evidence) -> Option<Lag> {
     ))
 }
 
-/// What the test bed noted for the reader, and throttling.
+/// Notes recorded by the test bed, and a note on throttling.
 fn observed_notes(history: &History) -> impl Iterator<Item = String> {
     let throttling = reasons::throttling(history).map(|text| format!("Throttling: {text}."));
     let noted = history.observed(NOTE).map(|one| one.message().to_owned());
     noted.chain(throttling)
 }
 
-/// How far watermarks were checked, where the brokers report no leader epochs.
+/// A note on high watermarks left unchecked because brokers report no leader epochs.
 fn without_epochs(evidence: &Evidence) -> Option<String> {
     let keys = evidence.watermarks.iter();
     let responses = keys.flat_map(|(_, key)| &key.answers);
@@ -463,8 +473,8 @@ fn without_epochs(evidence: &Evidence) -> Option<String> {
     })
 }
 
-/// What was left out because of a bound.
-fn unlooked(evidence: &Evidence) -> Option<String> {
+/// A note on cycle searches that were limited or skipped because of a bound.
+fn skipped_searches(evidence: &Evidence) -> Option<String> {
     let how = match evidence.read_skew {
         Looked::Throughout => return None,
         Looked::Within => "were looked for within a bound: there may be more, or shorter ones",
@@ -477,7 +487,7 @@ fn unlooked(evidence: &Evidence) -> Option<String> {
     ))
 }
 
-/// Another profile that may excuse what is forbidden, by the run's settings.
+/// Suggests a profile that fits the run's settings and may allow the forbidden findings.
 fn excuse(history: &History, applied: &AppliedProfile, findings: &Findings) -> Option<String> {
     let name = applied.profile.name;
     let excused = |by: Allowed, profile: &str| {
@@ -501,7 +511,7 @@ fn excuse(history: &History, applied: &AppliedProfile, findings: &Findings) -> O
     })
 }
 
-/// What was not judged, where there is nothing else.
+/// A note for a history that has only list-append operations, which were not checked.
 fn of_lists(history: &History, counts: &Counts) -> Option<String> {
     let nothing = counts.acknowledged == 0 && counts.polled == 0;
     let lists = |kind| matches!(kind, RunKind::Append | RunKind::Read | RunKind::ReadUnknown);
@@ -514,7 +524,7 @@ fn of_lists(history: &History, counts: &Counts) -> Option<String> {
 }
 
 pub(super) fn notes(history: &History) -> Vec<String> {
-    let mut notes = settings::passed_over(history);
+    let mut notes = settings::ignored(history);
     notes.extend(history.remarks.iter().cloned());
     if history.truncated {
         notes.push(CUT_OFF.to_owned());
@@ -547,8 +557,8 @@ pub(super) fn notes(history: &History) -> Vec<String> {
     notes
 }
 
-/// That nobody knows whose some operations are, where that is so.
-fn nameless(history: &History) -> Option<String> {
+/// A note on operations without a `process`, if there are any.
+fn missing_process_note(history: &History) -> Option<String> {
     let unknown = history.process_of(Process::Unknown)?;
     let ops = history.ops().iter();
     let ops = ops.filter(|op| op.process == unknown && op.function.is_data());

@@ -1,12 +1,11 @@
-//! What a run exercised, counted partition by partition and fault by fault: further demands of
-//! [`crate::vacuity`].
+//! Per-partition and per-fault criteria for [`crate::vacuity`].
 //!
-//! * `operations-in-faults`: while a fault was in effect, some client did something. A fault that
-//!   nobody met tested nothing.
-//! * `acks-at-risk`: messages were acknowledged whose partition then got another leader. Only such
-//!   an acknowledgement could have been lost by an election.
-//! * `partitions-in-use`: messages were acknowledged in every partition that the sampler asked
-//!   about. Of an idle partition nothing is known.
+//! * `operations-in-faults`: some client operation overlapped each fault. Otherwise the fault
+//!   tested nothing.
+//! * `acks-at-risk`: some messages were acknowledged before their partition changed leader. Only
+//!   those could have been lost in an election.
+//! * `partitions-in-use`: every partition that the sampler queried had acknowledged messages. An
+//!   idle partition proves nothing.
 
 use checker_analysis::facts::acknowledged;
 use checker_analysis::{KeyAnswers, Watermarks};
@@ -15,8 +14,8 @@ use checker_history::{History, Op, RunKind};
 use crate::Criterion;
 use crate::faults::Fault;
 
-/// While each fault was in effect, some client did something.
-pub(super) fn met_by_operations(history: &History, faults: &[Fault]) -> Option<Criterion> {
+/// `operations-in-faults`.
+pub(super) fn operations_in_faults(history: &History, faults: &[Fault]) -> Option<Criterion> {
     let effective: Vec<&Fault> = faults.iter().filter(|f| f.effective.is_some()).collect();
     if effective.is_empty() {
         return None;
@@ -48,16 +47,15 @@ pub(super) fn met_by_operations(history: &History, faults: &[Fault]) -> Option<C
     })
 }
 
-/// What each partition's acknowledgements went through.
+/// Acknowledgement statistics over all partitions.
 pub(super) struct Partitions {
-    /// Partitions that the sampler asked about.
-    asked: u64,
-    /// Of these, with acknowledged messages.
+    /// Partitions that the sampler queried.
+    sampled: u64,
+    /// Those with acknowledged messages.
     used: u64,
-    /// The first few without.
+    /// The first few without any.
     idle: Vec<String>,
-    /// Acknowledged messages whose partition then got another leader, before the brokers were
-    /// restarted on purpose.
+    /// Messages acknowledged before a leader change that preceded the planned restart.
     at_risk: u64,
 }
 
@@ -85,10 +83,10 @@ impl Partitions {
         let idle = watermarks.iter().filter(|(key, _)| counts[key.at()] == 0);
         let idle = idle.map(|(key, _)| history.keys().name(key).to_owned());
         let idle: Vec<String> = idle.collect();
-        let asked = watermarks.iter().count() as u64;
+        let sampled = watermarks.iter().count() as u64;
         Self {
-            asked,
-            used: asked - idle.len() as u64,
+            sampled,
+            used: sampled - idle.len() as u64,
             idle: idle.into_iter().take(NAMED).collect(),
             at_risk,
         }
@@ -111,15 +109,15 @@ impl Partitions {
 
     /// `partitions-in-use`.
     pub(super) fn in_use(&self) -> Option<Criterion> {
-        if self.asked == 0 {
+        if self.sampled == 0 {
             return None;
         }
         let mut says = format!(
             "messages were acknowledged in {} of {} partitions",
-            self.used, self.asked
+            self.used, self.sampled
         );
         if !self.idle.is_empty() {
-            let more = self.asked - self.used - self.idle.len() as u64;
+            let more = self.sampled - self.used - self.idle.len() as u64;
             let more = if more > 0 {
                 format!(" and {more} more")
             } else {
@@ -130,22 +128,22 @@ impl Partitions {
         Some(Criterion {
             name: "partitions-in-use".to_owned(),
             achieved: self.used as f64,
-            required: self.asked as f64,
+            required: self.sampled as f64,
             met: self.idle.is_empty(),
             says,
         })
     }
 }
 
-/// When a leader epoch higher than all before it was last heard of.
+/// The last event before `until` that reported a new highest leader epoch.
 fn last_change(answers: &KeyAnswers, until: u32) -> Option<u32> {
     let (mut known, mut last) = (None, None);
-    for answer in answers.answers.iter().filter(|a| a.completed < until) {
-        let Some(epoch) = answer.term else {
+    for response in answers.answers.iter().filter(|a| a.completed < until) {
+        let Some(epoch) = response.term else {
             continue;
         };
         if known.is_some_and(|known| epoch > known) {
-            last = Some(answer.completed);
+            last = Some(response.completed);
         }
         known = known.max(Some(epoch));
     }
@@ -212,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_that_nobody_met_tested_nothing() {
+    fn a_fault_without_concurrent_operations_is_vacuous() {
         let step = |id: u32, step: &str| {
             format!(
                 r#"{{"process":"nemesis","type":"info","f":"kill","value":{{"fault":"kill","id":{id},"step":"{step}","targets":[1]}}}}"#
@@ -228,7 +226,7 @@ mod tests {
             step(2, "verified"),
         ));
         let faults = faults(&history, &Watermarks::collect(&history));
-        let criterion = met_by_operations(&history, &faults).expect("there are faults");
+        let criterion = operations_in_faults(&history, &faults).expect("there are faults");
         assert!(!criterion.met);
         assert!(
             criterion.says.ends_with("(not: kill 2)"),

@@ -1,17 +1,16 @@
-//! The run's settings that a verdict depends on (its `config` event, docs/history.md), and a word
-//! on those that say nothing: passed over in silence, a slip of the pen would have a history judged
-//! by the wrong profile.
+//! The run's settings that a verdict depends on (its `config` event, docs/history.md), and notes on
+//! invalid ones. If those were silently ignored, a typo would select the wrong profile.
 
 use checker_analysis::profile::Profile;
 use checker_base::suggest::distance;
 use checker_history::History;
 use serde_json::Value as Json;
 
-/// A setting that is read.
+/// A setting that the checker reads.
 pub struct Setting {
     /// Its name.
     pub name: &'static str,
-    /// What it may say.
+    /// A description of its valid values.
     pub says: &'static str,
     understood: fn(&History, &Json) -> bool,
 }
@@ -28,7 +27,7 @@ const fn setting(
     }
 }
 
-/// Those of the first release; the length of this array is part of its type.
+/// The settings of the first release. The array's length is part of its public type.
 pub static SETTINGS: [Setting; 16] = [
     setting("acks", "0, 1 or \"all\"", |run, _| run.acks().is_some()),
     setting("idempotence", "true or false", |_, it| it.is_boolean()),
@@ -74,10 +73,10 @@ fn all() -> impl Iterator<Item = &'static Setting> {
     SETTINGS.iter().chain(&LATER_SETTINGS)
 }
 
-/// What the history says of its run that was passed over although it was meant to count.
-pub(super) fn passed_over(history: &History) -> Vec<String> {
-    let said = history.config.iter().filter(|(_, value)| !value.is_null());
-    let notes = said.filter_map(|(name, value)| {
+/// Notes on settings that were ignored because of an invalid value or a misspelled name.
+pub(super) fn ignored(history: &History) -> Vec<String> {
+    let given = history.config.iter().filter(|(_, value)| !value.is_null());
+    let notes = given.filter_map(|(name, value)| {
         let known = all().find(|setting| setting.name == name);
         if let Some(setting) = known {
             let understood = (setting.understood)(history, value);
@@ -87,7 +86,7 @@ pub(super) fn passed_over(history: &History) -> Vec<String> {
             });
         }
         let mut settings = all().map(|setting| setting.name);
-        let meant = settings.find(|known| is_meant(name, known))?;
+        let meant = settings.find(|known| is_typo_of(name, known))?;
         Some(format!(
             "The run's setting `{name}` was passed over: did it mean `{meant}`?"
         ))
@@ -95,8 +94,8 @@ pub(super) fn passed_over(history: &History) -> Vec<String> {
     notes.collect()
 }
 
-/// Whether an unknown name is a setting's with a slip of the pen, or as Kafka writes it.
-fn is_meant(given: &str, setting: &str) -> bool {
+/// Whether an unknown name is a typo of the setting, or Kafka's name for it.
+fn is_typo_of(given: &str, setting: &str) -> bool {
     let given = given.to_lowercase().replace(['.', '_'], "-");
     let slips = if setting.len() > 8 { 2 } else { 1 };
     let kafkas = given == "min-insync-replicas" && setting == "min-isr";
@@ -110,20 +109,20 @@ mod tests {
 
     fn notes(config: &str) -> Vec<String> {
         let event = format!(r#"{{"process":"sampler","type":"ok","f":"config","value":{config}}}"#);
-        passed_over(&script(&event))
+        ignored(&script(&event))
     }
 
     #[test]
-    fn what_is_meant_to_count_and_does_not_is_told() {
-        let said = notes(r#"{"acks":"quorum","idempotence":"no","isolaton":"read_committed"}"#);
-        let all = said.join("\n");
+    fn invalid_and_misspelled_settings_are_reported() {
+        let found = notes(r#"{"acks":"quorum","idempotence":"no","isolaton":"read_committed"}"#);
+        let all = found.join("\n");
         assert!(
             all.contains(r#"`acks` was passed over: "quorum" is not 0, 1 or "all""#),
             "{all}"
         );
         assert!(all.contains("`idempotence` was passed over"), "{all}");
         assert!(all.contains("did it mean `isolation`?"), "{all}");
-        assert_eq!(said.len(), 3);
+        assert_eq!(found.len(), 3);
         for name in [
             "idempotent",
             "enable.idempotence",
@@ -135,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_understood_or_about_something_else_is_not() {
+    fn valid_and_unrelated_settings_are_not_reported() {
         let config = r#"{"acks":-1,"idempotence":true,"isolation":"read-committed","min-isr":"2",
             "sub-via":["subscribe"],"auto-commit":null,"seed":7,"hot":0.5,"brokers":3,"simulation":"","size":[1,2],"batch":5,
             "rate":1,"workload":"batch","transactions":false,"partitions":6,"messages":9}"#;

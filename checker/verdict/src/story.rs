@@ -1,9 +1,9 @@
-//! The story of a missing message: all that the history knows of it, in order of time.
+//! The story of a missing message: all evidence about it, in chronological order.
 //!
-//! Sent, acknowledged, which watermarks covered it, which fetches returned it and which passed it
-//! by, which complete passes missed it, and what each replica holds at its offset. Each piece of
-//! evidence says whether it proves the message present or absent, so that the last proof of its
-//! being there and the first of its being gone stand side by side.
+//! It lists the send, the acknowledgement, the high watermarks that covered the message, the
+//! fetches that returned or skipped it, the full reads that missed it, and what each replica holds
+//! at its offset. Each piece of evidence is marked as proving presence or absence, so the last
+//! proof of presence appears next to the first proof of absence.
 
 mod fetches;
 mod whereabouts;
@@ -18,13 +18,13 @@ use crate::faults::{Fault, faults};
 use crate::{Evidence as Piece, Story, Whereabouts};
 use fetches::Fetches;
 
-/// Evidence of one sort is cut after this many.
+/// The maximum number of pieces of evidence of one kind.
 const PIECES_MAX: usize = 4;
 
-/// The same, where one message's whole story is asked for.
+/// The same limit for a trace of a single message.
 const TRACE_PIECES_MAX: usize = 1000;
 
-/// A message to tell of.
+/// The message that a story is about.
 #[derive(Clone, Copy, Debug)]
 struct Subject {
     kind: Option<Kind>,
@@ -33,9 +33,9 @@ struct Subject {
     offset: Option<i64>,
 }
 
-/// Tells at most `limit` stories, one for each message.
+/// Builds at most `limit` stories, one for each message.
 #[must_use]
-pub(super) fn tell(
+pub(super) fn stories(
     facts: &Facts,
     findings: &Findings,
     evidence: &Evidence,
@@ -44,7 +44,7 @@ pub(super) fn tell(
 ) -> Vec<Story> {
     let subjects = subjects(facts, findings, evidence, limit);
     let fetches = Fetches::of(facts, &subjects, PIECES_MAX);
-    let teller = Teller {
+    let builder = StoryBuilder {
         facts,
         evidence,
         faults,
@@ -53,11 +53,11 @@ pub(super) fn tell(
     subjects
         .iter()
         .enumerate()
-        .map(|(at, subject)| teller.story(subject, fetches.pieces(facts.history, at)))
+        .map(|(at, subject)| builder.story(subject, fetches.pieces(facts.history, at)))
         .collect()
 }
 
-/// Tells the whole story of one message, whatever became of it.
+/// Builds the full story of one message, whether or not it is anomalous.
 #[must_use]
 pub fn trace(
     facts: &Facts,
@@ -69,13 +69,13 @@ pub fn trace(
     let faults = faults(facts.history, &evidence.watermarks);
     let subject = subject(facts, kind, key, number);
     let fetches = Fetches::of(facts, &[subject], TRACE_PIECES_MAX);
-    let teller = Teller {
+    let builder = StoryBuilder {
         facts,
         evidence,
         faults: &faults,
         pieces_max: TRACE_PIECES_MAX,
     };
-    teller.story(&subject, fetches.pieces(facts.history, 0))
+    builder.story(&subject, fetches.pieces(facts.history, 0))
 }
 
 fn subject(facts: &Facts, kind: Option<Kind>, key: KeyId, number: u32) -> Subject {
@@ -126,14 +126,14 @@ fn subjects(facts: &Facts, findings: &Findings, evidence: &Evidence, limit: usiz
     subjects
 }
 
-struct Teller<'a, 'h> {
+struct StoryBuilder<'a, 'h> {
     facts: &'a Facts<'h>,
     evidence: &'a Evidence,
     faults: &'a [Fault],
     pieces_max: usize,
 }
 
-impl Teller<'_, '_> {
+impl StoryBuilder<'_, '_> {
     fn story(&self, subject: &Subject, fetched: Vec<(u32, Piece)>) -> Story {
         let history = self.facts.history;
         let message = &self.facts.key(subject.key).messages[subject.number as usize];
@@ -184,9 +184,9 @@ impl Teller<'_, '_> {
         let runs = self.facts.history.runs(op).iter();
         let sends = runs.filter(|run| run.kind == RunKind::Send && run.key == subject.key);
         let mut records = sends.flat_map(|run| self.facts.history.records(run));
-        let told = records.find(|record| record.value == message.value);
-        let told = told.and_then(|record| record.offset());
-        let says = match (message.acknowledged(), told) {
+        let record = records.find(|record| record.value == message.value);
+        let offset = record.and_then(|record| record.offset());
+        let says = match (message.acknowledged(), offset) {
             (false, _) if op.outcome == Outcome::Fail => {
                 "was told that it is not stored".to_owned()
             }
@@ -208,14 +208,14 @@ impl Teller<'_, '_> {
         pieces
     }
 
-    /// The last watermark before the acknowledgement, the first that covers the message, and the
-    /// first few later ones that do not.
+    /// The last high watermark before the acknowledgement, the first that covers the message, and
+    /// the first few later ones that do not.
     fn watermarks(&self, subject: &Subject, known_from: u32) -> Vec<(u32, Piece)> {
         let Some(offset) = subject.offset else {
             return Vec::new();
         };
         let answers = &self.evidence.watermarks.of(subject.key).answers;
-        let mut told: Vec<usize> = Vec::new();
+        let mut chosen: Vec<usize> = Vec::new();
         let begins_behind = |at: usize| answers[at].sample.log_start.filter(|&from| from > offset);
         let held_back_at = |at: usize| {
             let sample = &answers[at].sample;
@@ -230,26 +230,26 @@ impl Teller<'_, '_> {
                 && held_back_at(at).is_none()
         };
         let all = || 0..answers.len();
-        told.extend(all().rfind(|&at| answers[at].completed < known_from));
-        told.extend(all().find(|&at| covers(at)));
-        told.extend(
+        chosen.extend(all().rfind(|&at| answers[at].completed < known_from));
+        chosen.extend(all().find(|&at| covers(at)));
+        chosen.extend(
             all()
                 .filter(|&at| answers[at].invoked > known_from && !covers(at))
                 .take(self.pieces_max),
         );
-        told.extend(all().next_back());
-        told.sort_unstable();
-        told.dedup();
-        let pieces = told.into_iter().filter_map(|at| {
-            let answer = &answers[at];
-            let watermark = answer.sample.high_watermark?;
-            let op = self.facts.history.op(answer.sample.op);
-            let broker = answer.sample.asked.or(answer.sample.leader);
-            let epoch = answer
+        chosen.extend(all().next_back());
+        chosen.sort_unstable();
+        chosen.dedup();
+        let pieces = chosen.into_iter().filter_map(|at| {
+            let response = &answers[at];
+            let watermark = response.sample.high_watermark?;
+            let op = self.facts.history.op(response.sample.op);
+            let broker = response.sample.asked.or(response.sample.leader);
+            let epoch = response
                 .sample
                 .epoch
                 .map_or(String::new(), |e| format!(" in epoch {e}"));
-            let settled = answer.invoked > known_from;
+            let settled = response.invoked > known_from;
             let covers = covers(at);
             let piece = Piece {
                 time: op.completed.time,
@@ -363,7 +363,7 @@ impl Teller<'_, '_> {
             (false, false) => "sent, and never acknowledged",
         };
         let mut text = format!("Message {value} of {key} was {how}{at}");
-        // A watermark is a claim about messages; nobody has seen any of them by it.
+        // A high watermark only claims that messages exist; it is not a sighting of one.
         let present = evidence.iter().rfind(|piece| {
             piece.present == Some(true) && piece.time >= 0 && piece.kind != "watermark"
         });
@@ -371,7 +371,7 @@ impl Teller<'_, '_> {
             piece.present == Some(false) && present.is_none_or(|present| piece.time >= present.time)
         });
         if let Some(piece) = present {
-            // Who was told that it is stored has not seen it.
+            // An acknowledgement is not a sighting either.
             let seen = match piece.kind == "acknowledged" {
                 true => "nobody has seen it since its acknowledgement",
                 false => "it was last seen",
@@ -381,7 +381,7 @@ impl Teller<'_, '_> {
         if let Some(piece) = absent.filter(|piece| piece.time >= 0) {
             text += &format!("; {} {} {}", seconds(piece.time), piece.actor, piece.says);
         }
-        // A message that nobody misses is where it should be.
+        // No finding and no proof of absence: the message is not missing.
         if subject.kind.is_none() && absent.is_none() && whereabouts == Whereabouts::Unknown {
             let read = evidence.iter().any(|piece| piece.kind == "fetch");
             return text
@@ -394,7 +394,7 @@ impl Teller<'_, '_> {
     }
 }
 
-/// A moment of the run, for people.
+/// Formats a time for display.
 fn seconds(time: i64) -> String {
     format!("at {:.3} s", time as f64 / 1e9)
 }

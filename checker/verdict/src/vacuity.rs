@@ -1,38 +1,41 @@
-//! Whether a run exercised what it was to exercise. Without that, "nothing wrong" means nothing.
+//! Checks that a run exercised what it was meant to. Otherwise, finding no anomaly proves nothing.
 //!
-//! Judged where the history holds nemesis operations. For `partition`, `kill` and `pause`: at least
-//! one change of the leader epoch for each fault that takes a leader away, unless there is only one
-//! replica; at least 10 % of the acknowledgements of sends invoked inside fault windows, unless
-//! there is only one broker; at least 95 % of the messages sent outside of them acknowledged. For
-//! every kind: each fault that was asked for, and not skipped for want of a target, took effect,
-//! and at least one did; clients met each of them; and where leaders had to change, something that
-//! was acknowledged hung on it ([`crate::exercise`]).
+//! The criteria apply if the history has nemesis operations. For `partition`, `kill` and `pause`:
 //!
-//! A history whose `config` says what was to be (`nemesis`, `faults`: how many were scheduled) is
-//! held to that: faults that were never asked for are missing, not "none", a run without faults
-//! must have been available, and no partition may have been idle.
+//! * each fault that removes a leader changed the leader epoch, unless there is only one replica;
+//! * at least 10 % of the acknowledgements are of sends invoked inside fault windows, unless there
+//!   is only one broker;
+//! * at least 95 % of the messages sent outside fault windows were acknowledged.
+//!
+//! For all kinds: every requested fault that had a target took effect, and at least one did; client
+//! operations overlapped each; and if leaders had to change, acknowledged messages were at risk
+//! ([`crate::exercise`]).
+//!
+//! If the `config` announces a `nemesis` or a number of `faults`, then faults that were never
+//! requested count as missing, a run without faults must have been available, and no partition may
+//! have been idle.
 
 use checker_analysis::Watermarks;
 use checker_history::{History, Op, RunKind};
 use serde_json::Value as Json;
 
 use crate::Criterion;
-use crate::exercise::{Partitions, met_by_operations};
+use crate::exercise::{Partitions, operations_in_faults};
 use crate::faults::{Fault, acknowledged_in, is_of};
 
 const ACKNOWLEDGED_INSIDE: f64 = 0.10;
 const ACKNOWLEDGED_OUTSIDE: f64 = 0.95;
 
-/// The demands on a run and what it reached; none where it had no nemesis.
+/// Evaluates the criteria for a run. Returns none if it had no nemesis.
 #[must_use]
 pub fn criteria(history: &History, faults: &[Fault], watermarks: &Watermarks) -> Vec<Criterion> {
-    let promised = Promised::of(history);
-    if !promised.by_config && faults.is_empty() {
-        return promised.asked(faults).into_iter().collect();
+    let announced = Announced::of(history);
+    if !announced.by_config && faults.is_empty() {
+        return announced.asked(faults).into_iter().collect();
     }
     let partitions = Partitions::of(history, watermarks);
-    let mut criteria: Vec<_> = promised.asked(faults).into_iter().collect();
-    if promised.by_config {
+    let mut criteria: Vec<_> = announced.asked(faults).into_iter().collect();
+    if announced.by_config {
         criteria.extend(partitions.in_use());
     }
     if faults.is_empty() {
@@ -40,7 +43,7 @@ pub fn criteria(history: &History, faults: &[Fault], watermarks: &Watermarks) ->
         return criteria;
     }
     criteria.push(effective(faults));
-    criteria.extend(met_by_operations(history, faults));
+    criteria.extend(operations_in_faults(history, faults));
     let drastic = |fault: &&Fault| is_of(&fault.window.fault, &["partition", "kill", "pause"]);
     if !faults.iter().any(|fault| drastic(&fault)) {
         return criteria;
@@ -62,7 +65,7 @@ pub fn criteria(history: &History, faults: &[Fault], watermarks: &Watermarks) ->
             )
         },
     );
-    // While the only broker is down, a producer waits with one batch and sends no further one.
+    // While the only broker is down, a producer blocks on one batch and sends no more.
     let alone = history
         .config
         .get("brokers")
@@ -72,22 +75,22 @@ pub fn criteria(history: &History, faults: &[Fault], watermarks: &Watermarks) ->
     criteria
 }
 
-/// Whether failed sends would explain that this demand is not met.
+/// Whether failed sends could explain why this criterion is unmet.
 pub(super) fn is_about_acknowledgements(criterion: &Criterion) -> bool {
     ["available-outside-faults", "partitions-in-use"].contains(&criterion.name.as_str())
 }
 
-/// What the run's own `config` says that it was to do.
-struct Promised {
-    /// The history says with which nemesis it was made.
+/// The faults that the run's `config` announces.
+struct Announced {
+    /// The `config` names a nemesis.
     by_config: bool,
-    /// Faults that were scheduled, if it says how many.
+    /// The number of scheduled faults, if given.
     scheduled: Option<u64>,
-    /// Faults that there have to be, at least.
+    /// The minimum number of faults expected.
     faults: u64,
 }
 
-impl Promised {
+impl Announced {
     fn of(history: &History) -> Self {
         let nemesis = history.config.get("nemesis").and_then(Json::as_str);
         let scheduled = history.config.get("faults").and_then(Json::as_u64);
@@ -112,7 +115,7 @@ impl Promised {
     }
 }
 
-/// Where faults went on all the time there was nothing outside to be judged.
+/// Availability outside faults. Not evaluated if faults covered the whole run.
 fn available(tally: &Tally) -> Option<Criterion> {
     let judged = tally.sent_outside > 0 || tally.acknowledged == 0;
     judged.then(|| {
@@ -187,7 +190,7 @@ fn criterion(
     says: impl Fn(String, String) -> String,
 ) -> Criterion {
     let percent = |part: f64| format!("{:.0} %", part * 100.0);
-    // Not rounded up to what was missed.
+    // Round down, so that a missed threshold does not appear to be met.
     let shown = format!("{:.1} %", (achieved * 1000.0).floor() / 10.0);
     Criterion {
         name: name.to_owned(),
@@ -206,7 +209,7 @@ fn ratio(part: u64, whole: u64) -> f64 {
     }
 }
 
-/// Messages, counted against the windows.
+/// Message counts inside and outside fault windows.
 #[derive(Default)]
 struct Tally {
     acknowledged: u64,
@@ -238,7 +241,7 @@ impl Tally {
         if faults.iter().any(|fault| fault.in_force(op.invoked.seq)) {
             self.acknowledged_inside += acknowledged;
         }
-        // An operation that so much as touches a fault may fail because of it.
+        // An operation that overlaps a fault at all may fail because of it.
         if !faults.iter().any(|fault| fault.touches(op)) {
             self.sent_outside += sent;
             self.acknowledged_outside += acknowledged;
@@ -293,14 +296,14 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_bit_is_worth_something() {
+    fn a_run_with_effective_faults_is_not_vacuous() {
         let criteria = judged("5 ok send x-0=3@2\n6 info send x-0=4", 4);
         assert_eq!(criteria.len(), 6);
         assert!(unmet(&criteria).is_empty(), "{criteria:?}");
     }
 
     #[test]
-    fn no_new_leader_or_nobody_writing() {
+    fn a_run_without_a_new_leader_or_writes_is_vacuous() {
         let none = ["leader-changes", "acks-at-risk"];
         assert_eq!(unmet(&judged("5 ok send x-0=3@2", 3)), none);
         let alone = ["operations-in-faults", "acks-in-faults"];
@@ -333,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_is_held_to_what_its_config_promises() {
+    fn a_run_must_apply_the_faults_in_its_config() {
         let config = |nemesis: &str, faults: u64| {
             format!(
                 r#"{{"process":"sampler","type":"ok","f":"config","value":{{"nemesis":"{nemesis}","faults":{faults}}}}}"#
@@ -357,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_that_its_client_aborts_is_nobodys_fault() {
+    fn a_deliberate_abort_does_not_count_as_unavailability() {
         let history = |code: &str| {
             let aborted = format!(
                 r#"{{"process":1,"type":"fail","f":"txn","value":[["send","x",9]],"error":{{"code":"{code}"}}}}"#

@@ -1,50 +1,48 @@
-//! Which mechanism of SASL the settings ask for, and with whose credentials.
+//! Selects the SASL mechanism and credentials from the settings.
 
 use crate::jaas;
 use crate::oauth::Bearer;
 use crate::properties::{Properties, Property, SettingError};
 use crate::scram::{Hash, Scram};
 
-/// How a client proves who it is.
 pub enum Credentials {
-    /// The one message of PLAIN.
+    /// The single SASL/PLAIN message.
     Plain(String),
     Scram(Box<Scram>),
     Bearer(Box<Bearer>),
 }
 
-/// A mechanism, ready to be used.
 pub struct Mechanism {
-    /// As in SaslHandshake.
+    /// The name sent in SaslHandshake.
     pub name: String,
-    /// Where the credentials are written.
+    /// Where the credentials are configured.
     pub place: String,
     pub credentials: Credentials,
 }
 
 #[derive(Clone, Copy)]
-enum Sort {
+enum Kind {
     Plain,
     Scram(Hash),
     Bearer,
 }
 
-const SORTS: [(&str, Sort); 4] = [
-    ("PLAIN", Sort::Plain),
-    ("SCRAM-SHA-256", Sort::Scram(Hash::Sha256)),
-    ("SCRAM-SHA-512", Sort::Scram(Hash::Sha512)),
-    ("OAUTHBEARER", Sort::Bearer),
+const KINDS: [(&str, Kind); 4] = [
+    ("PLAIN", Kind::Plain),
+    ("SCRAM-SHA-256", Kind::Scram(Hash::Sha256)),
+    ("SCRAM-SHA-512", Kind::Scram(Hash::Sha512)),
+    ("OAUTHBEARER", Kind::Bearer),
 ];
 
 impl Mechanism {
-    /// Takes the settings of SASL, which `protocol` asks for.
+    /// Consumes the SASL settings that `protocol` requires.
     pub fn take(properties: &mut Properties, protocol: &Property) -> Result<Self, SettingError> {
         let named = properties.take(&["sasl.mechanism"]).ok_or_else(|| {
             protocol.wrong(
                 "it needs sasl.mechanism: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER",
             )
         })?;
-        let sort = named.one_of(&SORTS)?;
+        let kind = named.one_of(&KINDS)?;
         let mut options = properties.sibling();
         if let Some(module) = properties.take(&["sasl.jaas.config"]) {
             for (name, value) in jaas::options(&module.value).map_err(|why| module.wrong(why))? {
@@ -58,15 +56,15 @@ impl Mechanism {
                 named.wrong("it needs username and password in sasl.jaas.config, or sasl.username and sasl.password")
             })
         };
-        let (place, credentials) = match sort {
-            Sort::Plain => {
+        let (place, credentials) = match kind {
+            Kind::Plain => {
                 let (user, password) = account()?;
                 (
                     password.place,
                     Credentials::Plain(format!("\0{}\0{}", user.value, password.value)),
                 )
             }
-            Sort::Scram(hash) => {
+            Kind::Scram(hash) => {
                 let (user, password) = account()?;
                 let token = options
                     .take(&["tokenauth"])
@@ -81,7 +79,7 @@ impl Mechanism {
                     ))),
                 )
             }
-            Sort::Bearer => {
+            Kind::Bearer => {
                 let bearer = Bearer::take(properties, options, &named)?;
                 (bearer.place.clone(), Credentials::Bearer(Box::new(bearer)))
             }

@@ -1,4 +1,4 @@
-//! TLS as the `ssl.*` settings ask for it, and its errors in an operator's words.
+//! Configures TLS from the `ssl.*` settings, and translates its errors for operators.
 
 use std::io;
 use std::path::Path;
@@ -19,18 +19,17 @@ use tokio_rustls::client::TlsStream;
 use crate::failure::Failure;
 use crate::properties::{Properties, Property, SettingError};
 use crate::stores::{self, Chain};
-use crate::verifier::{Checks, Verifier, in_force};
+use crate::verifier::{Checks, Verifier, valid_at};
 
-/// Whom a client trusts, and who it is.
+/// A client's trust store and identity.
 #[derive(Clone)]
 pub struct Tls {
     connector: TlsConnector,
-    /// For people.
+    /// A summary for display.
     pub described: String,
 }
 
 impl Tls {
-    /// Takes the settings of TLS.
     pub fn take(properties: &mut Properties) -> Result<Self, SettingError> {
         let (checks, identity) = (checks(properties)?, identity(properties)?);
         let described = format!(
@@ -62,7 +61,7 @@ impl Tls {
         })
     }
 
-    /// Shakes hands with the server that is to be `host`.
+    /// Performs the TLS handshake, expecting a certificate for `host`.
     pub async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         host: &str,
@@ -106,7 +105,7 @@ fn versions(
     Ok(versions.into_iter().map(|(_, version)| version).collect())
 }
 
-/// Reads what a setting holds, or what is in the file or the files of the directory that it names.
+/// Reads a setting's inline value, or the file or directory that it names.
 fn open<T>(
     properties: &Properties,
     set: &Property,
@@ -130,7 +129,7 @@ fn open<T>(
 }
 
 fn trusted(properties: &mut Properties) -> Result<Chain, SettingError> {
-    // What a store is, it says itself.
+    // Ignored: the store's type is detected from its content.
     properties.take(&["ssl.truststore.type"]);
     let password = properties
         .take(&["ssl.truststore.password"])
@@ -157,7 +156,7 @@ fn identity(properties: &mut Properties) -> Result<Option<CertifiedKey>, Setting
     properties.take(&["ssl.keystore.type"]);
     let [password, key_password] = ["ssl.keystore.password", "ssl.key.password"]
         .map(|name| properties.take(&[name]).map(|set| set.value));
-    let apart = properties.take(&[
+    let chain_setting = properties.take(&[
         "ssl.keystore.certificate.chain",
         "ssl.certificate.pem",
         "ssl.certificate.location",
@@ -169,32 +168,32 @@ fn identity(properties: &mut Properties) -> Result<Option<CertifiedKey>, Setting
         "ssl.key.location",
     ]);
     let Some(store) = store else {
-        return apart.map_or(Ok(None), |set| {
+        return chain_setting.map_or(Ok(None), |set| {
             Err(set.wrong("its key is missing: set ssl.keystore.key or ssl.key.location"))
         });
     };
     let (key, mut chain) = open(properties, &store, |bytes| {
         stores::key(bytes, password.as_deref(), key_password.as_deref())
     })?;
-    if let Some(set) = &apart {
+    if let Some(set) = &chain_setting {
         chain = open(properties, set, |bytes| stores::certificates(bytes, None))?;
     }
-    let named = apart.as_ref().unwrap_or(&store);
+    let named = chain_setting.as_ref().unwrap_or(&store);
     let own = chain.first().ok_or_else(|| named.wrong("the key's certificate is missing: set ssl.keystore.certificate.chain or ssl.certificate.location"))?;
-    in_force(own, UnixTime::now())
-        .map_err(|error| named.wrong(format!("the client's certificate {}", unbelieved(&error))))?;
+    valid_at(own, UnixTime::now())
+        .map_err(|error| named.wrong(format!("the client's certificate {}", invalidity(&error))))?;
     let key = any_supported_type(&key).map_err(|_| {
         store.wrong("the key is none of RSA (2048 to 4096 bits), P-256, P-384, Ed25519")
     })?;
     let certified = CertifiedKey::new(chain, key);
-    // Whatever else rustls dislikes about it is for the broker to judge.
+    // Leave any other objection of rustls to the broker.
     if certified.keys_match() == Err(InconsistentKeys::KeyMismatch.into()) {
         return Err(store.wrong("the key is not that of the client's certificate"));
     }
     Ok(Some(certified))
 }
 
-/// What an error of a connection means that came during `what`.
+/// Classifies an I/O error that occurred during the step `what`.
 pub fn failure(what: &str, error: &io::Error) -> Failure {
     let Some(error) = error
         .get_ref()
@@ -203,7 +202,7 @@ pub fn failure(what: &str, error: &io::Error) -> Failure {
         return Failure::Broken(format!("it hung up during {what} ({})", error.kind()));
     };
     Failure::Refused(match error {
-        Error::InvalidCertificate(error) => format!("its certificate {}", unbelieved(error)),
+        Error::InvalidCertificate(error) => format!("its certificate {}", invalidity(error)),
         Error::AlertReceived(
             alert @ (Alert::CertificateRequired
             | Alert::BadCertificate
@@ -215,7 +214,7 @@ pub fn failure(what: &str, error: &io::Error) -> Failure {
         ) => format!(
             "it wants a client certificate that it trusts ({alert:?}); see to ssl.keystore.location or ssl.certificate.location"
         ),
-        // So says a broker that is being shut down.
+        // A broker sends these while shutting down.
         Error::AlertReceived(
             alert @ (Alert::UserCanceled | Alert::CloseNotify | Alert::InternalError),
         ) => {
@@ -228,8 +227,8 @@ pub fn failure(what: &str, error: &io::Error) -> Failure {
     })
 }
 
-/// The end of a sentence about a certificate.
-fn unbelieved(error: &CertificateError) -> String {
+/// Describes a certificate error, as the end of a sentence about the certificate.
+fn invalidity(error: &CertificateError) -> String {
     const UNTRUSTED: &str = "is not signed by an authority that is trusted; name that in ssl.truststore.location or ssl.ca.location";
     let date = |time: &UnixTime| {
         jiff::Timestamp::from_second(time.as_secs().cast_signed()).unwrap_or(jiff::Timestamp::MAX)
@@ -246,7 +245,7 @@ fn unbelieved(error: &CertificateError) -> String {
             expected,
             presented,
         } => {
-            // They come as `DnsName("a")` and `IpAddress(b)`.
+            // rustls formats the names as `DnsName("a")` and `IpAddress(b)`.
             let names: Vec<&str> = presented
                 .iter()
                 .map(|name| {

@@ -9,7 +9,7 @@ use crate::digest::Digest;
 /// The file's name.
 pub const FILE: &str = "summary.md";
 
-/// The sign before a verdict's word.
+/// The emoji shown before a verdict.
 #[must_use]
 pub fn sign(verdict: Conclusion) -> &'static str {
     match verdict {
@@ -40,7 +40,7 @@ pub fn document(run: &Digest) -> String {
     }));
     parts.extend(run.findings.iter().map(|finding| {
         let heading = prose(&format!("{} ({})", finding.heading(), finding.name));
-        format!("### {heading}\n\n{}", block("text", &finding.told()))
+        format!("### {heading}\n\n{}", block("text", &finding.text()))
     }));
     if !run.notes.is_empty() {
         parts.push(format!(

@@ -1,4 +1,4 @@
-//! Alarms come with the operation that shows what is wrong, and never for a correct cluster.
+//! Alarms fire at the operation that reveals the anomaly, and never for a correct cluster.
 
 use checker_simulate::{Injection, Plan, generate};
 
@@ -60,7 +60,7 @@ fn the_verdict_so_far_knows_what_is_in_flight() {
 }
 
 #[test]
-fn what_is_wrong_alarms_at_once() {
+fn an_anomaly_raises_an_alarm_immediately() {
     for injection in [
         Injection::AbortedRead,
         Injection::UnwrittenRead,
@@ -88,7 +88,7 @@ fn what_is_wrong_alarms_at_once() {
 }
 
 #[test]
-fn a_small_window_is_never_passed_over_in_silence() {
+fn a_window_that_is_too_small_is_reported() {
     let mut session = Session::watching(Options::default(), 20);
     for line in lines(&plan(2)).lines() {
         let alarms = session.feed(line).expect("a good line");
@@ -132,7 +132,7 @@ fn what_a_later_election_may_excuse_is_no_violation_yet() {
         feed(&[sampled, sent, other, read]),
         Some("inconsistent-offsets")
     );
-    // A key that is new since the first operation.
+    // A key that did not exist at the first operation.
     let unsent = r#"{"process":1,"type":"ok","f":"poll","value":[["poll",{"y":[[0,9]]}]]}"#;
     let end = r#"{"process":1,"type":"ok","f":"poll","value":[["poll",{"y":[[1,8]]}]]}"#;
     assert_eq!(feed(&[sampled, sent, unsent, end]), Some("unwritten-read"));

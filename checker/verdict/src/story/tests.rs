@@ -1,4 +1,4 @@
-//! Stories of messages: their evidence in order, and where they are in the end.
+//! Tests the order of a story's evidence, and the message's final location.
 
 use checker_base::Options;
 use checker_history::script::script;
@@ -34,13 +34,13 @@ fn the_story_of_a_vanished_message() {
         .expect("a story");
     assert_eq!((story.key.as_str(), story.offset), ("x", Some(1)));
     assert_eq!(story.whereabouts, Whereabouts::Replaced);
-    let told: Vec<_> = story
+    let pieces: Vec<_> = story
         .evidence
         .iter()
         .map(|piece| (piece.kind.as_str(), piece.present))
         .collect();
     assert_eq!(
-        told,
+        pieces,
         [
             ("watermark", None),
             ("sent", None),
