@@ -20,7 +20,6 @@
 //!
 //! Deliberately absent: any knowledge of Kafka's protocol, of the checker, of Docker.
 
-pub mod agent;
 pub mod clients;
 pub mod clock;
 pub mod cluster;
@@ -41,6 +40,8 @@ pub use cluster::{Cluster, ClusterError, DiskOrder, DiskReport, Firewall, NodeSt
 pub use executor::{Execution, Executor, NemesisError, Observer, Step, StepKind};
 pub use fault::{Action, Fault, FaultKind, Impairment, Platform, Requirement, Shape, Target};
 pub use journal::Journal;
+#[doc(inline)]
+pub use nemesis_agent as agent;
 pub use node::{Listener, NodeId, Ports};
 pub use roles::{Leadership, Roles};
 pub use schedule::{Schedule, ScheduleSpec};

@@ -61,7 +61,8 @@ pub const CRATES: &[Crate] = &[
     floor("checker/explain", &["checker/draw", "checker/verdict"]),
     floor("checker/report", &["checker/draw", "checker/verdict"]),
     floor("checker", &["checker/explain", "checker/report"]),
-    floor("nemesis", &[]),
+    floor("nemesis/agent", &[]),
+    floor("nemesis", &["nemesis/agent"]),
     floor("harness/security", &[]),
     floor(
         "harness",

@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, UdpSocket};
 use std::time::Duration;
 
-use nemesis::agent::{AgentCommand, Cut};
+use nemesis_agent::{AgentCommand, Cut};
 
 use crate::lab::{Node, lab};
 

@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, TcpStream};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use nemesis::agent::{AgentCommand, Delay};
+use nemesis_agent::{AgentCommand, Delay};
 
 use crate::lab::{Node, lab};
 

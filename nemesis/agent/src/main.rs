@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    nemesis::agent::process::main(std::env::args_os())
+    nemesis_agent::process::main(std::env::args_os())
 }

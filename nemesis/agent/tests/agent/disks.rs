@@ -8,8 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use nemesis::agent::disk::{DiskReply, DiskRequest, DiskSpec};
-use nemesis::{DiskOrder, DiskReport};
+use nemesis_agent::disk::{DiskOrder, DiskReply, DiskReport, DiskRequest, DiskSpec};
 
 use crate::lab::AGENT;
 

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use nemesis::agent::link::Links;
-use nemesis::agent::{AgentCommand, AgentReply, Probe, ProbeResult};
+use nemesis_agent::link::Links;
+use nemesis_agent::{AgentCommand, AgentReply, Probe, ProbeResult};
 use nix::sched::{CloneFlags, setns};
 
 pub const AGENT: &str = env!("CARGO_BIN_EXE_nemesis-agent");

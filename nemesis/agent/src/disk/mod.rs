@@ -11,6 +11,7 @@
 
 mod content;
 mod mount;
+mod protocol;
 mod tree;
 mod volume;
 
@@ -27,8 +28,8 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use serde::{Deserialize, Serialize};
 
 use self::mount::Mounted;
+pub use self::protocol::{DiskOrder, DiskReport};
 use self::volume::{Volume, WRITE_BACK_EVERY, locked};
-use crate::cluster::{DiskOrder, DiskReport};
 
 /// What the kernel lists it under: mounts that outlived their disk are found by it.
 pub const SOURCE: &str = "nemesis-disk";

@@ -12,8 +12,8 @@ use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use super::content::{Content, Lost};
+use super::protocol::{DiskOrder, DiskReport};
 use super::tree::{Node, Tree};
-use crate::cluster::{DiskOrder, DiskReport};
 
 /// Files that hold records are called so; what holds metadata is left alone when a disk rots:
 /// nothing replicates that.
