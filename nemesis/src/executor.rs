@@ -18,9 +18,8 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::clients::Clientele;
 use crate::cluster::{Cluster, ClusterError};
-use crate::effect::resolve::Resolved;
 use crate::effect::{Context, Effect, Failure, Measured, NOTHING};
-use crate::fault::Fault;
+use crate::fault::{Fault, Resolved};
 use crate::journal::{Journal, Lease, unix_ms};
 use crate::node::NodeId;
 use crate::roles::Roles;
@@ -377,7 +376,7 @@ impl Course {
     async fn resolve(&mut self, context: &Context) -> Option<Resolved> {
         let deadline = Instant::now() + RESOLVE_LIMIT;
         loop {
-            if let Some(mut resolved) = context.resolve(&self.fault, &self.tag).await {
+            if let Some(mut resolved) = self.fault.resolve(context, &self.tag).await {
                 if !self.is_alone() {
                     // What another fault prevents cannot be demanded of this one.
                     resolved.about.insert("requires".to_owned(), json!(NOTHING));

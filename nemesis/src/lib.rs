@@ -1,7 +1,7 @@
 //! What can go wrong with a cluster, to whom, when and how, and undoing it for certain.
 //!
 //! # Layout
-//! * [`fault`]: fault kinds, targets by role, shapes of partitions: data only.
+//! * `faults/`: the definition of each fault kind. [`kind`] and [`fault`] are their public API.
 //! * [`schedule`]: faults in time, a pure function of a seed.
 //! * [`cluster`] and [`roles`]: what the nemesis asks of a runtime and of whoever talks to the
 //!   cluster.
@@ -23,9 +23,11 @@
 pub mod clients;
 pub mod clock;
 pub mod cluster;
+mod draw;
 mod effect;
 pub mod executor;
 pub mod fault;
+mod faults;
 pub mod journal;
 pub mod kind;
 pub mod node;

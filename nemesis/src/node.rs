@@ -31,6 +31,12 @@ impl fmt::Display for NodeId {
     }
 }
 
+/// Formats a list of nodes or listeners.
+pub(crate) fn join(items: &[impl fmt::Display], separator: &str) -> String {
+    let names: Vec<String> = items.iter().map(ToString::to_string).collect();
+    names.join(separator)
+}
+
 /// A listener of a broker. The reference broker has all four; a broker that has one port for
 /// everything offers only [`Listener::Client`], and faults that need another are refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -11,14 +11,15 @@
 //! With `overlap` a fault of links or disks holds, and inside it processes and machines fail, often
 //! those of the same partition: what needs two things to go wrong at once shows only then.
 
-mod draw;
+mod timeline;
 
 use std::fmt::Write;
 
 use serde::{Deserialize, Serialize};
 
 use crate::fault::{Fault, FaultKind, Target};
-use draw::{Draw, HOLD_AROUND_LEAST_MS, HOLD_LEAST_MS, LEAD_IN_MS, TAIL_MS};
+use crate::faults::Category;
+use timeline::{HOLD_AROUND_LEAST_MS, HOLD_LEAST_MS, LEAD_IN_MS, TAIL_MS, Timeline};
 
 /// What a schedule is made for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -100,13 +101,13 @@ impl Schedule {
     /// Draws the schedule of a seed.
     pub fn generate(seed: u64, spec: &ScheduleSpec) -> Result<Self, SpecError> {
         check(spec)?;
-        let mut draw = Draw::new(seed, spec);
+        let mut timeline = Timeline::new(seed, spec);
         let faults = if spec.random {
-            draw.by_period()
+            timeline.by_period()
         } else if spec.overlap {
-            draw.overlapping()
+            timeline.overlapping()
         } else {
-            draw.in_turn()
+            timeline.in_turn()
         };
         Ok(Self {
             seed,
@@ -136,7 +137,7 @@ impl Schedule {
     /// Whether one of its faults needs clocks that can be made wrong.
     pub fn needs_clocks(&self) -> bool {
         let mut kinds = self.faults.iter().map(|fault| fault.action.kind());
-        kinds.any(|kind| kind == FaultKind::Clock)
+        kinds.any(|kind| kind.definition().category == Category::Clock)
     }
 
     /// The schedule as stored in `schedule.json`: the same bytes for the same schedule.
@@ -209,14 +210,6 @@ impl Sorts {
 
 fn seconds(ms: u64) -> String {
     format!("{}.{:03}", ms / 1_000, ms % 1_000)
-}
-
-impl FaultKind {
-    /// Whether it is about the links between brokers, or about who leads next.
-    #[must_use]
-    pub fn needs_two_brokers(self) -> bool {
-        self.is_of_links() || self == Self::Chase
-    }
 }
 
 fn check(spec: &ScheduleSpec) -> Result<(), SpecError> {

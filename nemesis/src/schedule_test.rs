@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 
-use super::draw::GAP_MS;
+use super::timeline::GAP_MS;
 use super::*;
 use crate::fault::{Action, Platform, Requirement, Shape};
+use crate::faults::Nesting;
 use crate::node::{Listener, NodeId};
 
 fn spec(kinds: &[FaultKind]) -> ScheduleSpec {
@@ -125,8 +126,8 @@ proptest! {
                 let apart = later.at_ms >= ends(fault) || fault.holds_around(later);
                 prop_assert!(apart, "{}", schedule.to_text());
                 let kind = later.action.kind();
-                let inside = !fault.holds_around(later) || kind.is_of_one_process()
-                    || kind.is_of_clients() || kind == FaultKind::Cpu;
+                let inside = !fault.holds_around(later)
+                    || kind.definition().nesting == Nesting::Inner;
                 prop_assert!(inside, "{}", schedule.to_text());
             }
         }

@@ -8,7 +8,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::node::NodeId;
+use crate::node::{NodeId, join};
 
 /// Who is hit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -101,17 +101,13 @@ pub enum Shape {
 
 impl fmt::Display for Shape {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names = |nodes: &[NodeId], between: &str| {
-            let names: Vec<String> = nodes.iter().map(NodeId::to_string).collect();
-            names.join(between)
-        };
         match self {
             Self::Isolate { target } => write!(f, "isolate {target}"),
             Self::OneWay { target, deaf: true } => write!(f, "{target} hears nobody"),
             Self::OneWay { target, .. } => write!(f, "nobody hears {target}"),
-            Self::Halves { side } => write!(f, "{} | the others", names(side, " ")),
-            Self::Bridge { order } => write!(f, "bridge {}", names(order, " - ")),
-            Self::Ring { order } => write!(f, "majorities ring {}", names(order, " > ")),
+            Self::Halves { side } => write!(f, "{} | the others", join(side, " ")),
+            Self::Bridge { order } => write!(f, "bridge {}", join(order, " - ")),
+            Self::Ring { order } => write!(f, "majorities ring {}", join(order, " > ")),
             Self::Clients { target } => write!(f, "clients do not reach {target}"),
             Self::AllClients => f.write_str("clients reach nobody"),
         }

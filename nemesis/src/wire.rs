@@ -7,7 +7,6 @@ use rand::Rng;
 use serde::{Deserialize, Serialize};
 
 use crate::clients::Client;
-use crate::kind::FaultKind;
 
 /// Which requests are meant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -21,7 +20,7 @@ pub enum Request {
 
 impl Request {
     /// More often those that change something.
-    fn draw(rng: &mut impl Rng) -> Self {
+    pub(crate) fn draw(rng: &mut impl Rng) -> Self {
         match rng.random_ratio(3, 4) {
             true => Self::Produce,
             false => Self::Fetch,
@@ -129,112 +128,6 @@ pub enum WireFault {
         /// Which of those that the broker has heard of.
         client: Client,
     },
-}
-
-impl WireFault {
-    /// Its kind of fault.
-    #[must_use]
-    pub fn kind(self) -> FaultKind {
-        match self {
-            Self::DropResponse { .. } => FaultKind::DropResponse,
-            Self::DelayResponse { .. } => FaultKind::DelayResponse,
-            Self::DuplicateRequest { .. } => FaultKind::DuplicateRequest,
-            Self::DelayRequest { .. } => FaultKind::DelayRequest,
-            Self::ErrorCode { .. } => FaultKind::ErrorCode,
-            Self::StaleMetadata => FaultKind::StaleMetadata,
-            Self::OneClient { .. } => FaultKind::OneClient,
-        }
-    }
-
-    /// Draws one of a kind of the wire, aimed at who leads `partition` if at a leader. (A kind that
-    /// is not of the wire comes out as stale metadata.)
-    #[must_use]
-    pub fn draw(kind: FaultKind, partition: Option<u32>, rng: &mut impl Rng) -> Self {
-        match kind {
-            FaultKind::DropResponse => Self::DropResponse {
-                request: Request::draw(rng),
-                percent: rng.random_range(5..=20),
-                linger_ms: rng.random_range(20..=200),
-            },
-            FaultKind::DelayResponse => Self::DelayResponse {
-                request: Request::draw(rng),
-                percent: rng.random_range(10..=50),
-                delay_ms: rng.random_range(50..=800),
-            },
-            FaultKind::DuplicateRequest => Self::DuplicateRequest {
-                percent: rng.random_range(20..=60),
-                behind: rng.random_range(0..=4),
-            },
-            FaultKind::DelayRequest => Self::DelayRequest {
-                percent: rng.random_range(3..=10),
-                delay_ms: rng.random_range(50..=1_500),
-            },
-            FaultKind::ErrorCode => {
-                let request = Request::draw(rng);
-                let lie = match (request, rng.random_range(0..3)) {
-                    // What is read changes nothing: it has been done or not, as one likes.
-                    (Request::Fetch, _) | (Request::Produce, 0) => Lie::NotLeader,
-                    (Request::Produce, 1) => Lie::TimedOut,
-                    _ => Lie::TooFewReplicas,
-                };
-                let one = rng.random();
-                Self::ErrorCode {
-                    request,
-                    percent: rng.random_range(20..=60),
-                    partition: partition.filter(|_| one),
-                    lie,
-                }
-            }
-            FaultKind::OneClient => Self::OneClient {
-                client: Client::draw(rng),
-            },
-            _ => Self::StaleMetadata,
-        }
-    }
-
-    /// In words, without its kind.
-    #[must_use]
-    pub fn describe(self) -> String {
-        match self {
-            Self::DropResponse {
-                request,
-                percent,
-                linger_ms,
-            } => {
-                let name = request.name();
-                format!("{percent} % of {name} answers lost, reset {linger_ms} ms later")
-            }
-            Self::DelayResponse {
-                request,
-                percent,
-                delay_ms,
-            } => {
-                let name = request.name();
-                format!("{percent} % of {name} answers {delay_ms} ms late")
-            }
-            Self::DuplicateRequest { percent, behind } => {
-                format!("{percent} % of produce requests twice, up to {behind} others between")
-            }
-            Self::DelayRequest { percent, delay_ms } => {
-                format!("{percent} % of produce requests cut off, and {delay_ms} ms late")
-            }
-            Self::ErrorCode {
-                request,
-                percent,
-                partition,
-                lie,
-            } => {
-                let (name, lie) = (request.name(), lie.name());
-                let whose = match partition {
-                    Some(partition) => format!(" of partition {partition}"),
-                    None => String::new(),
-                };
-                format!("{percent} % of {name} requests{whose} answered {lie}")
-            }
-            Self::StaleMetadata => "metadata as it was before".to_owned(),
-            Self::OneClient { client } => format!("{client} alone is cut off"),
-        }
-    }
 }
 
 /// What is asked of whoever stands between the clients and a broker.

@@ -1,7 +1,7 @@
 //! Whether a run can carry a schedule out: nodes and partitions that there are, faults that the
 //! runtime has, times that the executor keeps.
 
-use nemesis::{Action, NodeId, Platform, Shape, Target};
+use nemesis::{Platform, Target};
 
 use super::{Entry, Limits};
 use crate::located::{Mistake, Text};
@@ -45,107 +45,16 @@ fn offered(text: Text<'_>, entry: &Entry, platform: Platform) -> Result<(), Mist
 
 fn aimed(text: Text<'_>, entry: &Entry, limits: &Limits) -> Result<(), Mistake> {
     let action = &entry.fault.action;
-    let wrong = |what: String| Err(text.mistake(entry.aim.clone(), what));
-    let partition = match (action, action.target()) {
-        (
-            _,
-            Some(
-                Target::Leader { partition }
-                | Target::Follower { partition }
-                | Target::InSync { partition },
-            ),
-        )
-        | (Action::KillFollowers { partition }, _) => Some(*partition),
-        _ => None,
-    };
-    if let Some(partition) = partition.filter(|partition| *partition >= limits.partitions) {
-        let last = limits.partitions.saturating_sub(1);
-        return wrong(format!(
-            "there is no partition {partition}: they are 0 to {last} (--partitions)"
-        ));
-    }
-    let nobody = match action.target() {
+    let no_coordinator = match action.target() {
         Some(Target::GroupCoordinator) => limits.no_group,
         Some(Target::TransactionCoordinator) => limits.no_transactions,
         _ => None,
     };
-    if let Some(why) = nobody {
-        return wrong(why.to_owned());
-    }
-    let named = nodes(action);
-    let missing = named
-        .iter()
-        .find(|node| !(1..=limits.nodes).contains(&node.0));
-    if let Some(node) = missing {
-        let last = limits.nodes;
-        return wrong(format!(
-            "there is no node {}: they are 1 to {last} (--brokers)",
-            node.0
-        ));
-    }
-    let mut once = named.clone();
-    once.sort_unstable();
-    once.dedup();
-    if once.len() != named.len() {
-        return wrong("a node is named twice".to_owned());
-    }
-    let all = once.len() == limits.nodes as usize;
-    match action {
-        Action::Partition {
-            shape: Shape::Halves { .. },
-            ..
-        } if named.is_empty() || all => {
-            wrong("a side has some of the nodes, and neither none nor all".to_owned())
-        }
-        Action::Partition {
-            shape: Shape::Ring { .. } | Shape::Bridge { .. },
-            ..
-        } if !all => wrong("the order has all nodes".to_owned()),
-        Action::Partition { .. } if limits.nodes < 2 => {
-            wrong("a partition needs two brokers; there is one (--brokers)".to_owned())
-        }
-        _ => Ok(()),
-    }
-}
-
-/// Every node that the action names.
-fn nodes(action: &Action) -> Vec<NodeId> {
-    if let Some(Target::Node { node }) = action.target() {
-        return vec![*node];
-    }
-    match action {
-        Action::Partition { shape, .. } => match shape {
-            Shape::Halves { side } => side.clone(),
-            Shape::Ring { order } | Shape::Bridge { order } => order.clone(),
-            Shape::Isolate { .. }
-            | Shape::OneWay { .. }
-            | Shape::Clients { .. }
-            | Shape::AllClients => Vec::new(),
-        },
-        Action::Blackout { nodes, .. } => nodes.clone(),
-        Action::RollingRestart { order, .. } => order.clone(),
-        Action::Kill { .. }
-        | Action::Pause { .. }
-        | Action::DelayWatermark { .. }
-        | Action::PowerLoss { .. }
-        | Action::DiskFull { .. }
-        | Action::SyncError { .. }
-        | Action::ReadError { .. }
-        | Action::BitFlip { .. }
-        | Action::Truncation { .. }
-        | Action::SlowDisk { .. }
-        | Action::Impair { .. }
-        | Action::Reset { .. }
-        | Action::HalfOpen { .. }
-        | Action::KillFollowers { .. }
-        | Action::Stop { .. }
-        | Action::Chase { .. }
-        | Action::Pressure { .. }
-        | Action::Wire { .. }
-        | Action::ClientCrash { .. }
-        | Action::ZombieClient { .. }
-        | Action::Clock { .. } => Vec::new(),
-    }
+    let result = match no_coordinator {
+        Some(why) => Err(why.to_owned()),
+        None => action.validate(limits.nodes, limits.partitions),
+    };
+    result.map_err(|why| text.mistake(entry.aim.clone(), why))
 }
 
 /// That one fault is gone cannot be measured while another one holds that began later.

@@ -108,9 +108,7 @@ impl Reader<'_, '_> {
                 return Err(self.unknown(key, &action));
             }
         }
-        if let Action::Clock { skew, .. } = &action
-            && let Some((field, what)) = skew.mistake()
-        {
+        if let Some((field, what)) = action.invalid_field() {
             let at = self
                 .table
                 .get(field)

@@ -7,7 +7,9 @@ use crate::source::Source;
 const PURE_FILES: &[&str] = &[
     "broker/meta/src/sessions.rs",
     "broker/meta/src/voter_recovery.rs",
+    "nemesis/src/draw.rs",
     "nemesis/src/schedule.rs",
+    "nemesis/src/schedule/timeline.rs",
 ];
 
 /// Whether it is code of a running broker.

@@ -1,22 +1,8 @@
-//! Faults at work: from a fault and the roles of the moment to orders for the runtime, and the
-//! measurements that say whether they bite and whether they are gone.
-//!
-//! One file for each way in which a fault acts: on links, on a process, on a port's traffic, on a
-//! disk, on a clock.
+//! The interface between the executor and a running fault ([`Effect`]), and the cluster operations
+//! and measurements that fault kinds share.
 
-mod clients;
-mod clock;
-mod delay;
-mod disk;
-mod firewall;
-mod impair;
-mod links;
-mod ports;
-mod press;
-mod process;
+pub(crate) mod process;
 pub(crate) mod resolve;
-mod restart;
-mod wire;
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;

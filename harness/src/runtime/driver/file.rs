@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use nemesis::FaultKind;
+pub use nemesis::cluster::ProcessCommand as Verb;
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -16,48 +17,6 @@ use checker::suggest::nearest;
 
 /// A command ends within this, where the file does not say otherwise.
 const LIMIT: f64 = 30.0;
-
-/// What can be done by a command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verb {
-    /// Begins a broker on the data that it had, in the background.
-    Start,
-    /// Ends it in good order.
-    Stop,
-    /// Ends it at once.
-    Kill,
-    /// Makes it stand still.
-    Pause,
-    /// Lets it go on.
-    Resume,
-}
-
-impl Verb {
-    /// What a fault is done and undone with; nothing, where no command does it.
-    #[must_use]
-    pub fn needed(kind: FaultKind) -> &'static [Self] {
-        match kind {
-            FaultKind::Kill | FaultKind::Chase | FaultKind::KillFollowers => {
-                &[Self::Kill, Self::Start]
-            }
-            FaultKind::Stop | FaultKind::RollingRestart => &[Self::Stop, Self::Start],
-            FaultKind::Pause => &[Self::Pause, Self::Resume],
-            _ => &[],
-        }
-    }
-
-    /// The key in the file.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Start => "start",
-            Self::Stop => "stop",
-            Self::Kill => "kill",
-            Self::Pause => "pause",
-            Self::Resume => "resume",
-        }
-    }
-}
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]

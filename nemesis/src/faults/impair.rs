@@ -7,13 +7,94 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use rand::Rng;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{Context, Effect, Failure, Measured, no_rule_left};
-use crate::agent::{AgentCommand, Flood, Impair, Manner};
-use crate::fault::Impairment;
+use super::definition::{Behavior, Category, Definition, InAll, Nesting, Runtimes};
+use super::register::Parameter;
+use super::{Action, FaultKind, Impair};
+use crate::agent::{self, AgentCommand, Flood, Manner};
+use crate::draw::Draw;
+use crate::effect::resolve::Resolution;
+use crate::effect::{Context, Effect, Failure, Measured, no_rule_left};
 use crate::node::{Listener, NodeId};
 
+pub(super) const LATENCY: Definition = Definition {
+    name: "latency",
+    about: "every packet of a node takes longer, by a varying time (jitter)",
+    category: Category::Network,
+    needs: &[],
+    nesting: Nesting::Outer,
+    in_all: InAll::Yes,
+    runtimes: Runtimes::DELAY,
+    commands: &[],
+    draw: |draw| {
+        impair(draw, |draw| {
+            let delay_ms = draw.one_of(&LATENCIES_MS);
+            let jitter_ms = draw.rng.random_range(0..=delay_ms);
+            Impairment::Latency {
+                delay_ms,
+                jitter_ms,
+            }
+        })
+    },
+};
+
+pub(super) const REORDER: Definition = Definition {
+    name: "reorder",
+    about: "some packets of a node are overtaken by later ones",
+    runtimes: Runtimes::NFQUEUE,
+    draw: |draw| {
+        impair(draw, |draw| Impairment::Reorder {
+            percent: draw.rng.random_range(10..=40),
+            delay_ms: draw.rng.random_range(20..=80),
+        })
+    },
+    ..LATENCY
+};
+
+pub(super) const LOSS: Definition = Definition {
+    name: "loss",
+    about: "some packets of a node are lost",
+    draw: |draw| {
+        impair(draw, |draw| Impairment::Loss {
+            percent: draw.rng.random_range(10..=30),
+        })
+    },
+    ..REORDER
+};
+
+pub(super) const BANDWIDTH: Definition = Definition {
+    name: "bandwidth",
+    about: "a node's link carries few bytes a second",
+    runtimes: Runtimes::NFQUEUE.local(
+        "fair: our link carries so many bytes a second; some hundred KiB more fit into the buffers \
+         of sockets",
+    ),
+    draw: |draw| {
+        impair(draw, |draw| Impairment::Rate {
+            kib_per_second: draw.one_of(&RATES_KIB),
+        })
+    },
+    ..LATENCY
+};
+
+pub(super) const TRICKLE: Definition = Definition {
+    name: "trickle",
+    about: "a node's link carries next to nothing: a large request takes very long",
+    draw: |draw| {
+        impair(draw, |draw| Impairment::Rate {
+            kib_per_second: draw.rng.random_range(2..=TRICKLE_KIB),
+        })
+    },
+    ..BANDWIDTH
+};
+
+/// One-way latencies. Every round trip, including a heartbeat, grows by twice as much.
+const LATENCIES_MS: [u32; 4] = [20, 50, 100, 150];
+/// Bandwidth limits, all below the throughput of the default workload.
+const RATES_KIB: [u32; 4] = [64, 256, 1_024, 4_096];
 /// Connections of one measurement.
 const CONNECTIONS: usize = 40;
 /// A lost packet is sent again after one second; twice is rare.
@@ -25,10 +106,104 @@ const FLOOD_MS: u64 = 600;
 /// No flood is less: it is several packets, of which the first passes at once.
 const FLOOD_BYTES_LEAST: u64 = 6 << 10;
 
-pub(super) struct Link {
-    pub tag: String,
-    pub node: NodeId,
-    pub impairment: Impairment,
+/// What is wrong with a node's link. Percentages and rates hold for each direction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "link", rename_all = "kebab-case")]
+pub enum Impairment {
+    /// Packets take longer; their order stays.
+    Latency {
+        /// Every packet, in milliseconds.
+        #[serde(rename = "delay-ms")]
+        delay_ms: u32,
+        /// Up to so much more, drawn for each packet, in milliseconds.
+        #[serde(rename = "jitter-ms")]
+        jitter_ms: u32,
+    },
+    /// Some packets wait, and later ones overtake them.
+    Reorder {
+        /// How many of a hundred.
+        percent: u32,
+        /// How long they wait, in milliseconds.
+        #[serde(rename = "delay-ms")]
+        delay_ms: u32,
+    },
+    /// Some packets are lost.
+    Loss {
+        /// How many of a hundred.
+        percent: u32,
+    },
+    /// So many bytes a second pass.
+    Rate {
+        /// KiB a second.
+        #[serde(rename = "kib-per-second")]
+        kib_per_second: u32,
+    },
+}
+
+/// A rate up to this, in KiB a second, is a trickle.
+pub const TRICKLE_KIB: u32 = 8;
+
+impl Impairment {
+    /// Its kind of fault.
+    #[must_use]
+    pub fn kind(self) -> FaultKind {
+        match self {
+            Self::Latency { .. } => FaultKind::Latency,
+            Self::Reorder { .. } => FaultKind::Reorder,
+            Self::Loss { .. } => FaultKind::Loss,
+            Self::Rate { kib_per_second } if kib_per_second <= TRICKLE_KIB => FaultKind::Trickle,
+            Self::Rate { .. } => FaultKind::Bandwidth,
+        }
+    }
+
+    fn describe(self) -> String {
+        match self {
+            Self::Latency {
+                delay_ms,
+                jitter_ms,
+            } => format!("{delay_ms} to {} ms each way", delay_ms + jitter_ms),
+            Self::Reorder { percent, delay_ms } => {
+                format!("{percent} % wait {delay_ms} ms and are overtaken")
+            }
+            Self::Loss { percent } => format!("{percent} % lost each way"),
+            Self::Rate { kib_per_second } => format!("{kib_per_second} KiB a second each way"),
+        }
+    }
+}
+
+impl Parameter for Impairment {}
+
+fn impair(draw: &mut Draw, impairment: fn(&mut Draw) -> Impairment) -> Action {
+    Action::Impair {
+        target: draw.target(),
+        impairment: impairment(draw),
+    }
+}
+
+#[async_trait]
+impl Behavior for Impair {
+    fn kind(&self) -> FaultKind {
+        self.impairment.kind()
+    }
+
+    fn describe(&self) -> String {
+        format!("link of {}: {}", self.target, self.impairment.describe())
+    }
+
+    async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
+        resolution.record("impairment", self.impairment);
+        Some(Box::new(Link {
+            tag: resolution.tag.to_owned(),
+            node: resolution.node(),
+            impairment: self.impairment,
+        }))
+    }
+}
+
+struct Link {
+    tag: String,
+    node: NodeId,
+    impairment: Impairment,
 }
 
 impl Link {
@@ -121,7 +296,7 @@ impl Effect for Link {
 
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         let ports = context.cluster.ports();
-        let order = AgentCommand::Impair(Impair {
+        let order = AgentCommand::Impair(agent::Impair {
             tag: self.tag.clone(),
             peers: context.everybody_but(self.node)?,
             // Health is asked over it, by the nemesis itself.

@@ -11,8 +11,10 @@ use async_trait::async_trait;
 use futures_util::future::{join_all, try_join_all};
 use serde_json::{Value, json};
 
-use super::{Context, Effect, Failure, Measured, SILENCE, path_is_cut, path_is_open, within};
 use crate::agent::{self, AgentCommand, RuleStatus};
+use crate::effect::{
+    Context, Effect, Failure, Measured, SILENCE, path_is_cut, path_is_open, within,
+};
 use crate::node::{Listener, NodeId};
 
 /// How often links are probed until every rule has dropped something.

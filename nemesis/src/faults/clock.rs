@@ -6,13 +6,42 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use serde_json::{Map, Value, json};
+use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::process::runs_and_answers;
-use super::{Context, Effect, Failure, Measured, within};
+use super::definition::{Behavior, Category, Definition, InAll, Nesting, Runtimes};
+use super::{Action, Clock, FaultKind};
 use crate::clock::{ClockReading, Skew};
+use crate::effect::process::runs_and_answers;
+use crate::effect::resolve::Resolution;
+use crate::effect::{Context, Effect, Failure, Measured, within};
 use crate::node::NodeId;
+
+pub(super) const CLOCK: Definition = Definition {
+    name: "clock",
+    about: "a broker's time of day jumps by seconds to hours, or drifts; it waits as long as ever",
+    category: Category::Clock,
+    needs: &[],
+    nesting: Nesting::Outer,
+    // Whether a real broker's clock can be set depends on the broker.
+    in_all: InAll::OnlySimulated,
+    runtimes: Runtimes {
+        docker: Some(
+            "fair: Apache Kafka (--target kafka) is told another time by libfaketime, and files \
+             keep their true dates; the image of our broker does not have that library",
+        ),
+        // It runs only the reference broker, without libfaketime.
+        namespaces: None,
+        local: None,
+        external: None,
+        sim: Some("each machine has a time of day of its own"),
+    },
+    commands: &[],
+    draw: |draw| Action::Clock {
+        target: draw.target(),
+        skew: Skew::draw(&mut draw.rng),
+    },
+};
 
 /// Until a process has looked at its clock again, and a drift has come to something.
 const LIMIT: Duration = Duration::from_secs(15);
@@ -28,18 +57,33 @@ const STEP: Duration = Duration::from_secs(2);
 /// A drift has shown when the clock moved by this much more than two readings may be off.
 const MOVED_MS: u64 = 20;
 
-/// The clock of a node, wrong like that; `about` is told how.
-pub(super) fn effect(node: NodeId, skew: Skew, about: &mut Map<String, Value>) -> Box<dyn Effect> {
-    about.insert("skew".to_owned(), json!(skew));
-    Box::new(Clock { node, skew })
+#[async_trait]
+impl Behavior for Clock {
+    fn kind(&self) -> FaultKind {
+        FaultKind::Clock
+    }
+
+    fn describe(&self) -> String {
+        format!("clock of {}: {}", self.target, self.skew.describe())
+    }
+
+    fn invalid_field(&self) -> Option<(&'static str, &'static str)> {
+        self.skew.mistake()
+    }
+
+    async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
+        resolution.record("skew", self.skew);
+        let (node, skew) = (resolution.node(), self.skew);
+        Some(Box::new(ClockEffect { node, skew }))
+    }
 }
 
-struct Clock {
+struct ClockEffect {
     node: NodeId,
     skew: Skew,
 }
 
-impl Clock {
+impl ClockEffect {
     async fn set(&self, context: &Context, skew: Skew) -> Result<(), Failure> {
         let setting = context.cluster.set_clock(self.node, skew);
         within(self.node, "setting the clock", setting).await
@@ -88,7 +132,7 @@ fn is_ahead(reading: &ClockReading, ahead_ms: i64, slack_ms: u64) -> bool {
 }
 
 #[async_trait]
-impl Effect for Clock {
+impl Effect for ClockEffect {
     fn nodes(&self) -> Vec<NodeId> {
         vec![self.node]
     }

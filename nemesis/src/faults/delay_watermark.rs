@@ -7,16 +7,75 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use rand::Rng;
 use serde_json::json;
 
-use super::{Context, Effect, Failure, Measured};
+use super::definition::{Behavior, Category, Definition, InAll, Nesting, Runtimes};
+use super::{Action, DelayWatermark, FaultKind};
 use crate::agent::{self, AgentCommand};
+use crate::draw::{Draw, Role};
+use crate::effect::resolve::Resolution;
+use crate::effect::{Context, Effect, Failure, Measured};
 use crate::node::{Listener, NodeId};
+
+pub(super) const DELAY_WATERMARK: Definition = Definition {
+    name: "delay-watermark",
+    about: "delays the traffic of the replication port, each way",
+    category: Category::Network,
+    needs: &[],
+    nesting: Nesting::Outer,
+    in_all: InAll::Yes,
+    runtimes: Runtimes::DELAY.sim("segments of simulated TCP arrive late"),
+    commands: &[],
+    draw,
+};
 
 /// How long a probe waits beyond the delay: a busy machine must not look like a cut.
 const MARGIN: Duration = Duration::from_secs(3);
 
-pub(super) struct PortDelay {
+/// At least one of the two delays is above zero.
+fn draw(draw: &mut Draw) -> Action {
+    let target = draw.target_from("delay-watermark", &Role::DEFAULT);
+    let (inbound_ms, outbound_ms) = (draw.delay_ms(), draw.delay_ms());
+    let (inbound_ms, outbound_ms) = match draw.rng.random_range(0..3) {
+        0 => (inbound_ms, 0),
+        1 => (0, outbound_ms),
+        _ => (inbound_ms, outbound_ms),
+    };
+    Action::DelayWatermark {
+        target,
+        inbound_ms,
+        outbound_ms,
+    }
+}
+
+#[async_trait]
+impl Behavior for DelayWatermark {
+    fn kind(&self) -> FaultKind {
+        FaultKind::DelayWatermark
+    }
+
+    fn describe(&self) -> String {
+        format!(
+            "replication port of {}: {} ms inbound, {} ms outbound",
+            self.target, self.inbound_ms, self.outbound_ms
+        )
+    }
+
+    async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
+        resolution.record("inbound-ms", self.inbound_ms);
+        resolution.record("outbound-ms", self.outbound_ms);
+        Some(Box::new(PortDelay {
+            tag: resolution.tag.to_owned(),
+            node: resolution.node(),
+            listener: Listener::Replication,
+            inbound_ms: self.inbound_ms,
+            outbound_ms: self.outbound_ms,
+        }))
+    }
+}
+
+struct PortDelay {
     tag: String,
     node: NodeId,
     listener: Listener,
@@ -25,17 +84,6 @@ pub(super) struct PortDelay {
 }
 
 impl PortDelay {
-    /// `delays` are inbound and outbound, in milliseconds.
-    pub fn new(tag: &str, node: NodeId, listener: Listener, delays: (u32, u32)) -> Self {
-        Self {
-            tag: tag.to_owned(),
-            node,
-            listener,
-            inbound_ms: delays.0,
-            outbound_ms: delays.1,
-        }
-    }
-
     fn both(&self) -> Duration {
         Duration::from_millis(u64::from(self.inbound_ms) + u64::from(self.outbound_ms))
     }

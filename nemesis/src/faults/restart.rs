@@ -6,15 +6,61 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures_util::future::{join_all, try_join_all};
+use rand::Rng;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::process::{runs_and_answers, state};
-use super::{Context, Effect, Failure, Measured, within};
-use crate::cluster::NodeState;
-use crate::fault::Target;
-use crate::node::NodeId;
+use super::definition::{Behavior, Category, Definition, InAll, Need, Nesting, Runtimes};
+use super::{Action, Chase, FaultKind, RollingRestart, Stop};
+use crate::cluster::{NodeState, ProcessCommand};
+use crate::draw::Role;
+use crate::effect::process::{all_answer, runs_and_answers, start, start_all, state};
+use crate::effect::resolve::Resolution;
+use crate::effect::{Context, Effect, Failure, Measured, within};
+use crate::node::{NodeId, join};
+use crate::shape::Target;
+
+pub(super) const STOP: Definition = Definition {
+    name: "stop",
+    about: "SIGTERM to a broker, which ends in good order; started again later",
+    category: Category::OneProcess,
+    needs: &[],
+    nesting: Nesting::Inner,
+    in_all: InAll::Yes,
+    runtimes: Runtimes::SIGNALS,
+    commands: &[ProcessCommand::Stop, ProcessCommand::Start],
+    draw: |draw| Action::Stop {
+        target: draw.target(),
+    },
+};
+
+pub(super) const ROLLING_RESTART: Definition = Definition {
+    name: "rolling-restart",
+    about: "stops and starts one broker after the other",
+    category: Category::Other,
+    nesting: Nesting::InnerOnRequest,
+    draw: |draw| {
+        draw.skip_target();
+        let down_ms = draw.rng.random_range(200..=1_500);
+        let order = draw.shuffled_nodes();
+        Action::RollingRestart { order, down_ms }
+    },
+    ..STOP
+};
+
+pub(super) const CHASE: Definition = Definition {
+    name: "chase",
+    about: "kills a leader, and the next one as soon as it is elected",
+    needs: &[Need::TwoBrokers],
+    commands: &[ProcessCommand::Kill, ProcessCommand::Start],
+    draw: |draw| {
+        draw.skip_target();
+        let target = draw.target_with(Role::Leader);
+        let times = draw.rng.random_range(2..=3);
+        Action::Chase { target, times }
+    },
+    ..ROLLING_RESTART
+};
 
 /// No broker is given longer to end when it is asked to: an order has its limit.
 const GRACE_MOST: Duration = Duration::from_secs(25);
@@ -35,10 +81,6 @@ async fn stop(context: &Context, node: NodeId) -> Result<Option<i32>, Failure> {
     }
 }
 
-async fn start(context: &Context, node: NodeId) -> Result<(), Failure> {
-    within(node, "start", context.cluster.start(node)).await
-}
-
 async fn until_it_answers(context: &Context, node: NodeId) -> Result<(), Failure> {
     let deadline = Instant::now() + context.cluster.healing_limit();
     while let Err(failure) = runs_and_answers(context, node).await {
@@ -50,33 +92,40 @@ async fn until_it_answers(context: &Context, node: NodeId) -> Result<(), Failure
     Ok(())
 }
 
-async fn start_all(context: &Context, nodes: &[NodeId]) -> Result<(), Failure> {
-    // One that does not start must not keep the others down.
-    let started = join_all(nodes.iter().map(|node| start(context, *node))).await;
-    started.into_iter().collect()
+#[async_trait]
+impl Behavior for Stop {
+    fn kind(&self) -> FaultKind {
+        FaultKind::Stop
+    }
+
+    fn describe(&self) -> String {
+        self.target.to_string()
+    }
+
+    fn forces_election(&self) -> bool {
+        true
+    }
+
+    async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
+        Some(Box::new(StopEffect::new(resolution.node())))
+    }
 }
 
-async fn all_answer(context: &Context, nodes: &[NodeId]) -> Measured {
-    let each = nodes.iter().map(|node| runs_and_answers(context, *node));
-    Ok(json!(try_join_all(each).await?))
-}
-
-/// See [`crate::fault::FaultKind::Stop`].
-pub(super) struct Stop {
-    pub node: NodeId,
+struct StopEffect {
+    node: NodeId,
     /// Its exit code, once it ended.
     code: Mutex<Option<Option<i32>>>,
 }
 
-impl Stop {
-    pub fn new(node: NodeId) -> Self {
+impl StopEffect {
+    fn new(node: NodeId) -> Self {
         let code = Mutex::new(None);
         Self { node, code }
     }
 }
 
 #[async_trait]
-impl Effect for Stop {
+impl Effect for StopEffect {
     fn nodes(&self) -> Vec<NodeId> {
         vec![self.node]
     }
@@ -104,15 +153,38 @@ impl Effect for Stop {
     }
 }
 
-/// See [`crate::fault::FaultKind::RollingRestart`].
-pub(super) struct Rolling {
-    pub order: Vec<NodeId>,
-    pub down: Duration,
+#[async_trait]
+impl Behavior for RollingRestart {
+    fn kind(&self) -> FaultKind {
+        FaultKind::RollingRestart
+    }
+
+    fn describe(&self) -> String {
+        let order = join(&self.order, " then ");
+        format!("{order}, each down for {} ms", self.down_ms)
+    }
+
+    fn nodes(&self) -> &[NodeId] {
+        &self.order
+    }
+
+    async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
+        let nth = |node: &NodeId| resolution.context.nth(*node);
+        let order: Vec<NodeId> = self.order.iter().map(nth).collect();
+        resolution.targets.clone_from(&order);
+        let down = Duration::from_millis(self.down_ms.into());
+        Some(Box::new(RollingEffect::new(order, down)))
+    }
+}
+
+struct RollingEffect {
+    order: Vec<NodeId>,
+    down: Duration,
     rounds: Mutex<Vec<Value>>,
 }
 
-impl Rolling {
-    pub fn new(order: Vec<NodeId>, down: Duration) -> Self {
+impl RollingEffect {
+    fn new(order: Vec<NodeId>, down: Duration) -> Self {
         let rounds = Mutex::default();
         Self {
             order,
@@ -123,7 +195,7 @@ impl Rolling {
 }
 
 #[async_trait]
-impl Effect for Rolling {
+impl Effect for RollingEffect {
     fn nodes(&self) -> Vec<NodeId> {
         self.order.clone()
     }
@@ -160,19 +232,40 @@ impl Effect for Rolling {
     }
 }
 
-/// See [`crate::fault::FaultKind::Chase`].
-pub(super) struct Chase {
-    pub first: NodeId,
+#[async_trait]
+impl Behavior for Chase {
+    fn kind(&self) -> FaultKind {
+        FaultKind::Chase
+    }
+
+    fn describe(&self) -> String {
+        format!("{}, {} times", self.target, self.times)
+    }
+
+    fn forces_election(&self) -> bool {
+        true
+    }
+
+    async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
+        resolution.record("times", self.times);
+        let (first, target) = (resolution.node(), self.target.clone());
+        let all = resolution.context.cluster.nodes();
+        Some(Box::new(ChaseEffect::new(first, target, self.times, all)))
+    }
+}
+
+struct ChaseEffect {
+    first: NodeId,
     /// Of which partition.
-    pub target: Target,
-    pub times: u32,
+    target: Target,
+    times: u32,
     /// Who may be hit.
-    pub all: Vec<NodeId>,
+    all: Vec<NodeId>,
     hit: Mutex<Vec<NodeId>>,
 }
 
-impl Chase {
-    pub fn new(first: NodeId, target: Target, times: u32, all: Vec<NodeId>) -> Self {
+impl ChaseEffect {
+    fn new(first: NodeId, target: Target, times: u32, all: Vec<NodeId>) -> Self {
         let hit = Mutex::default();
         Self {
             first,
@@ -218,7 +311,7 @@ impl Chase {
 }
 
 #[async_trait]
-impl Effect for Chase {
+impl Effect for ChaseEffect {
     fn nodes(&self) -> Vec<NodeId> {
         self.all.clone()
     }

@@ -10,12 +10,52 @@ use async_trait::async_trait;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::process::state;
-use super::{Context, Effect, Failure, Measured, SILENCE, no_rule_left};
+use super::definition::{Behavior, Category, Definition, InAll, Nesting, Runtimes};
+use super::{Action, FaultKind, HalfOpen, Reset};
 use crate::agent::{AgentCommand, PortsOf};
 use crate::cluster::NodeState;
-use crate::node::{Listener, NodeId};
+use crate::effect::process::state;
+use crate::effect::resolve::Resolution;
+use crate::effect::{Context, Effect, Failure, Measured, SILENCE, no_rule_left};
+use crate::node::{Listener, NodeId, join};
+use crate::shape::Target;
 
+pub(super) const RESET: Definition = Definition {
+    name: "reset",
+    about: "connections to a node are reset (RST), and new ones refused",
+    category: Category::Network,
+    needs: &[],
+    nesting: Nesting::Outer,
+    in_all: InAll::Yes,
+    runtimes: Runtimes::isolated("exact: nftables answers each packet with a TCP reset").local(
+        "fair: our link resets connections that stand, and new ones after they were accepted",
+    ),
+    commands: &[],
+    draw: |draw| Action::Reset {
+        target: draw.target(),
+        listeners: DATA_LISTENERS.to_vec(),
+    },
+};
+
+pub(super) const HALF_OPEN: Definition = Definition {
+    name: "half-open",
+    about: "connections that stand go silent, and nobody is told; new ones work",
+    runtimes: Runtimes::isolated(
+        "exact: packets of connections that stood are dropped; new ones pass",
+    )
+    .local(
+        "fair: our link holds what arrives over connections that stood; their senders are \
+         acknowledged",
+    ),
+    draw: |draw| Action::HalfOpen {
+        target: draw.target(),
+        listeners: DATA_LISTENERS.to_vec(),
+    },
+    ..RESET
+};
+
+/// The listeners that carry records.
+const DATA_LISTENERS: [Listener; 2] = [Listener::Client, Listener::Replication];
 /// A connection in use has a packet within this time.
 const TRAFFIC_LIMIT: Duration = Duration::from_secs(4);
 const TRAFFIC_PAUSE: Duration = Duration::from_millis(50);
@@ -24,14 +64,27 @@ const TRAFFIC_PAUSE: Duration = Duration::from_millis(50);
 /// that stand now are stranded instead.
 const GIVEN_UP: Duration = Duration::from_secs(1);
 
+fn describe(target: &Target, listeners: &[Listener]) -> String {
+    format!("the port of {} of {target}", join(listeners, ", "))
+}
+
 /// Which ports of whom.
-pub(super) struct Ports {
-    pub tag: String,
-    pub node: NodeId,
-    pub listeners: Vec<Listener>,
+struct Ports {
+    tag: String,
+    node: NodeId,
+    listeners: Vec<Listener>,
 }
 
 impl Ports {
+    fn new(resolution: &mut Resolution<'_>, listeners: &[Listener]) -> Self {
+        resolution.record("only", listeners);
+        Self {
+            tag: resolution.tag.to_owned(),
+            node: resolution.node(),
+            listeners: listeners.to_vec(),
+        }
+    }
+
     fn order(&self, context: &Context) -> Result<PortsOf, Failure> {
         let ports = context.cluster.ports();
         Ok(PortsOf {
@@ -65,11 +118,26 @@ impl Ports {
     }
 }
 
-/// See [`crate::fault::FaultKind::Reset`].
-pub(super) struct Reset(pub Ports);
+#[async_trait]
+impl Behavior for Reset {
+    fn kind(&self) -> FaultKind {
+        FaultKind::Reset
+    }
+
+    fn describe(&self) -> String {
+        describe(&self.target, &self.listeners)
+    }
+
+    async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
+        let ports = Ports::new(resolution, &self.listeners);
+        Some(Box::new(ResetEffect(ports)))
+    }
+}
+
+struct ResetEffect(Ports);
 
 #[async_trait]
-impl Effect for Reset {
+impl Effect for ResetEffect {
     fn nodes(&self) -> Vec<NodeId> {
         vec![self.0.node]
     }
@@ -107,11 +175,26 @@ impl Effect for Reset {
     }
 }
 
-/// See [`crate::fault::FaultKind::HalfOpen`].
-pub(super) struct HalfOpen(pub Ports);
+#[async_trait]
+impl Behavior for HalfOpen {
+    fn kind(&self) -> FaultKind {
+        FaultKind::HalfOpen
+    }
+
+    fn describe(&self) -> String {
+        describe(&self.target, &self.listeners)
+    }
+
+    async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
+        let ports = Ports::new(resolution, &self.listeners);
+        Some(Box::new(HalfOpenEffect(ports)))
+    }
+}
+
+struct HalfOpenEffect(Ports);
 
 #[async_trait]
-impl Effect for HalfOpen {
+impl Effect for HalfOpenEffect {
     fn nodes(&self) -> Vec<NodeId> {
         vec![self.0.node]
     }

@@ -1,87 +1,91 @@
-//! Faults of the disk, and of the power that it needs: simulated disks, and FUSE.
+//! Disk faults, on the agent's FUSE file system or on a simulated disk.
 //!
-//! A power loss bites when the process is gone and its machine is silent; it is healed when the
-//! broker answers again. A full disk bites when nothing fits; a failed sync when the broker has
-//! stopped, as it has to; a slow one when a sync took as long as it should; failing reads when
-//! one failed. What the disk itself counted is told beside it.
+//! A full disk is active when it has no space left; an fsync error when the broker has exited, as
+//! it must; a slow disk when an fsync took the configured time; read errors when a read has failed.
+//! The history also records the disk's own counters.
 
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures_util::future::{join_all, try_join_all};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::process::{runs_and_answers, state};
-use super::{Context, Effect, Failure, Measured, SILENCE, within};
+use super::definition::{Behavior, Category, Definition, InAll, Nesting, Runtimes};
+use super::{Action, BitFlip, DiskFull, FaultKind, ReadError, SlowDisk, SyncError, Truncation};
 use crate::cluster::{DiskOrder, DiskReport, NodeState};
-use crate::node::{Listener, NodeId};
+use crate::effect::process::{runs_and_answers, start, state};
+use crate::effect::resolve::Resolution;
+use crate::effect::{Context, Effect, Failure, Measured, within};
+use crate::node::NodeId;
+
+pub(super) const DISK_FULL: Definition = Definition {
+    name: "disk-full",
+    about: "a disk without room, for a while",
+    category: Category::Disk,
+    needs: &[],
+    nesting: Nesting::InnerOnRequest,
+    in_all: InAll::Yes,
+    runtimes: Runtimes::DISKS,
+    commands: &[],
+    draw: |draw| Action::DiskFull {
+        target: draw.target(),
+    },
+};
+
+pub(super) const SYNC_ERROR: Definition = Definition {
+    name: "sync-error",
+    about: "a sync that fails: the broker has to stop",
+    draw: |draw| Action::SyncError {
+        target: draw.target(),
+    },
+    ..DISK_FULL
+};
+
+pub(super) const SLOW_DISK: Definition = Definition {
+    name: "slow-disk",
+    about: "a disk whose syncs take very long",
+    nesting: Nesting::Outer,
+    draw: |draw| Action::SlowDisk {
+        target: draw.target(),
+        sync_ms: draw.delay_ms(),
+    },
+    ..DISK_FULL
+};
+
+pub(super) const READ_ERROR: Definition = Definition {
+    name: "read-error",
+    about: "every read from a disk fails with an I/O error, for a while",
+    draw: |draw| Action::ReadError {
+        target: draw.target(),
+    },
+    ..DISK_FULL
+};
+
+pub(super) const BIT_FLIP: Definition = Definition {
+    name: "bit-flip",
+    about: "one bit of a broker's records turns over on its disk, silently",
+    in_all: InAll::No,
+    runtimes: Runtimes::FUSE,
+    draw: |draw| Action::BitFlip {
+        target: draw.target(),
+    },
+    ..DISK_FULL
+};
+
+pub(super) const TRUNCATION: Definition = Definition {
+    name: "truncation",
+    about: "kill -9 of a broker, whose newest file of records then lacks some of its end",
+    draw: |draw| Action::Truncation {
+        target: draw.target(),
+    },
+    ..BIT_FLIP
+};
 
 /// A broker syncs something within this time.
 const SYNC_LIMIT: Duration = Duration::from_secs(8);
 const SYNC_PAUSE: Duration = Duration::from_millis(50);
 
-pub(super) struct PowerLoss {
-    pub nodes: Vec<NodeId>,
-    pub torn: bool,
-}
-
-#[async_trait]
-impl Effect for PowerLoss {
-    fn nodes(&self) -> Vec<NodeId> {
-        self.nodes.clone()
-    }
-
-    async fn apply(&self, context: &Context) -> Result<(), Failure> {
-        let order = DiskOrder::LosePower { torn: self.torn };
-        for node in &self.nodes {
-            within(*node, "power loss", context.cluster.disk(*node, order)).await?;
-        }
-        Ok(())
-    }
-
-    async fn bites(&self, context: &Context) -> Measured {
-        for node in &self.nodes {
-            let state = state(context, *node).await?;
-            if !matches!(state, NodeState::Stopped { .. }) {
-                return Err(Failure::Measured(format!("{node} is {state:?}")));
-            }
-            let reach = context.cluster.reach(*node, Listener::Client, SILENCE);
-            if within(*node, "reach", reach).await?.is_some() {
-                return Err(Failure::Measured(format!("{node} accepts connections")));
-            }
-        }
-        let mut told = json!({"process": "gone", "torn": self.torn});
-        for node in &self.nodes {
-            if let Some(report) = report(context, *node).await? {
-                told[node.to_string()] = json!({
-                    "lost-writes": report.lost_writes,
-                    "lost-bytes": report.lost_bytes,
-                    "kept-bytes": report.kept_bytes,
-                    "lost-names": report.lost_names,
-                });
-            }
-        }
-        Ok(told)
-    }
-
-    async fn undo(&self, context: &Context) -> Result<(), Failure> {
-        let started = self.nodes.iter().map(|node| start(context, *node));
-        // One that does not start must not keep the others down.
-        let started = join_all(started).await;
-        started.into_iter().collect()
-    }
-
-    async fn gone(&self, context: &Context) -> Measured {
-        let each = self
-            .nodes
-            .iter()
-            .map(|node| runs_and_answers(context, *node));
-        Ok(json!(try_join_all(each).await?))
-    }
-}
-
-async fn report(context: &Context, node: NodeId) -> Result<Option<DiskReport>, Failure> {
+pub(super) async fn report(context: &Context, node: NodeId) -> Result<Option<DiskReport>, Failure> {
     within(node, "the disk's report", context.cluster.disk_report(node)).await
 }
 
@@ -111,16 +115,28 @@ async fn until(
     }
 }
 
-async fn start(context: &Context, node: NodeId) -> Result<(), Failure> {
-    within(node, "start", context.cluster.start(node)).await
+#[async_trait]
+impl Behavior for DiskFull {
+    fn kind(&self) -> FaultKind {
+        FaultKind::DiskFull
+    }
+
+    fn describe(&self) -> String {
+        self.target.to_string()
+    }
+
+    async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
+        let node = resolution.node();
+        Some(Box::new(DiskFullEffect { node }))
+    }
 }
 
-pub(super) struct Full {
-    pub node: NodeId,
+struct DiskFullEffect {
+    node: NodeId,
 }
 
 #[async_trait]
-impl Effect for Full {
+impl Effect for DiskFullEffect {
     fn nodes(&self) -> Vec<NodeId> {
         vec![self.node]
     }
@@ -154,12 +170,32 @@ impl Effect for Full {
     }
 }
 
-pub(super) struct SyncError {
-    pub node: NodeId,
+#[async_trait]
+impl Behavior for SyncError {
+    fn kind(&self) -> FaultKind {
+        FaultKind::SyncError
+    }
+
+    fn describe(&self) -> String {
+        self.target.to_string()
+    }
+
+    fn forces_election(&self) -> bool {
+        true
+    }
+
+    async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
+        let node = resolution.node();
+        Some(Box::new(SyncErrorEffect { node }))
+    }
+}
+
+struct SyncErrorEffect {
+    node: NodeId,
 }
 
 #[async_trait]
-impl Effect for SyncError {
+impl Effect for SyncErrorEffect {
     fn nodes(&self) -> Vec<NodeId> {
         vec![self.node]
     }
@@ -204,12 +240,30 @@ impl Effect for SyncError {
     }
 }
 
-pub(super) struct Slow {
-    pub node: NodeId,
-    pub sync: Duration,
+#[async_trait]
+impl Behavior for SlowDisk {
+    fn kind(&self) -> FaultKind {
+        FaultKind::SlowDisk
+    }
+
+    fn describe(&self) -> String {
+        format!("{}: {} ms a sync", self.target, self.sync_ms)
+    }
+
+    async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
+        resolution.record("sync-ms", self.sync_ms);
+        let node = resolution.node();
+        let sync = Duration::from_millis(self.sync_ms.into());
+        Some(Box::new(SlowDiskEffect { node, sync }))
+    }
 }
 
-impl Slow {
+struct SlowDiskEffect {
+    node: NodeId,
+    sync: Duration,
+}
+
+impl SlowDiskEffect {
     async fn set(&self, context: &Context, sync: Duration) -> Result<(), Failure> {
         let order = context.cluster.disk(self.node, DiskOrder::Slow(sync));
         within(self.node, "slow the disk", order).await
@@ -217,7 +271,7 @@ impl Slow {
 }
 
 #[async_trait]
-impl Effect for Slow {
+impl Effect for SlowDiskEffect {
     fn nodes(&self) -> Vec<NodeId> {
         vec![self.node]
     }
@@ -262,13 +316,28 @@ fn nothing(node: NodeId, done: &str) -> Failure {
     ))
 }
 
-/// See [`crate::fault::FaultKind::ReadError`].
-pub(super) struct ReadError {
-    pub node: NodeId,
+#[async_trait]
+impl Behavior for ReadError {
+    fn kind(&self) -> FaultKind {
+        FaultKind::ReadError
+    }
+
+    fn describe(&self) -> String {
+        self.target.to_string()
+    }
+
+    async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
+        let node = resolution.node();
+        Some(Box::new(ReadErrorEffect { node }))
+    }
+}
+
+struct ReadErrorEffect {
+    node: NodeId,
 }
 
 #[async_trait]
-impl Effect for ReadError {
+impl Effect for ReadErrorEffect {
     fn nodes(&self) -> Vec<NodeId> {
         vec![self.node]
     }
@@ -296,13 +365,28 @@ impl Effect for ReadError {
     }
 }
 
-/// See [`crate::fault::FaultKind::BitFlip`].
-pub(super) struct BitFlip {
-    pub node: NodeId,
+#[async_trait]
+impl Behavior for BitFlip {
+    fn kind(&self) -> FaultKind {
+        FaultKind::BitFlip
+    }
+
+    fn describe(&self) -> String {
+        self.target.to_string()
+    }
+
+    async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
+        let node = resolution.node();
+        Some(Box::new(BitFlipEffect { node }))
+    }
+}
+
+struct BitFlipEffect {
+    node: NodeId,
 }
 
 #[async_trait]
-impl Effect for BitFlip {
+impl Effect for BitFlipEffect {
     fn nodes(&self) -> Vec<NodeId> {
         vec![self.node]
     }
@@ -328,13 +412,32 @@ impl Effect for BitFlip {
     }
 }
 
-/// See [`crate::fault::FaultKind::Truncation`].
-pub(super) struct Truncation {
-    pub node: NodeId,
+#[async_trait]
+impl Behavior for Truncation {
+    fn kind(&self) -> FaultKind {
+        FaultKind::Truncation
+    }
+
+    fn describe(&self) -> String {
+        self.target.to_string()
+    }
+
+    fn forces_election(&self) -> bool {
+        true
+    }
+
+    async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
+        let node = resolution.node();
+        Some(Box::new(TruncationEffect { node }))
+    }
+}
+
+struct TruncationEffect {
+    node: NodeId,
 }
 
 #[async_trait]
-impl Effect for Truncation {
+impl Effect for TruncationEffect {
     fn nodes(&self) -> Vec<NodeId> {
         vec![self.node]
     }

@@ -9,23 +9,110 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use rand::Rng;
+use rand_chacha::ChaCha8Rng;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::{Context, Effect, Failure, Measured};
+use super::definition::{Behavior, Category, Definition, InAll, Nesting, Runtimes};
+use super::{Action, ClientCrash, FaultKind, ZombieClient};
 use crate::clients::{Blow, Client, Clientele, Struck};
 use crate::cluster::NodeState;
+use crate::draw::Draw;
+use crate::effect::resolve::Resolution;
+use crate::effect::{Context, Effect, Failure, Measured};
 use crate::node::NodeId;
+use crate::shape::Target;
 
+const HOW: &str = "exact: SIGKILL or SIGSTOP to librdkafka's client, which is a process of its own";
+
+pub(super) const CLIENT_CRASH: Definition = Definition {
+    name: "client-crash",
+    about: "kill -9 of a client in the middle of an operation; another takes its place",
+    category: Category::Client,
+    needs: &[],
+    nesting: Nesting::Inner,
+    in_all: InAll::Yes,
+    runtimes: Runtimes::managed(HOW).external(HOW),
+    commands: &[],
+    draw: |draw| Action::ClientCrash {
+        client: draw_client(draw, Client::draw),
+        after_ms: draw.rng.random_range(AFTER_MS),
+    },
+};
+
+pub(super) const ZOMBIE_CLIENT: Definition = Definition {
+    name: "zombie-client",
+    about: "freezes a client in an operation; it goes on when another has taken its place",
+    // A zombie consumer can only do harm by committing offsets for a group.
+    draw: |draw| Action::ZombieClient {
+        client: draw_client(draw, Client::draw_producer),
+        after_ms: draw.rng.random_range(AFTER_MS),
+    },
+    ..CLIENT_CRASH
+};
+
+/// The delay from the start of an operation. Within it, a small batch is acknowledged and a large
+/// one has just been sent.
+const AFTER_MS: std::ops::RangeInclusive<u32> = 1..=30;
 /// A successor does something within this time, unless the cluster does not serve it.
 const SUCCESSOR_WITHIN: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(20);
 
-pub(super) struct Strike {
-    pub tag: String,
-    pub client: Client,
-    pub blow: Blow,
-    pub after_ms: u32,
+fn draw_client(draw: &mut Draw, without_group: fn(&mut ChaCha8Rng) -> Client) -> Client {
+    match draw.coordinators.contains(&Target::GroupCoordinator) {
+        true => Client::draw_in_group(&mut draw.rng),
+        false => without_group(&mut draw.rng),
+    }
+}
+
+#[async_trait]
+impl Behavior for ClientCrash {
+    fn kind(&self) -> FaultKind {
+        FaultKind::ClientCrash
+    }
+
+    fn describe(&self) -> String {
+        format!("{}, {} ms into an operation", self.client, self.after_ms)
+    }
+
+    async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
+        resolution.record("client", self.client);
+        Some(Box::new(Strike {
+            tag: resolution.tag.to_owned(),
+            client: self.client,
+            blow: Blow::Crash,
+            after_ms: self.after_ms,
+        }))
+    }
+}
+
+#[async_trait]
+impl Behavior for ZombieClient {
+    fn kind(&self) -> FaultKind {
+        FaultKind::ZombieClient
+    }
+
+    fn describe(&self) -> String {
+        format!("{}, {} ms into an operation", self.client, self.after_ms)
+    }
+
+    async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
+        resolution.record("client", self.client);
+        Some(Box::new(Strike {
+            tag: resolution.tag.to_owned(),
+            client: self.client,
+            blow: Blow::Freeze,
+            after_ms: self.after_ms,
+        }))
+    }
+}
+
+struct Strike {
+    tag: String,
+    client: Client,
+    blow: Blow,
+    after_ms: u32,
 }
 
 impl Strike {

@@ -8,8 +8,8 @@ use async_trait::async_trait;
 use futures_util::future::{join_all, try_join_all};
 use serde_json::json;
 
-use super::{Context, Effect, Failure, Measured, within};
 use crate::cluster::Firewall;
+use crate::effect::{Context, Effect, Failure, Measured, within};
 use crate::node::{Listener, NodeId};
 
 pub(super) struct Cut {

@@ -9,9 +9,41 @@ use async_trait::async_trait;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::{Context, Effect, Failure, Measured};
+use super::definition::{Behavior, Category, Definition, InAll, Nesting, Runtimes};
+use super::{Action, FaultKind, Pressure};
 use crate::agent::{self, AgentCommand};
+use crate::effect::resolve::Resolution;
+use crate::effect::{Context, Effect, Failure, Measured};
 use crate::node::NodeId;
+
+pub(super) const CPU: Definition = Definition {
+    name: "cpu",
+    about: "busy threads beside a broker take the processor",
+    category: Category::Other,
+    needs: &[],
+    nesting: Nesting::Inner,
+    in_all: InAll::Yes,
+    runtimes: Runtimes::managed("rough: the machine's processors, which all nodes share"),
+    commands: &[],
+    draw: |draw| Action::Pressure {
+        target: draw.target(),
+        threads_per_cpu: 4,
+        mib: 0,
+    },
+};
+
+pub(super) const MEMORY: Definition = Definition {
+    name: "memory",
+    about: "memory is taken beside a broker, and held",
+    nesting: Nesting::InnerOnRequest,
+    runtimes: Runtimes::managed("rough: the machine's memory, which all nodes share"),
+    draw: |draw| Action::Pressure {
+        target: draw.target(),
+        threads_per_cpu: 0,
+        mib: 512,
+    },
+    ..CPU
+};
 
 /// Memory is written to once before it is there.
 const TAKEN_LIMIT: Duration = Duration::from_secs(15);
@@ -19,14 +51,41 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// In thousandths: what a busy thread takes, of what it needs.
 const STRETCH_LEAST: u64 = 1_500;
 
-pub(super) struct Pressure {
-    pub tag: String,
-    pub node: NodeId,
-    pub threads_per_cpu: u32,
-    pub mib: u32,
+#[async_trait]
+impl Behavior for Pressure {
+    fn kind(&self) -> FaultKind {
+        match self.mib {
+            0 => FaultKind::Cpu,
+            _ => FaultKind::Memory,
+        }
+    }
+
+    fn describe(&self) -> String {
+        let (target, threads) = (&self.target, self.threads_per_cpu);
+        match self.mib {
+            0 => format!("beside {target}: {threads} busy threads a processor"),
+            mib => format!("beside {target}: {mib} MiB"),
+        }
+    }
+
+    async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
+        Some(Box::new(PressureEffect {
+            tag: resolution.tag.to_owned(),
+            node: resolution.node(),
+            threads_per_cpu: self.threads_per_cpu,
+            mib: self.mib,
+        }))
+    }
 }
 
-impl Pressure {
+struct PressureEffect {
+    tag: String,
+    node: NodeId,
+    threads_per_cpu: u32,
+    mib: u32,
+}
+
+impl PressureEffect {
     async fn strain(&self, context: &Context) -> Result<agent::Strain, Failure> {
         let reply = context.agent(self.node, &AgentCommand::Strain).await?;
         let none = || Failure::Measured(format!("the agent of {} measures nothing", self.node));
@@ -35,7 +94,7 @@ impl Pressure {
 }
 
 #[async_trait]
-impl Effect for Pressure {
+impl Effect for PressureEffect {
     fn nodes(&self) -> Vec<NodeId> {
         vec![self.node]
     }

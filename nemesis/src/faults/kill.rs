@@ -1,0 +1,185 @@
+//! SIGKILL to one broker, or to all in-sync followers of a partition.
+//!
+//! The fault is active when the process is gone and its client port refuses connections. It is
+//! healed when the restarted broker responds.
+
+use async_trait::async_trait;
+use futures_util::future::{join_all, try_join_all};
+use rand::Rng;
+use serde_json::json;
+
+use super::definition::{Behavior, Category, Definition, InAll, Nesting, Runtimes};
+use super::{Action, FaultKind, Kill, KillFollowers};
+use crate::cluster::{NodeState, ProcessCommand};
+use crate::draw::Role;
+use crate::effect::process::{runs_and_answers, state};
+use crate::effect::resolve::Resolution;
+use crate::effect::{Context, Effect, Failure, Measured, SILENCE, within};
+use crate::node::{Listener, NodeId};
+
+pub(super) const KILL: Definition = Definition {
+    name: "kill",
+    about: "kill -9 of a broker, started again some seconds later",
+    category: Category::OneProcess,
+    needs: &[],
+    nesting: Nesting::Inner,
+    in_all: InAll::Yes,
+    runtimes: Runtimes::SIGNALS,
+    commands: &[ProcessCommand::Kill, ProcessCommand::Start],
+    draw: |draw| Action::Kill {
+        target: draw.target_from("kill", &Role::FOR_OUTAGES),
+    },
+};
+
+pub(super) const KILL_FOLLOWERS: Definition = Definition {
+    name: "kill-followers",
+    about: "kill -9 of all in-sync followers of a partition at once; their leader is left alone",
+    category: Category::Other,
+    nesting: Nesting::InnerOnRequest,
+    in_all: InAll::No,
+    draw: |draw| {
+        draw.skip_target();
+        let partition = draw.rng.random_range(0..draw.partitions);
+        Action::KillFollowers { partition }
+    },
+    ..KILL
+};
+
+#[async_trait]
+impl Behavior for Kill {
+    fn kind(&self) -> FaultKind {
+        FaultKind::Kill
+    }
+
+    fn describe(&self) -> String {
+        self.target.to_string()
+    }
+
+    fn forces_election(&self) -> bool {
+        true
+    }
+
+    async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
+        let node = resolution.node();
+        Some(Box::new(KillEffect { node }))
+    }
+}
+
+struct KillEffect {
+    node: NodeId,
+}
+
+#[async_trait]
+impl Effect for KillEffect {
+    fn nodes(&self) -> Vec<NodeId> {
+        vec![self.node]
+    }
+
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
+        within(self.node, "kill", context.cluster.kill(self.node)).await
+    }
+
+    async fn bites(&self, context: &Context) -> Measured {
+        let state = state(context, self.node).await?;
+        if !matches!(state, NodeState::Stopped { .. }) {
+            return Err(Failure::Measured(format!("{} is {state:?}", self.node)));
+        }
+        // From the node itself: whatever the network does, its own kernel answers.
+        let to = [(self.node, Listener::Client)];
+        let probe = &context.probe(self.node, &to, SILENCE, None).await?[0];
+        match &probe.error {
+            Some(error) if probe.connect_us.is_none() => {
+                Ok(json!({"process": "gone", "client-port": error}))
+            }
+            _ => Err(Failure::Measured(format!(
+                "somebody still accepts on the client port of {}",
+                self.node
+            ))),
+        }
+    }
+
+    async fn undo(&self, context: &Context) -> Result<(), Failure> {
+        within(self.node, "start", context.cluster.start(self.node)).await
+    }
+
+    async fn gone(&self, context: &Context) -> Measured {
+        runs_and_answers(context, self.node).await
+    }
+}
+
+#[async_trait]
+impl Behavior for KillFollowers {
+    fn kind(&self) -> FaultKind {
+        FaultKind::KillFollowers
+    }
+
+    fn describe(&self) -> String {
+        format!("all followers of partition {}", self.partition)
+    }
+
+    fn partition(&self) -> Option<u32> {
+        Some(self.partition)
+    }
+
+    async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
+        let roles = &resolution.context.roles;
+        let leader = roles.leader(self.partition).await?;
+        let mut nodes = roles.in_sync(self.partition).await?;
+        nodes.retain(|node| *node != leader.node);
+        nodes.sort_unstable();
+        if nodes.is_empty() {
+            return None;
+        }
+        resolution.record("role", "followers");
+        resolution.record("partition", roles.partition_name(self.partition));
+        resolution.record("epoch", leader.epoch);
+        resolution.targets.clone_from(&nodes);
+        Some(Box::new(KillAllEffect { nodes }))
+    }
+}
+
+struct KillAllEffect {
+    nodes: Vec<NodeId>,
+}
+
+impl KillAllEffect {
+    fn each(&self) -> impl Iterator<Item = KillEffect> {
+        self.nodes.iter().map(|&node| KillEffect { node })
+    }
+}
+
+#[async_trait]
+impl Effect for KillAllEffect {
+    fn nodes(&self) -> Vec<NodeId> {
+        self.nodes.clone()
+    }
+
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
+        let killed = self
+            .each()
+            .map(|kill| async move { kill.apply(context).await });
+        try_join_all(killed).await.map(|_| ())
+    }
+
+    async fn bites(&self, context: &Context) -> Measured {
+        let seen = self
+            .each()
+            .map(|kill| async move { kill.bites(context).await });
+        Ok(json!({"killed": self.nodes, "each": try_join_all(seen).await?}))
+    }
+
+    async fn undo(&self, context: &Context) -> Result<(), Failure> {
+        // One that does not start must not keep the others down.
+        let started = self
+            .each()
+            .map(|kill| async move { kill.undo(context).await });
+        join_all(started).await.into_iter().collect()
+    }
+
+    async fn gone(&self, context: &Context) -> Measured {
+        let seen = self
+            .each()
+            .map(|kill| async move { kill.gone(context).await });
+        Ok(json!({"each": try_join_all(seen).await?}))
+    }
+}

@@ -1,0 +1,264 @@
+//! Network partitions: between brokers, in one direction, on one port, or from the clients.
+//!
+//! The agents' packet filters cut the links ([`rules`]), unless the cluster has its own
+//! [`firewall`].
+
+mod firewall;
+mod rules;
+
+use async_trait::async_trait;
+use rand::Rng;
+
+use super::definition::{Behavior, Category, Definition, InAll, Nesting, Runtimes};
+use super::{Action, FaultKind, Partition};
+use crate::draw::{Draw, Role};
+use crate::effect::Effect;
+use crate::effect::resolve::Resolution;
+use crate::node::{Listener, NodeId, join};
+use crate::shape::{Shape, Target};
+
+const SEGMENTS: &str = "segments of simulated TCP: sent again when healed";
+const DROPPED: Runtimes =
+    Runtimes::isolated("exact: packets are dropped by nftables where they arrive")
+        .local(
+            "fair: our link holds every byte; a connect seems to succeed, and what is held \
+             arrives at once when healed",
+        )
+        .sim(SEGMENTS);
+
+pub(super) const PARTITION: Definition = Definition {
+    name: "partition",
+    about: "cuts links between brokers: a leader, one node, halves, a ring, a bridge",
+    category: Category::Network,
+    needs: &[],
+    nesting: Nesting::Outer,
+    in_all: InAll::Yes,
+    runtimes: DROPPED.external(
+        "as a --driver's commands do it, always both ways; measured by connections between the \
+         nodes",
+    ),
+    commands: &[],
+    draw: draw_partition,
+};
+
+pub(super) const ONE_WAY: Definition = Definition {
+    name: "one-way",
+    about: "cuts one direction of a node's links: it is not heard, or it does not hear",
+    runtimes: DROPPED,
+    draw: |draw| Action::Partition {
+        shape: Shape::OneWay {
+            target: draw.target(),
+            deaf: draw.rng.random(),
+        },
+        spares: controller_if(draw.rng.random_ratio(1, 4)),
+        only: Vec::new(),
+        clients: false,
+    },
+    ..PARTITION
+};
+
+pub(super) const PORT_PARTITION: Definition = Definition {
+    name: "port-partition",
+    about: "cuts one port of a node: replication alone, or the controller alone",
+    runtimes: DROPPED,
+    draw: |draw| {
+        let target = draw.target();
+        Action::Partition {
+            shape: match draw.rng.random_range(0..4) {
+                0 => Shape::OneWay {
+                    target,
+                    deaf: draw.rng.random(),
+                },
+                _ => Shape::Isolate { target },
+            },
+            spares: Vec::new(),
+            only: vec![draw.one_of(&[Listener::Replication, Listener::Controller])],
+            clients: false,
+        }
+    },
+    ..PARTITION
+};
+
+pub(super) const CLIENT_PARTITION: Definition = Definition {
+    name: "client-partition",
+    about: "cuts clients off from a broker, or from all; brokers hear each other",
+    runtimes: Runtimes::isolated(
+        "exact, for all clients of a broker at once: they have one address",
+    )
+    .local("fair: our link holds every byte of all clients at once; a connect seems to succeed")
+    .sim(SEGMENTS),
+    draw: |draw| {
+        let target = draw.target();
+        Action::Partition {
+            shape: match draw.rng.random_range(0..4) {
+                0 => Shape::AllClients,
+                _ => Shape::Clients { target },
+            },
+            spares: Vec::new(),
+            only: Vec::new(),
+            clients: false,
+        }
+    },
+    ..PARTITION
+};
+
+/// The variants that `partition` cycles through.
+#[derive(Clone, Copy)]
+enum Variant {
+    Isolate(Role),
+    LeaderSparingController,
+    Controller,
+    Halves,
+    Ring,
+    Bridge,
+}
+
+fn draw_partition(draw: &mut Draw) -> Action {
+    let mut variants = vec![
+        Variant::Isolate(Role::Leader),
+        Variant::LeaderSparingController,
+        Variant::Controller,
+        Variant::Isolate(Role::AnyNode),
+        Variant::Halves,
+    ];
+    // With two nodes, a ring cuts nothing and a bridge has no middle.
+    if draw.nodes >= 3 {
+        variants.extend([Variant::Ring, Variant::Bridge]);
+    }
+    let coordinators = (0..draw.coordinators.len()).map(Role::Coordinator);
+    variants.extend(coordinators.map(Variant::Isolate));
+    let variant = draw.card("partition", &variants);
+    let isolate = |target| Shape::Isolate { target };
+    let shape = match variant {
+        Variant::Isolate(role) => isolate(draw.target_with(role)),
+        Variant::LeaderSparingController => isolate(draw.target_with(Role::Leader)),
+        Variant::Controller => isolate(Target::Controller),
+        Variant::Halves => {
+            let mut side = draw.shuffled_nodes();
+            side.truncate((draw.nodes as usize / 2).max(1));
+            side.sort_unstable();
+            Shape::Halves { side }
+        }
+        Variant::Ring => Shape::Ring {
+            order: draw.shuffled_nodes(),
+        },
+        Variant::Bridge => Shape::Bridge {
+            order: draw.shuffled_nodes(),
+        },
+    };
+    let spares_controller = match variant {
+        Variant::LeaderSparingController => true,
+        Variant::Isolate(Role::AnyNode) | Variant::Halves | Variant::Ring | Variant::Bridge => {
+            draw.rng.random_ratio(1, 4)
+        }
+        Variant::Isolate(_) | Variant::Controller => false,
+    };
+    Action::Partition {
+        shape,
+        spares: controller_if(spares_controller),
+        only: Vec::new(),
+        clients: draw.cut_clients,
+    }
+}
+
+fn controller_if(included: bool) -> Vec<Listener> {
+    Vec::from_iter(included.then_some(Listener::Controller))
+}
+
+#[async_trait]
+impl Behavior for Partition {
+    fn kind(&self) -> FaultKind {
+        match self.shape {
+            Shape::OneWay { .. } => FaultKind::OneWay,
+            Shape::Clients { .. } | Shape::AllClients => FaultKind::ClientPartition,
+            _ if !self.only.is_empty() => FaultKind::PortPartition,
+            _ => FaultKind::Partition,
+        }
+    }
+
+    fn describe(&self) -> String {
+        let mut text = self.shape.to_string();
+        if !self.spares.is_empty() {
+            text += &format!("; spares the port of {}", join(&self.spares, ", "));
+        }
+        if !self.only.is_empty() {
+            text += &format!("; only the port of {}", join(&self.only, ", "));
+        }
+        if self.clients {
+            text += "; clients too";
+        }
+        text
+    }
+
+    /// A leader that still reaches the controller keeps its session. Its followers then leave the
+    /// ISR, and it remains the leader.
+    fn forces_election(&self) -> bool {
+        match self.kind() {
+            FaultKind::Partition => !self.spares.contains(&Listener::Controller),
+            FaultKind::PortPartition => self.only.contains(&Listener::Controller),
+            _ => false,
+        }
+    }
+
+    fn nodes(&self) -> &[NodeId] {
+        match &self.shape {
+            Shape::Halves { side } => side,
+            Shape::Ring { order } | Shape::Bridge { order } => order,
+            _ => &[],
+        }
+    }
+
+    fn validate(&self, brokers: u32) -> Result<(), &'static str> {
+        let names_all = self.nodes().len() == brokers as usize;
+        match &self.shape {
+            Shape::Halves { side } if side.is_empty() || names_all => {
+                Err("a side has some of the nodes, and neither none nor all")
+            }
+            Shape::Ring { .. } | Shape::Bridge { .. } if !names_all => {
+                Err("the order has all nodes")
+            }
+            _ if brokers < 2 => Err("a partition needs two brokers; there is one (--brokers)"),
+            _ => Ok(()),
+        }
+    }
+
+    async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
+        let cluster = &resolution.context.cluster;
+        let all = cluster.nodes();
+        let links = self.shape.deaf(&all, resolution.target);
+        resolution.targets = targets(&self.shape, resolution.target, &all);
+        resolution.record("shape", self.shape.name());
+        resolution.record("spares", &self.spares);
+        if !self.only.is_empty() {
+            resolution.record("only", &self.only);
+        }
+        resolution.record("clients", self.clients);
+        let without_clients = match self.clients || self.kind() == FaultKind::ClientPartition {
+            true => resolution.targets.clone(),
+            false => Vec::new(),
+        };
+        if cluster.firewall().is_some() && self.only.is_empty() && without_clients.is_empty() {
+            let cut = firewall::Cut::new(&links, &self.spares);
+            resolution.record("links", &cut.links);
+            return Some(Box::new(cut));
+        }
+        resolution.record("links", &links);
+        let listeners = (&self.spares[..], &self.only[..]);
+        let cut = rules::Cut::new(resolution.tag, links, listeners, without_clients);
+        Some(Box::new(cut))
+    }
+}
+
+/// Returns the nodes that the history lists as targets: the isolated node, the smaller side, or one
+/// end of a bridge.
+fn targets(shape: &Shape, isolated: Option<NodeId>, all: &[NodeId]) -> Vec<NodeId> {
+    match shape {
+        Shape::Isolate { .. } | Shape::OneWay { .. } | Shape::Clients { .. } => {
+            isolated.into_iter().collect()
+        }
+        Shape::AllClients => all.to_vec(),
+        Shape::Halves { side } => side.clone(),
+        Shape::Bridge { order } => order[..order.len() / 2].to_vec(),
+        Shape::Ring { order } => order.clone(),
+    }
+}

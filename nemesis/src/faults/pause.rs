@@ -1,0 +1,98 @@
+//! Freezes a broker's process, and resumes it later.
+//!
+//! The fault is active when the process is paused and does not respond, although its kernel still
+//! accepts connections. It is healed when the broker responds.
+
+use async_trait::async_trait;
+use serde_json::json;
+
+use super::definition::{Behavior, Category, Definition, InAll, Nesting, Runtimes};
+use super::{Action, FaultKind, Pause};
+use crate::cluster::{NodeState, ProcessCommand};
+use crate::draw::Role;
+use crate::effect::process::{runs_and_answers, state};
+use crate::effect::resolve::Resolution;
+use crate::effect::{Context, Effect, Failure, Measured, SILENCE, within};
+use crate::node::NodeId;
+
+pub(super) const PAUSE: Definition = Definition {
+    name: "pause",
+    about: "freezes a broker's process, its connections stay open",
+    category: Category::OneProcess,
+    needs: &[],
+    nesting: Nesting::Inner,
+    in_all: InAll::Yes,
+    runtimes: Runtimes {
+        external: Runtimes::SIGNALS.external,
+        sim: Runtimes::SIGNALS.sim,
+        ..Runtimes::isolated("exact: SIGSTOP, or the container's freezer").local("exact: SIGSTOP")
+    },
+    commands: &[ProcessCommand::Pause, ProcessCommand::Resume],
+    draw: |draw| Action::Pause {
+        target: draw.target_from("pause", &Role::FOR_OUTAGES),
+    },
+};
+
+#[async_trait]
+impl Behavior for Pause {
+    fn kind(&self) -> FaultKind {
+        FaultKind::Pause
+    }
+
+    fn describe(&self) -> String {
+        self.target.to_string()
+    }
+
+    fn forces_election(&self) -> bool {
+        true
+    }
+
+    async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
+        let node = resolution.node();
+        Some(Box::new(PauseEffect { node }))
+    }
+}
+
+struct PauseEffect {
+    node: NodeId,
+}
+
+#[async_trait]
+impl Effect for PauseEffect {
+    fn nodes(&self) -> Vec<NodeId> {
+        vec![self.node]
+    }
+
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
+        within(self.node, "pause", context.cluster.pause(self.node)).await
+    }
+
+    async fn bites(&self, context: &Context) -> Measured {
+        let state = state(context, self.node).await?;
+        if state != NodeState::Paused {
+            return Err(Failure::Measured(format!("{} is {state:?}", self.node)));
+        }
+        let (listener, question) = context.cluster.question();
+        let to = [(self.node, listener)];
+        let probe = &context
+            .probe(self.node, &to, SILENCE, Some(question))
+            .await?[0];
+        if let Some(us) = probe.answer_us {
+            let why = format!("{} answered in {us} us while paused", self.node);
+            return Err(Failure::Measured(why));
+        }
+        Ok(json!({
+            "process": "paused",
+            "accepts": probe.connect_us.is_some(),
+            "answers": false,
+        }))
+    }
+
+    async fn undo(&self, context: &Context) -> Result<(), Failure> {
+        within(self.node, "resume", context.cluster.resume(self.node)).await
+    }
+
+    async fn gone(&self, context: &Context) -> Measured {
+        runs_and_answers(context, self.node).await
+    }
+}

@@ -1,0 +1,355 @@
+//! Requests and answers between clients and brokers: lost, late, twice, or answered by others.
+//!
+//! It bites when at least one of them has been hit, which whoever stands between counts when it is
+//! done. Where none came by that could be, there was nothing to be hit. It is gone when nothing of
+//! it holds any more and the clients' port accepts.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures_util::future::join_all;
+use rand::Rng;
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+
+use super::definition::{Behavior, Category, Definition, InAll, Need, Nesting, Runtimes};
+use super::register::Parameter;
+use super::{Action, FaultKind, Wire};
+use crate::clients::Client;
+use crate::draw::Draw;
+use crate::effect::resolve::Resolution;
+use crate::effect::{Context, Effect, Failure, Measured, SILENCE, within};
+use crate::node::{Listener, NodeId};
+use crate::shape::Target;
+use crate::wire::{Lie, Request, WireFault, WireOrder, WireStatus};
+
+pub(super) const DROP_RESPONSE: Definition = Definition {
+    name: "drop-response",
+    about: "a broker acts, its answer to a client is lost, and then the connection",
+    category: Category::Wire,
+    needs: &[],
+    nesting: Nesting::Outer,
+    in_all: InAll::Yes,
+    runtimes: Runtimes::managed(
+        "exact: a proxy of ours between the clients and the broker, request by request",
+    ),
+    commands: &[],
+    draw: |draw| draw_action(draw, FaultKind::DropResponse),
+};
+
+pub(super) const DELAY_RESPONSE: Definition = Definition {
+    name: "delay-response",
+    about: "a broker acts, and its answer to a client comes later",
+    draw: |draw| draw_action(draw, FaultKind::DelayResponse),
+    ..DROP_RESPONSE
+};
+
+pub(super) const DUPLICATE_REQUEST: Definition = Definition {
+    name: "duplicate-request",
+    about: "a produce request reaches a broker twice, with others between or at once",
+    draw: |draw| draw_action(draw, FaultKind::DuplicateRequest),
+    ..DROP_RESPONSE
+};
+
+pub(super) const DELAY_REQUEST: Definition = Definition {
+    name: "delay-request",
+    about: "a produce request is cut off from its client, and reaches the broker later",
+    draw: |draw| draw_action(draw, FaultKind::DelayRequest),
+    ..DROP_RESPONSE
+};
+
+pub(super) const ERROR_CODE: Definition = Definition {
+    name: "error-code",
+    about: "produce or fetch requests are answered with errors, instead of the broker or after it",
+    draw: |draw| draw_action(draw, FaultKind::ErrorCode),
+    ..DROP_RESPONSE
+};
+
+pub(super) const STALE_METADATA: Definition = Definition {
+    name: "stale-metadata",
+    about: "clients that ask who leads are told what was so before",
+    draw: |draw| draw_action(draw, FaultKind::StaleMetadata),
+    ..DROP_RESPONSE
+};
+
+pub(super) const ONE_CLIENT: Definition = Definition {
+    name: "one-client",
+    about: "cuts one client off from one broker, which all other clients reach",
+    needs: &[Need::ClientIds],
+    runtimes: Runtimes::managed(
+        "fair: a proxy of ours holds what goes to and fro; a connect seems to succeed, and what is \
+         held arrives at once when healed",
+    ),
+    draw: |draw| draw_action(draw, FaultKind::OneClient),
+    ..DROP_RESPONSE
+};
+
+/// Clients that have anything to do with a broker ask it within this time.
+const TRAFFIC_LIMIT: Duration = Duration::from_secs(4);
+const PAUSE: Duration = Duration::from_millis(20);
+
+fn draw_action(draw: &mut Draw, kind: FaultKind) -> Action {
+    let target = draw.target();
+    let partition = match target {
+        Target::Leader { partition } => Some(partition),
+        _ => None,
+    };
+    let wire = WireFault::draw(kind, partition, &mut draw.rng);
+    assert_eq!(wire.kind(), kind, "each kind of the wire has a draw");
+    // Clients get metadata from any broker, so they would soon bypass a single stale one.
+    let target = (kind != FaultKind::StaleMetadata).then_some(target);
+    Action::Wire { target, wire }
+}
+
+impl WireFault {
+    /// Its kind of fault.
+    #[must_use]
+    pub fn kind(self) -> FaultKind {
+        match self {
+            Self::DropResponse { .. } => FaultKind::DropResponse,
+            Self::DelayResponse { .. } => FaultKind::DelayResponse,
+            Self::DuplicateRequest { .. } => FaultKind::DuplicateRequest,
+            Self::DelayRequest { .. } => FaultKind::DelayRequest,
+            Self::ErrorCode { .. } => FaultKind::ErrorCode,
+            Self::StaleMetadata => FaultKind::StaleMetadata,
+            Self::OneClient { .. } => FaultKind::OneClient,
+        }
+    }
+
+    /// Draws one of a kind of the wire, aimed at who leads `partition` if at a leader. (A kind that
+    /// is not of the wire comes out as stale metadata.)
+    #[must_use]
+    pub fn draw(kind: FaultKind, partition: Option<u32>, rng: &mut impl Rng) -> Self {
+        match kind {
+            FaultKind::DropResponse => Self::DropResponse {
+                request: Request::draw(rng),
+                percent: rng.random_range(5..=20),
+                linger_ms: rng.random_range(20..=200),
+            },
+            FaultKind::DelayResponse => Self::DelayResponse {
+                request: Request::draw(rng),
+                percent: rng.random_range(10..=50),
+                delay_ms: rng.random_range(50..=800),
+            },
+            FaultKind::DuplicateRequest => Self::DuplicateRequest {
+                percent: rng.random_range(20..=60),
+                behind: rng.random_range(0..=4),
+            },
+            FaultKind::DelayRequest => Self::DelayRequest {
+                percent: rng.random_range(3..=10),
+                delay_ms: rng.random_range(50..=1_500),
+            },
+            FaultKind::ErrorCode => {
+                let request = Request::draw(rng);
+                let lie = match (request, rng.random_range(0..3)) {
+                    // What is read changes nothing: it has been done or not, as one likes.
+                    (Request::Fetch, _) | (Request::Produce, 0) => Lie::NotLeader,
+                    (Request::Produce, 1) => Lie::TimedOut,
+                    _ => Lie::TooFewReplicas,
+                };
+                let one = rng.random();
+                Self::ErrorCode {
+                    request,
+                    percent: rng.random_range(20..=60),
+                    partition: partition.filter(|_| one),
+                    lie,
+                }
+            }
+            FaultKind::OneClient => Self::OneClient {
+                client: Client::draw(rng),
+            },
+            _ => Self::StaleMetadata,
+        }
+    }
+
+    /// In words, without its kind.
+    #[must_use]
+    pub fn describe(self) -> String {
+        match self {
+            Self::DropResponse {
+                request,
+                percent,
+                linger_ms,
+            } => {
+                let name = request.name();
+                format!("{percent} % of {name} answers lost, reset {linger_ms} ms later")
+            }
+            Self::DelayResponse {
+                request,
+                percent,
+                delay_ms,
+            } => {
+                let name = request.name();
+                format!("{percent} % of {name} answers {delay_ms} ms late")
+            }
+            Self::DuplicateRequest { percent, behind } => {
+                format!("{percent} % of produce requests twice, up to {behind} others between")
+            }
+            Self::DelayRequest { percent, delay_ms } => {
+                format!("{percent} % of produce requests cut off, and {delay_ms} ms late")
+            }
+            Self::ErrorCode {
+                request,
+                percent,
+                partition,
+                lie,
+            } => {
+                let (name, lie) = (request.name(), lie.name());
+                let whose = match partition {
+                    Some(partition) => format!(" of partition {partition}"),
+                    None => String::new(),
+                };
+                format!("{percent} % of {name} requests{whose} answered {lie}")
+            }
+            Self::StaleMetadata => "metadata as it was before".to_owned(),
+            Self::OneClient { client } => format!("{client} alone is cut off"),
+        }
+    }
+}
+
+impl Parameter for WireFault {}
+
+#[async_trait]
+impl Behavior for Wire {
+    fn kind(&self) -> FaultKind {
+        self.wire.kind()
+    }
+
+    fn describe(&self) -> String {
+        let target = self.target.as_ref();
+        let brokers = target.map_or("every node".to_owned(), Target::to_string);
+        format!("clients of {brokers}: {}", self.wire.describe())
+    }
+
+    async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
+        resolution.record("wire", self.wire);
+        if self.target.is_none() {
+            resolution.targets = resolution.context.cluster.nodes();
+        }
+        let nodes = resolution.targets.clone();
+        Some(Box::new(WireEffect::new(resolution.tag, nodes, self.wire)))
+    }
+}
+
+struct WireEffect {
+    tag: String,
+    nodes: Vec<NodeId>,
+    fault: WireFault,
+    /// What had been done when it was taken back.
+    told: Mutex<Value>,
+}
+
+impl WireEffect {
+    fn new(tag: &str, nodes: Vec<NodeId>, fault: WireFault) -> Self {
+        Self {
+            tag: tag.to_owned(),
+            nodes,
+            fault,
+            told: Mutex::default(),
+        }
+    }
+
+    async fn order(
+        &self,
+        context: &Context,
+        node: NodeId,
+        order: &WireOrder,
+    ) -> Result<Vec<WireStatus>, Failure> {
+        let mut status = within(node, "wire", context.cluster.wire(node, order)).await?;
+        status.retain(|status| status.tag == self.tag);
+        Ok(status)
+    }
+
+    /// What came by and what was hit, at all nodes together.
+    async fn counts(&self, context: &Context) -> Result<WireStatus, Failure> {
+        let mut sum = WireStatus::default();
+        for node in &self.nodes {
+            for status in self.order(context, *node, &WireOrder::Status).await? {
+                sum.seen += status.seen;
+                sum.hit += status.hit;
+                sum.client = sum.client.or(status.client);
+            }
+        }
+        Ok(sum)
+    }
+}
+
+/// For the history.
+fn to_json(counts: &WireStatus) -> Value {
+    let mut told = json!({"seen": counts.seen, "hit": counts.hit});
+    if let Some(client) = counts.client {
+        told["client"] = json!(client.to_string());
+    }
+    told
+}
+
+#[async_trait]
+impl Effect for WireEffect {
+    fn nodes(&self) -> Vec<NodeId> {
+        self.nodes.clone()
+    }
+
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
+        for node in &self.nodes {
+            let (tag, fault) = (self.tag.clone(), self.fault);
+            self.order(context, *node, &WireOrder::Begin { tag, fault })
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn bites(&self, context: &Context) -> Measured {
+        let began = Instant::now();
+        loop {
+            let counts = self.counts(context).await?;
+            if counts.hit > 0 {
+                return Ok(to_json(&counts));
+            }
+            if began.elapsed() > TRAFFIC_LIMIT {
+                let (seen, seconds) = (counts.seen, TRAFFIC_LIMIT.as_secs());
+                let why = format!("of {seen} that came by in {seconds} s none was hit");
+                return Err(Failure::Moot(why));
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    async fn undo(&self, context: &Context) -> Result<(), Failure> {
+        if let Ok(counts) = self.counts(context).await
+            && counts.seen > 0
+        {
+            *self.told.lock().unwrap_or_else(PoisonError::into_inner) = to_json(&counts);
+        }
+        let tag = self.tag.clone();
+        let order = WireOrder::End { tag };
+        let each = self
+            .nodes
+            .iter()
+            .map(|node| self.order(context, *node, &order));
+        // One that does not obey must not keep the others ill.
+        join_all(each)
+            .await
+            .into_iter()
+            .try_for_each(|done| done.map(|_| ()))
+    }
+
+    async fn gone(&self, context: &Context) -> Measured {
+        for node in &self.nodes {
+            if !self
+                .order(context, *node, &WireOrder::Status)
+                .await?
+                .is_empty()
+            {
+                return Err(Failure::Measured(format!("{node} still has it")));
+            }
+            let reach = context.cluster.reach(*node, Listener::Client, SILENCE);
+            if within(*node, "reach", reach).await?.is_none() {
+                let why = format!("a client cannot connect to {node}");
+                return Err(Failure::Measured(why));
+            }
+        }
+        let told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
+        Ok(json!({"holds": false, "all-in-all": *told}))
+    }
+}
