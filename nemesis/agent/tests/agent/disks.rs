@@ -10,21 +10,7 @@ use std::time::{Duration, Instant};
 
 use nemesis_agent::disk::{DiskOrder, DiskReply, DiskReport, DiskRequest, DiskSpec};
 
-use crate::lab::AGENT;
-
-/// Whether this user may have a disk; if not, that is told.
-fn possible(test: &str) -> bool {
-    let opened = OpenOptions::new().read(true).write(true).open("/dev/fuse");
-    let Err(error) = opened else { return true };
-    let line = format!("SKIPPED {test}: /dev/fuse: {error}\n");
-    // Past the test's capture: this is to be seen.
-    let mut stderr = File::options()
-        .append(true)
-        .open("/dev/stderr")
-        .expect("there is a standard error");
-    let _ = stderr.write_all(line.as_bytes());
-    false
-}
+use crate::require::AGENT;
 
 struct Disk {
     process: Child,
@@ -106,9 +92,6 @@ fn read(path: &Path) -> Vec<u8> {
 }
 
 pub fn a_power_loss_takes_what_was_not_synced() {
-    if !possible("a_power_loss_takes_what_was_not_synced") {
-        return;
-    }
     let mut disk = Disk::mount(false);
     let file = create(&disk.file("a"));
     disk.sync_names();
@@ -132,9 +115,6 @@ pub fn a_power_loss_takes_what_was_not_synced() {
 }
 
 pub fn files_are_files() {
-    if !possible("files_are_files") {
-        return;
-    }
     let disk = Disk::mount(true);
     let dir = disk.file("d/e");
     fs::create_dir_all(&dir).unwrap();
@@ -175,9 +155,6 @@ pub fn files_are_files() {
 }
 
 pub fn a_disk_fills_up_fails_and_slows_down() {
-    if !possible("a_disk_fills_up_fails_and_slows_down") {
-        return;
-    }
     let mut disk = Disk::mount(false);
     let file = create(&disk.file("a.log"));
     file.write_all_at(&[0; 5_000], 0).unwrap();

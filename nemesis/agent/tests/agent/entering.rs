@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::lab::{AGENT, possible};
+use crate::require::{self, AGENT, NAMESPACES};
 
 /// With a process namespace, and as where there is none.
 const WAYS: [&[&str]; 2] = [&["enter"], &["enter", "--no-process-namespace"]];
@@ -28,7 +28,7 @@ fn line(child: &mut Child) -> String {
 }
 
 pub fn keeps_exit_codes_and_passes_signals_on() {
-    if !possible("keeps_exit_codes_and_passes_signals_on") {
+    if !require::namespaces("keeps_exit_codes_and_passes_signals_on", &[NAMESPACES]) {
         return;
     }
     for way in WAYS {
@@ -61,7 +61,7 @@ pub fn keeps_exit_codes_and_passes_signals_on() {
 }
 
 pub fn takes_everybody_along_when_killed() {
-    if !possible("takes_everybody_along_when_killed") {
+    if !require::namespaces("takes_everybody_along_when_killed", &[NAMESPACES]) {
         return;
     }
     // Everybody has the pipe to this test open: it ends when the last of them has ended. With a

@@ -14,36 +14,33 @@ use nemesis_agent::link::Links;
 use nemesis_agent::{AgentCommand, AgentReply, Probe, ProbeResult};
 use nix::sched::{CloneFlags, setns};
 
-pub const AGENT: &str = env!("CARGO_BIN_EXE_nemesis-agent");
+use crate::require::{self, AGENT, FUSE, NAMESPACES, SKIPPED};
+
 const INSIDE: &str = "NEMESIS_TEST_INSIDE";
 pub const PORTS: [u16; 3] = [9092, 9093, 9094];
 const SILENCE_MS: u32 = 250;
 
-/// Whether namespaces can be made here; if not, that is told.
-pub fn possible(test: &str) -> bool {
-    let check = Command::new(AGENT).args(["enter", "--check"]).output();
-    let check = check.expect("the agent runs");
-    if !check.status.success() {
-        let line = format!("SKIPPED {test}: {}", String::from_utf8_lossy(&check.stdout));
-        // Past the test's capture: this is to be seen.
-        let mut stderr = File::options()
-            .append(true)
-            .open("/dev/stderr")
-            .expect("there is a standard error");
-        let _ = std::io::Write::write_all(&mut stderr, line.as_bytes());
-    }
-    check.status.success()
-}
-
-/// Runs a test inside namespaces of its own, by running this file again for it alone.
+/// Runs a test in its own namespaces, by running this test binary again for that test alone.
 pub fn inside(test: &str, body: fn()) {
     if std::env::var_os(INSIDE).is_some() {
         body();
-        return;
+    } else if require::namespaces(test, &[NAMESPACES]) {
+        run_again_inside(test);
     }
-    if !possible(test) {
-        return;
+}
+
+/// Like [`inside`], for a test that mounts a FUSE file system.
+pub fn inside_with_fuse(test: &str, body: fn()) {
+    if std::env::var_os(INSIDE).is_some() {
+        if require::fuse(test) {
+            body();
+        }
+    } else if require::namespaces(test, &[NAMESPACES, FUSE]) {
+        run_again_inside(test);
     }
+}
+
+fn run_again_inside(test: &str) {
     let exe = std::env::current_exe().expect("a test knows its file");
     let output = Command::new(AGENT)
         .args(["enter", "--"])
@@ -54,6 +51,8 @@ pub fn inside(test: &str, body: fn()) {
         .expect("the agent runs");
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
     eprintln!("{said}");
+    let skips = said.lines().filter(|line| line.starts_with(SKIPPED));
+    skips.for_each(require::print_uncaptured);
     assert!(output.status.success(), "{test} failed inside:\n{said}");
 }
 

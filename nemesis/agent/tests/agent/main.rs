@@ -5,9 +5,10 @@ mod delays;
 mod disks;
 mod entering;
 mod lab;
+mod require;
 mod rules;
 
-use lab::inside;
+use lab::{inside, inside_with_fuse};
 
 #[test]
 fn a_cut_is_one_way() {
@@ -57,18 +58,18 @@ fn a_delay_without_a_holder_is_refused() {
 #[test]
 fn a_power_loss_takes_what_was_not_synced() {
     let name = "a_power_loss_takes_what_was_not_synced";
-    inside(name, disks::a_power_loss_takes_what_was_not_synced);
+    inside_with_fuse(name, disks::a_power_loss_takes_what_was_not_synced);
 }
 
 #[test]
 fn files_on_a_disk_of_ours_are_files() {
-    inside("files_on_a_disk_of_ours_are_files", disks::files_are_files);
+    inside_with_fuse("files_on_a_disk_of_ours_are_files", disks::files_are_files);
 }
 
 #[test]
 fn a_disk_fills_up_fails_and_slows_down() {
     let name = "a_disk_fills_up_fails_and_slows_down";
-    inside(name, disks::a_disk_fills_up_fails_and_slows_down);
+    inside_with_fuse(name, disks::a_disk_fills_up_fails_and_slows_down);
 }
 
 #[test]
