@@ -1,5 +1,5 @@
-//! Writes the table that ends `docs/faults.md`: each kind of fault on each runtime, how faithful
-//! it is, and what the fault suite measured on this machine.
+//! Writes the table at the end of `docs/faults.md`: each fault kind on each runtime, its fidelity,
+//! and the times that the fault suite measured on this machine.
 //!
 //! `cargo test -p harness --test faults && cargo run -p harness --example fault_table`
 
@@ -13,7 +13,7 @@ use serde_json::Value;
 
 const TABLE: &str = "| kind | what it does |";
 
-/// By kind and runtime, the most milliseconds that a variant took to bite, and to heal.
+/// By kind and runtime, the longest time in milliseconds to take effect, and to heal.
 type Times = BTreeMap<(FaultKind, String), (u64, u64)>;
 
 fn main() -> anyhow::Result<()> {
@@ -45,9 +45,11 @@ fn measured(dir: &Path) -> anyhow::Result<Times> {
         let runtime = name.split('.').next().unwrap_or_default().to_owned();
         let row: Value = serde_json::from_str(&std::fs::read_to_string(&path)?)?;
         let kind: FaultKind = serde_json::from_value(row["kind"].clone())?;
-        if let (Some(bites), Some(heals)) = (row["bites-ms"].as_u64(), row["heals-ms"].as_u64()) {
+        if let (Some(effect_ms), Some(healing_ms)) =
+            (row["bites-ms"].as_u64(), row["heals-ms"].as_u64())
+        {
             let most = times.entry((kind, runtime)).or_default();
-            *most = (most.0.max(bites), most.1.max(heals));
+            *most = (most.0.max(effect_ms), most.1.max(healing_ms));
         }
     }
     ensure!(!times.is_empty(), none());
@@ -61,7 +63,7 @@ fn cell(kind: FaultKind, platform: Platform, times: &Times) -> String {
     let mut grades = ["exact", "fair", "rough"].into_iter();
     let grade = grades.find(|grade| how.starts_with(grade)).unwrap_or("yes");
     match times.get(&(kind, platform.name().to_owned())) {
-        Some((bites, heals)) => format!("{grade}, {bites}/{heals}"),
+        Some((effect_ms, healing_ms)) => format!("{grade}, {effect_ms}/{healing_ms}"),
         None => grade.to_owned(),
     }
 }

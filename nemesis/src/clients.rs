@@ -1,7 +1,7 @@
-//! The clients of the workload, as the nemesis sees them: by what they do and by number. Each has a
-//! place, which another client takes when something has happened to it.
+//! Workload clients as fault targets, identified by role and number. Each client has a slot, in
+//! which a replacement starts when the client is killed or frozen.
 //!
-//! Whoever drives the workload carries out what is ordered ([`Clientele`]).
+//! The workload implements [`ClientControl`] to inject these faults.
 
 use std::fmt;
 use std::str::FromStr;
@@ -12,29 +12,29 @@ use serde::{Deserialize, Serialize};
 
 use crate::node::NodeState;
 
-/// A client. Numbers are counted from 0, and round: of four producers, number 5 is the second. So a
-/// schedule does not depend on how many there will be.
+/// A workload client. Numbers start at 0 and wrap around: of four producers, number 5 is the
+/// second. So a schedule does not depend on the number of clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(tag = "role", rename_all = "kebab-case")]
 pub enum Client {
-    /// One that sends.
+    /// A producer.
     Producer {
-        /// Which.
+        /// Its number among the producers.
         number: u32,
     },
-    /// One that reads.
+    /// A consumer.
     Consumer {
-        /// Which.
+        /// Its number among the consumers.
         number: u32,
     },
 }
 
-/// Numbers are drawn below these: what an ordinary run has.
+/// Upper bounds for drawn numbers: the client counts of a default run.
 const PRODUCERS: u32 = 10;
 const CONSUMERS: u32 = 2;
 
 impl Client {
-    /// Draws one: what producers have under way can be lost, so they come up more often.
+    /// Draws a client. Producers are more likely, because their in-flight writes can be lost.
     #[must_use]
     pub fn draw(rng: &mut impl Rng) -> Self {
         match rng.random_ratio(3, 4) {
@@ -45,11 +45,11 @@ impl Client {
         }
     }
 
-    /// The same where consumers are in a group.
+    /// Like [`Client::draw`], for a workload with a consumer group.
     pub(crate) fn draw_in_group(rng: &mut impl Rng) -> Self {
         let mut client = Self::draw(rng);
         if let Self::Consumer { number } = &mut client {
-            // Members come after the consumers that are assigned their partitions.
+            // Group members are numbered after the consumers with manual assignments.
             *number += CONSUMERS;
         }
         client
@@ -68,7 +68,7 @@ impl Client {
         }
     }
 
-    /// Which of `all` it is; `None` where there is none of its role.
+    /// Resolves this client to one of `all`. Returns `None` if none has its role.
     #[must_use]
     pub fn among(self, all: impl IntoIterator<Item = Self>) -> Option<Self> {
         let (role, number) = self.parts();
@@ -80,7 +80,7 @@ impl Client {
     }
 }
 
-/// `producer-3`: its name in histories, and what it calls itself to brokers (`client.id`).
+/// `producer-3`: the name in histories, and the `client.id`.
 impl fmt::Display for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (role, number) = self.parts();
@@ -88,7 +88,7 @@ impl fmt::Display for Client {
     }
 }
 
-/// A name that is no client's.
+/// The error for a string that is not a client's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NoClient;
 
@@ -106,62 +106,71 @@ impl FromStr for Client {
     }
 }
 
-/// What is done to a client in the middle of an operation.
+/// A fault that interrupts a client in the middle of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Blow {
-    /// It is killed, and closes nothing.
+pub enum ClientFault {
+    /// The client is killed without closing anything.
     Crash,
-    /// It stands still, until it is let go.
+    /// The client is frozen until it is released.
     Freeze,
 }
 
-/// A client that was struck, as it is now.
+/// The current state of a client that was killed or frozen.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Struck {
-    /// Who.
+pub struct FaultedClient {
+    /// The client.
     pub client: Client,
-    /// Its process.
+    /// The state of its process.
     pub state: NodeState,
-    /// Whether the operation that it was in has come to its end since.
+    /// Whether the interrupted operation has completed since.
     pub answered: bool,
-    /// Operations of those who came after it that went well.
+    /// The number of successful operations by its replacements.
     pub successes: u64,
 }
 
-/// The clients of the workload, where something can be done to them.
+/// Kills, freezes and resumes the workload's clients.
 #[async_trait]
-pub trait Clientele: Send + Sync {
-    /// Strikes a client that long after it began an operation, and sooner where none lasts so long.
-    /// Another one takes its place at once. False: it was in no operation for seconds, or there is
-    /// none of that role.
+pub trait ClientControl: Send + Sync {
+    /// Kills or freezes a client `after_ms` into an operation, or sooner if none lasts that long. A
+    /// replacement starts immediately. Returns false if the client began no operation for several
+    /// seconds, or if no client has that role.
     ///
     /// # Errors
-    /// Where its process cannot be killed or frozen; why.
+    /// If its process cannot be killed or frozen.
     async fn strike(
         &self,
         tag: &str,
         client: Client,
-        blow: Blow,
+        fault: ClientFault,
         after_ms: u32,
     ) -> Result<bool, String>;
 
-    /// Lets the one that was frozen under this tag go on with what it was doing; nothing where none
-    /// was.
+    /// Resumes the client that was frozen under this tag, if any.
     ///
     /// # Errors
-    /// Where the kernel refuses; why.
+    /// If the kernel refuses.
     async fn release(&self, tag: &str) -> Result<(), String>;
 
-    /// The one that was struck under this tag.
-    async fn struck(&self, tag: &str) -> Option<Struck>;
+    /// Returns the client that was killed or frozen under this tag.
+    async fn struck(&self, tag: &str) -> Option<FaultedClient>;
 }
+
+#[doc(hidden)]
+#[deprecated = "renamed to `ClientControl`"]
+pub use ClientControl as Clientele;
+#[doc(hidden)]
+#[deprecated = "renamed to `ClientFault`"]
+pub use ClientFault as Blow;
+#[doc(hidden)]
+#[deprecated = "renamed to `FaultedClient`"]
+pub use FaultedClient as Struck;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn clients_are_known_by_their_names_and_counted_round() {
+    fn client_names_parse_and_numbers_wrap_around() {
         let all = [
             Client::Producer { number: 0 },
             Client::Consumer { number: 1 },

@@ -1,7 +1,7 @@
-//! Clocks that are wrong, as data, and what a node says when it is asked for the time.
+//! Clock skew, and readings of a node's clock.
 //!
-//! Only the time of day is meant. A monotonic clock stays right: whoever waits, waits as long as
-//! ever, and what is to be seen is what a broker makes of dates.
+//! Only the wall clock is skewed. The monotonic clock stays correct, so timeouts are unaffected and
+//! the fault tests only how a broker handles timestamps.
 
 use std::time::Duration;
 
@@ -9,32 +9,32 @@ use rand::Rng;
 use rand::seq::IndexedRandom;
 use serde::{Deserialize, Serialize};
 
-/// Jumps that are drawn, in milliseconds: seconds to hours. Less than the day after which Apache
-/// Kafka forgets an idle producer (`producer.id.expiration.ms`), which takes its promise with it.
+/// The jumps to draw from: seconds to hours. All are below `producer.id.expiration.ms` (one day),
+/// after which Apache Kafka forgets an idle producer and no longer guarantees idempotence.
 const JUMPS_MS: [i64; 5] = [2_000, 30_000, 600_000, 3_600_000, 21_600_000];
-/// Drifts that are drawn, in millionths. A quartz is off by a hundred at worst; within the seconds
-/// of a fault that would be nothing.
+/// The drifts to draw from, in parts per million. A real quartz drifts by 100 at worst, which would
+/// be invisible during a fault of a few seconds.
 const DRIFTS_PPM: [i32; 3] = [20_000, 50_000, 100_000];
-/// A smaller jump than this is no different from the time that an answer takes.
-const JUMP_LEAST_MS: i64 = 1_000;
-/// A year and a day: what is longer is a slip of units.
-const JUMP_MOST_MS: i64 = 366 * 86_400_000;
-/// A drift outside of this is not seen within seconds, or is no drift.
+/// A smaller jump cannot be distinguished from response latency.
+const MIN_JUMP_MS: i64 = 1_000;
+/// A year and a day. A larger jump is probably in the wrong unit.
+const MAX_JUMP_MS: i64 = 366 * 86_400_000;
+/// A smaller drift is not measurable within seconds, and a larger one is not plausible as drift.
 const DRIFT_PPM: std::ops::RangeInclusive<u32> = 10_000..=200_000;
 
-/// How wrong a clock is. The default is right.
+/// The error of a wall clock. The default is no error.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Skew {
-    /// So far it jumps ahead when the fault begins, in milliseconds; below 0: back.
+    /// The jump when the fault starts, in milliseconds. Negative is backwards.
     #[serde(rename = "jump-ms")]
     pub jump_ms: i64,
-    /// So many microseconds it gains in each second from then on; below 0: loses.
+    /// Microseconds gained each second from then on. Negative values are lost.
     #[serde(rename = "drift-ppm")]
     pub drift_ppm: i32,
 }
 
 impl Skew {
-    /// A clock that is right.
+    /// A correct clock.
     pub const NONE: Self = Self {
         jump_ms: 0,
         drift_ppm: 0,
@@ -60,7 +60,7 @@ impl Skew {
         }
     }
 
-    /// How far ahead the clock is so long after the fault began, in milliseconds.
+    /// Returns the clock's offset in milliseconds at this time after the fault started.
     #[must_use]
     pub fn ahead_ms(self, after: Duration) -> i64 {
         let after = i64::try_from(after.as_millis()).unwrap_or(i64::MAX);
@@ -68,12 +68,11 @@ impl Skew {
         self.jump_ms.saturating_add(gained)
     }
 
-    /// What a clock cannot be made wrong by, or so little that nobody would notice: the field, and
-    /// what may be in it.
+    /// Returns the field and an error message if the skew is too large, or too small to measure.
     #[must_use]
-    pub fn mistake(self) -> Option<(&'static str, &'static str)> {
+    pub fn invalid_field(self) -> Option<(&'static str, &'static str)> {
         let jumps = self.jump_ms == 0
-            || (JUMP_LEAST_MS..=JUMP_MOST_MS).contains(&self.jump_ms.saturating_abs());
+            || (MIN_JUMP_MS..=MAX_JUMP_MS).contains(&self.jump_ms.saturating_abs());
         let drifts = self.drift_ppm == 0 || DRIFT_PPM.contains(&self.drift_ppm.unsigned_abs());
         if self == Self::NONE {
             let what = "this clock is right: one of `jump-ms` and `drift-ppm` is not 0";
@@ -87,7 +86,7 @@ impl Skew {
         (!drifts).then_some(("drift-ppm", what))
     }
 
-    /// In words: `3600 s ahead, gains 50 ms a second`.
+    /// Describes it: `3600 s ahead, gains 50 ms a second`.
     #[must_use]
     pub fn describe(self) -> String {
         let mut words = Vec::new();
@@ -105,13 +104,22 @@ impl Skew {
     }
 }
 
-/// What a node said when it was asked for the time, beside our own clock.
+/// A node's wall clock, compared with the local one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClockReading {
-    /// How far it was ahead of ours, in milliseconds; below 0: behind.
+    /// Its offset in milliseconds. Negative is behind.
     pub ahead_ms: i64,
-    /// Half of the time between question and answer: it may be off by so much, in milliseconds.
+    /// The uncertainty in milliseconds: half of the round-trip time.
     pub within_ms: u64,
+}
+
+impl Skew {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `invalid_field`"]
+    #[must_use]
+    pub fn mistake(self) -> Option<(&'static str, &'static str)> {
+        self.invalid_field()
+    }
 }
 
 #[cfg(test)]
@@ -122,10 +130,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_drawn_is_wrong_and_can_be_measured() {
+    fn drawn_skews_are_valid() {
         let mut rng = ChaCha8Rng::seed_from_u64(1);
         let drawn: Vec<Skew> = (0..200).map(|_| Skew::draw(&mut rng)).collect();
-        assert!(drawn.iter().all(|skew| skew.mistake().is_none()));
+        assert!(drawn.iter().all(|skew| skew.invalid_field().is_none()));
         for way in [-1, 1] {
             assert!(drawn.iter().any(|skew| skew.jump_ms.signum() == way));
             assert!(
@@ -150,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn slips_of_units_are_told() {
+    fn skews_out_of_range_are_reported() {
         let skew = |jump_ms, drift_ppm| Skew { jump_ms, drift_ppm };
         for (wrong, named) in [
             (skew(0, 0), "jump-ms"),
@@ -159,7 +167,7 @@ mod tests {
             (skew(5_000, 50), "drift-ppm"),
             (skew(0, -1_000_000), "drift-ppm"),
         ] {
-            let (field, _) = wrong.mistake().expect("a mistake");
+            let (field, _) = wrong.invalid_field().expect("a mistake");
             assert_eq!(field, named, "{wrong:?}");
         }
     }

@@ -1,8 +1,8 @@
-//! What the nemesis needs of a runtime: nodes that can be killed, frozen and started, an agent
-//! inside each node's network namespace, and a client's view from outside.
+//! The interface that a runtime implements for the nemesis: control of broker processes, an agent
+//! in each node's network namespace, and probes from the clients' side.
 //!
-//! A runtime does as told and reports what it measured; deciding whether a fault took effect is
-//! the executor's.
+//! A runtime executes commands and reports measurements. The executor decides whether a fault took
+//! effect.
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::agent::{AgentCommand, AgentReply};
 use crate::clock::{ClockReading, Skew};
 pub use crate::node::NodeState;
 use crate::node::{Listener, NodeId, Ports};
-use crate::wire::{WireOrder, WireStatus};
+use crate::wire::{WireCommand, WireStatus};
 
 /// A command that controls a broker's process, as defined in the driver of an external cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,27 +45,27 @@ impl ProcessCommand {
     }
 }
 
-/// What a runtime could not do.
+/// A failed operation of a runtime.
 #[derive(Debug, thiserror::Error)]
 pub enum ClusterError {
-    /// The engine or the kernel refused.
+    /// The container engine or the kernel returned an error.
     #[error("{what} on {node} failed: {why}")]
     Refused {
-        /// What was tried.
+        /// The operation.
         what: String,
-        /// On which node.
+        /// The node.
         node: NodeId,
-        /// The answer.
+        /// The error message.
         why: String,
     },
-    /// It did not answer in time.
+    /// The operation timed out.
     #[error("{what} on {node} did not end within {} s", limit.as_secs())]
     TimedOut {
-        /// What was tried.
+        /// The operation.
         what: String,
-        /// On which node.
+        /// The node.
         node: NodeId,
-        /// How long was waited.
+        /// The timeout.
         limit: Duration,
     },
     /// No such node in this cluster.
@@ -73,11 +73,11 @@ pub enum ClusterError {
     NoSuchNode(NodeId),
 }
 
-/// Cuts links of a cluster that has no agent on its nodes: somebody else's rules or policies.
+/// Cuts links in an external cluster, which has its own rules or policies instead of agents.
 #[async_trait]
 pub trait Firewall: Send + Sync {
-    /// Nothing of `node` gets to `peers` any more, over new connections or established ones, but to
-    /// the listeners that are spared.
+    /// Blocks traffic from `node` to `peers` on new and established connections, except to the
+    /// spared listeners.
     async fn cut(
         &self,
         node: NodeId,
@@ -85,53 +85,53 @@ pub trait Firewall: Send + Sync {
         spares: &[Listener],
     ) -> Result<(), ClusterError>;
 
-    /// Takes back the cut of a node, if it has one.
+    /// Removes a node's cut, if it has one.
     async fn heal(&self, node: NodeId) -> Result<(), ClusterError>;
 
-    /// Whether the machine of `to` answers a connection from `from` to its replication listener.
+    /// Whether the machine of `to` responds when `from` connects to its replication listener.
     async fn reaches(&self, from: NodeId, to: NodeId) -> Result<bool, ClusterError>;
 }
 
-/// A runtime, seen from the nemesis. Every method can be called again without harm: killing what
-/// is dead and resuming what runs succeed.
+/// A runtime, as the nemesis uses it. Every method is idempotent: killing a dead broker and
+/// resuming a running one both succeed.
 #[async_trait]
 pub trait Cluster: Send + Sync {
     /// All nodes, in order.
     fn nodes(&self) -> Vec<NodeId>;
 
-    /// Where the other nodes reach this one.
+    /// Returns the address at which other nodes reach this one.
     fn address(&self, node: NodeId) -> Result<Ipv4Addr, ClusterError>;
 
     /// The ports of the listeners on each node.
     fn ports(&self) -> Ports;
 
-    /// Where one listener of a node is reached: the same port on every node, unless all nodes share
-    /// an address.
+    /// Returns the address of a node's listener. The port is the same on every node, unless all
+    /// nodes share an IP address.
     fn endpoint(&self, node: NodeId, listener: Listener) -> Result<SocketAddrV4, ClusterError> {
         let ip = self.address(node)?;
         Ok(SocketAddrV4::new(ip, self.ports().of(listener)))
     }
 
-    /// How long a broker that is well may take from its start to its first answer, and any other
-    /// fault to be felt no more.
+    /// The time allowed for a healthy broker to respond after its start, and for any other fault to
+    /// wear off.
     fn healing_limit(&self) -> Duration {
         Duration::from_secs(15)
     }
 
-    /// Whether its brokers have to live through a full disk. One that ends itself instead, as
-    /// Apache Kafka does, is started again when there is room.
+    /// Whether the brokers must survive a full disk. A broker that exits instead, as Apache Kafka
+    /// does, is restarted when there is space again.
     fn outlives_full_disk(&self) -> bool {
         true
     }
 
-    /// Something that a live broker answers, and on which listener (`GET /healthz`). Tells a
-    /// process that runs from one whose kernel accepts on its behalf.
+    /// Returns a health check request (`GET /healthz`) and the listener to send it to. It
+    /// distinguishes a running broker from a paused one, whose kernel still accepts connections.
     fn question(&self) -> (Listener, String);
 
-    /// The addresses from which clients outside appear to a node.
+    /// Returns the source addresses of client connections, as a node sees them.
     fn client_addresses(&self) -> Vec<Ipv4Addr>;
 
-    /// Who cuts links, where no agent does.
+    /// Returns the firewall that cuts links, if no agent does.
     fn firewall(&self) -> Option<&dyn Firewall> {
         None
     }
@@ -140,8 +140,8 @@ pub trait Cluster: Send + Sync {
     async fn agent(&self, node: NodeId, command: &AgentCommand)
     -> Result<AgentReply, ClusterError>;
 
-    /// Connects from where the clients are, without sending anything: how long the connection
-    /// took, or `None` if there was none within `limit`.
+    /// Connects from the clients' side without sending anything. Returns the time to connect, or
+    /// `None` if there was no connection within `limit`.
     async fn reach(
         &self,
         node: NodeId,
@@ -149,41 +149,44 @@ pub trait Cluster: Send + Sync {
         limit: Duration,
     ) -> Result<Option<Duration>, ClusterError>;
 
-    /// SIGKILL to the broker. Returns when the process is gone. Its address, its network
-    /// namespace with the rules in it, and its data stay.
+    /// Sends SIGKILL to the broker and waits until the process is gone. Its address, data and
+    /// network namespace, including the rules, are kept.
     async fn kill(&self, node: NodeId) -> Result<(), ClusterError>;
 
-    /// SIGTERM to the broker, and waits until it ended, up to `grace`; then as [`Cluster::kill`].
+    /// Sends SIGTERM to the broker and waits up to `grace` for it to exit, then kills it.
     async fn stop(&self, node: NodeId, grace: Duration) -> Result<(), ClusterError>;
 
-    /// Starts the broker on the data that it had. Returns when the process exists.
+    /// Starts the broker on its existing data. Returns when the process exists.
     async fn start(&self, node: NodeId) -> Result<(), ClusterError>;
 
     /// Freezes the broker's process.
     async fn pause(&self, node: NodeId) -> Result<(), ClusterError>;
 
-    /// Lets it go on.
+    /// Unfreezes the broker's process.
     async fn resume(&self, node: NodeId) -> Result<(), ClusterError>;
 
-    /// Does something to a node's disk, where it is one that obeys.
-    async fn disk(&self, node: NodeId, order: DiskOrder) -> Result<(), ClusterError> {
+    /// Sends a command to a node's fault-injecting disk.
+    async fn disk(&self, node: NodeId, command: DiskOrder) -> Result<(), ClusterError> {
         Err(ClusterError::Refused {
-            what: format!("{order:?}"),
+            what: format!("{command:?}"),
             node,
             why: "the disks of this cluster do not obey".to_owned(),
         })
     }
 
-    /// What a node's disk has seen; `None` where disks tell nothing.
+    /// Returns the counters of a node's disk, or `None` if it keeps none.
     async fn disk_report(&self, node: NodeId) -> Result<Option<DiskReport>, ClusterError> {
         let _ = node;
         Ok(None)
     }
 
-    /// Does something to the requests and answers between the clients and a node, and reports what
-    /// is done. Only where something stands between them that understands them.
-    async fn wire(&self, node: NodeId, order: &WireOrder) -> Result<Vec<WireStatus>, ClusterError> {
-        let _ = order;
+    /// Sends a command to the Kafka proxy in front of a node, and returns its active faults.
+    async fn wire(
+        &self,
+        node: NodeId,
+        command: &WireCommand,
+    ) -> Result<Vec<WireStatus>, ClusterError> {
+        let _ = command;
         Err(ClusterError::Refused {
             what: "a fault of the wire".to_owned(),
             node,
@@ -191,8 +194,7 @@ pub trait Cluster: Send + Sync {
         })
     }
 
-    /// Makes the time of day of a node's process wrong from now on, or right ([`Skew::NONE`]), also
-    /// for the next one that is started there.
+    /// Skews the wall clock of a node's broker, also across restarts. [`Skew::NONE`] resets it.
     async fn set_clock(&self, node: NodeId, skew: Skew) -> Result<(), ClusterError> {
         let _ = skew;
         Err(ClusterError::Refused {
@@ -202,7 +204,7 @@ pub trait Cluster: Send + Sync {
         })
     }
 
-    /// Asks a node's process for the time of day.
+    /// Reads the wall clock of a node's broker.
     async fn read_clock(&self, node: NodeId) -> Result<ClockReading, ClusterError> {
         Err(ClusterError::Refused {
             what: "reading the clock".to_owned(),

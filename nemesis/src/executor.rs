@@ -1,9 +1,8 @@
-//! Carries a schedule out: finds who has the role, applies the fault, measures that it bit, holds
-//! it, heals it, measures that it is gone, and tells an [`Observer`] of each step as it happens.
+//! Executes a schedule. For each fault it resolves the target, applies the fault, verifies its
+//! effect, waits, heals it and verifies the healing. An [`Observer`] is notified of each step.
 //!
-//! An effect that cannot be measured is an error, never a success: the fault is healed and the
-//! run ends as a failure of the infrastructure. A role that nobody holds is a fault `skipped`,
-//! which is told as such.
+//! An effect that cannot be verified is an error: the fault is healed and the run ends as an
+//! infrastructure failure. A fault whose target role is vacant is reported as `skipped`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -16,7 +15,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-use crate::clients::Clientele;
+use crate::clients::ClientControl;
 use crate::cluster::{Cluster, ClusterError};
 use crate::effect::{Context, Effect, Failure, Measured, NOTHING};
 use crate::fault::{Fault, Resolved};
@@ -25,87 +24,87 @@ use crate::node::NodeId;
 use crate::roles::Roles;
 use crate::schedule::Schedule;
 
-/// For how long a role may be vacant before a fault aimed at it is given up.
-const RESOLVE_LIMIT: Duration = Duration::from_secs(8);
-const RESOLVE_PAUSE: Duration = Duration::from_millis(200);
-/// How much longer than the fault its lease runs: applying, measuring, healing.
+/// A fault is skipped if its target role stays vacant for this long.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(8);
+const RESOLVE_BACKOFF: Duration = Duration::from_millis(200);
+/// A lease outlasts its fault by this much, to cover applying, verifying and healing.
 const LEASE_MARGIN: Duration = Duration::from_secs(60);
 
 /// The steps of one fault. `healed` and `verified` always follow `effective`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum StepKind {
-    /// It is due, and its target is known.
+    /// The fault is due, and its target has been resolved.
     Asked,
-    /// Measured: it bites.
+    /// A measurement has shown that it took effect.
     Effective,
-    /// Everything that it installed has been taken back.
+    /// Everything that it installed has been removed.
     Healed,
-    /// Measured: nothing of it is left.
+    /// A measurement has shown that it is gone.
     Verified,
-    /// Nobody held the role that it is aimed at: it was not applied.
+    /// The target role was vacant, or there was nothing for the fault to act on.
     Skipped,
 }
 
-/// One step, as it happens.
+/// A notification of one step.
 #[derive(Clone, Debug)]
 pub struct Step {
-    /// Which fault.
+    /// The fault.
     pub fault: Fault,
-    /// Which step.
+    /// The step.
     pub kind: StepKind,
-    /// The nodes that had the role when it was asked for.
+    /// The nodes that had the target role when the fault started.
     pub targets: Vec<NodeId>,
-    /// The value of the history's operation: `fault`, `id`, `step`, `targets`, and beside them
-    /// `role`, `partition`, `epoch`, `spares`, `requires`, `measured` where they apply.
+    /// The value of the operation in the history: `fault`, `id`, `step`, `targets` and, where they
+    /// apply, `role`, `partition`, `epoch`, `spares`, `requires` and `measured`.
     pub value: Value,
 }
 
-/// Hears of each step, at the time of the step; it must not block.
+/// Receives each step as it happens. It must not block.
 pub trait Observer: Send + Sync {
-    /// A step was taken.
+    /// Called after each step.
     fn step(&self, step: &Step);
 }
 
-/// Why a schedule could not be carried out.
+/// The reason why a schedule could not be executed.
 #[derive(Debug, thiserror::Error)]
 pub enum NemesisError {
-    /// The runtime could not do its part.
+    /// A runtime command failed.
     #[error("fault {id} ({fault}): {reason}")]
     Cluster {
-        /// Which fault.
+        /// The fault's id.
         id: u32,
         /// Its kind.
         fault: String,
-        /// What it could not do.
+        /// The runtime's error.
         reason: ClusterError,
     },
-    /// It was applied and the measurement says that it does not bite.
+    /// The fault was applied, but the measurement shows no effect.
     #[error("fault {id} ({fault}) was applied, but did not take effect: {why}")]
     NoEffect {
-        /// Which fault.
+        /// The fault's id.
         id: u32,
         /// Its kind.
         fault: String,
-        /// What was measured.
+        /// The measurement.
         why: String,
     },
-    /// It was taken back and the measurement says that it still bites.
+    /// The fault was reverted, but the measurement shows that it is still active.
     #[error("fault {id} ({fault}) could not be healed: {why}")]
     NotHealed {
-        /// Which fault.
+        /// The fault's id.
         id: u32,
         /// Its kind.
         fault: String,
-        /// What was measured.
+        /// The measurement.
         why: String,
     },
     /// The journal of leases could not be written.
     #[error("the journal of faults {path:?} cannot be written: {reason}")]
     Journal {
-        /// Which file.
+        /// The journal's path.
         path: PathBuf,
-        /// Why.
+        /// The I/O error.
         reason: std::io::Error,
     },
 }
@@ -114,70 +113,68 @@ pub enum NemesisError {
 const UNAVAILABLE: &str = "unavailable";
 
 impl ExecutedFault {
-    /// The node whose broker did not respond again although the fault had been taken back.
+    /// Returns the node whose broker did not respond again after the fault was healed.
     #[must_use]
     pub fn unavailable(&self) -> Option<NodeId> {
         NodeId::deserialize(self.measured.get(UNAVAILABLE)?).ok()
     }
 }
 
-/// A fault as it was carried out. Times are milliseconds since the main phase began.
+/// The record of an executed fault. Times are milliseconds since the main phase began.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct ExecutedFault {
     /// As scheduled.
     #[serde(flatten)]
     pub fault: Fault,
-    /// Who had the role.
+    /// The nodes that had the target role.
     pub targets: Vec<NodeId>,
-    /// When it was asked for.
+    /// When it was invoked.
     pub asked_ms: Option<u64>,
-    /// When it was measured to bite.
+    /// When its effect was verified.
     pub effective_ms: Option<u64>,
-    /// When it had been taken back.
+    /// When it was healed.
     pub healed_ms: Option<u64>,
-    /// When it was measured to be gone.
+    /// When its healing was verified.
     pub verified_ms: Option<u64>,
-    /// Why it was not applied, if it was not.
+    /// The reason why it was skipped, if it was.
     pub skipped: Option<String>,
-    /// What was measured at each step.
+    /// The measurements of each step.
     pub measured: Value,
 }
 
-/// What came of a schedule.
+/// The result of executing a schedule.
 #[derive(Debug)]
 pub struct Execution {
-    /// Faults that were asked for, in order.
+    /// The faults that were invoked, in order.
     pub faults: Vec<ExecutedFault>,
-    /// The first thing that went wrong. Everything applied has been healed all the same, unless
-    /// this says that it could not be.
+    /// The first error. Every applied fault has still been healed, unless the error says otherwise.
     pub error: Option<NemesisError>,
 }
 
-/// Everything an execution works on.
+/// Executes schedules against a cluster.
 #[derive(Clone)]
 pub struct Executor {
     /// The runtime.
     pub cluster: Arc<dyn Cluster>,
-    /// Who has which role.
+    /// Resolves roles to nodes.
     pub roles: Arc<dyn Roles>,
-    /// The clients of the workload, where something can be done to them.
-    pub clients: Option<Arc<dyn Clientele>>,
-    /// Who hears of the steps.
+    /// The workload's clients, if they can be killed and frozen.
+    pub clients: Option<Arc<dyn ClientControl>>,
+    /// Receives the steps.
     pub observer: Arc<dyn Observer>,
-    /// Where leases are written down.
+    /// Records active faults on disk.
     pub journal: Arc<Journal>,
 }
 
 impl Executor {
-    /// Carries out a schedule whose main phase began at `start`. When `stop` turns true the
-    /// current faults are healed at once and no more begin. Returns after the last healing was
-    /// measured.
+    /// Executes a schedule whose main phase began at `start`. When `stop` becomes true, active
+    /// faults are healed immediately and no more start. Returns after the last healing has been
+    /// verified.
     ///
-    /// A fault waits for those that should have ended before it: on a slow machine faults come
-    /// later than scheduled, never on top of each other unless the schedule says so. A fault
-    /// inside another begins when that one has taken effect, and is taken back before it; that it
-    /// is gone is measured when both are.
+    /// A fault waits for those that should have ended before it. So on a slow machine faults run
+    /// late, but overlap only if the schedule says so. A nested fault starts once the outer one has
+    /// taken effect, and is healed first. Its healing is verified after both are healed.
     pub async fn run(
         &self,
         schedule: &Schedule,
@@ -192,17 +189,17 @@ impl Executor {
             let ends = |other: &&Fault| other.at_ms + other.for_ms <= fault.at_ms;
             let begins_when = schedule.faults.iter().filter_map(|other| {
                 if other.holds_around(fault) {
-                    Some((Mark::Bites, other.id))
+                    Some((Progress::Active, other.id))
                 } else if ends(&other) && schedule.faults.iter().any(|f| both(f, fault, other)) {
-                    Some((Mark::Undone, other.id))
+                    Some((Progress::Healed, other.id))
                 } else {
-                    ends(&other).then_some((Mark::Done, other.id))
+                    ends(&other).then_some((Progress::Done, other.id))
                 }
             });
-            let around = schedule.faults.iter().filter(|f| f.holds_around(fault));
-            let inside = schedule.faults.iter().filter(|f| fault.holds_around(f));
-            let undone = |fault: &Fault| (Mark::Undone, fault.id);
-            let course = Course {
+            let outer = schedule.faults.iter().filter(|f| f.holds_around(fault));
+            let nested = schedule.faults.iter().filter(|f| fault.holds_around(f));
+            let healed = |fault: &Fault| (Progress::Healed, fault.id);
+            let course = FaultTask {
                 executor: self.clone(),
                 fault: fault.clone(),
                 tag: format!("f{}", fault.id),
@@ -212,8 +209,8 @@ impl Executor {
                     failed: halted.clone(),
                 },
                 begins_when: begins_when.collect(),
-                around: around.map(undone).collect(),
-                inside: inside.map(undone).collect(),
+                outer: outer.map(healed).collect(),
+                nested: nested.map(healed).collect(),
                 marks: marks.clone(),
                 times_ms: BTreeMap::new(),
                 measured: Map::new(),
@@ -231,7 +228,7 @@ impl Executor {
             };
             execution.faults.extend(executed);
             if let Some(error) = error {
-                // The others heal and end.
+                // Makes the other faults heal and end.
                 let _ = halt.send(true);
                 execution.error.get_or_insert(error);
             }
@@ -241,7 +238,7 @@ impl Executor {
     }
 }
 
-/// Either reason to end early.
+/// The two reasons to end early: a stop request, and the failure of another fault.
 #[derive(Clone)]
 struct Halt {
     asked: watch::Receiver<bool>,
@@ -253,7 +250,7 @@ impl Halt {
         *self.asked.borrow() || *self.failed.borrow()
     }
 
-    /// Sleeps until then; false if it was cut short.
+    /// Returns false if the sleep was interrupted.
     async fn sleep_until(&mut self, until: Instant) -> bool {
         tokio::select! {
             biased;
@@ -264,55 +261,54 @@ impl Halt {
     }
 }
 
-/// Never, if the sender is gone: nobody is left to change it.
+/// Never completes if the sender has been dropped.
 async fn turns_true(value: &mut watch::Receiver<bool>) {
     if value.wait_for(|value| *value).await.is_err() {
         std::future::pending::<()>().await;
     }
 }
 
-/// How far a fault has come, for those that wait for it.
+/// The progress of a fault, which other faults wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Mark {
+enum Progress {
     /// It has taken effect, or never will.
-    Bites,
-    /// It has been taken back.
-    Undone,
-    /// Nothing of it is left.
+    Active,
+    /// It has been healed.
+    Healed,
+    /// Its healing has been verified.
     Done,
 }
 
-/// Whether both happen while `around` holds.
-fn both(around: &Fault, one: &Fault, other: &Fault) -> bool {
-    around.holds_around(one) && around.holds_around(other)
+/// Whether both are nested in `outer`.
+fn both(outer: &Fault, one: &Fault, other: &Fault) -> bool {
+    outer.holds_around(one) && outer.holds_around(other)
 }
 
-/// One fault on its way through its steps.
-struct Course {
+/// The task that takes one fault through its steps.
+struct FaultTask {
     executor: Executor,
     fault: Fault,
     tag: String,
     start: Instant,
     halt: Halt,
-    /// What must have happened before it begins: those that end earlier are over, those around
-    /// it have taken effect.
-    begins_when: BTreeSet<(Mark, u32)>,
-    /// The faults around it: only without them can be measured whether it is gone.
-    around: BTreeSet<(Mark, u32)>,
-    /// The faults inside it: it is taken back after them.
-    inside: BTreeSet<(Mark, u32)>,
-    marks: Arc<watch::Sender<BTreeSet<(Mark, u32)>>>,
+    /// The preconditions for starting: earlier faults have ended, and outer ones have taken effect.
+    begins_when: BTreeSet<(Progress, u32)>,
+    /// The outer faults, which must be healed before this one's healing can be verified.
+    outer: BTreeSet<(Progress, u32)>,
+    /// The nested faults, which are healed before this one.
+    nested: BTreeSet<(Progress, u32)>,
+    marks: Arc<watch::Sender<BTreeSet<(Progress, u32)>>>,
     times_ms: BTreeMap<StepKind, u64>,
     measured: Map<String, Value>,
 }
 
-/// What came of one fault: nothing if it was never asked for.
+/// The result of one fault. Both are `None` if it was never invoked.
 type Outcome = (Option<ExecutedFault>, Option<NemesisError>);
 
-impl Course {
+impl FaultTask {
     async fn run(mut self) -> Outcome {
         let outcome = self.steps().await;
-        for mark in [Mark::Bites, Mark::Undone, Mark::Done] {
+        for mark in [Progress::Active, Progress::Healed, Progress::Done] {
             self.mark(mark);
         }
         outcome
@@ -334,36 +330,36 @@ impl Course {
             let why = format!(
                 "no {} within {} s",
                 self.fault.action.describe(),
-                RESOLVE_LIMIT.as_secs()
+                RESOLVE_TIMEOUT.as_secs()
             );
             let about = Map::from_iter([("why".to_owned(), json!(why))]);
             self.report(StepKind::Skipped, &[], &about, None);
             return (Some(self.executed(Vec::new(), Some(why))), None);
         };
-        let (moot, error) = match self.carry_out(&context, &resolved).await {
-            Ok(moot) => (moot, None),
+        let (skipped, error) = match self.execute(&context, &resolved).await {
+            Ok(skipped) => (skipped, None),
             Err(error) => (None, Some(error)),
         };
-        (Some(self.executed(resolved.targets, moot)), error)
+        (Some(self.executed(resolved.targets, skipped)), error)
     }
 
-    fn mark(&self, mark: Mark) {
+    fn mark(&self, mark: Progress) {
         self.marks.send_modify(|marks| {
             marks.insert((mark, self.fault.id));
         });
     }
 
-    async fn until(&self, wanted: &BTreeSet<(Mark, u32)>) {
+    async fn until(&self, wanted: &BTreeSet<(Progress, u32)>) {
         let mut marks = self.marks.subscribe();
-        // The sender is ours, so waiting cannot fail.
+        // This task holds the sender, so waiting cannot fail.
         let _ = marks.wait_for(|marks| marks.is_superset(wanted)).await;
     }
 
     fn is_alone(&self) -> bool {
-        self.around.is_empty() && self.inside.is_empty()
+        self.outer.is_empty() && self.nested.is_empty()
     }
 
-    /// Waits for its time and for earlier faults; false if the run ends first.
+    /// Waits for the start time and for earlier faults. Returns false if the run ends first.
     async fn due(&mut self) -> bool {
         let at = self.start + Duration::from_millis(self.fault.at_ms);
         if !self.halt.sleep_until(at).await {
@@ -374,26 +370,25 @@ impl Course {
     }
 
     async fn resolve(&mut self, context: &Context) -> Option<Resolved> {
-        let deadline = Instant::now() + RESOLVE_LIMIT;
+        let deadline = Instant::now() + RESOLVE_TIMEOUT;
         loop {
             if let Some(mut resolved) = self.fault.resolve(context, &self.tag).await {
                 if !self.is_alone() {
-                    // What another fault prevents cannot be demanded of this one.
+                    // An overlapping fault may prevent what this one would require.
                     resolved.about.insert("requires".to_owned(), json!(NOTHING));
                 }
                 return Some(resolved);
             }
-            let again = Instant::now() + RESOLVE_PAUSE;
+            let again = Instant::now() + RESOLVE_BACKOFF;
             if again > deadline || !self.halt.sleep_until(again).await {
                 return None;
             }
         }
     }
 
-    /// From the lease to its release. However it ends, the fault has been taken back, or the
-    /// error says that it could not be.
-    /// What comes back says why there was nothing to be hit, if so.
-    async fn carry_out(
+    /// Runs the fault from taking its lease to releasing it. On return the fault has been healed,
+    /// unless the error says otherwise. Returns the reason if there was nothing to act on.
+    async fn execute(
         &mut self,
         context: &Context,
         resolved: &Resolved,
@@ -416,22 +411,22 @@ impl Course {
         if let Ok(measured) = &applied {
             self.report(StepKind::Effective, targets, about, Some(measured));
             let until = Instant::now() + Duration::from_millis(self.fault.for_ms);
-            self.mark(Mark::Bites);
+            self.mark(Progress::Active);
             self.halt.sleep_until(until).await;
-            self.until(&self.inside).await;
+            self.until(&self.nested).await;
         }
-        if let Err(Failure::Moot(why)) = &applied {
+        if let Err(Failure::NoTarget(why)) = &applied {
             let about = Map::from_iter([("why".to_owned(), json!(why))]);
             self.report(StepKind::Skipped, targets, &about, None);
         }
-        effect.undo(context).await.map_err(|f| self.not_healed(f))?;
+        effect.heal(context).await.map_err(|f| self.not_healed(f))?;
         self.report(StepKind::Healed, targets, about, None);
-        self.mark(Mark::Undone);
-        // A broker that is started again but cut off does not answer yet, and need not.
-        self.until(&self.around).await;
-        let gone = match self.around.is_empty() {
-            true => context.until_gone(effect.as_ref()).await,
-            false => context.until_gone_inside(effect.as_ref()).await,
+        self.mark(Progress::Healed);
+        // A restarted broker need not respond while an outer fault cuts it off.
+        self.until(&self.outer).await;
+        let gone = match self.outer.is_empty() {
+            true => context.until_healed(effect.as_ref()).await,
+            false => context.until_healed_nested(effect.as_ref()).await,
         };
         if let Err(Failure::Unavailable(node, _)) = &gone {
             self.measured.insert(UNAVAILABLE.to_owned(), json!(node));
@@ -441,17 +436,18 @@ impl Course {
         journal.release(self.fault.id).map_err(unwritten)?;
         match applied {
             Ok(_) => Ok(None),
-            Err(Failure::Moot(why)) => Ok(Some(why)),
+            Err(Failure::NoTarget(why)) => Ok(Some(why)),
             Err(failure) => Err(self.no_effect(failure)),
         }
     }
 
     async fn apply(&self, context: &Context, effect: &dyn Effect) -> Measured {
         effect.apply(context).await?;
-        let measured = effect.bites(context).await;
+        let measured = effect.verify_active(context).await;
         match measured {
-            // Once more: what is installed now may have met a packet that was under way.
-            Err(Failure::Measured(_)) => effect.bites(context).await,
+            // Retry once, because packets that were already in flight may have spoiled the
+            // measurement.
+            Err(Failure::Measured(_)) => effect.verify_active(context).await,
             measured => measured,
         }
     }
@@ -523,8 +519,8 @@ impl Course {
 
     fn no_effect(&self, failure: Failure) -> NemesisError {
         match failure {
-            Failure::Cluster(reason) => self.by_runtime(reason),
-            Failure::Measured(why) | Failure::Moot(why) | Failure::Unavailable(_, why) => {
+            Failure::Cluster(reason) => self.cluster_error(reason),
+            Failure::Measured(why) | Failure::NoTarget(why) | Failure::Unavailable(_, why) => {
                 NemesisError::NoEffect {
                     id: self.fault.id,
                     fault: self.kind().to_owned(),
@@ -536,8 +532,8 @@ impl Course {
 
     fn not_healed(&self, failure: Failure) -> NemesisError {
         match failure {
-            Failure::Cluster(reason) => self.by_runtime(reason),
-            Failure::Measured(why) | Failure::Moot(why) | Failure::Unavailable(_, why) => {
+            Failure::Cluster(reason) => self.cluster_error(reason),
+            Failure::Measured(why) | Failure::NoTarget(why) | Failure::Unavailable(_, why) => {
                 NemesisError::NotHealed {
                     id: self.fault.id,
                     fault: self.kind().to_owned(),
@@ -547,7 +543,7 @@ impl Course {
         }
     }
 
-    fn by_runtime(&self, reason: ClusterError) -> NemesisError {
+    fn cluster_error(&self, reason: ClusterError) -> NemesisError {
         NemesisError::Cluster {
             id: self.fault.id,
             fault: self.kind().to_owned(),

@@ -1,5 +1,5 @@
-//! The executor against a cluster in memory, whose rules, processes and delays are as real as the
-//! probes that look at them, and which can be told to lie.
+//! Tests the executor against a fake cluster. Its probes reflect its rules, processes and delays,
+//! and it can be configured to misbehave.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -16,22 +16,22 @@ use crate::node::{Listener, Ports};
 use crate::roles::Leadership;
 use crate::schedule::ScheduleSpec;
 
-/// What the cluster in memory gets wrong.
+/// A way in which the fake cluster misbehaves.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Lie {
+enum Defect {
     #[default]
     None,
     /// Rules are installed and drop nothing.
     RulesWithoutEffect,
-    /// Healing says yes and removes nothing.
+    /// Healing reports success and removes nothing.
     HealsNothing,
-    /// A killed process stays.
+    /// A killed process keeps running.
     SurvivesKill,
     /// A killed process does not come up again.
     StaysDown,
     /// A process that is started while its node is cut off exits again.
     ExitsWhenCutOff,
-    /// The sync that is to fail never comes.
+    /// The broker never calls the fsync that would fail.
     SyncsNothing,
 }
 
@@ -46,7 +46,7 @@ struct Node {
 }
 
 struct Fake {
-    lie: Lie,
+    defect: Defect,
     nodes: Mutex<BTreeMap<NodeId, Node>>,
     leader: Option<NodeId>,
     sync_will_fail: Mutex<bool>,
@@ -57,10 +57,10 @@ fn ip(node: NodeId) -> Ipv4Addr {
 }
 
 impl Fake {
-    fn new(lie: Lie, leader: Option<u32>) -> Arc<Self> {
+    fn new(defect: Defect, leader: Option<u32>) -> Arc<Self> {
         let nodes = (1..=3).map(|id| (NodeId(id), Node::default())).collect();
         Arc::new(Self {
-            lie,
+            defect,
             nodes: Mutex::new(nodes),
             leader: leader.map(NodeId),
             sync_will_fail: Mutex::default(),
@@ -74,7 +74,10 @@ impl Fake {
     fn drops(&self, at: &mut Node, from: Ipv4Addr, port: u16) -> bool {
         let mut dropped = false;
         for (_, sender, spare, packets) in &mut at.cuts {
-            if *sender == from && !spare.contains(&port) && self.lie != Lie::RulesWithoutEffect {
+            if *sender == from
+                && !spare.contains(&port)
+                && self.defect != Defect::RulesWithoutEffect
+            {
                 *packets += 1;
                 dropped = true;
             }
@@ -125,10 +128,11 @@ impl Fake {
         }
     }
 
-    fn is_well(&self) -> bool {
+    fn is_healthy(&self) -> bool {
         let nodes = self.nodes.lock().unwrap();
-        let well = |n: &Node| !n.stopped && !n.paused && n.cuts.is_empty() && n.delays.is_empty();
-        nodes.values().all(well)
+        let healthy =
+            |n: &Node| !n.stopped && !n.paused && n.cuts.is_empty() && n.delays.is_empty();
+        nodes.values().all(healthy)
     }
 }
 
@@ -169,7 +173,7 @@ impl Cluster for Fake {
                 n.delays
                     .push((delay.tag.clone(), delay.ports.clone(), both));
             }),
-            AgentCommand::Heal { tag } if self.lie != Lie::HealsNothing => {
+            AgentCommand::Heal { tag } if self.defect != Defect::HealsNothing => {
                 self.change(node, |n| {
                     let other = |it: &String| tag.as_ref().is_some_and(|tag| tag != it);
                     n.cuts.retain(|cut| other(&cut.0));
@@ -184,7 +188,7 @@ impl Cluster for Fake {
                     ..AgentReply::default()
                 });
             }
-            // What it does not know it does not do: the measurement will say so.
+            // Other commands are ignored, which the measurement detects.
             _ => {}
         }
         Ok(self.status(node))
@@ -203,7 +207,7 @@ impl Cluster for Fake {
     }
 
     async fn kill(&self, node: NodeId) -> Result<(), ClusterError> {
-        self.change(node, |n| n.stopped = self.lie != Lie::SurvivesKill);
+        self.change(node, |n| n.stopped = self.defect != Defect::SurvivesKill);
         Ok(())
     }
 
@@ -213,8 +217,8 @@ impl Cluster for Fake {
 
     async fn start(&self, node: NodeId) -> Result<(), ClusterError> {
         self.change(node, |n| {
-            let exits = self.lie == Lie::ExitsWhenCutOff && !n.cuts.is_empty();
-            n.stopped = exits || self.lie == Lie::StaysDown;
+            let exits = self.defect == Defect::ExitsWhenCutOff && !n.cuts.is_empty();
+            n.stopped = exits || self.defect == Defect::StaysDown;
         });
         Ok(())
     }
@@ -235,7 +239,7 @@ impl Cluster for Fake {
     }
 
     async fn disk_report(&self, _: NodeId) -> Result<Option<DiskReport>, ClusterError> {
-        let waits = self.lie == Lie::SyncsNothing && *self.sync_will_fail.lock().unwrap();
+        let waits = self.defect == Defect::SyncsNothing && *self.sync_will_fail.lock().unwrap();
         Ok(Some(DiskReport {
             sync_will_fail: waits,
             ..DiskReport::default()
@@ -273,27 +277,27 @@ impl Roles for Fake {
 }
 
 #[derive(Default)]
-struct Heard(Mutex<Vec<(u32, StepKind, Value)>>);
+struct StepLog(Mutex<Vec<(u32, StepKind, Value)>>);
 
-impl Observer for Heard {
+impl Observer for StepLog {
     fn step(&self, step: &Step) {
         let mut steps = self.0.lock().unwrap();
         steps.push((step.fault.id, step.kind, step.value.clone()));
     }
 }
 
-struct Stage {
+struct Fixture {
     cluster: Arc<Fake>,
-    heard: Arc<Heard>,
+    observed: Arc<StepLog>,
     dir: tempfile::TempDir,
     stop: watch::Sender<bool>,
 }
 
-impl Stage {
-    fn new(lie: Lie, leader: Option<u32>) -> Self {
+impl Fixture {
+    fn new(defect: Defect, leader: Option<u32>) -> Self {
         Self {
-            cluster: Fake::new(lie, leader),
-            heard: Arc::new(Heard::default()),
+            cluster: Fake::new(defect, leader),
+            observed: Arc::new(StepLog::default()),
             dir: tempfile::tempdir().unwrap(),
             stop: watch::channel(false).0,
         }
@@ -301,10 +305,10 @@ impl Stage {
 
     /// Runs these actions, two seconds each, three seconds between.
     async fn run(&self, actions: &[Action]) -> Execution {
-        self.carry_out(&schedule(actions)).await
+        self.execute(&schedule(actions)).await
     }
 
-    async fn carry_out(&self, schedule: &Schedule) -> Execution {
+    async fn execute(&self, schedule: &Schedule) -> Execution {
         let owner = Owner {
             run: "test".to_owned(),
             runtime: "fake".to_owned(),
@@ -315,7 +319,7 @@ impl Stage {
             cluster: self.cluster.clone(),
             roles: self.cluster.clone(),
             clients: None,
-            observer: self.heard.clone(),
+            observer: self.observed.clone(),
             journal: Arc::new(Journal::open(self.dir.path(), &owner).unwrap()),
         };
         executor
@@ -324,12 +328,12 @@ impl Stage {
     }
 
     fn steps(&self) -> Vec<(u32, StepKind)> {
-        let steps = self.heard.0.lock().unwrap();
+        let steps = self.observed.0.lock().unwrap();
         steps.iter().map(|(id, kind, _)| (*id, *kind)).collect()
     }
 
     fn value(&self, id: u32, kind: StepKind) -> Value {
-        let steps = self.heard.0.lock().unwrap();
+        let steps = self.observed.0.lock().unwrap();
         let found = steps.iter().find(|step| step.0 == id && step.1 == kind);
         found.expect("the step was told").2.clone()
     }
@@ -402,7 +406,7 @@ const FOUR: [StepKind; 4] = [
 
 #[tokio::test(start_paused = true)]
 async fn every_fault_goes_through_its_four_steps_and_leaves_nothing() {
-    let stage = Stage::new(Lie::None, Some(2));
+    let fixture = Fixture::new(Defect::None, Some(2));
     let actions = [
         isolate(&[], false),
         isolate(&[Listener::Controller], false),
@@ -412,13 +416,13 @@ async fn every_fault_goes_through_its_four_steps_and_leaves_nothing() {
         Action::Pause { target: LEADER },
         delay(),
     ];
-    let execution = stage.run(&actions).await;
+    let execution = fixture.run(&actions).await;
     assert!(execution.error.is_none(), "{:?}", execution.error);
     let ids = 1..=actions.len() as u32;
     let expected: Vec<_> = ids.flat_map(|id| FOUR.map(|kind| (id, kind))).collect();
-    assert_eq!(stage.steps(), expected);
-    assert!(stage.cluster.is_well());
-    assert_eq!(stage.open_leases(), Vec::<u32>::new());
+    assert_eq!(fixture.steps(), expected);
+    assert!(fixture.cluster.is_healthy());
+    assert_eq!(fixture.open_leases(), Vec::<u32>::new());
     for executed in &execution.faults {
         assert_eq!(executed.asked_ms, Some(executed.fault.at_ms));
         let held = executed.healed_ms.unwrap() - executed.effective_ms.unwrap();
@@ -428,14 +432,14 @@ async fn every_fault_goes_through_its_four_steps_and_leaves_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_fault_inside_another_is_taken_back_before_that_one() {
-    let stage = Stage::new(Lie::None, Some(2));
+async fn a_nested_fault_is_healed_before_the_outer_one() {
+    let fixture = Fixture::new(Defect::None, Some(2));
     let mut schedule = schedule(&[isolate(&[], false), Action::Kill { target: LEADER }]);
     schedule.faults[0].for_ms = 4_000;
-    // Due as soon as the other one is asked for, and for as long.
+    // It starts right after the outer fault, and ends with it.
     schedule.faults[1].at_ms = schedule.faults[0].at_ms + 1;
     schedule.faults[1].for_ms = 3_999;
-    let execution = stage.carry_out(&schedule).await;
+    let execution = fixture.execute(&schedule).await;
     assert!(execution.error.is_none(), "{:?}", execution.error);
     let expected = [
         (1, StepKind::Asked),
@@ -445,39 +449,39 @@ async fn a_fault_inside_another_is_taken_back_before_that_one() {
         (2, StepKind::Healed),
         (1, StepKind::Healed),
     ];
-    let steps = stage.steps();
-    let (told, verified) = steps.split_at(expected.len());
-    assert_eq!(told, expected);
+    let steps = fixture.steps();
+    let (details, verified) = steps.split_at(expected.len());
+    assert_eq!(details, expected);
     assert_eq!(verified.len(), 2, "{verified:?}");
     assert!(verified.iter().all(|(_, kind)| *kind == StepKind::Verified));
     for id in [1, 2] {
-        let asked = stage.value(id, StepKind::Asked);
+        let asked = fixture.value(id, StepKind::Asked);
         assert_eq!(asked["requires"], "nothing", "one hinders the other");
     }
-    assert!(stage.cluster.is_well());
+    assert!(fixture.cluster.is_healthy());
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_without_followers_in_sync_is_chased_after_it_came_back() {
-    let stage = Stage::new(Lie::None, Some(2));
+    let fixture = Fixture::new(Defect::None, Some(2));
     let chase = Action::Chase {
         target: LEADER,
         times: 2,
     };
-    let execution = stage.run(&[chase]).await;
+    let execution = fixture.run(&[chase]).await;
     assert!(execution.error.is_none(), "{:?}", execution.error);
-    let effect = stage.value(1, StepKind::Effective);
+    let effect = fixture.value(1, StepKind::Effective);
     assert_eq!(effect["measured"]["killed"], json!([2, 2]), "{effect}");
-    assert!(stage.cluster.is_well());
+    assert!(fixture.cluster.is_healthy());
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_step_tells_the_history_what_the_checker_needs() {
-    let stage = Stage::new(Lie::None, Some(2));
-    stage
+async fn a_step_records_what_the_checker_needs() {
+    let fixture = Fixture::new(Defect::None, Some(2));
+    fixture
         .run(&[isolate(&[], false), isolate(&[Listener::Controller], false)])
         .await;
-    let value = stage.value(1, StepKind::Effective);
+    let value = fixture.value(1, StepKind::Effective);
     assert_eq!(value["fault"], "partition");
     assert_eq!(value["id"], 1);
     assert_eq!(value["step"], "effective");
@@ -489,25 +493,25 @@ async fn a_step_tells_the_history_what_the_checker_needs() {
     assert_eq!(value["requires"], "leader-epoch-change");
     assert_eq!(value["links"].as_array().unwrap().len(), 4);
     assert!(value["measured"]["dropped-packets"].as_u64().unwrap() >= 4);
-    let sparing = stage.value(2, StepKind::Effective);
+    let sparing = fixture.value(2, StepKind::Effective);
     assert_eq!(sparing["spares"], json!(["controller"]));
     assert_eq!(sparing["requires"], "nothing");
     assert!(!sparing["measured"]["spared"].as_array().unwrap().is_empty());
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_fault_that_does_not_bite_ends_the_run_as_an_error() {
-    for (lie, action) in [
-        (Lie::RulesWithoutEffect, isolate(&[], false)),
-        (Lie::SurvivesKill, Action::Kill { target: LEADER }),
+async fn a_fault_without_effect_ends_the_run_as_an_error() {
+    for (defect, action) in [
+        (Defect::RulesWithoutEffect, isolate(&[], false)),
+        (Defect::SurvivesKill, Action::Kill { target: LEADER }),
     ] {
-        let stage = Stage::new(lie, Some(1));
-        let execution = stage.run(&[action, delay()]).await;
+        let fixture = Fixture::new(defect, Some(1));
+        let execution = fixture.run(&[action, delay()]).await;
         assert!(matches!(
             execution.error,
             Some(NemesisError::NoEffect { id: 1, .. })
         ));
-        let steps = stage.steps();
+        let steps = fixture.steps();
         assert!(!steps.contains(&(1, StepKind::Effective)));
         assert!(
             steps.contains(&(1, StepKind::Verified)),
@@ -517,63 +521,63 @@ async fn a_fault_that_does_not_bite_ends_the_run_as_an_error() {
             steps.iter().all(|step| step.0 == 1),
             "no further fault begins"
         );
-        assert!(stage.cluster.is_well());
+        assert!(fixture.cluster.is_healthy());
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_fault_that_cannot_be_healed_is_told_and_its_lease_stays() {
-    for (lie, action) in [
-        (Lie::HealsNothing, isolate(&[], false)),
-        (Lie::HealsNothing, delay()),
-        (Lie::StaysDown, Action::Kill { target: LEADER }),
+async fn a_fault_that_cannot_be_healed_is_reported_and_keeps_its_lease() {
+    for (defect, action) in [
+        (Defect::HealsNothing, isolate(&[], false)),
+        (Defect::HealsNothing, delay()),
+        (Defect::StaysDown, Action::Kill { target: LEADER }),
     ] {
-        let stage = Stage::new(lie, Some(1));
-        let execution = stage.run(&[action]).await;
+        let fixture = Fixture::new(defect, Some(1));
+        let execution = fixture.run(&[action]).await;
         let error = execution.error.expect("not healed");
         assert!(
             matches!(error, NemesisError::NotHealed { id: 1, .. }),
             "{error}"
         );
-        if lie == Lie::StaysDown {
+        if defect == Defect::StaysDown {
             assert!(error.to_string().contains("exit code 134"), "{error}");
         }
-        let unavailable = (lie == Lie::StaysDown).then_some(NodeId(1));
+        let unavailable = (defect == Defect::StaysDown).then_some(NodeId(1));
         assert_eq!(execution.faults[0].unavailable(), unavailable);
-        assert_eq!(stage.open_leases(), vec![1]);
+        assert_eq!(fixture.open_leases(), vec![1]);
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_broker_that_exits_inside_a_partition_is_started_again_after_it() {
-    let stage = Stage::new(Lie::ExitsWhenCutOff, Some(1));
+    let fixture = Fixture::new(Defect::ExitsWhenCutOff, Some(1));
     let mut nested = schedule(&[isolate(&[], false), Action::Kill { target: LEADER }]);
     nested.faults[0].for_ms = 10_000;
-    let execution = stage.carry_out(&nested).await;
+    let execution = fixture.execute(&nested).await;
     assert!(execution.error.is_none(), "{:?}", execution.error);
     assert_eq!(execution.faults[1].measured["verified"]["started-again"], 1);
-    assert!(stage.cluster.is_well());
+    assert!(fixture.cluster.is_healthy());
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_vacant_role_is_a_fault_skipped_and_the_others_go_on() {
-    let stage = Stage::new(Lie::None, None);
-    let execution = stage.run(&[isolate(&[], false), ring()]).await;
+async fn a_fault_with_a_vacant_role_is_skipped_and_the_others_run() {
+    let fixture = Fixture::new(Defect::None, None);
+    let execution = fixture.run(&[isolate(&[], false), ring()]).await;
     assert!(execution.error.is_none());
-    assert_eq!(stage.steps()[0], (1, StepKind::Skipped));
+    assert_eq!(fixture.steps()[0], (1, StepKind::Skipped));
     let skipped = execution.faults[0].skipped.as_deref().unwrap();
     assert!(skipped.contains("leader of partition 5"), "{skipped}");
     // The second was due meanwhile, and waited.
     let second = &execution.faults[1];
-    assert!(second.asked_ms.unwrap() >= 1_000 + RESOLVE_LIMIT.as_millis() as u64 - 200);
+    assert!(second.asked_ms.unwrap() >= 1_000 + RESOLVE_TIMEOUT.as_millis() as u64 - 200);
     assert!(second.verified_ms.is_some());
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_broker_that_syncs_nothing_skips_the_failed_sync_and_one_that_survives_it_is_an_error() {
     let action = Action::SyncError { target: LEADER };
-    let stage = Stage::new(Lie::SyncsNothing, Some(3));
-    let execution = stage.run(&[action.clone(), isolate(&[], false)]).await;
+    let fixture = Fixture::new(Defect::SyncsNothing, Some(3));
+    let execution = fixture.run(&[action.clone(), isolate(&[], false)]).await;
     assert!(execution.error.is_none());
     let skipped = execution.faults[0].skipped.as_deref().unwrap();
     assert!(skipped.contains("n3 synced nothing"), "{skipped}");
@@ -582,25 +586,28 @@ async fn a_broker_that_syncs_nothing_skips_the_failed_sync_and_one_that_survives
         execution.faults[1].effective_ms.is_some(),
         "the next begins"
     );
-    assert!(!*stage.cluster.sync_will_fail.lock().unwrap(), "taken back");
+    assert!(
+        !*fixture.cluster.sync_will_fail.lock().unwrap(),
+        "taken back"
+    );
 
-    let stage = Stage::new(Lie::None, Some(3));
-    let error = stage.run(&[action]).await.error.expect("it went on");
+    let fixture = Fixture::new(Defect::None, Some(3));
+    let error = fixture.run(&[action]).await.error.expect("it went on");
     assert!(matches!(error, NemesisError::NoEffect { .. }), "{error}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn stopping_heals_at_once_and_begins_nothing_more() {
-    let stage = Stage::new(Lie::None, Some(3));
+    let fixture = Fixture::new(Defect::None, Some(3));
     let begun = Instant::now();
-    let (actions, stop) = ([isolate(&[], false), delay()], stage.stop.clone());
-    let (execution, ()) = tokio::join!(stage.run(&actions), async {
+    let (actions, stop) = ([isolate(&[], false), delay()], fixture.stop.clone());
+    let (execution, ()) = tokio::join!(fixture.run(&actions), async {
         tokio::time::sleep_until(begun + Duration::from_millis(1_500)).await; // a poll's pause
         stop.send(true).unwrap();
     });
     assert!(execution.error.is_none());
-    assert_eq!(stage.steps(), FOUR.map(|kind| (1, kind)));
+    assert_eq!(fixture.steps(), FOUR.map(|kind| (1, kind)));
     assert_eq!(execution.faults[0].healed_ms, Some(1_500));
-    assert!(stage.cluster.is_well());
-    assert_eq!(stage.open_leases(), Vec::<u32>::new());
+    assert!(fixture.cluster.is_healthy());
+    assert_eq!(fixture.open_leases(), Vec::<u32>::new());
 }

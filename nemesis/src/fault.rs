@@ -72,27 +72,27 @@ impl Action {
     }
 }
 
-/// What must be seen in the history for a fault to count as exercised. A run in which it is not
-/// seen is vacuous, not valid.
+/// What the history must show for a fault to count as exercised. Otherwise the run is vacuous
+/// rather than valid.
 ///
-/// In the history the steps of such a fault carry `"requires": "leader-epoch-change"` beside
-/// `"role": "leader"`, `"partition"` and `"epoch"` (the epoch before the fault).
+/// The steps of such a fault carry `"requires": "leader-epoch-change"`, along with `"role":
+/// "leader"`, `"partition"` and `"epoch"` (the epoch before the fault).
 ///
-/// A fault is *aimed at a leader* when it is: an isolation of a partition's leader from all
-/// brokers with the controller's port included; a kill of it; a pause of it. A cut that spares the
-/// controller's port is not (the ISR shrinks instead, the leader stays), nor is a delay.
+/// A fault has this requirement if it forces an election: for example killing or pausing a leader,
+/// or isolating it from all brokers and the controller. A delay does not. Nor does a cut that
+/// spares the controller's port, which only shrinks the ISR.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Requirement {
-    /// The leader epoch of this partition rises between the fault's effect and the end of the run.
+    /// The partition's leader epoch increases between the fault's effect and the end of the run.
     LeaderEpochChange {
-        /// Which partition.
+        /// The partition.
         partition: u32,
     },
 }
 
 impl Requirement {
-    /// Its name in the history.
+    /// Returns its name in the history.
     pub fn name(self) -> &'static str {
         match self {
             Self::LeaderEpochChange { .. } => "leader-epoch-change",
@@ -105,10 +105,10 @@ impl Requirement {
 pub struct Fault {
     /// Counted from 1 in order of time.
     pub id: u32,
-    /// When it is asked for, in milliseconds since the main phase began.
+    /// The start time, in milliseconds since the main phase began.
     #[serde(rename = "at-ms")]
     pub at_ms: u64,
-    /// How long it is held after it took effect, in milliseconds.
+    /// How long it stays active after taking effect, in milliseconds.
     #[serde(rename = "for-ms")]
     pub for_ms: u64,
     /// What it does.
@@ -126,7 +126,7 @@ pub(crate) struct Resolved {
 }
 
 impl Fault {
-    /// Whether the whole of `other` is to happen while this one holds.
+    /// Whether `other` is nested in this fault: it starts later and ends no later.
     #[must_use]
     pub fn holds_around(&self, other: &Self) -> bool {
         let ends = |fault: &Self| fault.at_ms + fault.for_ms;

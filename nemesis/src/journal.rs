@@ -1,13 +1,13 @@
-//! Leases on disk: every fault is written down before it is applied and crossed out after its
-//! healing was measured, so that a harness that is killed in between can be cleaned up after.
+//! A write-ahead journal of active faults. A lease is written before a fault is applied, and
+//! released after its healing is verified, so that a killed harness can be cleaned up after.
 //!
-//! One file a run, `DIR/<run>.jsonl`: first who owns it, then leases and releases, a line each.
-//! The owner holds a lock on the file for as long as it lives; the kernel lets go of it at death,
-//! whatever kind of death, in whatever process namespace. So a file that can be locked is an
-//! order to heal, and one that cannot is a run in progress. [`Journal::close`] removes the file.
+//! Each run has a file, `DIR/<run>.jsonl`: one line for the owner, then one for each lease and
+//! release. The owner holds a lock on the file, which the kernel releases when the process dies, in
+//! any PID namespace. So a file that can be locked needs cleanup, and one that cannot belongs to a
+//! run in progress. [`Journal::close`] removes the file.
 //!
-//! Lines are not fsynced: they outlive the process, which is what matters. When the machine goes
-//! down the network namespaces and processes go with it, and containers are found by their labels.
+//! Lines are not fsynced, because they only need to outlive the process. If the machine goes down,
+//! so do its network namespaces and processes, and containers are found by their labels.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Write};
@@ -21,7 +21,7 @@ use crate::node::NodeId;
 
 const EXTENSION: &str = "jsonl";
 
-/// What a journal says of its run.
+/// The run that a journal belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Owner {
@@ -31,7 +31,8 @@ pub struct Owner {
     pub runtime: String,
     /// The run's folder.
     pub dir: PathBuf,
-    /// The harness, as it sees itself (for people; the lock tells whether it lives).
+    /// The harness's PID in its own namespace. Only informative: the lock shows whether it is
+    /// alive.
     pub pid: u32,
 }
 
@@ -47,7 +48,7 @@ pub struct Lease {
     pub nodes: Vec<NodeId>,
     /// The tag of its rules.
     pub tag: String,
-    /// When it should be gone, in milliseconds since 1970.
+    /// When it should be healed, in milliseconds since the Unix epoch.
     pub deadline_ms: u64,
 }
 
@@ -63,12 +64,12 @@ enum Line {
 #[derive(Debug)]
 pub struct Journal {
     path: PathBuf,
-    /// `None`: nothing that is done can outlive this process.
+    /// `None` if no fault can outlive this process.
     file: Option<Mutex<File>>,
 }
 
 impl Journal {
-    /// A journal that is not written: for a simulation, of which nothing outlives its process.
+    /// Returns a journal that writes nothing, for a simulation.
     pub fn unwritten() -> Self {
         Self {
             path: PathBuf::new(),
@@ -76,7 +77,7 @@ impl Journal {
         }
     }
 
-    /// Begins the journal of a run. Fails with `AlreadyExists` if there is one of that name.
+    /// Creates the journal of a run. Fails with `AlreadyExists` if there is one of that name.
     pub fn open(dir: &Path, owner: &Owner) -> io::Result<Self> {
         fs::create_dir_all(dir)?;
         let path = dir.join(&owner.run).with_extension(EXTENSION);
@@ -98,17 +99,17 @@ impl Journal {
         &self.path
     }
 
-    /// A fault is about to be applied.
+    /// Records that a fault is about to be applied.
     pub fn lease(&self, lease: &Lease) -> io::Result<()> {
         self.write(&Line::Lease(lease.clone()))
     }
 
-    /// A fault was measured to be gone.
+    /// Records that a fault's healing has been verified.
     pub fn release(&self, fault: u32) -> io::Result<()> {
         self.write(&Line::Released { fault })
     }
 
-    /// The run is over and nothing of it is left: removes the file.
+    /// Removes the file, after the run has been cleaned up.
     pub fn close(self) -> io::Result<()> {
         match self.file {
             Some(_) => fs::remove_file(&self.path),
@@ -122,7 +123,7 @@ impl Journal {
         };
         let mut text = serde_json::to_vec(line)?;
         text.push(b'\n');
-        // One write: a line is there or it is not, whenever the process dies.
+        // A single write, so that the lines are complete whenever the process dies.
         let mut file = file.lock().expect("no holder of this lock panics");
         file.write_all(&text)
     }
@@ -133,22 +134,22 @@ impl Journal {
 pub struct Found {
     /// The file.
     pub path: PathBuf,
-    /// Whose it is; `None` if its owner died before the first line was out.
+    /// `None` if the owner died before it wrote the first line.
     pub owner: Option<Owner>,
     /// Faults that were not released.
     pub open: Vec<Lease>,
-    /// Held while the run is dead and this process cleans up after it: a second cleaner finds the
-    /// run alive. `None`: the run is alive.
+    /// Held while this process cleans up a dead run, so that a second cleaner sees it as alive.
+    /// `None` if the run is alive.
     lock: Option<File>,
 }
 
 impl Found {
-    /// Whether its owner lives.
+    /// Whether its owner is alive.
     pub fn alive(&self) -> bool {
         self.lock.is_none()
     }
 
-    /// Everything of this run is gone: removes the file.
+    /// Removes the file, after the run has been cleaned up.
     pub fn close(self) -> io::Result<()> {
         match fs::remove_file(&self.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -157,7 +158,7 @@ impl Found {
     }
 }
 
-/// All journals in a directory, by name. Journals of dead runs come locked by this process.
+/// Returns all journals in a directory, sorted by name, and locks those of dead runs.
 pub fn find(dir: &Path) -> io::Result<Vec<Found>> {
     let entries = match fs::read_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -174,8 +175,9 @@ pub fn find(dir: &Path) -> io::Result<Vec<Found>> {
     Ok(found)
 }
 
-/// Whether the run that wrote this journal is alive. A file that is gone is a run that is over.
-/// One that cannot be opened is another user's, whose cluster on a shared engine is left alone.
+/// Whether the run that wrote this journal is alive. A missing file means that it has ended. An
+/// unreadable one is another user's and counts as alive, so that their cluster on a shared
+/// container engine is left alone.
 pub fn alive(path: &Path) -> bool {
     match read(path.to_owned()) {
         Ok(found) => found.is_some_and(|found| found.alive()),
@@ -201,7 +203,7 @@ fn read(path: PathBuf) -> io::Result<Option<Found>> {
     let mut owner = None;
     let mut open: Vec<Lease> = Vec::new();
     for line in text.lines() {
-        // The last line of a killed owner may be cut short.
+        // The last line of a killed owner may be truncated.
         match serde_json::from_str(line) {
             Ok(Line::Owner(it)) => owner = Some(it),
             Ok(Line::Lease(lease)) => open.push(lease),
@@ -217,7 +219,7 @@ fn read(path: PathBuf) -> io::Result<Option<Found>> {
     }))
 }
 
-/// Milliseconds since 1970.
+/// Returns the milliseconds since the Unix epoch.
 pub fn unix_ms() -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     now.map_or(0, |since| since.as_millis() as u64)
@@ -247,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_released_is_found_once_the_owner_is_gone() {
+    fn open_leases_are_found_after_the_owner_dies() {
         let dir = tempfile::tempdir().unwrap();
         let journal = Journal::open(dir.path(), &owner("r1")).unwrap();
         let path = journal.path().to_owned();
@@ -256,7 +258,7 @@ mod tests {
         journal.release(1).unwrap();
         let found = find(dir.path()).unwrap();
         assert!(found.len() == 1 && found[0].alive() && alive(&path));
-        // Dropping is what a death does: the lock goes, the file stays.
+        // Like a crash, dropping releases the lock and keeps the file.
         drop(journal);
         fs::write(
             &path,
@@ -269,7 +271,7 @@ mod tests {
         assert_eq!(left.owner, Some(owner("r1")));
         assert_eq!(left.open, vec![lease(2)]);
         assert!(!left.alive());
-        // Whoever cleans up holds the lock: nobody else starts on it.
+        // The cleaner holds the lock, so no other process starts a cleanup.
         assert!(find(dir.path()).unwrap()[0].alive());
         left.close().unwrap();
         assert!(find(dir.path()).unwrap().is_empty());
@@ -282,7 +284,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         assert!(!alive(file.path()));
         fs::set_permissions(&file, fs::Permissions::from_mode(0o444)).unwrap();
-        // Root may open anything: this thread is nobody for a moment.
+        // Root can open any file, so this thread briefly becomes the user `no_clients`.
         let before = nix::unistd::setfsuid(65_534.into());
         let found = alive(file.path());
         nix::unistd::setfsuid(before);
@@ -290,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_has_one_journal_and_takes_it_away() {
+    fn a_run_has_one_journal_and_removes_it() {
         let dir = tempfile::tempdir().unwrap();
         let journal = Journal::open(&dir.path().join("new"), &owner("r1")).unwrap();
         let again = Journal::open(&dir.path().join("new"), &owner("r1"));

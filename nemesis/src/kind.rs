@@ -10,23 +10,23 @@ use crate::cluster::ProcessCommand;
 pub use crate::faults::FaultKind;
 use crate::faults::{Category, InAll, Need, Nesting};
 
-/// Where faults are done.
+/// A runtime in which faults are injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Platform {
     /// Containers.
     Docker,
     /// Network namespaces.
     Namespaces,
-    /// Plain processes behind links of ours.
+    /// Plain processes behind the harness's TCP proxies.
     Local,
-    /// Somebody else's cluster.
+    /// An external cluster.
     External,
-    /// Simulated time.
+    /// The simulation.
     Sim,
 }
 
 impl Platform {
-    /// All of them.
+    /// All runtimes.
     pub const ALL: [Self; 5] = [
         Self::Docker,
         Self::Namespaces,
@@ -35,7 +35,7 @@ impl Platform {
         Self::Sim,
     ];
 
-    /// As `--runtime` names it.
+    /// Returns the name used by `--runtime`.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -147,7 +147,7 @@ impl FaultKind {
 
     /// Whether it targets a single workload client, so each client needs a distinct id.
     #[must_use]
-    pub fn needs_places(self) -> bool {
+    pub fn needs_client_ids(self) -> bool {
         self.is_of_clients() || self.definition().needs.contains(&Need::ClientIds)
     }
 
@@ -172,7 +172,7 @@ impl fmt::Display for FaultKind {
     }
 }
 
-/// A word after `--nemesis` that is no fault kind.
+/// The error for a value of `--nemesis` that is not a fault kind.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "unknown nemesis `{0}`: `harness list nemeses` has them; \
@@ -186,6 +186,15 @@ impl FromStr for FaultKind {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let found = Self::every().find(|kind| kind.name() == text);
         found.ok_or_else(|| UnknownFault(text.to_owned()))
+    }
+}
+
+impl FaultKind {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `needs_client_ids`"]
+    #[must_use]
+    pub fn needs_places(self) -> bool {
+        self.needs_client_ids()
     }
 }
 

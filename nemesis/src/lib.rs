@@ -1,24 +1,21 @@
-//! What can go wrong with a cluster, to whom, when and how, and undoing it for certain.
+//! Fault injection: draws a schedule of faults from a seed, applies them to a cluster, and heals
+//! them.
 //!
 //! # Layout
 //! * `faults/`: the definition of each fault kind. [`kind`] and [`fault`] are their public API.
-//! * [`schedule`]: faults in time, a pure function of a seed.
-//! * [`cluster`] and [`roles`]: what the nemesis asks of a runtime and of whoever talks to the
-//!   cluster.
-//! * [`executor`]: applies a schedule, measures each effect and each healing.
-//! * [`journal`]: leases on disk, so that nothing outlives a harness that was killed.
-//! * [`wire`]: faults of requests and answers, for whoever stands between clients and brokers;
-//!   [`clients`]: those of the workload, which crash and come back from the dead.
-//! * [`clock`]: clocks that are wrong, and how far.
-//! * [`agent`]: what acts inside each node's network namespace.
+//! * [`schedule`]: faults in time, as a pure function of a seed.
+//! * [`cluster`], [`roles`] and [`clients`]: the traits that the harness implements.
+//! * [`executor`]: runs a schedule, and verifies each effect and each healing.
+//! * [`journal`]: active faults on disk, so that none outlives a harness that was killed.
+//! * [`wire`] and [`clock`]: the parameters of request-level faults and of clock skew.
+//! * [`agent`]: the program that acts inside each node's network namespace.
 //!
 //! # Invariants
-//! * A schedule depends on its seed and spec alone, never on the broker under test.
-//! * No fault counts as applied before its effect was measured, nor as healed before its absence
-//!   was measured.
-//! * What is installed is written down first.
+//! * A schedule depends only on its seed and spec, never on the broker under test.
+//! * A fault counts as applied, or as healed, only after a measurement has shown it.
+//! * A fault is written to the journal before it is applied.
 //!
-//! Deliberately absent: any knowledge of Kafka's protocol, of the checker, of Docker.
+//! This crate knows nothing about Kafka's protocol, the checker or Docker.
 
 pub mod clients;
 pub mod clock;
@@ -36,7 +33,7 @@ pub mod schedule;
 pub mod shape;
 pub mod wire;
 
-pub use clients::{Blow, Client, Clientele, Struck};
+pub use clients::{Client, ClientControl, ClientFault, FaultedClient};
 pub use clock::{ClockReading, Skew};
 pub use cluster::{Cluster, ClusterError, DiskOrder, DiskReport, Firewall, NodeState};
 pub use executor::{Execution, Executor, NemesisError, Observer, Step, StepKind};
@@ -47,4 +44,8 @@ pub use nemesis_agent as agent;
 pub use node::{Listener, NodeId, Ports};
 pub use roles::{Leadership, Roles};
 pub use schedule::{Schedule, ScheduleSpec};
-pub use wire::{WireFault, WireOrder, WireStatus};
+pub use wire::{WireCommand, WireFault, WireStatus};
+
+// Former names.
+#[doc(hidden)]
+pub use {clients::Blow, clients::Clientele, clients::Struck, wire::WireOrder};

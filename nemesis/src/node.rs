@@ -1,26 +1,26 @@
-//! How the nemesis names the machines of a cluster and the doors into them.
+//! Identifiers for the nodes of a cluster and for their listeners.
 //!
-//! A node is a number from 1; which broker, container or process that is, a runtime knows.
+//! Nodes are numbered from 1. The runtime maps each to a broker, container or process.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// What became of a node's broker process, as the runtime measures it now.
+/// The current state of a node's broker process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeState {
-    /// It runs.
+    /// It is running.
     Running,
-    /// It exists and does not run (frozen or stopped by a signal).
+    /// It is frozen, or stopped by a signal.
     Paused,
-    /// It does not exist.
+    /// It has exited, or was never started.
     Stopped {
-        /// Its exit code, if it exited and the runtime knows; 128 + n for a signal n.
+        /// Its exit code, if the runtime knows it. 128 + n stands for signal n.
         code: Option<i32>,
     },
 }
 
-/// One node of the cluster, counted from 1. Equal to the broker's id in our own clusters.
+/// A node of the cluster, numbered from 1. It equals the broker id in the harness's own clusters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct NodeId(pub u32);
@@ -37,14 +37,14 @@ pub(crate) fn join(items: &[impl fmt::Display], separator: &str) -> String {
     names.join(separator)
 }
 
-/// A listener of a broker. The reference broker has all four; a broker that has one port for
-/// everything offers only [`Listener::Client`], and faults that need another are refused.
+/// A broker's listener. The reference broker has all four. A broker with a single port has only
+/// [`Listener::Client`], and faults that need another are refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Listener {
     /// Kafka's protocol for clients.
     Client,
-    /// Followers' fetches: where the high watermark travels.
+    /// Followers' fetches, whose responses carry the high watermark.
     Replication,
     /// Raft and the controller.
     Controller,

@@ -1,27 +1,27 @@
-//! Who plays which role just now. The nemesis asks; whoever drives the cluster answers, over the
-//! protocol of the broker under test. Nothing here is cached: an answer is good for one fault.
+//! Looks up which node currently has a role. The harness implements this over the protocol of the
+//! broker under test. Nothing is cached: each result is used for one fault.
 
 use async_trait::async_trait;
 
 use crate::node::NodeId;
 
-/// A partition's leader as one answer of the cluster told it.
+/// A partition's leader, according to one response from the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leadership {
-    /// Who.
+    /// The leader.
     pub node: NodeId,
-    /// Since which leader epoch (-1 where the broker does not tell).
+    /// Its leader epoch, or -1 if the broker does not report it.
     pub epoch: i32,
 }
 
-/// Answers questions about roles. `None`: nobody has it now, or nobody answered; the executor
-/// asks again for some seconds before it gives a fault up.
+/// Resolves roles to nodes. `None` means that the role is vacant or that no broker responded. The
+/// executor then retries for some seconds before it skips the fault.
 #[async_trait]
 pub trait Roles: Send + Sync {
-    /// The name of a partition in the history (`"topic-0"`), from its number in the schedule.
+    /// Maps a partition's number in the schedule to its name in the history (`"topic-0"`).
     fn partition_name(&self, partition: u32) -> String;
 
-    /// Who leads a partition.
+    /// The leader of a partition.
     async fn leader(&self, partition: u32) -> Option<Leadership>;
 
     /// The in-sync replicas of a partition, leader included.
@@ -30,7 +30,7 @@ pub trait Roles: Send + Sync {
     /// The leader of the metadata quorum.
     async fn controller(&self) -> Option<NodeId>;
 
-    /// The coordinator of the consumers' group.
+    /// The coordinator of the consumer group.
     async fn group_coordinator(&self) -> Option<NodeId> {
         None
     }

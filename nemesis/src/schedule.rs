@@ -1,15 +1,15 @@
-//! When which fault is due: a pure function of a seed and a [`ScheduleSpec`].
+//! Fault schedules, as a pure function of a seed and a [`ScheduleSpec`].
 //!
-//! Nothing of the broker under test goes in, so a broker with a seeded bug meets the very faults
-//! that a correct one met. The same seed and spec give the same bytes on every machine and in
-//! every build (the generator is ChaCha8, and all times are whole milliseconds).
+//! The broker under test is not an input, so a broker with a seeded bug gets the same faults as a
+//! correct one. The same seed and spec give the same bytes on every machine and in every build: the
+//! generator is ChaCha8, and all times are whole milliseconds.
 //!
-//! Faults follow each other with gaps in which the cluster recovers. Each kind asked for comes up
-//! in turn, in an order drawn anew for each round; within a kind, so do its variants, and the
-//! first of them is the one aimed at a leader, so that a short run has one too.
+//! Faults run one after another, with gaps in which the cluster recovers. The requested kinds take
+//! turns, in an order that is shuffled for each round. So do the variants of a kind, and the first
+//! variant targets a leader, so that even a short run has such a fault.
 //!
-//! With `overlap` a fault of links or disks holds, and inside it processes and machines fail, often
-//! those of the same partition: what needs two things to go wrong at once shows only then.
+//! With `overlap`, processes and machines fail during a network or disk fault, often on the same
+//! partition. This exposes bugs that need two simultaneous failures.
 
 mod timeline;
 
@@ -19,13 +19,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::fault::{Fault, FaultKind, Target};
 use crate::faults::Category;
-use timeline::{HOLD_AROUND_LEAST_MS, HOLD_LEAST_MS, LEAD_IN_MS, TAIL_MS, Timeline};
+use timeline::{LEAD_IN_MS, MIN_HOLD_MS, MIN_HOLD_OUTER_MS, TAIL_MS, Timeline};
 
-/// What a schedule is made for.
+/// The inputs of a schedule, apart from the seed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct ScheduleSpec {
-    /// Kinds to draw from; each comes up in turn. Empty: no faults (`none`).
+    /// The kinds to draw from, in turn. Empty means no faults (`none`).
     pub kinds: Vec<FaultKind>,
     /// Number of nodes.
     pub nodes: u32,
@@ -33,55 +33,55 @@ pub struct ScheduleSpec {
     pub partitions: u32,
     /// Length of the main phase in milliseconds; all faults begin and end within it.
     pub main_ms: u64,
-    /// Partitions cut the clients off as well.
+    /// Whether network partitions also cut off the clients.
     #[serde(default)]
     pub clients: bool,
-    /// Processes and machines fail while links and disks do.
+    /// Whether processes and machines fail during network and disk faults.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub overlap: bool,
-    /// In each period some of the kinds, together, or none.
+    /// Whether each period gets a random, possibly empty, combination of the kinds.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub random: bool,
-    /// Coordinators that the workload has, which are hit as leaders and controllers are.
+    /// The coordinators that the workload uses. They are targets, like leaders and the controller.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub coordinators: Vec<Target>,
 }
 
-/// A spec that no schedule can be made for.
+/// The reason why no schedule can be generated for a spec.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SpecError {
-    /// No node, or no partition, to aim at.
+    /// There is no node or no partition to target.
     #[error("a schedule needs at least one broker and one partition (got {nodes}, {partitions})")]
     Nobody {
-        /// Brokers asked for.
+        /// The requested number of brokers.
         nodes: u32,
-        /// Partitions asked for.
+        /// The requested number of partitions.
         partitions: u32,
     },
-    /// A network between brokers needs two of them.
+    /// A kind needs at least two brokers.
     #[error("--nemesis {kind} needs at least two brokers; with --brokers 1 use kill or pause")]
     TooFewNodes {
         /// The kind that needs more.
         kind: FaultKind,
     },
-    /// Overlapping needs two sorts of faults.
+    /// Overlapping needs both an outer and an inner kind.
     #[error(
         "--overlap needs a fault that holds (of links, slow-disk, clock) and one to come inside it \
          (kill, pause, or one of the others); --nemesis {kinds} has not both"
     )]
     NothingToOverlap {
-        /// The kinds asked for.
+        /// The requested kinds.
         kinds: String,
     },
-    /// Not one fault fits.
+    /// The main phase is too short for any fault.
     #[error(
         "the main phase of {main_ms} ms is too short for a fault: {least_ms} ms are needed; \
          give --time more, or --nemesis none"
     )]
     TooShort {
-        /// The length asked for.
+        /// The requested length.
         main_ms: u64,
-        /// The least that always holds a fault.
+        /// The minimum length that always fits a fault.
         least_ms: u64,
     },
 }
@@ -89,9 +89,9 @@ pub enum SpecError {
 /// A list of faults in order of time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Schedule {
-    /// What it was drawn from.
+    /// The seed that it was drawn from.
     pub seed: u64,
-    /// What it was drawn for.
+    /// The spec that it was drawn for.
     pub spec: ScheduleSpec,
     /// The faults, ids counted from 1.
     pub faults: Vec<Fault>,
@@ -116,7 +116,7 @@ impl Schedule {
         })
     }
 
-    /// Whether one of its faults needs disks that do as they are told.
+    /// Whether one of its faults needs fault-injecting disks.
     pub fn needs_disks(&self) -> bool {
         let mut kinds = self.faults.iter().map(|fault| fault.action.kind());
         kinds.any(FaultKind::is_of_disks)
@@ -128,26 +128,26 @@ impl Schedule {
         kinds.any(FaultKind::is_of_clients)
     }
 
-    /// Whether one of its faults needs somebody between clients and brokers.
+    /// Whether one of its faults needs the Kafka proxy.
     pub fn needs_wire(&self) -> bool {
         let mut kinds = self.faults.iter().map(|fault| fault.action.kind());
         kinds.any(FaultKind::is_of_the_wire)
     }
 
-    /// Whether one of its faults needs clocks that can be made wrong.
+    /// Whether one of its faults needs clocks that can be skewed.
     pub fn needs_clocks(&self) -> bool {
         let mut kinds = self.faults.iter().map(|fault| fault.action.kind());
         kinds.any(|kind| kind.definition().category == Category::Clock)
     }
 
-    /// The schedule as stored in `schedule.json`: the same bytes for the same schedule.
+    /// Formats the schedule as stored in `schedule.json`. The output is deterministic.
     pub fn to_json(&self) -> String {
         let mut text = serde_json::to_string_pretty(self).expect("a schedule is plain data");
         text.push('\n');
         text
     }
 
-    /// The schedule for people, as `--dry-run` prints it: the same bytes for the same schedule.
+    /// Formats the schedule as `--dry-run` prints it. The output is deterministic.
     pub fn to_text(&self) -> String {
         let mut kinds = names(&self.spec.kinds);
         if self.spec.overlap {
@@ -192,19 +192,19 @@ fn names(kinds: &[FaultKind]) -> String {
     names.join(",")
 }
 
-/// Faults that hold, and faults that come inside them.
-struct Sorts {
-    around: Vec<FaultKind>,
-    inside: Vec<FaultKind>,
+/// The kinds, split into outer faults and those that can be nested in them.
+struct KindsByNesting {
+    outer: Vec<FaultKind>,
+    nested: Vec<FaultKind>,
 }
 
-impl Sorts {
+impl KindsByNesting {
     fn of(kinds: &[FaultKind]) -> Self {
         let mut kinds = kinds.to_vec();
         kinds.sort_unstable();
         kinds.dedup();
-        let (around, inside) = kinds.into_iter().partition(|kind| kind.holds());
-        Self { around, inside }
+        let (outer, nested) = kinds.into_iter().partition(|kind| kind.holds());
+        Self { outer, nested }
     }
 }
 
@@ -213,8 +213,8 @@ fn seconds(ms: u64) -> String {
 }
 
 fn check(spec: &ScheduleSpec) -> Result<(), SpecError> {
-    let overlaps = Sorts::of(&spec.kinds);
-    if spec.overlap && (overlaps.around.is_empty() || overlaps.inside.is_empty()) {
+    let overlaps = KindsByNesting::of(&spec.kinds);
+    if spec.overlap && (overlaps.outer.is_empty() || overlaps.nested.is_empty()) {
         let kinds = names(&spec.kinds);
         return Err(SpecError::NothingToOverlap { kinds });
     }
@@ -233,9 +233,9 @@ fn check(spec: &ScheduleSpec) -> Result<(), SpecError> {
         return Err(SpecError::TooFewNodes { kind: *kind });
     }
     let hold_ms = if spec.overlap || spec.random {
-        HOLD_AROUND_LEAST_MS
+        MIN_HOLD_OUTER_MS
     } else {
-        HOLD_LEAST_MS
+        MIN_HOLD_MS
     };
     let least_ms = LEAD_IN_MS.end() + hold_ms + TAIL_MS;
     if spec.main_ms < least_ms {

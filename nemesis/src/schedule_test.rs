@@ -51,7 +51,7 @@ proptest! {
     }
 
     #[test]
-    fn faults_come_inside_those_that_hold(seed: u64, main_ms in 30_000..100_000u64) {
+    fn faults_are_nested_in_outer_faults(seed: u64, main_ms in 30_000..100_000u64) {
         let kinds = [FaultKind::Partition, FaultKind::DelayWatermark, FaultKind::Kill];
         let spec = ScheduleSpec { main_ms, overlap: true, ..spec(&kinds) };
         let schedule = Schedule::generate(seed, &spec).unwrap();
@@ -85,7 +85,7 @@ proptest! {
         for (index, fault) in schedule.faults.iter().enumerate() {
             prop_assert_eq!(fault.id as usize, index + 1);
             prop_assert!(fault.at_ms >= free_from, "faults overlap");
-            prop_assert!(fault.for_ms >= HOLD_LEAST_MS);
+            prop_assert!(fault.for_ms >= MIN_HOLD_MS);
             prop_assert!(fault.at_ms + fault.for_ms + TAIL_MS <= spec.main_ms);
             prop_assert!(spec.kinds.contains(&fault.action.kind()));
             free_from = fault.at_ms + fault.for_ms + GAP_MS.start();
@@ -100,7 +100,7 @@ proptest! {
         let all: Vec<NodeId> = (1..=nodes).map(NodeId).collect();
         for fault in Schedule::generate(seed, &spec).unwrap().faults {
             let Action::Partition { shape, .. } = &fault.action else { unreachable!() };
-            let links = shape.deaf(&all, Some(NodeId(1)));
+            let links = shape.cut_links(&all, Some(NodeId(1)));
             prop_assert!(!links.is_empty(), "{shape} cuts nothing");
             prop_assert!(links.iter().all(|(from, to)| from != to));
             if !matches!(shape, Shape::Ring { .. }) {
@@ -135,14 +135,14 @@ proptest! {
 }
 
 #[test]
-fn all_that_a_runtime_offers_comes_in_turn() {
+fn every_supported_kind_is_drawn_in_the_first_round() {
     for platform in [Platform::Docker, Platform::Sim] {
         let kinds: Vec<FaultKind> = FaultKind::offered(platform).collect();
         let spec = ScheduleSpec {
             main_ms: 600_000,
             ..spec(&kinds)
         };
-        // One port that is cut one way is drawn as `port-partition`, and told as `one-way`.
+        // A one-way cut of one port is drawn as `port-partition`, but reported as `one-way`.
         let drawn_as = |fault: &Fault| match &fault.action {
             Action::Partition { only, .. } if !only.is_empty() => FaultKind::PortPartition,
             action => action.kind(),
@@ -249,12 +249,12 @@ fn only_what_forces_an_election_requires_one() {
 }
 
 #[test]
-fn a_ring_of_three_leaves_everybody_hearing_one_other() {
+fn in_a_ring_of_three_each_node_receives_from_one_other() {
     let order: Vec<NodeId> = [2, 3, 1].map(NodeId).to_vec();
     let ring = Shape::Ring {
         order: order.clone(),
     };
-    let mut links = ring.deaf(&order, None);
+    let mut links = ring.cut_links(&order, None);
     links.sort_unstable();
     let pair = |a, b| (NodeId(a), NodeId(b));
     assert_eq!(links, vec![pair(1, 2), pair(2, 3), pair(3, 1)]);
@@ -266,13 +266,13 @@ fn a_bridge_of_three_cuts_the_ends_from_each_other() {
     let bridge = Shape::Bridge {
         order: order.clone(),
     };
-    let mut links = bridge.deaf(&order, None);
+    let mut links = bridge.cut_links(&order, None);
     links.sort_unstable();
     assert_eq!(links, vec![(NodeId(1), NodeId(2)), (NodeId(2), NodeId(1))]);
 }
 
 #[test]
-fn refuses_what_cannot_be() {
+fn impossible_specs_are_refused() {
     let generate = |change: &dyn Fn(&mut ScheduleSpec)| {
         let mut spec = spec(&[FaultKind::Partition]);
         change(&mut spec);
@@ -296,7 +296,7 @@ fn refuses_what_cannot_be() {
 }
 
 #[test]
-fn overlapping_needs_two_sorts_of_faults() {
+fn overlapping_needs_an_outer_and_an_inner_kind() {
     for kinds in [
         &[][..],
         &[FaultKind::Kill, FaultKind::Pause],
@@ -312,7 +312,7 @@ fn overlapping_needs_two_sorts_of_faults() {
 }
 
 #[test]
-fn coordinators_are_hit_where_the_workload_has_them_and_else_nothing_changes() {
+fn coordinators_are_targets_only_if_the_workload_uses_them() {
     let mut with = spec(&FaultKind::BASIC);
     with.main_ms = 600_000;
     let without = Schedule::generate(5, &with).unwrap().to_text();

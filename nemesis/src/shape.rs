@@ -1,8 +1,7 @@
-//! Who is hit, by role, and which links a partition cuts.
+//! Fault targets, and the shapes of network partitions.
 //!
-//! A target is a role ("the leader of partition 3"), never a node that somebody looked up: who has
-//! the role is found when the fault is due, so that a schedule does not depend on the cluster that
-//! it will meet.
+//! A target is a role, such as "the leader of partition 3". It is resolved to a node only when the
+//! fault starts, so that a schedule does not depend on the cluster that it runs against.
 
 use std::fmt;
 
@@ -10,34 +9,34 @@ use serde::{Deserialize, Serialize};
 
 use crate::node::{NodeId, join};
 
-/// Who is hit.
+/// The target of a fault. A role is resolved to a node when the fault starts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "role", rename_all = "kebab-case")]
 pub enum Target {
-    /// Whoever leads this partition when the fault is due (partitions are counted from 0).
+    /// The leader of a partition.
     Leader {
-        /// Which partition.
+        /// The partition, numbered from 0.
         partition: u32,
     },
-    /// An in-sync follower of this partition when the fault is due.
+    /// An in-sync follower of a partition.
     Follower {
-        /// Which partition.
+        /// The partition.
         partition: u32,
     },
-    /// A member of this partition's in-sync replicas when the fault is due, the leader or another.
+    /// Any member of a partition's ISR, including the leader.
     InSync {
-        /// Which partition.
+        /// The partition.
         partition: u32,
     },
-    /// The leader of the metadata quorum when the fault is due.
+    /// The leader of the metadata quorum.
     Controller,
-    /// The coordinator of the consumers' group when the fault is due.
+    /// The coordinator of the consumer group.
     GroupCoordinator,
-    /// The coordinator of the first producer's transactions when the fault is due.
+    /// The transaction coordinator of the first producer.
     TransactionCoordinator,
-    /// This node, whatever it is doing.
+    /// A fixed node, regardless of its roles.
     Node {
-        /// Which node.
+        /// The node.
         node: NodeId,
     },
 }
@@ -56,46 +55,46 @@ impl fmt::Display for Target {
     }
 }
 
-/// Which links between brokers a partition cuts. All shapes but the ring cut both directions.
+/// The links that a network partition cuts. All shapes but `OneWay` and `Ring` cut both directions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "shape", rename_all = "kebab-case")]
 pub enum Shape {
-    /// One node from every other broker.
+    /// Cuts one node off from every other broker.
     Isolate {
-        /// Which.
+        /// The node.
         target: Target,
     },
-    /// The nodes of `side` from all the others.
+    /// Cuts the nodes of `side` off from all the others.
     Halves {
         /// The smaller side.
         side: Vec<NodeId>,
     },
-    /// The ends of a line see only the bridge between them, which sees both: in the order given,
-    /// the first half cannot reach the last half, and the node in the middle reaches everybody.
+    /// Cuts the first half of `order` off from the last half. The node in the middle is the bridge,
+    /// and reaches both.
     Bridge {
         /// All nodes, the bridge in the middle.
         order: Vec<NodeId>,
     },
-    /// One direction of all links between one node and every other broker.
+    /// Cuts one direction of the links between one node and every other broker.
     OneWay {
-        /// Which node.
+        /// The node.
         target: Target,
-        /// It does not hear the others (else: they do not hear it).
+        /// If true its inbound packets are dropped, otherwise its outbound packets.
         deaf: bool,
     },
-    /// Jepsen's majorities ring: each node hears itself and the next ones round the circle, a
-    /// majority in all, and no two nodes hear the same majority. One-way cuts; with TCP that
-    /// leaves a link only where both ends hear each other (with three nodes: none).
+    /// Jepsen's majorities ring. Each node receives from itself and its successors in the ring,
+    /// which make a majority, and no two nodes have the same majority. The cuts are one-way, so TCP
+    /// works only between nodes that receive from each other. With three nodes there are none.
     Ring {
-        /// All nodes, round the circle.
+        /// All nodes, in ring order.
         order: Vec<NodeId>,
     },
-    /// No link between brokers; the clients do not reach this one.
+    /// Cuts the clients off from one node. Links between brokers stay up.
     Clients {
-        /// Which node.
+        /// The node.
         target: Target,
     },
-    /// No link between brokers; the clients reach nobody.
+    /// Cuts the clients off from all nodes. Links between brokers stay up.
     AllClients,
 }
 
@@ -129,7 +128,7 @@ impl Shape {
         }
     }
 
-    /// The role it is aimed at, if it is aimed at one.
+    /// Returns the role that it targets, if any.
     #[must_use]
     pub fn target(&self) -> Option<&Target> {
         match self {
@@ -142,7 +141,7 @@ impl Shape {
         }
     }
 
-    /// The same, to aim it at somebody else.
+    /// Like [`Shape::target`], for changing the target.
     pub fn target_mut(&mut self) -> Option<&mut Target> {
         match self {
             Self::Isolate { target } | Self::OneWay { target, .. } | Self::Clients { target } => {
@@ -154,9 +153,9 @@ impl Shape {
         }
     }
 
-    /// The links that it cuts, as (from, to): `to` no longer hears `from`. `isolated` is who has
-    /// the role that an isolation is aimed at.
-    pub fn deaf(&self, nodes: &[NodeId], isolated: Option<NodeId>) -> Vec<(NodeId, NodeId)> {
+    /// Returns the cut links as (from, to), where `to` drops the packets of `from`. `isolated` is
+    /// the node that the shape's target resolved to.
+    pub fn cut_links(&self, nodes: &[NodeId], isolated: Option<NodeId>) -> Vec<(NodeId, NodeId)> {
         let cut = |from: NodeId, to: NodeId| match self {
             Self::Isolate { .. } => (Some(from) == isolated) != (Some(to) == isolated),
             Self::OneWay { deaf, .. } => {
@@ -176,7 +175,7 @@ impl Shape {
                 let count = order.len();
                 let place = |node| order.iter().position(|n| *n == node);
                 match (place(from), place(to)) {
-                    // `to` hears the next `count / 2` after itself.
+                    // `to` receives from its next `count / 2` successors.
                     (Some(a), Some(b)) => (a + count - b) % count > count / 2,
                     _ => false,
                 }
@@ -189,5 +188,13 @@ impl Shape {
             links.extend(others.map(|to| (*from, *to)));
         }
         links
+    }
+}
+
+impl Shape {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `cut_links`"]
+    pub fn deaf(&self, nodes: &[NodeId], isolated: Option<NodeId>) -> Vec<(NodeId, NodeId)> {
+        self.cut_links(nodes, isolated)
     }
 }

@@ -1,25 +1,25 @@
-//! Faults of the wire between clients and a broker, as data: of requests and answers, not of bytes.
+//! Faults of the Kafka requests and responses between clients and a broker, as data.
 //!
-//! Whoever carries them out understands the protocol and stands between the two; see
-//! [`crate::Cluster::wire`]. Shares are of a hundred of those that come by while the fault holds.
+//! A Kafka proxy injects them; see [`crate::Cluster::wire`]. Percentages refer to the matching
+//! requests that pass while the fault is active.
 
 use rand::Rng;
 use serde::{Deserialize, Serialize};
 
 use crate::clients::Client;
 
-/// Which requests are meant.
+/// The type of request that a fault affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Request {
-    /// Records that are to be stored.
+    /// Produce requests.
     Produce,
-    /// Records that are to be read.
+    /// Fetch requests.
     Fetch,
 }
 
 impl Request {
-    /// More often those that change something.
+    /// Prefers produce requests, because they have side effects.
     pub(crate) fn draw(rng: &mut impl Rng) -> Self {
         match rng.random_ratio(3, 4) {
             true => Self::Produce,
@@ -37,22 +37,22 @@ impl Request {
     }
 }
 
-/// An answer that is not the broker's.
+/// An error code that the proxy returns in place of the broker's response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Lie {
-    /// The broker is not asked, and said not to lead the partition.
+pub enum InjectedError {
+    /// A not-leader error. The request is not forwarded.
     NotLeader,
-    /// The broker does its work, and is said not to have done it in time.
+    /// A timeout error, although the broker handled the request.
     TimedOut,
-    /// The broker does its work, and too few replicas are said to be in sync after it.
+    /// A not-enough-replicas error, although the broker handled the request.
     TooFewReplicas,
 }
 
-impl Lie {
-    /// Whether the broker is asked all the same.
+impl InjectedError {
+    /// Whether the request still reaches the broker.
     #[must_use]
-    pub fn is_told_after(self) -> bool {
+    pub fn forwards_request(self) -> bool {
         self != Self::NotLeader
     }
 
@@ -67,99 +67,114 @@ impl Lie {
     }
 }
 
-/// What is done to requests and answers.
+/// A fault of requests or responses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(tag = "wire", rename_all = "kebab-case")]
 pub enum WireFault {
-    /// The broker acts, its answer is lost, and so are those behind it; then the connection is
-    /// reset.
+    /// The broker handles the request, but its response and all later ones are dropped. Then the
+    /// connection is reset.
     DropResponse {
-        /// To which requests.
+        /// The type of request.
         request: Request,
-        /// Of a hundred.
+        /// The percentage affected.
         percent: u32,
-        /// Until the reset, in milliseconds; what the client has under way reaches the broker.
+        /// The time until the reset, in milliseconds. In-flight requests still reach the broker.
         #[serde(rename = "linger-ms")]
         linger_ms: u32,
     },
-    /// The broker acts, and its answer, with those behind it, comes later.
+    /// The broker handles the request, but its response and those behind it are delayed.
     DelayResponse {
-        /// To which requests.
+        /// The type of request.
         request: Request,
-        /// Of a hundred.
+        /// The percentage affected.
         percent: u32,
-        /// How much later, in milliseconds.
+        /// The delay, in milliseconds.
         #[serde(rename = "delay-ms")]
         delay_ms: u32,
     },
-    /// A request to store records reaches the broker twice over one connection; one answer is
-    /// handed on.
+    /// A produce request reaches the broker twice on one connection. The client gets one response.
     DuplicateRequest {
-        /// Of a hundred.
+        /// The percentage affected.
         percent: u32,
-        /// How many other such requests are between the two, at most.
+        /// The maximum number of other produce requests between the two copies.
         behind: u32,
     },
-    /// A request to store records is under way for long: its connection is reset at once, and
-    /// later it reaches the broker all the same.
+    /// The client's connection is reset immediately, but its produce request still reaches the
+    /// broker later.
     DelayRequest {
-        /// Of a hundred.
+        /// The percentage affected.
         percent: u32,
-        /// How much later, in milliseconds.
+        /// The delay, in milliseconds.
         #[serde(rename = "delay-ms")]
         delay_ms: u32,
     },
-    /// Some requests are answered with an error, for one partition or for all of them.
+    /// Some requests get an error response, for one partition or for all.
     ErrorCode {
-        /// Which requests.
+        /// The type of request.
         request: Request,
-        /// Of a hundred.
+        /// The percentage affected.
         percent: u32,
-        /// Which partition of any topic; none: all.
+        /// The partition number, in any topic. `None` means all.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         partition: Option<u32>,
-        /// What is said.
-        lie: Lie,
+        /// The error to return.
+        lie: InjectedError,
     },
-    /// Who asks who leads is told what was so before.
+    /// Metadata requests get an outdated response.
     StaleMetadata,
-    /// Nothing goes to and fro between one client and the broker.
+    /// Blocks all traffic between one client and the broker.
     OneClient {
-        /// Which of those that the broker has heard of.
+        /// The client, among those that have connected to the broker.
         client: Client,
     },
 }
 
-/// What is asked of whoever stands between the clients and a broker.
+/// A command to the Kafka proxy in front of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum WireOrder {
-    /// Do this from now on.
+pub enum WireCommand {
+    /// Activates a fault.
     Begin {
-        /// Names the fault, to end it alone.
+        /// Identifies the fault, so that it can be ended separately.
         tag: String,
-        /// What.
+        /// The fault.
         fault: WireFault,
     },
-    /// Do it no more.
+    /// Deactivates a fault.
     End {
-        /// Which.
+        /// The fault's tag.
         tag: String,
     },
-    /// Nothing: only report.
+    /// Only reports the active faults.
     Status,
 }
 
-/// One fault of the wire at one broker, as it stands.
+/// The counters of one active wire fault at one broker.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub struct WireStatus {
-    /// Which.
+    /// The fault's tag.
     pub tag: String,
-    /// Requests (or answers) that it might have hit.
+    /// The number of matching requests or responses.
     pub seen: u64,
-    /// Those that it did: counted when it had been done, not when it was decided.
+    /// The number affected, counted on completion rather than on selection.
     pub hit: u64,
-    /// Who is cut off, where it is one client.
+    /// The client that is cut off, for a `one-client` fault.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client: Option<Client>,
 }
+
+impl InjectedError {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `forwards_request`"]
+    #[must_use]
+    pub fn is_told_after(self) -> bool {
+        self.forwards_request()
+    }
+}
+
+#[doc(hidden)]
+#[deprecated = "renamed to `InjectedError`"]
+pub use InjectedError as Lie;
+#[doc(hidden)]
+#[deprecated = "renamed to `WireCommand`"]
+pub use WireCommand as WireOrder;

@@ -1,5 +1,5 @@
-//! Whether a run can carry a schedule out: nodes and partitions that there are, faults that the
-//! runtime has, times that the executor keeps.
+//! Checks that a run can execute a schedule: its nodes and partitions exist, the runtime supports
+//! its faults, and the executor can keep its timing.
 
 use nemesis::{Platform, Target};
 
@@ -9,7 +9,7 @@ use crate::located::{Mistake, Text};
 pub(super) fn check(text: Text<'_>, entries: &[Entry], limits: &Limits) -> Result<(), Mistake> {
     for entry in entries {
         offered(text, entry, limits.platform)?;
-        aimed(text, entry, limits)?;
+        check_target(text, entry, limits)?;
         let ends_ms = entry.fault.at_ms + entry.fault.for_ms;
         if ends_ms > limits.main_ms {
             let (ends, main) = (seconds(ends_ms), seconds(limits.main_ms));
@@ -33,17 +33,17 @@ fn offered(text: Text<'_>, entry: &Entry, platform: Platform) -> Result<(), Mist
         return Ok(());
     }
     let platforms: Vec<&str> = kind.platforms().map(Platform::name).collect();
-    let mend = if platforms.is_empty() {
+    let fix = if platforms.is_empty() {
         "no runtime has it".to_owned()
     } else {
         format!("it needs --runtime {}", platforms.join(" or "))
     };
     let here = platform.name();
-    let what = format!("the runtime {here} does not offer {kind}; {mend}");
-    Err(text.mistake(entry.aim.clone(), what))
+    let what = format!("the runtime {here} does not offer {kind}; {fix}");
+    Err(text.mistake(entry.target.clone(), what))
 }
 
-fn aimed(text: Text<'_>, entry: &Entry, limits: &Limits) -> Result<(), Mistake> {
+fn check_target(text: Text<'_>, entry: &Entry, limits: &Limits) -> Result<(), Mistake> {
     let action = &entry.fault.action;
     let no_coordinator = match action.target() {
         Some(Target::GroupCoordinator) => limits.no_group,
@@ -54,10 +54,10 @@ fn aimed(text: Text<'_>, entry: &Entry, limits: &Limits) -> Result<(), Mistake> 
         Some(why) => Err(why.to_owned()),
         None => action.validate(limits.nodes, limits.partitions),
     };
-    result.map_err(|why| text.mistake(entry.aim.clone(), why))
+    result.map_err(|why| text.mistake(entry.target.clone(), why))
 }
 
-/// That one fault is gone cannot be measured while another one holds that began later.
+/// Overlapping faults must nest: healing cannot be verified while a later fault is still active.
 fn nested(text: Text<'_>, entries: &[Entry]) -> Result<(), Mistake> {
     for (at, later) in entries.iter().enumerate() {
         let begins = later.fault.at_ms;

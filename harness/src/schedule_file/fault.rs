@@ -1,8 +1,8 @@
-//! One `[[fault]]`: its fields, and which of them is wrong.
+//! Parses one `[[fault]]` table and locates its errors.
 //!
-//! The fields are handed to the type's own deserialiser. It does not say where a value came from,
-//! so the value that it complains of is looked up here, and a field that it does not know is one
-//! whose value it does not look at.
+//! The fields go to [`Action`]'s deserializer, whose errors have no position. So this module
+//! searches for the value that an error quotes. A field is unknown if changing its value has no
+//! effect.
 
 use std::ops::Range;
 
@@ -16,11 +16,11 @@ use crate::located::{Mistake, Text, sort};
 use checker::suggest::nearest;
 
 const TIMES: [&str; 2] = ["at-ms", "for-ms"];
-/// Fields that are not written where they are empty.
-const LEFT_OUT: [&str; 1] = ["only"];
-/// The same of faults of the wire, which may act at every broker and on every partition.
-const LEFT_OUT_OF_THE_WIRE: [&str; 3] = ["only", "target", "partition"];
-/// A day: what is longer is a slip of units.
+/// Fields that are omitted when empty.
+const OPTIONAL: [&str; 1] = ["only"];
+/// The same for wire faults, which may apply to every broker and every partition.
+const OPTIONAL_FOR_WIRE: [&str; 3] = ["only", "target", "partition"];
+/// One day. A longer time is probably in the wrong unit.
 const LONGEST_MS: i64 = 86_400_000;
 
 pub(super) fn read(text: Text<'_>, written: &Spanned<DeValue<'_>>) -> Result<Entry, Mistake> {
@@ -45,7 +45,7 @@ pub(super) fn read(text: Text<'_>, written: &Spanned<DeValue<'_>>) -> Result<Ent
             for_ms,
             action,
         },
-        aim: reader.aim(),
+        target: reader.target(),
         whole: reader.whole,
         length,
     })
@@ -95,7 +95,7 @@ impl Reader<'_, '_> {
         };
         let action = match read(&fields) {
             Ok(action) => action,
-            Err(error) => return Err(self.complaint(&error.to_string())),
+            Err(error) => return Err(self.locate_error(&error.to_string())),
         };
         for key in self.table.keys() {
             let name: &str = key.get_ref();
@@ -121,23 +121,23 @@ impl Reader<'_, '_> {
     fn unknown(&self, key: &Spanned<DeString<'_>>, action: &Action) -> Mistake {
         let written = serde_json::to_value(action).unwrap_or_default();
         let fields = written.as_object().into_iter().flat_map(Map::keys);
-        let left_out: &[&str] = match action.kind().is_of_the_wire() {
-            true => &LEFT_OUT_OF_THE_WIRE,
-            false => &LEFT_OUT,
+        let optional: &[&str] = match action.kind().is_of_the_wire() {
+            true => &OPTIONAL_FOR_WIRE,
+            false => &OPTIONAL,
         };
-        let more = TIMES.into_iter().chain(left_out.iter().copied());
+        let more = TIMES.into_iter().chain(optional.iter().copied());
         let known: Vec<&str> = fields.map(String::as_str).chain(more).collect();
         let of = format!("field of {} fault", with_article(action.kind().name()));
         self.text.unknown(key.span(), &of, key.get_ref(), known)
     }
 
-    /// What the type complains of, at the value or the field that it means.
-    fn complaint(&self, said: &str) -> Mistake {
-        let quoted: Vec<&str> = said.split('`').skip(1).step_by(2).collect();
-        if let (Some(name), true) = (quoted.first(), said.starts_with("missing field")) {
+    /// Converts a deserializer error into one that points at the value or field concerned.
+    fn locate_error(&self, message: &str) -> Mistake {
+        let quoted: Vec<&str> = message.split('`').skip(1).step_by(2).collect();
+        if let (Some(name), true) = (quoted.first(), message.starts_with("missing field")) {
             return self.missing(name);
         }
-        let strings: Vec<&str> = said.split('"').skip(1).step_by(2).collect();
+        let strings: Vec<&str> = message.split('"').skip(1).step_by(2).collect();
         let meant = quoted.first().or(strings.first());
         let value = meant.and_then(|meant| self.value(meant, strings.first().copied()));
         let (at, value) = value.unwrap_or_else(|| (self.whole.clone(), String::new()));
@@ -151,10 +151,10 @@ impl Reader<'_, '_> {
             ),
             None => String::new(),
         };
-        self.text.mistake(at, format!("{said}{near}"))
+        self.text.mistake(at, format!("{message}{near}"))
     }
 
-    /// The first value that reads like that.
+    /// Finds the first value with this text.
     fn value(&self, meant: &str, string: Option<&str>) -> Option<(Range<usize>, String)> {
         let mut found = None;
         for value in self.table.values() {
@@ -168,7 +168,7 @@ impl Reader<'_, '_> {
         found
     }
 
-    /// A field that is not there; perhaps under a name that is nearly its own.
+    /// Reports a missing field, or the key that is probably a misspelling of it.
     fn missing(&self, name: &str) -> Mistake {
         let mut written = Vec::new();
         names(self.table, &mut |key| {
@@ -190,8 +190,8 @@ impl Reader<'_, '_> {
         }
     }
 
-    /// Whether a key is one in its own right, and not `missing` under another name: then it would
-    /// be missing itself if it were called so.
+    /// Whether `key` is a valid field rather than a misspelling of `missing`. Renaming a valid
+    /// field makes the deserializer report it as missing.
     fn is_known(&self, key: &str, missing: &str) -> bool {
         if key == "kind" || TIMES.contains(&key) {
             return true;
@@ -205,7 +205,7 @@ impl Reader<'_, '_> {
         }
     }
 
-    fn aim(&self) -> Range<usize> {
+    fn target(&self) -> Range<usize> {
         let fields = ["target", "side", "order", "nodes", "kind"];
         let value = fields.iter().find_map(|field| self.table.get(*field));
         value.map_or(self.whole.clone(), Spanned::span)
@@ -238,7 +238,7 @@ fn names(table: &DeTable<'_>, visit: &mut dyn FnMut(&Spanned<DeString<'_>>)) {
     }
 }
 
-/// The same with another name for one key, wherever it is.
+/// Renames a key at every depth.
 fn renamed(json: Json, key: &str, name: &str) -> Json {
     let Json::Object(fields) = json else {
         return json;

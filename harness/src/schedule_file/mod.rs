@@ -1,5 +1,5 @@
-//! Schedules as TOML: what `--dry-run=toml` prints, what each run leaves as `schedule.toml`, and
-//! what `--schedule FILE` carries out. People edit them, so mistakes are told at the line.
+//! Schedules as TOML: printed by `--dry-run=toml`, stored by each run as `schedule.toml`, and
+//! executed by `--schedule FILE`. People edit them, so every error includes its line.
 //!
 //! ```toml
 //! [run]                  # settings of `run`; flags on the command line win
@@ -13,8 +13,8 @@
 //! target = { role = "leader", partition = 0 }
 //! ```
 //!
-//! Names and values of a fault are those of `schedule.json`. There is no second description of
-//! the kinds here: whether a field is known and what it may hold is asked of the type itself.
+//! A fault has the same fields as in `schedule.json`. This module does not list the fault kinds:
+//! [`nemesis::Action`] decides which fields exist and which values are valid.
 
 mod check;
 mod fault;
@@ -38,32 +38,32 @@ pub struct ScheduleFile {
     entries: Vec<Entry>,
 }
 
-/// One fault, and where it is written.
+/// One fault and its position in the file.
 #[derive(Clone, Debug)]
 struct Entry {
     fault: Fault,
-    /// All of it.
+    /// The whole table.
     whole: Range<usize>,
-    /// Its target, its nodes, or its kind.
-    aim: Range<usize>,
-    /// Its length.
+    /// The value of its target, its nodes, or its kind.
+    target: Range<usize>,
+    /// The value of `for-ms`.
     length: Range<usize>,
 }
 
-/// The run that a schedule is to be carried out in.
+/// The properties of a run that a schedule must fit.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Brokers, counted from 1.
+    /// The number of brokers. They are numbered from 1.
     pub nodes: u32,
-    /// Partitions, counted from 0.
+    /// The number of partitions. They are numbered from 0.
     pub partitions: u32,
     /// Length of the main phase in milliseconds.
     pub main_ms: u64,
-    /// Where the faults are done.
+    /// The runtime.
     pub platform: Platform,
-    /// Why no group has a coordinator there, if none has.
+    /// The reason why there is no group coordinator, if there is none.
     pub no_group: Option<&'static str>,
-    /// Why no transactions have one, if none have.
+    /// The reason why there is no transaction coordinator, if there is none.
     pub no_transactions: Option<&'static str>,
 }
 
@@ -71,7 +71,7 @@ impl ScheduleFile {
     /// Reads a file.
     ///
     /// # Errors
-    /// Where it cannot be read or understood; the latter with its line.
+    /// If it cannot be read or parsed. A parse error includes the line.
     pub fn read(path: &Path) -> anyhow::Result<Self> {
         let name = path.display().to_string();
         let text = crate::located::read(path)
@@ -79,13 +79,13 @@ impl ScheduleFile {
         Ok(Self::parse(&name, text)?)
     }
 
-    /// Reads a text, which messages call `name`.
+    /// Parses a text. Error messages refer to it as `name`.
     ///
     /// # Errors
-    /// Where it cannot be understood, with the line.
+    /// If it cannot be parsed, with the line.
     pub fn parse(name: &str, text: String) -> Result<Self, Mistake> {
         let mut entries = entries(Text { name, text: &text })?;
-        // Faults are counted in order of time.
+        // Fault ids follow the start times.
         entries.sort_by_key(|entry| entry.fault.at_ms);
         for (id, entry) in (1..).zip(&mut entries) {
             entry.fault.id = id;
@@ -113,10 +113,10 @@ impl ScheduleFile {
         faults.collect()
     }
 
-    /// Whether that run can carry it out.
+    /// Checks that such a run can execute the schedule.
     ///
     /// # Errors
-    /// The first fault that it cannot, with the line and the mend.
+    /// The first fault that does not fit, with its line and a suggested fix.
     pub fn check(&self, limits: &Limits) -> Result<(), Mistake> {
         check::check(self.source(), &self.entries, limits)
     }
@@ -142,7 +142,7 @@ fn entries(source: Text<'_>) -> Result<Vec<Entry>, Mistake> {
     faults.collect()
 }
 
-/// The schedule as TOML. `settings` are those of its run, as (flag, value).
+/// Formats the schedule as TOML. `settings` are the run's (flag, value) pairs.
 #[must_use]
 pub fn to_toml(schedule: &Schedule, settings: &[(String, toml::Value)]) -> String {
     let mut text = format!(

@@ -1,10 +1,10 @@
-//! Schedules written and read again, and what is said of mistakes.
+//! Round trips of schedule files, and their error messages.
 
 use nemesis::{FaultKind, Platform, Schedule, ScheduleSpec};
 
 use super::*;
 
-const ROOM: Limits = Limits {
+const LIMITS: Limits = Limits {
     nodes: 3,
     partitions: 6,
     main_ms: 90_000,
@@ -16,9 +16,9 @@ const ROOM: Limits = Limits {
 fn spec(kinds: Vec<FaultKind>) -> ScheduleSpec {
     ScheduleSpec {
         kinds,
-        nodes: ROOM.nodes,
-        partitions: ROOM.partitions,
-        main_ms: ROOM.main_ms,
+        nodes: LIMITS.nodes,
+        partitions: LIMITS.partitions,
+        main_ms: LIMITS.main_ms,
         clients: false,
         overlap: false,
         random: false,
@@ -30,11 +30,11 @@ fn parse(text: &str) -> Result<ScheduleFile, Mistake> {
     ScheduleFile::parse("s.toml", text.to_owned())
 }
 
-/// What is said of a text, and on which line.
-fn said(text: &str) -> (usize, String) {
+/// Returns the line and message of the text's first error.
+fn message(text: &str) -> (usize, String) {
     let mistake = match parse(text) {
         Err(mistake) => mistake,
-        Ok(file) => file.check(&ROOM).expect_err("there is a mistake"),
+        Ok(file) => file.check(&LIMITS).expect_err("there is a mistake"),
     };
     (mistake.line, mistake.what)
 }
@@ -59,15 +59,15 @@ fn every_schedule_that_is_drawn_is_read_back_as_it_was() {
             let schedule = Schedule::generate(seed, &spec).expect("drawn");
             let read = parse(&to_toml(&schedule, &[])).expect("read");
             assert_eq!(read.faults(), schedule.faults);
-            let room = Limits { platform, ..ROOM };
-            assert_eq!(read.check(&room), Ok(()));
+            let limits = Limits { platform, ..LIMITS };
+            assert_eq!(read.check(&limits), Ok(()));
         }
     }
 }
 
 #[test]
-fn any_field_that_is_misspelt_or_of_another_sort_is_told_at_its_line() {
-    // One fault a file, and one of each form: what is said of a field does not depend on numbers.
+fn a_misspelt_or_mistyped_field_is_reported_at_its_line() {
+    // One fault in each file, and each form once: the messages do not depend on numbers.
     let mut forms = std::collections::BTreeSet::new();
     let texts = FaultKind::every().flat_map(|kind| {
         let mut schedule = Schedule::generate(3, &spec(vec![kind])).expect("drawn");
@@ -107,7 +107,7 @@ fn any_field_that_is_misspelt_or_of_another_sort_is_told_at_its_line() {
 fn names_that_are_nearly_right_are_corrected() {
     let target = |target: &str| {
         let text = format!("[[fault]]\nat-ms = 1\nfor-ms = 5\nkind = \"kill\"\ntarget = {target}");
-        said(&text)
+        message(&text)
     };
     let (line, what) = target("{ role = \"leadr\", partition = 0 }");
     assert_eq!(line, 5);
@@ -122,42 +122,42 @@ fn names_that_are_nearly_right_are_corrected() {
     let (line, what) = target("{ role = \"group-coordinator\" }");
     assert_eq!(line, 5);
     assert_eq!(what, "the broker under test has no groups");
-    let (line, what) = said("[[fault]]\nat-ms = 1\nfor-ms = 5\nkind = \"kil\"");
+    let (line, what) = message("[[fault]]\nat-ms = 1\nfor-ms = 5\nkind = \"kil\"");
     assert_eq!(line, 4);
     assert!(what.contains("did you mean `kill`?"), "{what}");
-    let (line, what) = said("[[fault]]\nat-ms = 1\nfor-ms = 5\nkind = \"one-way\"");
+    let (line, what) = message("[[fault]]\nat-ms = 1\nfor-ms = 5\nkind = \"one-way\"");
     assert_eq!(line, 4);
     assert!(what.contains("--dry-run=toml"), "{what}");
-    let (line, what) = said("\n[[falt]]\n");
+    let (line, what) = message("\n[[falt]]\n");
     assert_eq!(line, 2);
     assert!(what.contains("did you mean `fault`?"), "{what}");
 }
 
 #[test]
-fn what_is_missing_or_out_of_time_is_told() {
+fn missing_fields_and_bad_times_are_reported() {
     let kill = "kind = \"kill\"\ntarget = { role = \"controller\" }\n";
-    let (line, what) = said(&format!("[[fault]]\nat-ms = 1\n{kill}"));
+    let (line, what) = message(&format!("[[fault]]\nat-ms = 1\n{kill}"));
     assert_eq!((line, what.as_str()), (1, "this fault lacks `for-ms`"));
-    let (_, what) = said("[[fault]]\nat-ms = 1\nfor-ms = 5\nkind = \"kill\"");
+    let (_, what) = message("[[fault]]\nat-ms = 1\nfor-ms = 5\nkind = \"kill\"");
     assert_eq!(what, "this fault lacks `target`");
-    let (line, what) = said(&format!("[[fault]]\nat-ms = 1\nfor-ms = 90_000\n{kill}"));
+    let (line, what) = message(&format!("[[fault]]\nat-ms = 1\nfor-ms = 90_000\n{kill}"));
     assert_eq!(line, 3);
     assert!(what.contains("after the main phase of 90 s"), "{what}");
-    let (line, what) = said(&format!(
+    let (line, what) = message(&format!(
         "[[fault]]\nat-ms = 1\nfor-ms = 5_000\n{kill}\n[[fault]]\nat-ms = 3_000\nfor-ms = \
          5_000\n{kill}"
     ));
     assert_eq!(line, 9);
     assert!(what.contains("fault 1 (line 1)"), "{what}");
-    let (line, what) = said(&format!("[[fault]]\nat-ms = -1\nfor-ms = 5\n{kill}"));
+    let (line, what) = message(&format!("[[fault]]\nat-ms = -1\nfor-ms = 5\n{kill}"));
     assert_eq!(line, 2);
     assert!(what.contains("whole number of milliseconds"), "{what}");
 }
 
 #[test]
-fn a_clock_that_is_right_or_absurd_is_told() {
+fn a_zero_or_absurd_skew_is_reported() {
     let clock = |jump: &str, drift: &str| {
-        said(&format!(
+        message(&format!(
             "[[fault]]\nat-ms = 1\nfor-ms = 5\nkind = \"clock\"\ntarget = {{ role = \"controller\" \
              }}\njump-ms = {jump}\ndrift-ppm = {drift}"
         ))
@@ -180,10 +180,10 @@ fn faults_are_counted_in_order_of_time_and_need_their_runtime() {
     let full = "[[fault]]\nat-ms = 1\nfor-ms = 5\nkind = \"disk-full\"\n\
                 target = { role = \"controller\" }\n";
     let file = parse(full).expect("read");
-    assert_eq!(file.check(&ROOM), Ok(()));
+    assert_eq!(file.check(&LIMITS), Ok(()));
     let local = Limits {
         platform: Platform::Local,
-        ..ROOM
+        ..LIMITS
     };
     let mistake = file.check(&local).expect_err("plain processes have none");
     assert!(mistake.what.contains("--runtime"), "{mistake}");

@@ -13,33 +13,33 @@ use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::agent::{AgentCommand, AgentReply, Probe, ProbeResult};
-use crate::clients::Clientele;
+use crate::clients::ClientControl;
 use crate::cluster::{Cluster, ClusterError, NodeState};
 use crate::node::{Listener, NodeId};
 use crate::roles::Roles;
 
-/// No single order to a runtime takes longer on a machine that works.
-const ORDER_LIMIT: Duration = Duration::from_secs(30);
-/// After this long without an answer a packet is not on its way but gone: links are local.
-pub(crate) const SILENCE: Duration = Duration::from_millis(300);
-/// What a fault requires that need not bring about anything.
+/// No single runtime command takes longer on a healthy machine.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
+/// Links are local, so a packet without a response after this time was dropped.
+pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_millis(300);
+/// The `requires` value of a fault that has no requirement.
 pub(crate) const NOTHING: &str = "nothing";
-const HEALING_PAUSE: Duration = Duration::from_millis(100);
+const HEALING_BACKOFF: Duration = Duration::from_millis(100);
 
-/// What a measurement found.
+/// The result of a measurement, as recorded in the history.
 pub(crate) type Measured = Result<Value, Failure>;
 
-/// Why a step of a fault did not come off.
+/// The reason why a step of a fault failed.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// The runtime could not do its part.
+    /// A runtime command failed.
     Cluster(ClusterError),
-    /// It did, and the measurement disagrees.
+    /// The measurement does not show the expected state.
     Measured(String),
-    /// It did, and this node's broker is down or does not respond.
+    /// This node's broker is down or does not respond.
     Unavailable(NodeId, String),
-    /// It did, and what the fault waits for never came: there was nothing to be hit.
-    Moot(String),
+    /// There was nothing for the fault to act on, such as no request or no fsync. It is skipped.
+    NoTarget(String),
 }
 
 impl From<ClusterError> for Failure {
@@ -48,36 +48,36 @@ impl From<ClusterError> for Failure {
     }
 }
 
-/// A fault made concrete: who, and how.
+/// A fault that has been resolved to nodes, and can be applied.
 #[async_trait]
 pub(crate) trait Effect: Send + Sync {
-    /// Nodes on which something is done.
+    /// Returns the nodes that it changes, for the journal.
     fn nodes(&self) -> Vec<NodeId>;
 
-    /// Applies it. Can be repeated.
+    /// Applies the fault. It must be idempotent.
     async fn apply(&self, context: &Context) -> Result<(), Failure>;
 
-    /// Measures that it bites.
-    async fn bites(&self, context: &Context) -> Measured;
+    /// Verifies by measurement that the fault has taken effect.
+    async fn verify_active(&self, context: &Context) -> Measured;
 
-    /// Takes it back. Can be repeated, and also when it was never applied.
-    async fn undo(&self, context: &Context) -> Result<(), Failure>;
+    /// Reverts the fault. It must be idempotent, and work even if the fault was never applied.
+    async fn heal(&self, context: &Context) -> Result<(), Failure>;
 
-    /// Measures once that it is gone.
-    async fn gone(&self, context: &Context) -> Measured;
+    /// Verifies by one measurement that the fault is gone. The executor retries it.
+    async fn verify_healed(&self, context: &Context) -> Measured;
 }
 
-/// Where faults are applied.
+/// The cluster and clients that faults act on.
 #[derive(Clone)]
 pub(crate) struct Context {
     pub cluster: Arc<dyn Cluster>,
     pub roles: Arc<dyn Roles>,
-    pub clients: Option<Arc<dyn Clientele>>,
+    pub clients: Option<Arc<dyn ClientControl>>,
 }
 
 impl Context {
     /// The addresses of all other nodes, and of the clients.
-    pub fn everybody_but(&self, node: NodeId) -> Result<Vec<Ipv4Addr>, Failure> {
+    pub fn peers_of(&self, node: NodeId) -> Result<Vec<Ipv4Addr>, Failure> {
         let mut addresses = self.cluster.client_addresses();
         for other in self.cluster.nodes().into_iter().filter(|n| *n != node) {
             addresses.push(self.cluster.address(other)?);
@@ -85,34 +85,37 @@ impl Context {
         Ok(addresses)
     }
 
-    /// Takes back what the agent of a node did for one fault.
-    pub async fn heal(&self, node: NodeId, tag: &str) -> Result<(), Failure> {
+    /// Removes whatever a node's agent installed for one fault.
+    pub async fn remove_rules(&self, node: NodeId, tag: &str) -> Result<(), Failure> {
         let tag = Some(tag.to_owned());
-        let order = AgentCommand::Heal { tag };
-        self.agent(node, &order).await.map(|_| ())
+        let command = AgentCommand::Heal { tag };
+        self.agent(node, &command).await.map(|_| ())
     }
 
-    /// Packets that the rules of one fault have met on a node.
+    /// Counts the packets that one fault's rules have matched on a node.
     pub async fn packets(&self, node: NodeId, tag: &str) -> Result<u64, Failure> {
-        let reply = self.agent(node, &AgentCommand::Status).await?;
-        let mine = reply.rules.iter().filter(|rule| rule.tag == tag);
-        Ok(mine.map(|rule| rule.packets).sum())
+        let response = self.agent(node, &AgentCommand::Status).await?;
+        let own = response.rules.iter().filter(|rule| rule.tag == tag);
+        Ok(own.map(|rule| rule.packets).sum())
     }
 
-    /// One order to the agent of a node.
-    pub async fn agent(&self, node: NodeId, order: &AgentCommand) -> Result<AgentReply, Failure> {
-        let reply = within(node, order.name(), self.cluster.agent(node, order)).await?;
-        if reply.ok {
-            return Ok(reply);
+    /// Sends a command to a node's agent.
+    pub async fn agent(&self, node: NodeId, command: &AgentCommand) -> Result<AgentReply, Failure> {
+        let response =
+            with_timeout(node, command.name(), self.cluster.agent(node, command)).await?;
+        if response.ok {
+            return Ok(response);
         }
         Err(Failure::Cluster(ClusterError::Refused {
-            what: format!("`{}` of the agent", order.name()),
+            what: format!("`{}` of the agent", command.name()),
             node,
-            why: reply.error.unwrap_or_else(|| "it does not say".to_owned()),
+            why: response
+                .error
+                .unwrap_or_else(|| "it does not say".to_owned()),
         }))
     }
 
-    /// Probes from one node to a listener of others.
+    /// Connects from one node to listeners of others, and optionally sends a request.
     pub async fn probe(
         &self,
         from: NodeId,
@@ -124,30 +127,30 @@ impl Context {
         for (node, listener) in to {
             addresses.push(self.cluster.endpoint(*node, *listener)?);
         }
-        let order = AgentCommand::Probe(Probe {
+        let command = AgentCommand::Probe(Probe {
             to: addresses,
             timeout_ms: limit.as_millis() as u32,
             say,
         });
-        let reply = self.agent(from, &order).await?;
-        if reply.probes.len() == to.len() {
-            return Ok(reply.probes);
+        let response = self.agent(from, &command).await?;
+        if response.probes.len() == to.len() {
+            return Ok(response.probes);
         }
         Err(Failure::Measured(format!(
             "the agent of {from} probed {} of {} addresses",
-            reply.probes.len(),
+            response.probes.len(),
             to.len()
         )))
     }
 
-    /// As [`Context::until_gone`] for a fault that was taken back inside another. A broker that was
-    /// started there may exit because of that other fault, as Kafka does without ZooKeeper, so it
-    /// is started once more.
-    pub async fn until_gone_inside(&self, effect: &dyn Effect) -> Measured {
-        // Without an exit code, a broker that is down cannot be told from one that is starting.
+    /// Like [`Context::until_healed`], for a fault that was healed during another one. The outer
+    /// fault may have made a restarted broker exit, as Kafka does without ZooKeeper, so it is
+    /// started once more.
+    pub async fn until_healed_nested(&self, effect: &dyn Effect) -> Measured {
+        // Without an exit code, a broker that is down looks like one that is starting.
         let surely_down = Instant::now() + self.cluster.healing_limit() / 2;
         loop {
-            let node = match effect.gone(self).await {
+            let node = match effect.verify_healed(self).await {
                 Ok(measured) => return Ok(measured),
                 Err(Failure::Unavailable(node, _)) => Some(node),
                 Err(_) => None,
@@ -157,39 +160,39 @@ impl Context {
                 && let NodeState::Stopped { code } = process::state(self, node).await?
                 && (code.is_some() || late)
             {
-                effect.undo(self).await?;
-                let mut measured = self.until_gone(effect).await?;
+                effect.heal(self).await?;
+                let mut measured = self.until_healed(effect).await?;
                 measured["started-again"] = Value::from(node.0);
                 return Ok(measured);
             }
             if late {
-                return self.until_gone(effect).await;
+                return self.until_healed(effect).await;
             }
-            sleep(HEALING_PAUSE).await;
+            sleep(HEALING_BACKOFF).await;
         }
     }
 
-    /// Repeats a measurement until it finds the fault gone.
-    pub async fn until_gone(&self, effect: &dyn Effect) -> Measured {
+    /// Repeats the measurement until the fault is gone or the healing limit has passed.
+    pub async fn until_healed(&self, effect: &dyn Effect) -> Measured {
         let deadline = Instant::now() + self.cluster.healing_limit();
         loop {
-            let measured = effect.gone(self).await;
+            let measured = effect.verify_healed(self).await;
             if measured.is_ok() || Instant::now() >= deadline {
                 return measured;
             }
-            sleep(HEALING_PAUSE).await;
+            sleep(HEALING_BACKOFF).await;
         }
     }
 }
 
-/// That no rule of one fault is left on a node.
+/// Verifies that none of a fault's rules is left on a node.
 pub(crate) async fn no_rule_left(
     context: &Context,
     node: NodeId,
     tag: &str,
 ) -> Result<(), Failure> {
-    let reply = context.agent(node, &AgentCommand::Status).await?;
-    match reply.rules.iter().find(|rule| rule.tag == tag) {
+    let response = context.agent(node, &AgentCommand::Status).await?;
+    match response.rules.iter().find(|rule| rule.tag == tag) {
         None => Ok(()),
         Some(rule) => Err(Failure::Measured(format!(
             "{node} still has the rule `{}`",
@@ -198,28 +201,28 @@ pub(crate) async fn no_rule_left(
     }
 }
 
-/// An order to the runtime, with the limit that every order has.
-pub(crate) async fn within<T>(
+/// Runs a runtime command with the standard timeout.
+pub(crate) async fn with_timeout<T>(
     node: NodeId,
     what: &str,
-    order: impl Future<Output = Result<T, ClusterError>>,
+    command: impl Future<Output = Result<T, ClusterError>>,
 ) -> Result<T, Failure> {
-    match timeout(ORDER_LIMIT, order).await {
+    match timeout(COMMAND_TIMEOUT, command).await {
         Ok(done) => Ok(done?),
         Err(_) => Err(Failure::Cluster(ClusterError::TimedOut {
             what: what.to_owned(),
             node,
-            limit: ORDER_LIMIT,
+            limit: COMMAND_TIMEOUT,
         })),
     }
 }
 
-/// Whether packets went both ways: somebody accepted, or the kernel over there refused.
+/// Whether packets passed both ways: the connection was accepted or refused.
 pub(crate) fn path_is_open(probe: &ProbeResult) -> bool {
     probe.connect_us.is_some() || probe.error.as_deref() == Some("refused")
 }
 
-/// Whether nothing came back at all.
+/// Whether the probe timed out without any response.
 pub(crate) fn path_is_cut(probe: &ProbeResult) -> bool {
     probe.connect_us.is_none() && probe.error.as_deref() == Some("timeout")
 }

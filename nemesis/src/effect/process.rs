@@ -5,18 +5,18 @@ use std::time::Duration;
 use futures_util::future::{join_all, try_join_all};
 use serde_json::json;
 
-use super::{Context, Failure, Measured, within};
+use super::{Context, Failure, Measured, with_timeout};
 use crate::cluster::NodeState;
 use crate::node::NodeId;
 
-/// A broker that is well answers within this, even on a busy machine.
-const ANSWER_LIMIT: Duration = Duration::from_secs(2);
+/// A healthy broker responds within this time, even on a busy machine.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) async fn state(context: &Context, node: NodeId) -> Result<NodeState, Failure> {
-    within(node, "state", context.cluster.state(node)).await
+    with_timeout(node, "state", context.cluster.state(node)).await
 }
 
-pub(crate) async fn runs_and_answers(context: &Context, node: NodeId) -> Measured {
+pub(crate) async fn verify_responsive(context: &Context, node: NodeId) -> Measured {
     let state = state(context, node).await?;
     if state != NodeState::Running {
         let why = match state {
@@ -31,7 +31,7 @@ pub(crate) async fn runs_and_answers(context: &Context, node: NodeId) -> Measure
     let (listener, question) = context.cluster.question();
     let to = [(node, listener)];
     let probe = &context
-        .probe(node, &to, ANSWER_LIMIT, Some(question))
+        .probe(node, &to, RESPONSE_TIMEOUT, Some(question))
         .await?[0];
     match probe.answer_us {
         Some(us) => Ok(json!({"process": "running", "answer-us": us})),
@@ -46,16 +46,16 @@ pub(crate) async fn runs_and_answers(context: &Context, node: NodeId) -> Measure
 }
 
 pub(crate) async fn start(context: &Context, node: NodeId) -> Result<(), Failure> {
-    within(node, "start", context.cluster.start(node)).await
+    with_timeout(node, "start", context.cluster.start(node)).await
 }
 
 pub(crate) async fn start_all(context: &Context, nodes: &[NodeId]) -> Result<(), Failure> {
-    // One that does not start must not keep the others down.
+    // A broker that fails to start must not keep the others down.
     let started = join_all(nodes.iter().map(|node| start(context, *node))).await;
     started.into_iter().collect()
 }
 
-pub(crate) async fn all_answer(context: &Context, nodes: &[NodeId]) -> Measured {
-    let each = nodes.iter().map(|node| runs_and_answers(context, *node));
+pub(crate) async fn verify_all_responsive(context: &Context, nodes: &[NodeId]) -> Measured {
+    let each = nodes.iter().map(|node| verify_responsive(context, *node));
     Ok(json!(try_join_all(each).await?))
 }

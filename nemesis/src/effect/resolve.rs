@@ -40,11 +40,11 @@ impl Context {
         target: &Target,
         about: &mut Map<String, Value>,
     ) -> Option<NodeId> {
-        let mut tell = |role: &str| about.insert("role".to_owned(), json!(role));
+        let mut record_role = |role: &str| about.insert("role".to_owned(), json!(role));
         let known = self.cluster.nodes();
         let node = match target {
             Target::Leader { partition } => {
-                tell("leader");
+                record_role("leader");
                 let leader = self.roles.leader(*partition).await?;
                 let name = self.roles.partition_name(*partition);
                 about.insert("partition".to_owned(), json!(name));
@@ -52,19 +52,19 @@ impl Context {
                 leader.node
             }
             Target::Follower { partition } => {
-                tell("follower");
+                record_role("follower");
                 let leader = self.roles.leader(*partition).await?;
                 let mut followers = self.roles.in_sync(*partition).await?;
                 followers.retain(|node| *node != leader.node);
                 followers.sort_unstable();
                 let name = self.roles.partition_name(*partition);
                 about.insert("partition".to_owned(), json!(name));
-                // By the fault's number, so that a replay picks alike.
+                // Chosen by the fault's id, so that a replay makes the same choice.
                 let pick = fault_id as usize % followers.len().max(1);
                 *followers.get(pick)?
             }
             Target::InSync { partition } => {
-                tell("in-sync");
+                record_role("in-sync");
                 let mut members = self.roles.in_sync(*partition).await?;
                 members.sort_unstable();
                 let name = self.roles.partition_name(*partition);
@@ -73,27 +73,27 @@ impl Context {
                 *members.get(pick)?
             }
             Target::Controller => {
-                tell("controller");
+                record_role("controller");
                 self.roles.controller().await?
             }
             Target::GroupCoordinator => {
-                tell("group-coordinator");
+                record_role("group-coordinator");
                 self.roles.group_coordinator().await?
             }
             Target::TransactionCoordinator => {
-                tell("transaction-coordinator");
+                record_role("transaction-coordinator");
                 self.roles.transaction_coordinator().await?
             }
             Target::Node { node } => {
-                tell("node");
+                record_role("node");
                 self.nth(*node)
             }
         };
         known.contains(&node).then_some(node)
     }
 
-    /// A node that the schedule names by its number, counted from 1: in our own clusters that is
-    /// its id, in somebody else's the ids are theirs.
+    /// Maps a schedule's node number, counted from 1, to a node id. They differ only in external
+    /// clusters.
     pub fn nth(&self, number: NodeId) -> NodeId {
         let nodes = self.cluster.nodes();
         let at = (number.0 as usize).checked_sub(1);

@@ -1,9 +1,9 @@
-//! Clients that crash, or stand still while others take their place.
+//! Clients that crash, or freeze while a replacement takes over.
 //!
-//! It bites when a client was stopped in the middle of an operation and its process is gone, or
-//! frozen. A frozen one is let go when a successor has done something, so that it is a zombie: what
-//! it had under way comes after that. All is over when a successor has done something and the
-//! zombie's operation has come to its end, whatever that is.
+//! The fault is active when a client was interrupted during an operation and its process is gone or
+//! frozen. A frozen client is resumed after its replacement has completed an operation, which makes
+//! it a zombie: its in-flight requests arrive late. The fault is healed when the replacement has
+//! succeeded and the zombie's operation has completed, with any outcome.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use super::definition::{Behavior, Category, Definition, InAll, Nesting, Runtimes};
 use super::{Action, ClientCrash, FaultKind, ZombieClient};
-use crate::clients::{Blow, Client, Clientele, Struck};
+use crate::clients::{Client, ClientControl, ClientFault, FaultedClient};
 use crate::cluster::NodeState;
 use crate::draw::Draw;
 use crate::effect::resolve::Resolution;
@@ -55,9 +55,9 @@ pub(super) const ZOMBIE_CLIENT: Definition = Definition {
 /// The delay from the start of an operation. Within it, a small batch is acknowledged and a large
 /// one has just been sent.
 const AFTER_MS: std::ops::RangeInclusive<u32> = 1..=30;
-/// A successor does something within this time, unless the cluster does not serve it.
-const SUCCESSOR_WITHIN: Duration = Duration::from_secs(5);
-const PAUSE: Duration = Duration::from_millis(20);
+/// A replacement completes an operation within this time, if the cluster is available.
+const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 fn draw_client(draw: &mut Draw, without_group: fn(&mut ChaCha8Rng) -> Client) -> Client {
     match draw.coordinators.contains(&Target::GroupCoordinator) {
@@ -78,10 +78,10 @@ impl Behavior for ClientCrash {
 
     async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
         resolution.record("client", self.client);
-        Some(Box::new(Strike {
+        Some(Box::new(ClientEffect {
             tag: resolution.tag.to_owned(),
             client: self.client,
-            blow: Blow::Crash,
+            fault: ClientFault::Crash,
             after_ms: self.after_ms,
         }))
     }
@@ -99,80 +99,83 @@ impl Behavior for ZombieClient {
 
     async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
         resolution.record("client", self.client);
-        Some(Box::new(Strike {
+        Some(Box::new(ClientEffect {
             tag: resolution.tag.to_owned(),
             client: self.client,
-            blow: Blow::Freeze,
+            fault: ClientFault::Freeze,
             after_ms: self.after_ms,
         }))
     }
 }
 
-struct Strike {
+struct ClientEffect {
     tag: String,
     client: Client,
-    blow: Blow,
+    fault: ClientFault,
     after_ms: u32,
 }
 
-impl Strike {
-    fn clients<'a>(&self, context: &'a Context) -> Result<&'a Arc<dyn Clientele>, Failure> {
-        let nobody = || Failure::Moot("the clients of this workload cannot be struck".to_owned());
-        context.clients.as_ref().ok_or_else(nobody)
+impl ClientEffect {
+    fn clients<'a>(&self, context: &'a Context) -> Result<&'a Arc<dyn ClientControl>, Failure> {
+        let no_clients =
+            || Failure::NoTarget("the clients of this workload cannot be struck".to_owned());
+        context.clients.as_ref().ok_or_else(no_clients)
     }
 
-    async fn struck(&self, context: &Context) -> Option<Struck> {
+    async fn struck(&self, context: &Context) -> Option<FaultedClient> {
         let clients = context.clients.as_ref()?;
         clients.struck(&self.tag).await
     }
 }
 
 #[async_trait]
-impl Effect for Strike {
+impl Effect for ClientEffect {
     fn nodes(&self) -> Vec<NodeId> {
         Vec::new()
     }
 
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         let clients = self.clients(context)?;
-        let strike = clients.strike(&self.tag, self.client, self.blow, self.after_ms);
+        let strike = clients.strike(&self.tag, self.client, self.fault, self.after_ms);
         match strike.await {
             Ok(true) => Ok(()),
             Ok(false) => {
                 let why = format!("no {} was in an operation", self.client);
-                Err(Failure::Moot(why))
+                Err(Failure::NoTarget(why))
             }
             Err(why) => Err(Failure::Measured(why)),
         }
     }
 
-    async fn bites(&self, context: &Context) -> Measured {
+    async fn verify_active(&self, context: &Context) -> Measured {
         let Some(struck) = self.struck(context).await else {
             return Err(Failure::Measured("nobody was struck".to_owned()));
         };
         let client = struck.client.to_string();
-        let process = match (self.blow, struck.state) {
-            (Blow::Crash, NodeState::Stopped { .. }) => "killed",
-            (Blow::Freeze, NodeState::Paused) => "frozen",
+        let process = match (self.fault, struck.state) {
+            (ClientFault::Crash, NodeState::Stopped { .. }) => "killed",
+            (ClientFault::Freeze, NodeState::Paused) => "frozen",
             (_, state) => return Err(Failure::Measured(format!("{client} is {state:?}"))),
         };
         if struck.answered {
-            // What it had said came late.
-            return Err(Failure::Moot(format!("{client} had just done its work")));
+            // The operation had already completed, and its result arrived late.
+            return Err(Failure::NoTarget(format!(
+                "{client} had just done its work"
+            )));
         }
         Ok(json!({"client": client, "process": process, "operation": "cut off"}))
     }
 
-    async fn undo(&self, context: &Context) -> Result<(), Failure> {
-        if self.blow == Blow::Crash {
+    async fn heal(&self, context: &Context) -> Result<(), Failure> {
+        if self.fault == ClientFault::Crash {
             return Ok(());
         }
-        let latest = Instant::now() + SUCCESSOR_WITHIN;
+        let latest = Instant::now() + REPLACEMENT_TIMEOUT;
         while let Some(struck) = self.struck(context).await
             && struck.successes == 0
             && Instant::now() < latest
         {
-            sleep(PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
         let Some(clients) = &context.clients else {
             return Ok(());
@@ -181,7 +184,7 @@ impl Effect for Strike {
         released.map_err(Failure::Measured)
     }
 
-    async fn gone(&self, context: &Context) -> Measured {
+    async fn verify_healed(&self, context: &Context) -> Measured {
         let Some(struck) = self.struck(context).await else {
             return Ok(json!({"client": "none"}));
         };
@@ -190,7 +193,7 @@ impl Effect for Strike {
             let why = format!("nothing has gone well in the place of {client} since");
             return Err(Failure::Measured(why));
         }
-        if self.blow == Blow::Freeze && !struck.answered {
+        if self.fault == ClientFault::Freeze && !struck.answered {
             let why = format!("{client} goes on, and its operation has no end yet");
             return Err(Failure::Measured(why));
         }

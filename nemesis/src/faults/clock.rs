@@ -1,7 +1,7 @@
-//! Clocks that are wrong ([`crate::clock`]).
+//! Skews a broker's wall clock ([`crate::clock`]).
 //!
-//! One bites when the node itself, asked for the time, is off by what was ordered, and, where it
-//! drifts, by more the next time; it is healed when the node tells the right time, and answers.
+//! The fault is active when the node's clock is off by the configured jump and, with a drift,
+//! further off at a later reading. It is healed when the clock is correct and the broker responds.
 
 use std::time::Duration;
 
@@ -12,9 +12,9 @@ use tokio::time::{Instant, sleep};
 use super::definition::{Behavior, Category, Definition, InAll, Nesting, Runtimes};
 use super::{Action, Clock, FaultKind};
 use crate::clock::{ClockReading, Skew};
-use crate::effect::process::runs_and_answers;
+use crate::effect::process::verify_responsive;
 use crate::effect::resolve::Resolution;
-use crate::effect::{Context, Effect, Failure, Measured, within};
+use crate::effect::{Context, Effect, Failure, Measured, with_timeout};
 use crate::node::NodeId;
 
 pub(super) const CLOCK: Definition = Definition {
@@ -43,18 +43,18 @@ pub(super) const CLOCK: Definition = Definition {
     },
 };
 
-/// Until a process has looked at its clock again, and a drift has come to something.
+/// Long enough for a process to reread its clock, and for a drift to become measurable.
 const LIMIT: Duration = Duration::from_secs(15);
-const PAUSE: Duration = Duration::from_millis(100);
-/// An answer that took longer than twice this says too little about the time.
-const WITHIN_MS: u64 = 250;
-/// A clock that is wrong as ordered is so up to this much.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// A reading with a round trip of more than twice this is too imprecise.
+const MAX_UNCERTAINTY_MS: u64 = 250;
+/// The tolerance for a skewed clock.
 const SLACK_MS: u64 = 250;
-/// One that is right is so up to this much: milliseconds are cut off here and there.
-const RIGHT_MS: u64 = 5;
-/// Drifts may be carried out in steps: a clock may be this far behind its drift.
+/// The tolerance for a correct clock, which covers rounding to milliseconds.
+const CORRECT_MS: u64 = 5;
+/// A drift may be applied in steps, so a clock may lag this far behind it.
 const STEP: Duration = Duration::from_secs(2);
-/// A drift has shown when the clock moved by this much more than two readings may be off.
+/// A drift is verified when the offset changed by this much beyond two readings' uncertainty.
 const MOVED_MS: u64 = 20;
 
 #[async_trait]
@@ -68,7 +68,7 @@ impl Behavior for Clock {
     }
 
     fn invalid_field(&self) -> Option<(&'static str, &'static str)> {
-        self.skew.mistake()
+        self.skew.invalid_field()
     }
 
     async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
@@ -86,13 +86,13 @@ struct ClockEffect {
 impl ClockEffect {
     async fn set(&self, context: &Context, skew: Skew) -> Result<(), Failure> {
         let setting = context.cluster.set_clock(self.node, skew);
-        within(self.node, "setting the clock", setting).await
+        with_timeout(self.node, "setting the clock", setting).await
     }
 
     async fn read(&self, context: &Context) -> Result<ClockReading, Failure> {
         let reading = context.cluster.read_clock(self.node);
-        let reading = within(self.node, "reading the clock", reading).await?;
-        match reading.within_ms <= WITHIN_MS {
+        let reading = with_timeout(self.node, "reading the clock", reading).await?;
+        match reading.within_ms <= MAX_UNCERTAINTY_MS {
             true => Ok(reading),
             false => Err(Failure::Measured(format!(
                 "{} took {} ms to tell the time",
@@ -102,7 +102,7 @@ impl ClockEffect {
         }
     }
 
-    /// Asks until the answer is as wanted; what was wrong with the last one, if it never is.
+    /// Reads the clock until `wanted` accepts a reading. On timeout, returns the last failure.
     async fn until(
         &self,
         context: &Context,
@@ -121,12 +121,12 @@ impl ClockEffect {
             if began.elapsed() > LIMIT {
                 return Err(failure);
             }
-            sleep(PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }
 
-/// Whether a clock is ahead by so much, as far as can be told.
+/// Whether the clock has this offset, within the tolerance and the reading's uncertainty.
 fn is_ahead(reading: &ClockReading, ahead_ms: i64, slack_ms: u64) -> bool {
     reading.ahead_ms.abs_diff(ahead_ms) <= slack_ms + reading.within_ms
 }
@@ -141,7 +141,7 @@ impl Effect for ClockEffect {
         self.set(context, self.skew).await
     }
 
-    async fn bites(&self, context: &Context) -> Measured {
+    async fn verify_active(&self, context: &Context) -> Measured {
         let drift = Skew {
             jump_ms: 0,
             ..self.skew
@@ -150,32 +150,32 @@ impl Effect for ClockEffect {
         let jumped =
             |reading: &ClockReading, after| is_ahead(reading, self.skew.ahead_ms(after), slack);
         let jumped = self.until(context, jumped).await?;
-        let mut told = json!({"ahead-ms": jumped.ahead_ms, "within-ms": jumped.within_ms});
+        let mut details = json!({"ahead-ms": jumped.ahead_ms, "within-ms": jumped.within_ms});
         if drift != Skew::NONE {
             let moved = |reading: &ClockReading, _| {
                 let by = (reading.ahead_ms - jumped.ahead_ms) * i64::from(drift.drift_ppm.signum());
                 by >= (MOVED_MS + jumped.within_ms + reading.within_ms) as i64
             };
             let moved = self.until(context, moved).await?;
-            told["then-ahead-ms"] = json!(moved.ahead_ms);
+            details["then-ahead-ms"] = json!(moved.ahead_ms);
         }
-        Ok(told)
+        Ok(details)
     }
 
-    async fn undo(&self, context: &Context) -> Result<(), Failure> {
+    async fn heal(&self, context: &Context) -> Result<(), Failure> {
         self.set(context, Skew::NONE).await
     }
 
-    async fn gone(&self, context: &Context) -> Measured {
-        let mut told = runs_and_answers(context, self.node).await?;
+    async fn verify_healed(&self, context: &Context) -> Measured {
+        let mut details = verify_responsive(context, self.node).await?;
         let reading = self.read(context).await?;
-        if !is_ahead(&reading, 0, RIGHT_MS) {
+        if !is_ahead(&reading, 0, CORRECT_MS) {
             return Err(Failure::Measured(format!(
                 "the clock of {} is still {} ms ahead",
                 self.node, reading.ahead_ms
             )));
         }
-        told["ahead-ms"] = json!(reading.ahead_ms);
-        Ok(told)
+        details["ahead-ms"] = json!(reading.ahead_ms);
+        Ok(details)
     }
 }

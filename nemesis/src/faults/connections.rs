@@ -1,8 +1,8 @@
-//! Connections to a node's ports: reset, or stranded half-open.
+//! Resets the connections to a node's listeners, or leaves them half-open.
 //!
-//! A reset bites when the process runs and connecting from another node is refused. A half-open
-//! connection is one that stood when the fault began: its packets no longer arrive, which the
-//! rules count, while new connections come about.
+//! A reset is active when the process runs but connections from another node are refused. Half-open
+//! is active when the rules have dropped packets of connections that were established before the
+//! fault, while new connections succeed.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::agent::{AgentCommand, PortsOf};
 use crate::cluster::NodeState;
 use crate::effect::process::state;
 use crate::effect::resolve::Resolution;
-use crate::effect::{Context, Effect, Failure, Measured, SILENCE, no_rule_left};
+use crate::effect::{Context, Effect, Failure, Measured, PROBE_TIMEOUT, no_rule_left};
 use crate::node::{Listener, NodeId, join};
 use crate::shape::Target;
 
@@ -56,19 +56,19 @@ pub(super) const HALF_OPEN: Definition = Definition {
 
 /// The listeners that carry records.
 const DATA_LISTENERS: [Listener; 2] = [Listener::Client, Listener::Replication];
-/// A connection in use has a packet within this time.
-const TRAFFIC_LIMIT: Duration = Duration::from_secs(4);
-const TRAFFIC_PAUSE: Duration = Duration::from_millis(50);
+/// A connection in use carries a packet within this time.
+const TRAFFIC_TIMEOUT: Duration = Duration::from_secs(4);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Silence after which the connections that were stranded may have been given up before, and those
-/// that stand now are stranded instead.
-const GIVEN_UP: Duration = Duration::from_secs(1);
+/// After this long without a packet, the blocked connections may already have been abandoned, so
+/// the current ones are blocked instead.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 fn describe(target: &Target, listeners: &[Listener]) -> String {
     format!("the port of {} of {target}", join(listeners, ", "))
 }
 
-/// Which ports of whom.
+/// The listeners of one node.
 struct Ports {
     tag: String,
     node: NodeId,
@@ -85,27 +85,27 @@ impl Ports {
         }
     }
 
-    fn order(&self, context: &Context) -> Result<PortsOf, Failure> {
+    fn command(&self, context: &Context) -> Result<PortsOf, Failure> {
         let ports = context.cluster.ports();
         Ok(PortsOf {
             tag: self.tag.clone(),
             ports: self.listeners.iter().map(|l| ports.of(*l)).collect(),
-            peers: context.everybody_but(self.node)?,
+            peers: context.peers_of(self.node)?,
         })
     }
 
-    /// How connecting to each listener from another node goes: in how long, or why not.
+    /// Connects to each listener from another node. Returns each connect time or error.
     async fn connects(&self, context: &Context) -> Result<Vec<Result<u64, String>>, Failure> {
         let nodes = context.cluster.nodes();
         let peer = nodes.into_iter().find(|node| *node != self.node);
         let peer = peer.ok_or_else(|| Failure::Measured("there is no other node".to_owned()))?;
         let to: Vec<_> = self.listeners.iter().map(|l| (self.node, *l)).collect();
-        let probes = context.probe(peer, &to, SILENCE, None).await?;
-        let went = |probe: crate::agent::ProbeResult| {
+        let probes = context.probe(peer, &to, PROBE_TIMEOUT, None).await?;
+        let results = |probe: crate::agent::ProbeResult| {
             let why = probe.error.unwrap_or_else(|| "no answer".to_owned());
             probe.connect_us.ok_or(why)
         };
-        Ok(probes.into_iter().map(went).collect())
+        Ok(probes.into_iter().map(results).collect())
     }
 
     async fn open(&self, context: &Context) -> Measured {
@@ -143,21 +143,23 @@ impl Effect for ResetEffect {
     }
 
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
-        let order = AgentCommand::Reset(self.0.order(context)?);
-        context.agent(self.0.node, &order).await.map(|_| ())
+        let command = AgentCommand::Reset(self.0.command(context)?);
+        context.agent(self.0.node, &command).await.map(|_| ())
     }
 
-    async fn bites(&self, context: &Context) -> Measured {
+    async fn verify_active(&self, context: &Context) -> Measured {
         let state = state(context, self.0.node).await?;
-        let went = self.0.connects(context).await?;
-        // A packet is answered with a reset before there is a connection, a stream after it.
-        let refused = |went: &Result<u64, String>| {
-            went.as_ref()
+        let results = self.0.connects(context).await?;
+        // nftables resets before a connection is established, and the local runtime's proxy after
+        // it.
+        let refused = |results: &Result<u64, String>| {
+            results
+                .as_ref()
                 .is_err_and(|why| why == "refused" || why == "reset")
         };
-        if state != NodeState::Running || !went.iter().all(refused) {
+        if state != NodeState::Running || !results.iter().all(refused) {
             return Err(Failure::Measured(format!(
-                "{} is {state:?}, and connecting went {went:?}",
+                "{} is {state:?}, and connecting went {results:?}",
                 self.0.node
             )));
         }
@@ -165,11 +167,11 @@ impl Effect for ResetEffect {
         Ok(json!({"process": "running", "connect": "refused", "reset-packets": packets}))
     }
 
-    async fn undo(&self, context: &Context) -> Result<(), Failure> {
-        context.heal(self.0.node, &self.0.tag).await
+    async fn heal(&self, context: &Context) -> Result<(), Failure> {
+        context.remove_rules(self.0.node, &self.0.tag).await
     }
 
-    async fn gone(&self, context: &Context) -> Measured {
+    async fn verify_healed(&self, context: &Context) -> Measured {
         no_rule_left(context, self.0.node, &self.0.tag).await?;
         Ok(json!({"rules": 0, "connect-us": self.0.open(context).await?}))
     }
@@ -200,49 +202,49 @@ impl Effect for HalfOpenEffect {
     }
 
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
-        let order = AgentCommand::Strand(self.0.order(context)?);
+        let command = AgentCommand::Strand(self.0.command(context)?);
         let began = Instant::now();
-        // Whoever was just cut off or reset needs a moment to come back.
-        while context.agent(self.0.node, &order).await?.rules.is_empty() {
-            if began.elapsed() > TRAFFIC_LIMIT {
+        // A peer that was just cut off or reset needs a moment to reconnect.
+        while context.agent(self.0.node, &command).await?.rules.is_empty() {
+            if began.elapsed() > TRAFFIC_TIMEOUT {
                 let node = self.0.node;
-                return Err(Failure::Moot(format!("{node} has no connection there")));
+                return Err(Failure::NoTarget(format!("{node} has no connection there")));
             }
-            sleep(TRAFFIC_PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
 
-    async fn bites(&self, context: &Context) -> Measured {
+    async fn verify_active(&self, context: &Context) -> Measured {
         let began = Instant::now();
-        let mut stranded = began;
+        let mut blocked_at = began;
         let mut packets = 0;
         while packets == 0 {
-            if began.elapsed() > TRAFFIC_LIMIT {
+            if began.elapsed() > TRAFFIC_TIMEOUT {
                 let why = "nothing came over the connections that stood";
                 return Err(Failure::Measured(why.to_owned()));
             }
-            if stranded.elapsed() > GIVEN_UP {
-                self.undo(context).await?;
+            if blocked_at.elapsed() > IDLE_TIMEOUT {
+                self.heal(context).await?;
                 self.apply(context).await?;
-                stranded = Instant::now();
+                blocked_at = Instant::now();
             }
             packets = context.packets(self.0.node, &self.0.tag).await?;
-            sleep(TRAFFIC_PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
-        let reply = context.agent(self.0.node, &AgentCommand::Status).await?;
-        let mine = reply.rules.iter().filter(|rule| rule.tag == self.0.tag);
+        let response = context.agent(self.0.node, &AgentCommand::Status).await?;
+        let own = response.rules.iter().filter(|rule| rule.tag == self.0.tag);
         let new = self.0.open(context).await?;
         Ok(json!({
-            "connections": mine.count(), "dropped-packets": packets, "new-connect-us": new,
+            "connections": own.count(), "dropped-packets": packets, "new-connect-us": new,
         }))
     }
 
-    async fn undo(&self, context: &Context) -> Result<(), Failure> {
-        context.heal(self.0.node, &self.0.tag).await
+    async fn heal(&self, context: &Context) -> Result<(), Failure> {
+        context.remove_rules(self.0.node, &self.0.tag).await
     }
 
-    async fn gone(&self, context: &Context) -> Measured {
+    async fn verify_healed(&self, context: &Context) -> Measured {
         no_rule_left(context, self.0.node, &self.0.tag).await?;
         Ok(json!({"rules": 0, "connect-us": self.0.open(context).await?}))
     }

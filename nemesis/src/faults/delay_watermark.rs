@@ -1,8 +1,8 @@
-//! The traffic of one port, held back: what goes to it, what comes from it, or both.
+//! Delays the inbound traffic of the replication port, its outbound traffic, or both.
 //!
-//! It bites when connecting to the port from another node takes at least the sum of both delays
-//! (a handshake crosses once each way). It is gone when no rule is left, nothing is held, and
-//! connecting takes less than half of that sum again.
+//! The fault is active when connecting from another node takes at least the sum of both delays,
+//! because a handshake crosses once in each direction. It is healed when no rule is left and
+//! connecting takes at most half of that sum.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ pub(super) const DELAY_WATERMARK: Definition = Definition {
     draw,
 };
 
-/// How long a probe waits beyond the delay: a busy machine must not look like a cut.
+/// How long a probe waits beyond the delay, so that a busy machine does not look like a cut.
 const MARGIN: Duration = Duration::from_secs(3);
 
 /// At least one of the two delays is above zero.
@@ -115,17 +115,17 @@ impl Effect for PortDelay {
     }
 
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
-        let order = AgentCommand::Delay(agent::Delay {
+        let command = AgentCommand::Delay(agent::Delay {
             tag: self.tag.clone(),
             ports: vec![context.cluster.ports().of(self.listener)],
             peers: Vec::new(),
             inbound_ms: self.inbound_ms,
             outbound_ms: self.outbound_ms,
         });
-        context.agent(self.node, &order).await.map(|_| ())
+        context.agent(self.node, &command).await.map(|_| ())
     }
 
-    async fn bites(&self, context: &Context) -> Measured {
+    async fn verify_active(&self, context: &Context) -> Measured {
         let took = self.round_trip(context).await?;
         if took < self.both() {
             return Err(Failure::Measured(format!(
@@ -134,9 +134,9 @@ impl Effect for PortDelay {
                 self.both().as_millis()
             )));
         }
-        let reply = context.agent(self.node, &AgentCommand::Status).await?;
-        let mine = reply.rules.iter().filter(|rule| rule.tag == self.tag);
-        let packets: u64 = mine.map(|rule| rule.packets).sum();
+        let response = context.agent(self.node, &AgentCommand::Status).await?;
+        let own = response.rules.iter().filter(|rule| rule.tag == self.tag);
+        let packets: u64 = own.map(|rule| rule.packets).sum();
         Ok(json!({
             "connect-us": took.as_micros() as u64,
             "expected-us": self.both().as_micros() as u64,
@@ -144,15 +144,15 @@ impl Effect for PortDelay {
         }))
     }
 
-    async fn undo(&self, context: &Context) -> Result<(), Failure> {
+    async fn heal(&self, context: &Context) -> Result<(), Failure> {
         let tag = Some(self.tag.clone());
-        let order = AgentCommand::Heal { tag };
-        context.agent(self.node, &order).await.map(|_| ())
+        let command = AgentCommand::Heal { tag };
+        context.agent(self.node, &command).await.map(|_| ())
     }
 
-    async fn gone(&self, context: &Context) -> Measured {
-        let reply = context.agent(self.node, &AgentCommand::Status).await?;
-        if let Some(rule) = reply.rules.iter().find(|rule| rule.tag == self.tag) {
+    async fn verify_healed(&self, context: &Context) -> Measured {
+        let response = context.agent(self.node, &AgentCommand::Status).await?;
+        if let Some(rule) = response.rules.iter().find(|rule| rule.tag == self.tag) {
             let why = format!("{} still has the rule `{}`", self.node, rule.what);
             return Err(Failure::Measured(why));
         }
@@ -165,7 +165,7 @@ impl Effect for PortDelay {
         }
         Ok(json!({
             "rules": 0,
-            "held": reply.held,
+            "held": response.held,
             "connect-us": took.as_micros() as u64,
         }))
     }

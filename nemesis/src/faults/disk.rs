@@ -13,9 +13,9 @@ use tokio::time::{Instant, sleep};
 use super::definition::{Behavior, Category, Definition, InAll, Nesting, Runtimes};
 use super::{Action, BitFlip, DiskFull, FaultKind, ReadError, SlowDisk, SyncError, Truncation};
 use crate::cluster::{DiskOrder, DiskReport, NodeState};
-use crate::effect::process::{runs_and_answers, start, state};
+use crate::effect::process::{start, state, verify_responsive};
 use crate::effect::resolve::Resolution;
-use crate::effect::{Context, Effect, Failure, Measured, within};
+use crate::effect::{Context, Effect, Failure, Measured, with_timeout};
 use crate::node::NodeId;
 
 pub(super) const DISK_FULL: Definition = Definition {
@@ -82,23 +82,23 @@ pub(super) const TRUNCATION: Definition = Definition {
 };
 
 /// A broker syncs something within this time.
-const SYNC_LIMIT: Duration = Duration::from_secs(8);
-const SYNC_PAUSE: Duration = Duration::from_millis(50);
+const SYNC_TIMEOUT: Duration = Duration::from_secs(8);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(super) async fn report(context: &Context, node: NodeId) -> Result<Option<DiskReport>, Failure> {
-    within(node, "the disk's report", context.cluster.disk_report(node)).await
+    with_timeout(node, "the disk's report", context.cluster.disk_report(node)).await
 }
 
-async fn order(context: &Context, node: NodeId, order: DiskOrder) -> Result<(), Failure> {
-    within(
+async fn command(context: &Context, node: NodeId, command: DiskOrder) -> Result<(), Failure> {
+    with_timeout(
         node,
         "an order to the disk",
-        context.cluster.disk(node, order),
+        context.cluster.disk(node, command),
     )
     .await
 }
 
-/// Waits until the disk reports what is wanted; what it reported last, and whether that was it.
+/// Polls the disk until `wanted` accepts its report. Returns the last report, and whether it did.
 async fn until(
     context: &Context,
     node: NodeId,
@@ -107,11 +107,11 @@ async fn until(
     let began = Instant::now();
     loop {
         let disk = report(context, node).await?.unwrap_or_default();
-        let so = wanted(&disk);
-        if so || began.elapsed() > SYNC_LIMIT {
-            return Ok((disk, so));
+        let reached = wanted(&disk);
+        if reached || began.elapsed() > SYNC_TIMEOUT {
+            return Ok((disk, reached));
         }
-        sleep(SYNC_PAUSE).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -143,10 +143,10 @@ impl Effect for DiskFullEffect {
 
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         let full = context.cluster.disk(self.node, DiskOrder::Full(true));
-        within(self.node, "fill the disk", full).await
+        with_timeout(self.node, "fill the disk", full).await
     }
 
-    async fn bites(&self, context: &Context) -> Measured {
+    async fn verify_active(&self, context: &Context) -> Measured {
         let room = report(context, self.node)
             .await?
             .map_or(u64::MAX, |disk| disk.room);
@@ -156,17 +156,17 @@ impl Effect for DiskFullEffect {
         }
     }
 
-    async fn undo(&self, context: &Context) -> Result<(), Failure> {
+    async fn heal(&self, context: &Context) -> Result<(), Failure> {
         let empty = context.cluster.disk(self.node, DiskOrder::Full(false));
-        within(self.node, "empty the disk", empty).await
+        with_timeout(self.node, "empty the disk", empty).await
     }
 
-    async fn gone(&self, context: &Context) -> Measured {
+    async fn verify_healed(&self, context: &Context) -> Measured {
         if !context.cluster.outlives_full_disk() {
-            // Asked each time: it may have been about to end when there was room again.
+            // Retried each time: the broker may have been about to exit when space was freed.
             start(context, self.node).await?;
         }
-        runs_and_answers(context, self.node).await
+        verify_responsive(context, self.node).await
     }
 }
 
@@ -202,25 +202,25 @@ impl Effect for SyncErrorEffect {
 
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         let fail = context.cluster.disk(self.node, DiskOrder::FailSync(true));
-        within(self.node, "fail a sync", fail).await
+        with_timeout(self.node, "fail a sync", fail).await
     }
 
-    async fn bites(&self, context: &Context) -> Measured {
+    async fn verify_active(&self, context: &Context) -> Measured {
         let began = Instant::now();
-        while began.elapsed() < SYNC_LIMIT {
+        while began.elapsed() < SYNC_TIMEOUT {
             if matches!(state(context, self.node).await?, NodeState::Stopped { .. }) {
                 let after = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
                 return Ok(json!({"process": "stopped itself", "after-ms": after}));
             }
-            sleep(SYNC_PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
         let waits = report(context, self.node).await?;
         match waits.is_some_and(|disk| disk.sync_will_fail) {
-            // One that is cut off from the controller may have nothing to sync.
-            true => Err(Failure::Moot(format!(
+            // A broker that is cut off from the controller may have nothing to sync.
+            true => Err(Failure::NoTarget(format!(
                 "{} synced nothing within {} s",
                 self.node,
-                SYNC_LIMIT.as_secs()
+                SYNC_TIMEOUT.as_secs()
             ))),
             false => Err(Failure::Measured(format!(
                 "{} goes on after a sync that failed",
@@ -229,14 +229,14 @@ impl Effect for SyncErrorEffect {
         }
     }
 
-    async fn undo(&self, context: &Context) -> Result<(), Failure> {
+    async fn heal(&self, context: &Context) -> Result<(), Failure> {
         let spare = context.cluster.disk(self.node, DiskOrder::FailSync(false));
-        within(self.node, "spare the syncs", spare).await?;
+        with_timeout(self.node, "spare the syncs", spare).await?;
         start(context, self.node).await
     }
 
-    async fn gone(&self, context: &Context) -> Measured {
-        runs_and_answers(context, self.node).await
+    async fn verify_healed(&self, context: &Context) -> Measured {
+        verify_responsive(context, self.node).await
     }
 }
 
@@ -265,8 +265,8 @@ struct SlowDiskEffect {
 
 impl SlowDiskEffect {
     async fn set(&self, context: &Context, sync: Duration) -> Result<(), Failure> {
-        let order = context.cluster.disk(self.node, DiskOrder::Slow(sync));
-        within(self.node, "slow the disk", order).await
+        let command = context.cluster.disk(self.node, DiskOrder::Slow(sync));
+        with_timeout(self.node, "slow the disk", command).await
     }
 }
 
@@ -280,39 +280,39 @@ impl Effect for SlowDiskEffect {
         self.set(context, self.sync).await
     }
 
-    async fn bites(&self, context: &Context) -> Measured {
+    async fn verify_active(&self, context: &Context) -> Measured {
         let sync_ms = u64::try_from(self.sync.as_millis()).unwrap_or(u64::MAX);
         let Some(before) = report(context, self.node)
             .await?
             .filter(|disk| disk.syncs > 0)
         else {
-            // A simulated disk does not count; it is taken at its word.
+            // A simulated disk does not count its syncs, so the delay is assumed.
             return Ok(json!({"sync-ms": sync_ms}));
         };
         let long =
             |disk: &DiskReport| disk.syncs > before.syncs && disk.last_sync_us >= sync_ms * 1_000;
-        let (disk, so) = until(context, self.node, long).await?;
-        match (so, disk.syncs > before.syncs) {
+        let (disk, reached) = until(context, self.node, long).await?;
+        match (reached, disk.syncs > before.syncs) {
             (true, _) => Ok(json!({"sync-us": disk.last_sync_us, "at-least-ms": sync_ms})),
             (false, true) => Err(Failure::Measured(format!("{disk:?}"))),
-            (false, false) => Err(nothing(self.node, "synced")),
+            (false, false) => Err(no_io(self.node, "synced")),
         }
     }
 
-    async fn undo(&self, context: &Context) -> Result<(), Failure> {
+    async fn heal(&self, context: &Context) -> Result<(), Failure> {
         self.set(context, Duration::ZERO).await
     }
 
-    async fn gone(&self, context: &Context) -> Measured {
-        runs_and_answers(context, self.node).await
+    async fn verify_healed(&self, context: &Context) -> Measured {
+        verify_responsive(context, self.node).await
     }
 }
 
-/// There was nothing to be hit.
-fn nothing(node: NodeId, done: &str) -> Failure {
-    Failure::Moot(format!(
+/// The broker did no I/O that the fault could affect.
+fn no_io(node: NodeId, done: &str) -> Failure {
+    Failure::NoTarget(format!(
         "{node} {done} nothing within {} s",
-        SYNC_LIMIT.as_secs()
+        SYNC_TIMEOUT.as_secs()
     ))
 }
 
@@ -343,25 +343,25 @@ impl Effect for ReadErrorEffect {
     }
 
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
-        order(context, self.node, DiskOrder::FailReads(true)).await
+        command(context, self.node, DiskOrder::FailReads(true)).await
     }
 
-    async fn bites(&self, context: &Context) -> Measured {
-        let (disk, so) = until(context, self.node, |disk| disk.failed_reads > 0).await?;
-        match so {
+    async fn verify_active(&self, context: &Context) -> Measured {
+        let (disk, reached) = until(context, self.node, |disk| disk.failed_reads > 0).await?;
+        match reached {
             true => Ok(json!({"failed-reads": disk.failed_reads})),
-            false => Err(nothing(self.node, "read")),
+            false => Err(no_io(self.node, "read")),
         }
     }
 
-    async fn undo(&self, context: &Context) -> Result<(), Failure> {
-        order(context, self.node, DiskOrder::FailReads(false)).await?;
-        // One that ended because it could not read begins again.
+    async fn heal(&self, context: &Context) -> Result<(), Failure> {
+        command(context, self.node, DiskOrder::FailReads(false)).await?;
+        // Restarts a broker that exited because of the read errors.
         start(context, self.node).await
     }
 
-    async fn gone(&self, context: &Context) -> Measured {
-        runs_and_answers(context, self.node).await
+    async fn verify_healed(&self, context: &Context) -> Measured {
+        verify_responsive(context, self.node).await
     }
 }
 
@@ -392,23 +392,23 @@ impl Effect for BitFlipEffect {
     }
 
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
-        order(context, self.node, DiskOrder::FlipBit).await
+        command(context, self.node, DiskOrder::FlipBit).await
     }
 
-    async fn bites(&self, context: &Context) -> Measured {
+    async fn verify_active(&self, context: &Context) -> Measured {
         let flipped = report(context, self.node)
             .await?
             .and_then(|disk| disk.flipped);
         Ok(json!({"flipped": flipped}))
     }
 
-    /// What rotted stays so; the broker has to notice, and mend it if it can.
-    async fn undo(&self, _: &Context) -> Result<(), Failure> {
+    /// The corruption stays. The broker must detect it, and repair it if it can.
+    async fn heal(&self, _: &Context) -> Result<(), Failure> {
         Ok(())
     }
 
-    async fn gone(&self, context: &Context) -> Measured {
-        runs_and_answers(context, self.node).await
+    async fn verify_healed(&self, context: &Context) -> Measured {
+        verify_responsive(context, self.node).await
     }
 }
 
@@ -443,11 +443,11 @@ impl Effect for TruncationEffect {
     }
 
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
-        within(self.node, "kill", context.cluster.kill(self.node)).await?;
-        order(context, self.node, DiskOrder::CutTail).await
+        with_timeout(self.node, "kill", context.cluster.kill(self.node)).await?;
+        command(context, self.node, DiskOrder::CutTail).await
     }
 
-    async fn bites(&self, context: &Context) -> Measured {
+    async fn verify_active(&self, context: &Context) -> Measured {
         let state = state(context, self.node).await?;
         if !matches!(state, NodeState::Stopped { .. }) {
             return Err(Failure::Measured(format!("{} is {state:?}", self.node)));
@@ -456,11 +456,11 @@ impl Effect for TruncationEffect {
         Ok(json!({"process": "gone", "cut": cut}))
     }
 
-    async fn undo(&self, context: &Context) -> Result<(), Failure> {
+    async fn heal(&self, context: &Context) -> Result<(), Failure> {
         start(context, self.node).await
     }
 
-    async fn gone(&self, context: &Context) -> Measured {
-        runs_and_answers(context, self.node).await
+    async fn verify_healed(&self, context: &Context) -> Measured {
+        verify_responsive(context, self.node).await
     }
 }

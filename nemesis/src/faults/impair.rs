@@ -1,8 +1,8 @@
-//! A node's link made bad: latency, reordering, loss, a rate.
+//! Impairs a node's link with latency, reordering, packet loss or a bandwidth limit.
 //!
-//! What bites is measured from another node by many connections at once (each shows how long one
-//! packet took there and back), by the line's own counts, and for a rate by sending so many bytes
-//! that the rate has to show. It is gone when no rule is left and the same measurement is quick.
+//! The effect is verified from another node: by the round-trip times of many concurrent
+//! connections, by the packet queue's counters, or for a bandwidth limit by a timed transfer. The
+//! fault is healed when no rule is left and the same measurement is fast again.
 
 use std::time::Duration;
 
@@ -95,56 +95,56 @@ pub(super) const TRICKLE: Definition = Definition {
 const LATENCIES_MS: [u32; 4] = [20, 50, 100, 150];
 /// Bandwidth limits, all below the throughput of the default workload.
 const RATES_KIB: [u32; 4] = [64, 256, 1_024, 4_096];
-/// Connections of one measurement.
+/// The number of connections in one measurement.
 const CONNECTIONS: usize = 40;
-/// A lost packet is sent again after one second; twice is rare.
-const WITHIN: Duration = Duration::from_secs(4);
-/// Nothing of ours is held up for longer on a link that is well, even on a busy machine.
+/// A lost SYN is retransmitted after one second, and is rarely lost twice.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
+/// No connect takes longer on a healthy link, even on a busy machine.
 const QUICK_US: u64 = 700_000;
-/// A flood takes so long at the rate that is asked for, and several times as long is waited for it.
+/// The duration of the timed transfer at the configured rate. Its timeout is ten times this.
 const FLOOD_MS: u64 = 600;
-/// No flood is less: it is several packets, of which the first passes at once.
-const FLOOD_BYTES_LEAST: u64 = 6 << 10;
+/// A transfer must span several packets, because the first passes immediately.
+const MIN_FLOOD_BYTES: u64 = 6 << 10;
 
-/// What is wrong with a node's link. Percentages and rates hold for each direction.
+/// An impairment of a node's link. Percentages and rates apply to each direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "link", rename_all = "kebab-case")]
 pub enum Impairment {
-    /// Packets take longer; their order stays.
+    /// Packets are delayed but stay in order.
     Latency {
-        /// Every packet, in milliseconds.
+        /// The delay of every packet, in milliseconds.
         #[serde(rename = "delay-ms")]
         delay_ms: u32,
-        /// Up to so much more, drawn for each packet, in milliseconds.
+        /// The maximum additional delay, drawn for each packet, in milliseconds.
         #[serde(rename = "jitter-ms")]
         jitter_ms: u32,
     },
-    /// Some packets wait, and later ones overtake them.
+    /// Some packets are delayed, and later ones overtake them.
     Reorder {
-        /// How many of a hundred.
+        /// The percentage of packets to delay.
         percent: u32,
-        /// How long they wait, in milliseconds.
+        /// Their delay, in milliseconds.
         #[serde(rename = "delay-ms")]
         delay_ms: u32,
     },
     /// Some packets are lost.
     Loss {
-        /// How many of a hundred.
+        /// The percentage of packets to drop.
         percent: u32,
     },
-    /// So many bytes a second pass.
+    /// The bandwidth is limited.
     Rate {
-        /// KiB a second.
+        /// The limit, in KiB per second.
         #[serde(rename = "kib-per-second")]
         kib_per_second: u32,
     },
 }
 
-/// A rate up to this, in KiB a second, is a trickle.
+/// A limit up to this, in KiB per second, counts as `trickle` rather than `bandwidth`.
 pub const TRICKLE_KIB: u32 = 8;
 
 impl Impairment {
-    /// Its kind of fault.
+    /// Returns the fault kind.
     #[must_use]
     pub fn kind(self) -> FaultKind {
         match self {
@@ -231,13 +231,13 @@ impl Link {
         peer.ok_or_else(|| Failure::Measured("there is no other node".to_owned()))
     }
 
-    /// How long each of many connections took, in microseconds; what did not come about counts
-    /// as the whole time waited for it.
+    /// Returns the sorted times of many connects, in microseconds. A failed one counts as the
+    /// timeout.
     async fn connects(&self, context: &Context) -> Result<Vec<u64>, Failure> {
         let to = [(self.node, Listener::Replication); CONNECTIONS];
         let peer = self.peer(context)?;
-        let probes = context.probe(peer, &to, WITHIN, None).await?;
-        let whole = WITHIN.as_micros() as u64;
+        let probes = context.probe(peer, &to, CONNECT_TIMEOUT, None).await?;
+        let whole = CONNECT_TIMEOUT.as_micros() as u64;
         let mut took: Vec<u64> = probes
             .iter()
             .map(|probe| probe.connect_us.unwrap_or(whole))
@@ -246,19 +246,19 @@ impl Link {
         Ok(took)
     }
 
-    /// Bytes a second that get through to the node; no more than that when they did not all get
-    /// through in the time that they had (the link is the brokers' as well, and they fill it).
+    /// Measures the throughput to the node in bytes per second. The result is an upper bound if the
+    /// transfer times out, which can happen because the brokers also fill the link.
     async fn rate(&self, context: &Context, kib: u32) -> Result<u64, Failure> {
-        let bytes = (u64::from(kib) * 1024 * FLOOD_MS / 1_000).max(FLOOD_BYTES_LEAST);
+        let bytes = (u64::from(kib) * 1024 * FLOOD_MS / 1_000).max(MIN_FLOOD_BYTES);
         let ip = context.cluster.address(self.node)?;
         let port = context.cluster.ports().of(Listener::Replication);
-        let order = AgentCommand::Flood(Flood {
+        let command = AgentCommand::Flood(Flood {
             to: std::net::SocketAddrV4::new(ip, port),
             bytes: bytes as u32,
             timeout_ms: 10 * FLOOD_MS as u32,
         });
-        let reply = context.agent(self.peer(context)?, &order).await?;
-        let probe = reply.probes.first();
+        let response = context.agent(self.peer(context)?, &command).await?;
+        let probe = response.probes.first();
         let whole = 10 * FLOOD_MS * 1_000;
         match probe {
             Some(probe) if probe.answer_us.is_some() || probe.is_too_late() => {
@@ -273,11 +273,11 @@ impl Link {
         }
     }
 
-    /// (lost, overtaken) as the node's lines count.
+    /// Returns the numbers of lost and of overtaken packets in the node's queues.
     async fn counts(&self, context: &Context) -> Result<(u64, u64), Failure> {
-        let reply = context.agent(self.node, &AgentCommand::Status).await?;
-        let mine = reply.lines.iter().filter(|line| line.tag == self.tag);
-        Ok(mine.fold((0, 0), |sum, line| {
+        let response = context.agent(self.node, &AgentCommand::Status).await?;
+        let own = response.lines.iter().filter(|line| line.tag == self.tag);
+        Ok(own.fold((0, 0), |sum, line| {
             (sum.0 + line.lost, sum.1 + line.overtaken)
         }))
     }
@@ -296,21 +296,21 @@ impl Effect for Link {
 
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         let ports = context.cluster.ports();
-        let order = AgentCommand::Impair(agent::Impair {
+        let command = AgentCommand::Impair(agent::Impair {
             tag: self.tag.clone(),
-            peers: context.everybody_but(self.node)?,
-            // Health is asked over it, by the nemesis itself.
+            peers: context.peers_of(self.node)?,
+            // The nemesis's own health checks use this port.
             spare: vec![ports.of(Listener::Admin)],
             manner: self.manner(),
         });
-        context.agent(self.node, &order).await.map(|_| ())
+        context.agent(self.node, &command).await.map(|_| ())
     }
 
-    async fn bites(&self, context: &Context) -> Measured {
+    async fn verify_active(&self, context: &Context) -> Measured {
         if let Impairment::Rate { kib_per_second } = self.impairment {
             let rate = self.rate(context, kib_per_second).await?;
             let most = u64::from(kib_per_second) * 1024;
-            // What the socket's buffers take is not on the link yet.
+            // The margin allows for bytes that are still in socket buffers.
             return match rate <= most * 3 / 2 {
                 true => Ok(json!({"bytes-per-second": rate, "at-most": most})),
                 false => Err(Failure::Measured(format!(
@@ -321,7 +321,7 @@ impl Effect for Link {
         let took = self.connects(context).await?;
         let (lost, overtaken) = self.counts(context).await?;
         let (least, most) = (took[0], took[took.len() - 1]);
-        let (bites, expected) = match self.impairment {
+        let (active, expected) = match self.impairment {
             Impairment::Latency { delay_ms, .. } => {
                 let both = 2_000 * u64::from(delay_ms);
                 (least >= both, format!("none took less than {both} us"))
@@ -334,20 +334,22 @@ impl Effect for Link {
             Impairment::Loss { .. } => (lost > 0, "some packets were lost".to_owned()),
             Impairment::Rate { .. } => unreachable!("a rate is measured above"),
         };
-        let mut told = summary(&took);
-        told["lost"] = json!(lost);
-        told["overtaken"] = json!(overtaken);
-        match bites {
-            true => Ok(told),
-            false => Err(Failure::Measured(format!("not so that {expected}: {told}"))),
+        let mut details = summary(&took);
+        details["lost"] = json!(lost);
+        details["overtaken"] = json!(overtaken);
+        match active {
+            true => Ok(details),
+            false => Err(Failure::Measured(format!(
+                "not so that {expected}: {details}"
+            ))),
         }
     }
 
-    async fn undo(&self, context: &Context) -> Result<(), Failure> {
-        context.heal(self.node, &self.tag).await
+    async fn heal(&self, context: &Context) -> Result<(), Failure> {
+        context.remove_rules(self.node, &self.tag).await
     }
 
-    async fn gone(&self, context: &Context) -> Measured {
+    async fn verify_healed(&self, context: &Context) -> Measured {
         no_rule_left(context, self.node, &self.tag).await?;
         if let Impairment::Rate { kib_per_second } = self.impairment {
             let rate = self.rate(context, kib_per_second).await?;

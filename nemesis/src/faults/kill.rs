@@ -12,9 +12,9 @@ use super::definition::{Behavior, Category, Definition, InAll, Nesting, Runtimes
 use super::{Action, FaultKind, Kill, KillFollowers};
 use crate::cluster::{NodeState, ProcessCommand};
 use crate::draw::Role;
-use crate::effect::process::{runs_and_answers, state};
+use crate::effect::process::{state, verify_responsive};
 use crate::effect::resolve::Resolution;
-use crate::effect::{Context, Effect, Failure, Measured, SILENCE, within};
+use crate::effect::{Context, Effect, Failure, Measured, PROBE_TIMEOUT, with_timeout};
 use crate::node::{Listener, NodeId};
 
 pub(super) const KILL: Definition = Definition {
@@ -76,17 +76,17 @@ impl Effect for KillEffect {
     }
 
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
-        within(self.node, "kill", context.cluster.kill(self.node)).await
+        with_timeout(self.node, "kill", context.cluster.kill(self.node)).await
     }
 
-    async fn bites(&self, context: &Context) -> Measured {
+    async fn verify_active(&self, context: &Context) -> Measured {
         let state = state(context, self.node).await?;
         if !matches!(state, NodeState::Stopped { .. }) {
             return Err(Failure::Measured(format!("{} is {state:?}", self.node)));
         }
         // From the node itself: whatever the network does, its own kernel answers.
         let to = [(self.node, Listener::Client)];
-        let probe = &context.probe(self.node, &to, SILENCE, None).await?[0];
+        let probe = &context.probe(self.node, &to, PROBE_TIMEOUT, None).await?[0];
         match &probe.error {
             Some(error) if probe.connect_us.is_none() => {
                 Ok(json!({"process": "gone", "client-port": error}))
@@ -98,12 +98,12 @@ impl Effect for KillEffect {
         }
     }
 
-    async fn undo(&self, context: &Context) -> Result<(), Failure> {
-        within(self.node, "start", context.cluster.start(self.node)).await
+    async fn heal(&self, context: &Context) -> Result<(), Failure> {
+        with_timeout(self.node, "start", context.cluster.start(self.node)).await
     }
 
-    async fn gone(&self, context: &Context) -> Measured {
-        runs_and_answers(context, self.node).await
+    async fn verify_healed(&self, context: &Context) -> Measured {
+        verify_responsive(context, self.node).await
     }
 }
 
@@ -161,25 +161,25 @@ impl Effect for KillAllEffect {
         try_join_all(killed).await.map(|_| ())
     }
 
-    async fn bites(&self, context: &Context) -> Measured {
+    async fn verify_active(&self, context: &Context) -> Measured {
         let seen = self
             .each()
-            .map(|kill| async move { kill.bites(context).await });
+            .map(|kill| async move { kill.verify_active(context).await });
         Ok(json!({"killed": self.nodes, "each": try_join_all(seen).await?}))
     }
 
-    async fn undo(&self, context: &Context) -> Result<(), Failure> {
-        // One that does not start must not keep the others down.
+    async fn heal(&self, context: &Context) -> Result<(), Failure> {
+        // A broker that fails to start must not keep the others down.
         let started = self
             .each()
-            .map(|kill| async move { kill.undo(context).await });
+            .map(|kill| async move { kill.heal(context).await });
         join_all(started).await.into_iter().collect()
     }
 
-    async fn gone(&self, context: &Context) -> Measured {
+    async fn verify_healed(&self, context: &Context) -> Measured {
         let seen = self
             .each()
-            .map(|kill| async move { kill.gone(context).await });
+            .map(|kill| async move { kill.verify_healed(context).await });
         Ok(json!({"each": try_join_all(seen).await?}))
     }
 }

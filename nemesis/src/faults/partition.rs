@@ -225,7 +225,7 @@ impl Behavior for Partition {
     async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
         let cluster = &resolution.context.cluster;
         let all = cluster.nodes();
-        let links = self.shape.deaf(&all, resolution.target);
+        let links = self.shape.cut_links(&all, resolution.target);
         resolution.targets = targets(&self.shape, resolution.target, &all);
         resolution.record("shape", self.shape.name());
         resolution.record("spares", &self.spares);

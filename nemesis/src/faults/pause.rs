@@ -10,9 +10,9 @@ use super::definition::{Behavior, Category, Definition, InAll, Nesting, Runtimes
 use super::{Action, FaultKind, Pause};
 use crate::cluster::{NodeState, ProcessCommand};
 use crate::draw::Role;
-use crate::effect::process::{runs_and_answers, state};
+use crate::effect::process::{state, verify_responsive};
 use crate::effect::resolve::Resolution;
-use crate::effect::{Context, Effect, Failure, Measured, SILENCE, within};
+use crate::effect::{Context, Effect, Failure, Measured, PROBE_TIMEOUT, with_timeout};
 use crate::node::NodeId;
 
 pub(super) const PAUSE: Definition = Definition {
@@ -64,10 +64,10 @@ impl Effect for PauseEffect {
     }
 
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
-        within(self.node, "pause", context.cluster.pause(self.node)).await
+        with_timeout(self.node, "pause", context.cluster.pause(self.node)).await
     }
 
-    async fn bites(&self, context: &Context) -> Measured {
+    async fn verify_active(&self, context: &Context) -> Measured {
         let state = state(context, self.node).await?;
         if state != NodeState::Paused {
             return Err(Failure::Measured(format!("{} is {state:?}", self.node)));
@@ -75,7 +75,7 @@ impl Effect for PauseEffect {
         let (listener, question) = context.cluster.question();
         let to = [(self.node, listener)];
         let probe = &context
-            .probe(self.node, &to, SILENCE, Some(question))
+            .probe(self.node, &to, PROBE_TIMEOUT, Some(question))
             .await?[0];
         if let Some(us) = probe.answer_us {
             let why = format!("{} answered in {us} us while paused", self.node);
@@ -88,11 +88,11 @@ impl Effect for PauseEffect {
         }))
     }
 
-    async fn undo(&self, context: &Context) -> Result<(), Failure> {
-        within(self.node, "resume", context.cluster.resume(self.node)).await
+    async fn heal(&self, context: &Context) -> Result<(), Failure> {
+        with_timeout(self.node, "resume", context.cluster.resume(self.node)).await
     }
 
-    async fn gone(&self, context: &Context) -> Measured {
-        runs_and_answers(context, self.node).await
+    async fn verify_healed(&self, context: &Context) -> Measured {
+        verify_responsive(context, self.node).await
     }
 }

@@ -11,9 +11,9 @@ use super::definition::{Behavior, Category, Definition, InAll, Nesting, Runtimes
 use super::disk::report;
 use super::{Action, Blackout, FaultKind, PowerLoss};
 use crate::cluster::{DiskOrder, NodeState};
-use crate::effect::process::{all_answer, start_all, state};
+use crate::effect::process::{start_all, state, verify_all_responsive};
 use crate::effect::resolve::Resolution;
-use crate::effect::{Context, Effect, Failure, Measured, SILENCE, within};
+use crate::effect::{Context, Effect, Failure, Measured, PROBE_TIMEOUT, with_timeout};
 use crate::node::{Listener, NodeId, join};
 
 pub(super) const LOSE_UNSYNCED: Definition = Definition {
@@ -112,28 +112,30 @@ impl Effect for PowerLossEffect {
     }
 
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
-        let order = DiskOrder::LosePower { torn: self.torn };
+        let command = DiskOrder::LosePower { torn: self.torn };
         for node in &self.nodes {
-            within(*node, "power loss", context.cluster.disk(*node, order)).await?;
+            with_timeout(*node, "power loss", context.cluster.disk(*node, command)).await?;
         }
         Ok(())
     }
 
-    async fn bites(&self, context: &Context) -> Measured {
+    async fn verify_active(&self, context: &Context) -> Measured {
         for node in &self.nodes {
             let state = state(context, *node).await?;
             if !matches!(state, NodeState::Stopped { .. }) {
                 return Err(Failure::Measured(format!("{node} is {state:?}")));
             }
-            let reach = context.cluster.reach(*node, Listener::Client, SILENCE);
-            if within(*node, "reach", reach).await?.is_some() {
+            let reach = context
+                .cluster
+                .reach(*node, Listener::Client, PROBE_TIMEOUT);
+            if with_timeout(*node, "reach", reach).await?.is_some() {
                 return Err(Failure::Measured(format!("{node} accepts connections")));
             }
         }
-        let mut told = json!({"process": "gone", "torn": self.torn});
+        let mut details = json!({"process": "gone", "torn": self.torn});
         for node in &self.nodes {
             if let Some(report) = report(context, *node).await? {
-                told[node.to_string()] = json!({
+                details[node.to_string()] = json!({
                     "lost-writes": report.lost_writes,
                     "lost-bytes": report.lost_bytes,
                     "kept-bytes": report.kept_bytes,
@@ -141,14 +143,14 @@ impl Effect for PowerLossEffect {
                 });
             }
         }
-        Ok(told)
+        Ok(details)
     }
 
-    async fn undo(&self, context: &Context) -> Result<(), Failure> {
+    async fn heal(&self, context: &Context) -> Result<(), Failure> {
         start_all(context, &self.nodes).await
     }
 
-    async fn gone(&self, context: &Context) -> Measured {
-        all_answer(context, &self.nodes).await
+    async fn verify_healed(&self, context: &Context) -> Measured {
+        verify_all_responsive(context, &self.nodes).await
     }
 }

@@ -1,7 +1,7 @@
-//! Processors and memory taken beside a broker.
+//! CPU and memory pressure next to a broker.
 //!
-//! It bites when the agent holds what it was told to take, and (for processors) a busy thread
-//! there takes at least half as long again as it needs. It is gone when nothing is held.
+//! The fault is active when the agent holds the requested memory and, for CPU pressure, a busy
+//! thread takes at least 1.5 times its CPU time. It is healed when the agent holds nothing.
 
 use std::time::Duration;
 
@@ -45,11 +45,11 @@ pub(super) const MEMORY: Definition = Definition {
     ..CPU
 };
 
-/// Memory is written to once before it is there.
-const TAKEN_LIMIT: Duration = Duration::from_secs(15);
-const PAUSE: Duration = Duration::from_millis(50);
-/// In thousandths: what a busy thread takes, of what it needs.
-const STRETCH_LEAST: u64 = 1_500;
+/// Memory counts only after it has been written once, which takes time.
+const ALLOCATION_TIMEOUT: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// A busy thread's elapsed time divided by its CPU time, in thousandths.
+const MIN_STRETCH: u64 = 1_500;
 
 #[async_trait]
 impl Behavior for Pressure {
@@ -87,9 +87,9 @@ struct PressureEffect {
 
 impl PressureEffect {
     async fn strain(&self, context: &Context) -> Result<agent::Strain, Failure> {
-        let reply = context.agent(self.node, &AgentCommand::Strain).await?;
+        let response = context.agent(self.node, &AgentCommand::Strain).await?;
         let none = || Failure::Measured(format!("the agent of {} measures nothing", self.node));
-        reply.strain.ok_or_else(none)
+        response.strain.ok_or_else(none)
     }
 }
 
@@ -100,35 +100,35 @@ impl Effect for PressureEffect {
     }
 
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
-        let order = AgentCommand::Press(agent::Press {
+        let command = AgentCommand::Press(agent::Press {
             tag: self.tag.clone(),
             threads_per_cpu: self.threads_per_cpu,
             mib: self.mib,
         });
-        context.agent(self.node, &order).await.map(|_| ())
+        context.agent(self.node, &command).await.map(|_| ())
     }
 
-    async fn bites(&self, context: &Context) -> Measured {
+    async fn verify_active(&self, context: &Context) -> Measured {
         let began = Instant::now();
         loop {
             let strain = self.strain(context).await?;
-            let busy = self.threads_per_cpu == 0
-                || (strain.threads > 0 && strain.stretch >= STRETCH_LEAST);
+            let busy =
+                self.threads_per_cpu == 0 || (strain.threads > 0 && strain.stretch >= MIN_STRETCH);
             if busy && strain.mib >= u64::from(self.mib) {
                 return Ok(json!(strain));
             }
-            if began.elapsed() > TAKEN_LIMIT {
+            if began.elapsed() > ALLOCATION_TIMEOUT {
                 return Err(Failure::Measured(format!("{strain:?}")));
             }
-            sleep(PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    async fn undo(&self, context: &Context) -> Result<(), Failure> {
-        context.heal(self.node, &self.tag).await
+    async fn heal(&self, context: &Context) -> Result<(), Failure> {
+        context.remove_rules(self.node, &self.tag).await
     }
 
-    async fn gone(&self, context: &Context) -> Measured {
+    async fn verify_healed(&self, context: &Context) -> Measured {
         let strain = self.strain(context).await?;
         match (strain.threads, strain.mib) {
             (0, 0) => Ok(json!(strain)),

@@ -1,6 +1,7 @@
-//! Processes that end and begin: in good order, one after the other, each new leader in turn.
+//! Restarts of brokers: a graceful shutdown, a rolling restart, and killing each new leader in
+//! turn.
 //!
-//! Each is healed when every broker that was taken down answers again.
+//! Each fault is healed when every broker that it took down responds again.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -14,9 +15,9 @@ use super::definition::{Behavior, Category, Definition, InAll, Need, Nesting, Ru
 use super::{Action, Chase, FaultKind, RollingRestart, Stop};
 use crate::cluster::{NodeState, ProcessCommand};
 use crate::draw::Role;
-use crate::effect::process::{all_answer, runs_and_answers, start, start_all, state};
+use crate::effect::process::{start, start_all, state, verify_all_responsive, verify_responsive};
 use crate::effect::resolve::Resolution;
-use crate::effect::{Context, Effect, Failure, Measured, within};
+use crate::effect::{Context, Effect, Failure, Measured, with_timeout};
 use crate::node::{NodeId, join};
 use crate::shape::Target;
 
@@ -62,16 +63,16 @@ pub(super) const CHASE: Definition = Definition {
     ..ROLLING_RESTART
 };
 
-/// No broker is given longer to end when it is asked to: an order has its limit.
-const GRACE_MOST: Duration = Duration::from_secs(25);
-const PAUSE: Duration = Duration::from_millis(20);
-/// The exit code of who is ended by SIGTERM and has nothing to say about it.
+/// The longest wait for a graceful shutdown. It must fit into the timeout of a runtime command.
+const MAX_GRACE: Duration = Duration::from_secs(25);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The exit code of a process that SIGTERM terminated.
 const TERMINATED: i32 = 128 + 15;
 
-/// Ends it in good order; its exit code.
+/// Shuts a broker down gracefully, and returns its exit code.
 async fn stop(context: &Context, node: NodeId) -> Result<Option<i32>, Failure> {
-    let grace = context.cluster.healing_limit().min(GRACE_MOST);
-    within(node, "stop", context.cluster.stop(node, grace)).await?;
+    let grace = context.cluster.healing_limit().min(MAX_GRACE);
+    with_timeout(node, "stop", context.cluster.stop(node, grace)).await?;
     match state(context, node).await? {
         NodeState::Stopped { code: Some(0) } => Ok(Some(0)),
         NodeState::Stopped { code } if code.is_none_or(|code| code == TERMINATED) => Ok(code),
@@ -81,13 +82,13 @@ async fn stop(context: &Context, node: NodeId) -> Result<Option<i32>, Failure> {
     }
 }
 
-async fn until_it_answers(context: &Context, node: NodeId) -> Result<(), Failure> {
+async fn until_responsive(context: &Context, node: NodeId) -> Result<(), Failure> {
     let deadline = Instant::now() + context.cluster.healing_limit();
-    while let Err(failure) = runs_and_answers(context, node).await {
+    while let Err(failure) = verify_responsive(context, node).await {
         if Instant::now() > deadline {
             return Err(failure);
         }
-        sleep(PAUSE).await;
+        sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
@@ -136,7 +137,7 @@ impl Effect for StopEffect {
         Ok(())
     }
 
-    async fn bites(&self, context: &Context) -> Measured {
+    async fn verify_active(&self, context: &Context) -> Measured {
         let code = *self.code.lock().unwrap_or_else(PoisonError::into_inner);
         match state(context, self.node).await? {
             NodeState::Stopped { .. } => Ok(json!({"process": "ended", "exit-code": code})),
@@ -144,12 +145,12 @@ impl Effect for StopEffect {
         }
     }
 
-    async fn undo(&self, context: &Context) -> Result<(), Failure> {
+    async fn heal(&self, context: &Context) -> Result<(), Failure> {
         start(context, self.node).await
     }
 
-    async fn gone(&self, context: &Context) -> Measured {
-        runs_and_answers(context, self.node).await
+    async fn verify_healed(&self, context: &Context) -> Measured {
+        verify_responsive(context, self.node).await
     }
 }
 
@@ -206,7 +207,7 @@ impl Effect for RollingEffect {
             let code = stop(context, *node).await?;
             sleep(self.down).await;
             start(context, *node).await?;
-            until_it_answers(context, *node).await?;
+            until_responsive(context, *node).await?;
             let took = began.elapsed().as_millis() as u64;
             let round = json!({"node": node, "exit-code": code, "ms": took});
             let mut rounds = self.rounds.lock().unwrap_or_else(PoisonError::into_inner);
@@ -215,7 +216,7 @@ impl Effect for RollingEffect {
         Ok(())
     }
 
-    async fn bites(&self, _: &Context) -> Measured {
+    async fn verify_active(&self, _: &Context) -> Measured {
         let rounds = self.rounds.lock().unwrap_or_else(PoisonError::into_inner);
         match rounds.len() >= self.order.len() {
             true => Ok(json!({"restarted": *rounds})),
@@ -223,12 +224,12 @@ impl Effect for RollingEffect {
         }
     }
 
-    async fn undo(&self, context: &Context) -> Result<(), Failure> {
+    async fn heal(&self, context: &Context) -> Result<(), Failure> {
         start_all(context, &self.order).await
     }
 
-    async fn gone(&self, context: &Context) -> Measured {
-        all_answer(context, &self.order).await
+    async fn verify_healed(&self, context: &Context) -> Measured {
+        verify_all_responsive(context, &self.order).await
     }
 }
 
@@ -256,10 +257,10 @@ impl Behavior for Chase {
 
 struct ChaseEffect {
     first: NodeId,
-    /// Of which partition.
+    /// Names the partition.
     target: Target,
     times: u32,
-    /// Who may be hit.
+    /// The nodes that may be killed.
     all: Vec<NodeId>,
     hit: Mutex<Vec<NodeId>>,
 }
@@ -281,8 +282,8 @@ impl ChaseEffect {
         hit.clone()
     }
 
-    /// Who leads after `old`. That is `old` itself where nobody else was in sync: then no one is
-    /// elected before it is back.
+    /// Waits for the leader after `old`. That is `old` itself if it was the only in-sync replica,
+    /// because then no leader is elected until it is back.
     async fn next_leader(&self, context: &Context, old: NodeId) -> Result<NodeId, Failure> {
         let partition = match self.target {
             Target::Leader { partition } => partition,
@@ -298,14 +299,14 @@ impl ChaseEffect {
             }
             if !is_back && began.elapsed() > limit / 4 {
                 start(context, old).await?;
-                until_it_answers(context, old).await?;
+                until_responsive(context, old).await?;
                 is_back = true;
             }
             if Instant::now() > deadline {
                 let why = format!("nobody was elected after {old} was killed");
                 return Err(Failure::Measured(why));
             }
-            sleep(PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -319,14 +320,15 @@ impl Effect for ChaseEffect {
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         let mut node = self.first;
         for round in 1..=self.times {
-            within(node, "kill", context.cluster.kill(node)).await?;
+            with_timeout(node, "kill", context.cluster.kill(node)).await?;
             self.hit
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner)
                 .push(node);
             if round < self.times {
                 let next = self.next_leader(context, node).await?;
-                // The one before comes back as its successor falls: never two down for long.
+                // Restart it before its successor is killed, so that two brokers are never down for
+                // long.
                 start(context, node).await?;
                 node = next;
             }
@@ -334,7 +336,7 @@ impl Effect for ChaseEffect {
         Ok(())
     }
 
-    async fn bites(&self, context: &Context) -> Measured {
+    async fn verify_active(&self, context: &Context) -> Measured {
         let hit = self.hit();
         let last = hit.last().copied().unwrap_or(self.first);
         let state = state(context, last).await?;
@@ -346,11 +348,11 @@ impl Effect for ChaseEffect {
         }
     }
 
-    async fn undo(&self, context: &Context) -> Result<(), Failure> {
+    async fn heal(&self, context: &Context) -> Result<(), Failure> {
         start_all(context, &self.all).await
     }
 
-    async fn gone(&self, context: &Context) -> Measured {
-        all_answer(context, &self.all).await
+    async fn verify_healed(&self, context: &Context) -> Measured {
+        verify_all_responsive(context, &self.all).await
     }
 }

@@ -1,8 +1,8 @@
-//! Requests and answers between clients and brokers: lost, late, twice, or answered by others.
+//! Faults of requests and responses, which the Kafka proxy drops, delays, duplicates or replaces.
 //!
-//! It bites when at least one of them has been hit, which whoever stands between counts when it is
-//! done. Where none came by that could be, there was nothing to be hit. It is gone when nothing of
-//! it holds any more and the clients' port accepts.
+//! The fault is active when the proxy has affected at least one message, and skipped if it has
+//! affected none in time. It is healed when the proxy no longer has the fault and the client port
+//! accepts connections.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -19,10 +19,10 @@ use super::{Action, FaultKind, Wire};
 use crate::clients::Client;
 use crate::draw::Draw;
 use crate::effect::resolve::Resolution;
-use crate::effect::{Context, Effect, Failure, Measured, SILENCE, within};
+use crate::effect::{Context, Effect, Failure, Measured, PROBE_TIMEOUT, with_timeout};
 use crate::node::{Listener, NodeId};
 use crate::shape::Target;
-use crate::wire::{Lie, Request, WireFault, WireOrder, WireStatus};
+use crate::wire::{InjectedError, Request, WireCommand, WireFault, WireStatus};
 
 pub(super) const DROP_RESPONSE: Definition = Definition {
     name: "drop-response",
@@ -85,9 +85,9 @@ pub(super) const ONE_CLIENT: Definition = Definition {
     ..DROP_RESPONSE
 };
 
-/// Clients that have anything to do with a broker ask it within this time.
-const TRAFFIC_LIMIT: Duration = Duration::from_secs(4);
-const PAUSE: Duration = Duration::from_millis(20);
+/// Clients that use a broker send it a request within this time.
+const TRAFFIC_TIMEOUT: Duration = Duration::from_secs(4);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 fn draw_action(draw: &mut Draw, kind: FaultKind) -> Action {
     let target = draw.target();
@@ -103,7 +103,7 @@ fn draw_action(draw: &mut Draw, kind: FaultKind) -> Action {
 }
 
 impl WireFault {
-    /// Its kind of fault.
+    /// Returns the fault kind.
     #[must_use]
     pub fn kind(self) -> FaultKind {
         match self {
@@ -117,8 +117,8 @@ impl WireFault {
         }
     }
 
-    /// Draws one of a kind of the wire, aimed at who leads `partition` if at a leader. (A kind that
-    /// is not of the wire comes out as stale metadata.)
+    /// Draws a fault of a wire kind. `partition` is set if the target is that partition's leader.
+    /// Any other kind yields [`WireFault::StaleMetadata`].
     #[must_use]
     pub fn draw(kind: FaultKind, partition: Option<u32>, rng: &mut impl Rng) -> Self {
         match kind {
@@ -143,10 +143,11 @@ impl WireFault {
             FaultKind::ErrorCode => {
                 let request = Request::draw(rng);
                 let lie = match (request, rng.random_range(0..3)) {
-                    // What is read changes nothing: it has been done or not, as one likes.
-                    (Request::Fetch, _) | (Request::Produce, 0) => Lie::NotLeader,
-                    (Request::Produce, 1) => Lie::TimedOut,
-                    _ => Lie::TooFewReplicas,
+                    // A fetch has no side effects, so it does not matter whether the broker handled
+                    // it.
+                    (Request::Fetch, _) | (Request::Produce, 0) => InjectedError::NotLeader,
+                    (Request::Produce, 1) => InjectedError::TimedOut,
+                    _ => InjectedError::TooFewReplicas,
                 };
                 let one = rng.random();
                 Self::ErrorCode {
@@ -163,7 +164,7 @@ impl WireFault {
         }
     }
 
-    /// In words, without its kind.
+    /// Describes it, without its kind.
     #[must_use]
     pub fn describe(self) -> String {
         match self {
@@ -236,8 +237,8 @@ struct WireEffect {
     tag: String,
     nodes: Vec<NodeId>,
     fault: WireFault,
-    /// What had been done when it was taken back.
-    told: Mutex<Value>,
+    /// The proxy's counters when the fault was healed.
+    details: Mutex<Value>,
 }
 
 impl WireEffect {
@@ -246,26 +247,26 @@ impl WireEffect {
             tag: tag.to_owned(),
             nodes,
             fault,
-            told: Mutex::default(),
+            details: Mutex::default(),
         }
     }
 
-    async fn order(
+    async fn command(
         &self,
         context: &Context,
         node: NodeId,
-        order: &WireOrder,
+        command: &WireCommand,
     ) -> Result<Vec<WireStatus>, Failure> {
-        let mut status = within(node, "wire", context.cluster.wire(node, order)).await?;
+        let mut status = with_timeout(node, "wire", context.cluster.wire(node, command)).await?;
         status.retain(|status| status.tag == self.tag);
         Ok(status)
     }
 
-    /// What came by and what was hit, at all nodes together.
+    /// Sums the proxy's counters over all nodes.
     async fn counts(&self, context: &Context) -> Result<WireStatus, Failure> {
         let mut sum = WireStatus::default();
         for node in &self.nodes {
-            for status in self.order(context, *node, &WireOrder::Status).await? {
+            for status in self.command(context, *node, &WireCommand::Status).await? {
                 sum.seen += status.seen;
                 sum.hit += status.hit;
                 sum.client = sum.client.or(status.client);
@@ -275,13 +276,13 @@ impl WireEffect {
     }
 }
 
-/// For the history.
+/// Formats the counters for the history.
 fn to_json(counts: &WireStatus) -> Value {
-    let mut told = json!({"seen": counts.seen, "hit": counts.hit});
+    let mut details = json!({"seen": counts.seen, "hit": counts.hit});
     if let Some(client) = counts.client {
-        told["client"] = json!(client.to_string());
+        details["client"] = json!(client.to_string());
     }
-    told
+    details
 }
 
 #[async_trait]
@@ -293,63 +294,65 @@ impl Effect for WireEffect {
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         for node in &self.nodes {
             let (tag, fault) = (self.tag.clone(), self.fault);
-            self.order(context, *node, &WireOrder::Begin { tag, fault })
+            self.command(context, *node, &WireCommand::Begin { tag, fault })
                 .await?;
         }
         Ok(())
     }
 
-    async fn bites(&self, context: &Context) -> Measured {
+    async fn verify_active(&self, context: &Context) -> Measured {
         let began = Instant::now();
         loop {
             let counts = self.counts(context).await?;
             if counts.hit > 0 {
                 return Ok(to_json(&counts));
             }
-            if began.elapsed() > TRAFFIC_LIMIT {
-                let (seen, seconds) = (counts.seen, TRAFFIC_LIMIT.as_secs());
+            if began.elapsed() > TRAFFIC_TIMEOUT {
+                let (seen, seconds) = (counts.seen, TRAFFIC_TIMEOUT.as_secs());
                 let why = format!("of {seen} that came by in {seconds} s none was hit");
-                return Err(Failure::Moot(why));
+                return Err(Failure::NoTarget(why));
             }
-            sleep(PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    async fn undo(&self, context: &Context) -> Result<(), Failure> {
+    async fn heal(&self, context: &Context) -> Result<(), Failure> {
         if let Ok(counts) = self.counts(context).await
             && counts.seen > 0
         {
-            *self.told.lock().unwrap_or_else(PoisonError::into_inner) = to_json(&counts);
+            *self.details.lock().unwrap_or_else(PoisonError::into_inner) = to_json(&counts);
         }
         let tag = self.tag.clone();
-        let order = WireOrder::End { tag };
+        let command = WireCommand::End { tag };
         let each = self
             .nodes
             .iter()
-            .map(|node| self.order(context, *node, &order));
-        // One that does not obey must not keep the others ill.
+            .map(|node| self.command(context, *node, &command));
+        // A failure on one node must not prevent healing the others.
         join_all(each)
             .await
             .into_iter()
             .try_for_each(|done| done.map(|_| ()))
     }
 
-    async fn gone(&self, context: &Context) -> Measured {
+    async fn verify_healed(&self, context: &Context) -> Measured {
         for node in &self.nodes {
             if !self
-                .order(context, *node, &WireOrder::Status)
+                .command(context, *node, &WireCommand::Status)
                 .await?
                 .is_empty()
             {
                 return Err(Failure::Measured(format!("{node} still has it")));
             }
-            let reach = context.cluster.reach(*node, Listener::Client, SILENCE);
-            if within(*node, "reach", reach).await?.is_none() {
+            let reach = context
+                .cluster
+                .reach(*node, Listener::Client, PROBE_TIMEOUT);
+            if with_timeout(*node, "reach", reach).await?.is_none() {
                 let why = format!("a client cannot connect to {node}");
                 return Err(Failure::Measured(why));
             }
         }
-        let told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-        Ok(json!({"holds": false, "all-in-all": *told}))
+        let details = self.details.lock().unwrap_or_else(PoisonError::into_inner);
+        Ok(json!({"holds": false, "all-in-all": *details}))
     }
 }

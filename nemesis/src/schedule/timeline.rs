@@ -3,32 +3,32 @@
 
 use rand::Rng;
 
-use super::{ScheduleSpec, Sorts};
+use super::{KindsByNesting, ScheduleSpec};
 use crate::draw::{Deck, Draw};
 use crate::fault::{Action, Fault, FaultKind, Target};
 use crate::faults::Nesting;
 
-/// Quiet before the first fault, so that leaders are in office and producers are under way.
+/// The time before the first fault, in which leaders are elected and producers start.
 pub(super) const LEAD_IN_MS: std::ops::RangeInclusive<u64> = 1_500..=2_500;
-/// Between the end of a fault and the next: measuring that it is gone, and recovery.
+/// The gap between two faults, for verifying the healing and for recovery.
 pub(super) const GAP_MS: std::ops::RangeInclusive<u64> = 3_500..=5_000;
-/// A fault that leaves leaders in office.
+/// The duration of a fault that forces no election.
 const HOLD_MS: std::ops::RangeInclusive<u64> = 4_000..=7_000;
-/// A fault that must bring about an election. The slowest takes the Raft leader too: 1-2 s for an
-/// election there, then a broker session of 1.5 s begun anew.
+/// The duration of a fault that forces an election. The slowest case also takes down the Raft
+/// leader: 1-2 s for the Raft election, then a fresh broker session timeout of 1.5 s.
 const HOLD_ELECTION_MS: std::ops::RangeInclusive<u64> = 5_500..=7_500;
-/// A fault shorter than this proves little: none is begun when less is left.
-pub(super) const HOLD_LEAST_MS: u64 = 2_500;
-/// A fault that holds while others come and go inside it.
-const HOLD_AROUND_MS: std::ops::RangeInclusive<u64> = 9_000..=12_000;
-/// Around less than this there is no room for another.
-pub(super) const HOLD_AROUND_LEAST_MS: u64 = 7_000;
-/// From the beginning of a fault to the first inside it, and from the last one to its end.
+/// A shorter fault proves little, so none starts when less time is left.
+pub(super) const MIN_HOLD_MS: u64 = 2_500;
+/// The duration of an outer fault.
+const HOLD_OUTER_MS: std::ops::RangeInclusive<u64> = 9_000..=12_000;
+/// A shorter outer fault has no room for a nested one.
+pub(super) const MIN_HOLD_OUTER_MS: u64 = 7_000;
+/// The time from an outer fault's start to its first nested fault, and from the last to its end.
 const MARGIN_MS: std::ops::RangeInclusive<u64> = 1_200..=2_500;
-/// A fault inside another, and the time to the next one inside.
-const HOLD_INSIDE_MS: std::ops::RangeInclusive<u64> = 1_000..=2_500;
-const GAP_INSIDE_MS: std::ops::RangeInclusive<u64> = 800..=2_500;
-/// Quiet after the last fault.
+/// The duration of a nested fault, and the gap to the next one.
+const HOLD_NESTED_MS: std::ops::RangeInclusive<u64> = 1_000..=2_500;
+const GAP_NESTED_MS: std::ops::RangeInclusive<u64> = 800..=2_500;
+/// The time without faults at the end of the main phase.
 pub(super) const TAIL_MS: u64 = 1_000;
 
 fn push(faults: &mut Vec<Fault>, at_ms: u64, for_ms: u64, action: Action) {
@@ -55,7 +55,7 @@ impl<'a> Timeline<'a> {
         Self { draw, spec }
     }
 
-    /// Faults that follow each other.
+    /// Generates faults one after another.
     pub(super) fn in_turn(&mut self) -> Vec<Fault> {
         let mut kinds = self.spec.kinds.clone();
         kinds.sort_unstable();
@@ -72,7 +72,7 @@ impl<'a> Timeline<'a> {
             };
             let left = self.spec.main_ms.saturating_sub(TAIL_MS + at_ms);
             let for_ms = self.draw.rng.random_range(length).min(left);
-            if for_ms < HOLD_LEAST_MS {
+            if for_ms < MIN_HOLD_MS {
                 break;
             }
             push(&mut faults, at_ms, for_ms, action);
@@ -81,35 +81,40 @@ impl<'a> Timeline<'a> {
         faults
     }
 
-    /// Faults that hold, with others inside them.
+    /// Generates outer faults, with others nested in them.
     pub(super) fn overlapping(&mut self) -> Vec<Fault> {
-        let sorts = Sorts::of(&self.spec.kinds);
-        let mut around = Deck::new(sorts.around);
-        let mut inside = Deck::new(sorts.inside);
+        let kinds = KindsByNesting::of(&self.spec.kinds);
+        let mut around = Deck::new(kinds.outer);
+        let mut inside = Deck::new(kinds.nested);
         let mut faults = Vec::new();
         let mut at_ms = self.draw.rng.random_range(LEAD_IN_MS);
         while let Some(kind) = around.draw(&mut self.draw.rng) {
             let action = self.action(kind);
             let left = self.spec.main_ms.saturating_sub(TAIL_MS + at_ms);
-            let for_ms = self.draw.rng.random_range(HOLD_AROUND_MS).min(left);
-            if for_ms < HOLD_AROUND_LEAST_MS {
+            let for_ms = self.draw.rng.random_range(HOLD_OUTER_MS).min(left);
+            if for_ms < MIN_HOLD_OUTER_MS {
                 break;
             }
-            let whom = action.target().cloned();
+            let outer_target = action.target().cloned();
             push(&mut faults, at_ms, for_ms, action);
-            self.fill(&mut faults, (at_ms, for_ms), &mut inside, whom.as_ref());
+            self.fill(
+                &mut faults,
+                (at_ms, for_ms),
+                &mut inside,
+                outer_target.as_ref(),
+            );
             at_ms += for_ms + self.draw.rng.random_range(GAP_MS);
         }
         faults
     }
 
-    /// In half of the cases, an action aimed at the leader of the partition that the fault around
-    /// it is aimed at.
-    fn near(&mut self, mut action: Action, whom: Option<&Target>) -> Action {
-        let near = self.draw.rng.random();
-        if let Some(Target::Leader { partition } | Target::Follower { partition }) = whom
+    /// With a probability of 1/2, retargets the action at the leader of the outer fault's
+    /// partition.
+    fn retarget(&mut self, mut action: Action, outer_target: Option<&Target>) -> Action {
+        let retarget = self.draw.rng.random();
+        if let Some(Target::Leader { partition } | Target::Follower { partition }) = outer_target
             && let Some(target) = action.target_mut()
-            && near
+            && retarget
         {
             *target = Target::Leader {
                 partition: *partition,
@@ -122,13 +127,13 @@ impl<'a> Timeline<'a> {
         (kind.definition().draw)(&mut self.draw)
     }
 
-    /// In each period a random subset of the kinds, none included: of those that hold, at most
-    /// one; beside it, or inside it, one after the other, of the others.
+    /// Generates a random combination for each period: no fault, one fault, or an outer fault with
+    /// a sequence of nested ones.
     pub(super) fn by_period(&mut self) -> Vec<Fault> {
-        let sorts = Sorts::of(&self.spec.kinds);
-        let mut around = Deck::new(sorts.around);
+        let kinds = KindsByNesting::of(&self.spec.kinds);
+        let mut around = Deck::new(kinds.outer);
         let nested = |kind: &FaultKind| kind.definition().nesting == Nesting::Inner;
-        let (nested, alone): (Vec<_>, Vec<_>) = sorts.inside.into_iter().partition(nested);
+        let (nested, alone): (Vec<_>, Vec<_>) = kinds.nested.into_iter().partition(nested);
         let mut nested = Deck::new(nested);
         let mut alone = Deck::new(alone);
         let mut faults = Vec::new();
@@ -136,11 +141,11 @@ impl<'a> Timeline<'a> {
         let mut first = true;
         loop {
             let left = self.spec.main_ms.saturating_sub(TAIL_MS + at_ms);
-            let for_ms = self.draw.rng.random_range(HOLD_AROUND_MS).min(left);
-            if for_ms < HOLD_AROUND_LEAST_MS {
+            let for_ms = self.draw.rng.random_range(HOLD_OUTER_MS).min(left);
+            if for_ms < MIN_HOLD_OUTER_MS {
                 return faults;
             }
-            // A run without any fault proves nothing: the first period has one.
+            // A run without faults proves nothing, so the first period always has one.
             let subset = self.draw.rng.random_range(u32::from(first)..8);
             first = false;
             let outer = match subset {
@@ -159,28 +164,33 @@ impl<'a> Timeline<'a> {
             });
             if let Some(kind) = outer {
                 let action = self.action(kind);
-                let whom = action.target().cloned();
+                let outer_target = action.target().cloned();
                 push(&mut faults, at_ms, for_ms, action);
                 if subset >= 5 && kind.holds() {
-                    self.fill(&mut faults, (at_ms, for_ms), &mut nested, whom.as_ref());
+                    self.fill(
+                        &mut faults,
+                        (at_ms, for_ms),
+                        &mut nested,
+                        outer_target.as_ref(),
+                    );
                 }
             }
             at_ms += for_ms + self.draw.rng.random_range(GAP_MS);
         }
     }
 
-    /// Puts faults inside one that holds for so long from then on.
+    /// Nests faults in an outer fault with this start and duration.
     fn fill(
         &mut self,
         faults: &mut Vec<Fault>,
         (at_ms, for_ms): (u64, u64),
         inside: &mut Deck<FaultKind>,
-        whom: Option<&Target>,
+        outer_target: Option<&Target>,
     ) {
         let end_ms = at_ms + for_ms - self.draw.rng.random_range(MARGIN_MS);
         let mut inner_ms = at_ms + self.draw.rng.random_range(MARGIN_MS);
         loop {
-            let hold_ms = self.draw.rng.random_range(HOLD_INSIDE_MS);
+            let hold_ms = self.draw.rng.random_range(HOLD_NESTED_MS);
             if inner_ms + hold_ms > end_ms {
                 break;
             }
@@ -188,9 +198,9 @@ impl<'a> Timeline<'a> {
                 break;
             };
             let action = self.action(kind);
-            let action = self.near(action, whom);
+            let action = self.retarget(action, outer_target);
             push(faults, inner_ms, hold_ms, action);
-            inner_ms += hold_ms + self.draw.rng.random_range(GAP_INSIDE_MS);
+            inner_ms += hold_ms + self.draw.rng.random_range(GAP_NESTED_MS);
         }
     }
 }

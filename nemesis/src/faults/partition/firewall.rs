@@ -1,6 +1,6 @@
-//! Links that are cut by a [`Firewall`], both ways.
+//! Cuts links in both directions with a cluster's own [`Firewall`].
 //!
-//! It bites when neither end of a link reaches the other, and is gone when both do again.
+//! The fault is active when neither end of a link reaches the other, and healed when both do.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use futures_util::future::{join_all, try_join_all};
 use serde_json::json;
 
 use crate::cluster::Firewall;
-use crate::effect::{Context, Effect, Failure, Measured, within};
+use crate::effect::{Context, Effect, Failure, Measured, with_timeout};
 use crate::node::{Listener, NodeId};
 
 pub(super) struct Cut {
@@ -31,10 +31,11 @@ impl Cut {
         }
     }
 
-    /// That every link is open, or that none is.
+    /// Verifies that every link is open, or that none is.
     async fn measure(&self, context: &Context, open: bool) -> Measured {
         let each = self.links.iter().map(|&(from, to)| async move {
-            let reaches = within(from, "reaches", firewall(context).reaches(from, to)).await?;
+            let reaches =
+                with_timeout(from, "reaches", firewall(context).reaches(from, to)).await?;
             let seen = if reaches { "answered" } else { "timeout" };
             if reaches != open {
                 let why = format!("a connection from {from} to {to}: {seen}");
@@ -60,26 +61,27 @@ impl Effect for Cut {
             let peers: Vec<NodeId> = own.map(|(_, to)| *to).collect();
             firewall(context).cut(node, &peers, &self.spares).await
         });
-        // Each to its end, by the firewall's own limit: one still at work would outlast `undo`.
+        // Wait for all, under the firewall's own timeout. A cut still in progress could outlast
+        // `heal`.
         Ok(join_all(each)
             .await
             .into_iter()
             .collect::<Result<(), _>>()?)
     }
 
-    async fn bites(&self, context: &Context) -> Measured {
+    async fn verify_active(&self, context: &Context) -> Measured {
         Ok(json!({"cut": self.measure(context, false).await?}))
     }
 
-    async fn undo(&self, context: &Context) -> Result<(), Failure> {
-        let heal = |node| within(node, "heal", firewall(context).heal(node));
+    async fn heal(&self, context: &Context) -> Result<(), Failure> {
+        let heal = |node| with_timeout(node, "heal", firewall(context).heal(node));
         join_all(self.nodes().into_iter().map(heal))
             .await
             .into_iter()
             .collect()
     }
 
-    async fn gone(&self, context: &Context) -> Measured {
+    async fn verify_healed(&self, context: &Context) -> Measured {
         Ok(json!({"open": self.measure(context, true).await?}))
     }
 }

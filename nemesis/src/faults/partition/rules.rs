@@ -1,8 +1,8 @@
-//! Cut links: packets from some nodes (and clients) are dropped where they arrive.
+//! Cuts links with the agents' packet filters, which drop packets at the receiver.
 //!
-//! It bites when a connection over each cut link stays without an answer from both ends, the
-//! rules have counted what they dropped, and connections to spared listeners still come about. It
-//! is gone when no rule is left and every link answers again.
+//! The fault is active when connections over each cut link time out from both ends, the rules have
+//! counted dropped packets, and spared listeners are still reachable. It is healed when no rule is
+//! left and every link responds again.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -13,14 +13,14 @@ use serde_json::{Value, json};
 
 use crate::agent::{self, AgentCommand, RuleStatus};
 use crate::effect::{
-    Context, Effect, Failure, Measured, SILENCE, path_is_cut, path_is_open, within,
+    Context, Effect, Failure, Measured, PROBE_TIMEOUT, path_is_cut, path_is_open, with_timeout,
 };
 use crate::node::{Listener, NodeId};
 
-/// How often links are probed until every rule has dropped something.
+/// The number of times to probe the links until every rule has dropped a packet.
 const TRIES: usize = 3;
 
-/// Listeners that a probe tries, the first that is not spared.
+/// A probe uses the first of these listeners that is cut.
 const PROBED: [Listener; 3] = [
     Listener::Replication,
     Listener::Controller,
@@ -29,16 +29,16 @@ const PROBED: [Listener; 3] = [
 
 pub(super) struct Cut {
     tag: String,
-    /// (from, to): `to` no longer hears `from`.
+    /// (from, to): `to` drops the packets of `from`.
     links: Vec<(NodeId, NodeId)>,
     spares: Vec<Listener>,
-    /// If not empty: all that is cut.
+    /// If not empty, only these listeners are cut.
     only: Vec<Listener>,
-    /// Nodes that no longer hear the clients either.
+    /// Nodes that also drop the clients' packets.
     clients_of: Vec<NodeId>,
 }
 
-/// A link as a probe sees it: from whom to which listener of whom.
+/// A probe's source node, destination node and destination listener.
 type Pair = (NodeId, NodeId, Listener);
 
 impl Cut {
@@ -57,23 +57,23 @@ impl Cut {
         }
     }
 
-    /// One order for each node that turns deaf.
-    fn orders(&self, context: &Context) -> Result<Vec<(NodeId, AgentCommand)>, Failure> {
-        let mut deaf: BTreeMap<NodeId, Vec<Ipv4Addr>> = BTreeMap::new();
+    /// Returns one command for each node that drops packets.
+    fn commands(&self, context: &Context) -> Result<Vec<(NodeId, AgentCommand)>, Failure> {
+        let mut senders: BTreeMap<NodeId, Vec<Ipv4Addr>> = BTreeMap::new();
         for (from, to) in &self.links {
             let ip = context.cluster.address(*from)?;
-            deaf.entry(*to).or_default().push(ip);
+            senders.entry(*to).or_default().push(ip);
         }
         for node in &self.clients_of {
             let clients = context.cluster.client_addresses();
-            deaf.entry(*node).or_default().extend(clients);
+            senders.entry(*node).or_default().extend(clients);
         }
         let ports = context.cluster.ports();
         let of = |listeners: &[Listener]| -> Vec<u16> {
             listeners.iter().map(|l| ports.of(*l)).collect()
         };
         let (spare, only) = (of(&self.spares), of(&self.only));
-        let order = |(node, from)| {
+        let command = |(node, from)| {
             let cut = agent::Cut {
                 tag: self.tag.clone(),
                 from,
@@ -82,7 +82,7 @@ impl Cut {
             };
             (node, AgentCommand::Cut(cut))
         };
-        Ok(deaf.into_iter().map(order).collect())
+        Ok(senders.into_iter().map(command).collect())
     }
 
     /// Both ends of each cut link, for one listener.
@@ -103,8 +103,8 @@ impl Cut {
         hit && !self.spares.contains(&listener)
     }
 
-    /// Probes all pairs, all nodes at once; `wanted` judges each result.
-    async fn judge(
+    /// Probes all pairs concurrently. Fails unless `wanted` accepts every result.
+    async fn probe_pairs(
         &self,
         context: &Context,
         pairs: Vec<Pair>,
@@ -116,9 +116,9 @@ impl Cut {
         }
         let probes = by_prober
             .iter()
-            .map(|(from, to)| context.probe(*from, to, SILENCE, None));
+            .map(|(from, to)| context.probe(*from, to, PROBE_TIMEOUT, None));
         let results = try_join_all(probes).await?;
-        let mut told = Vec::new();
+        let mut details = Vec::new();
         for ((from, to), results) in by_prober.iter().zip(results) {
             for ((node, listener), result) in to.iter().zip(results) {
                 let seen = seen(&result);
@@ -127,42 +127,44 @@ impl Cut {
                         "a connection from {from} to the {listener} port of {node}: {seen}"
                     )));
                 }
-                told.push(json!({"from": from, "to": node, "port": listener, "seen": seen}));
+                details.push(json!({"from": from, "to": node, "port": listener, "seen": seen}));
             }
         }
-        Ok(told)
+        Ok(details)
     }
 
-    /// The rules of this cut as they stand, on each node that has any to have.
+    /// Reads this fault's current rules from each affected node.
     async fn rules(&self, context: &Context) -> Result<Vec<(NodeId, Vec<RuleStatus>)>, Failure> {
         let nodes = self.nodes();
         let asked = nodes
             .iter()
             .map(|node| context.agent(*node, &AgentCommand::Status));
-        let replies = try_join_all(asked).await?;
-        let mine = |mut reply: agent::AgentReply| {
-            reply.rules.retain(|rule| rule.tag == self.tag);
-            reply.rules
+        let responses = try_join_all(asked).await?;
+        let own = |mut response: agent::AgentReply| {
+            response.rules.retain(|rule| rule.tag == self.tag);
+            response.rules
         };
         Ok(nodes
             .into_iter()
-            .zip(replies.into_iter().map(mine))
+            .zip(responses.into_iter().map(own))
             .collect())
     }
 
-    async fn clients_hear(&self, context: &Context) -> Result<Vec<(NodeId, bool)>, Failure> {
-        let mut heard = Vec::new();
+    async fn clients_reach(&self, context: &Context) -> Result<Vec<(NodeId, bool)>, Failure> {
+        let mut observed = Vec::new();
         for node in &self.clients_of {
-            let reach = context.cluster.reach(*node, Listener::Client, SILENCE);
-            let reached = within(*node, "reach", reach).await?;
-            heard.push((*node, reached.is_some()));
+            let reach = context
+                .cluster
+                .reach(*node, Listener::Client, PROBE_TIMEOUT);
+            let reached = with_timeout(*node, "reach", reach).await?;
+            observed.push((*node, reached.is_some()));
         }
-        Ok(heard)
+        Ok(observed)
     }
 
-    /// Nothing gets through, and each rule has dropped something; with how many packets that were.
-    /// A machine under load may not have sent a probe's first packet before the probe gave up, so
-    /// the links are tried again.
+    /// Verifies that nothing gets through and that each rule has dropped packets, and returns their
+    /// number. It retries, because on a loaded machine a probe may time out before its first packet
+    /// is sent.
     async fn cut(
         &self,
         context: &Context,
@@ -172,7 +174,7 @@ impl Cut {
         loop {
             tried += 1;
             let cut = self
-                .judge(context, self.pairs(listener), path_is_cut)
+                .probe_pairs(context, self.pairs(listener), path_is_cut)
                 .await?;
             match self.dropped(context).await {
                 Err(_) if tried < TRIES => {}
@@ -181,11 +183,11 @@ impl Cut {
         }
     }
 
-    /// How many packets were dropped, by every rule some.
+    /// Returns the number of dropped packets. Fails if a rule has dropped none.
     async fn dropped(&self, context: &Context) -> Result<u64, Failure> {
         let mut dropped = 0;
         for (node, rules) in self.rules(context).await? {
-            // Of a port's two rules one sees nothing where the other end drops first.
+            // One of a port's two rules matches nothing if the other end drops the packets first.
             let some = rules.iter().any(|rule| rule.packets > 0);
             let excused = self.clients_of.contains(&node) || (some && !self.only.is_empty());
             for rule in rules {
@@ -219,14 +221,14 @@ impl Effect for Cut {
     }
 
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
-        let orders = self.orders(context)?;
-        let orders = orders
+        let commands = self.commands(context)?;
+        let commands = commands
             .iter()
-            .map(|(node, order)| context.agent(*node, order));
-        try_join_all(orders).await.map(|_| ())
+            .map(|(node, command)| context.agent(*node, command));
+        try_join_all(commands).await.map(|_| ())
     }
 
-    async fn bites(&self, context: &Context) -> Measured {
+    async fn verify_active(&self, context: &Context) -> Measured {
         let listener = self
             .probed()
             .ok_or_else(|| Failure::Measured("every listener is spared".to_owned()))?;
@@ -234,13 +236,13 @@ impl Effect for Cut {
         let mut spared = Vec::new();
         for listener in PROBED.into_iter().filter(|l| !self.is_cut(*l)) {
             let pairs = self.pairs(listener);
-            spared.extend(self.judge(context, pairs, path_is_open).await?);
+            spared.extend(self.probe_pairs(context, pairs, path_is_open).await?);
         }
         if let Some((node, _)) = self
-            .clients_hear(context)
+            .clients_reach(context)
             .await?
             .iter()
-            .find(|(_, heard)| *heard)
+            .find(|(_, observed)| *observed)
         {
             let why = format!("clients still reach {node}");
             return Err(Failure::Measured(why));
@@ -248,16 +250,16 @@ impl Effect for Cut {
         Ok(json!({"cut": cut, "spared": spared, "dropped-packets": dropped}))
     }
 
-    async fn undo(&self, context: &Context) -> Result<(), Failure> {
+    async fn heal(&self, context: &Context) -> Result<(), Failure> {
         let tag = Some(self.tag.clone());
-        let order = AgentCommand::Heal { tag };
+        let command = AgentCommand::Heal { tag };
         let nodes = self.nodes();
-        // One node that cannot be healed must not keep the others ill.
-        let healed = join_all(nodes.iter().map(|node| context.agent(*node, &order))).await;
+        // A failure on one node must not prevent healing the others.
+        let healed = join_all(nodes.iter().map(|node| context.agent(*node, &command))).await;
         healed.into_iter().try_for_each(|done| done.map(|_| ()))
     }
 
-    async fn gone(&self, context: &Context) -> Measured {
+    async fn verify_healed(&self, context: &Context) -> Measured {
         for (node, rules) in self.rules(context).await? {
             if let Some(rule) = rules.first() {
                 let why = format!("{node} still has the rule `{}`", rule.what);
@@ -266,7 +268,7 @@ impl Effect for Cut {
         }
         let listener = self.probed().unwrap_or(Listener::Client);
         let open = self
-            .judge(context, self.pairs(listener), path_is_open)
+            .probe_pairs(context, self.pairs(listener), path_is_open)
             .await?;
         Ok(json!({"rules": 0, "open": open}))
     }
