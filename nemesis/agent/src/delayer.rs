@@ -1,10 +1,9 @@
-//! Holds packets back, loses some, lets some be overtaken, counts bytes against a rate: one line
-//! for each fault and direction, each an NFQUEUE of its own.
+//! Delays, drops, reorders and rate-limits packets. Each fault and direction has a line: its own
+//! NFQUEUE.
 //!
-//! A line lets its packets go in the order in which they are due, which is the order in which they
-//! came unless reordering was asked for. Releasing a line lets everything held go at once, in that
-//! order, and what comes after passes through; only then may the rules that feed it be deleted,
-//! because the kernel drops what is queued under a hook that goes away.
+//! Packets leave when they are due, in arrival order unless reordering is configured. Releasing a
+//! line flushes its packets and passes later ones through. Only then may its rules be deleted,
+//! because the kernel drops packets that are queued under a removed hook.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,11 +1,8 @@
-//! `nemesis-agent echo`: sends back what it is sent, on as many ports as wanted. It stands in for
-//! a broker in the tests of the faults, where what matters is the network, the process and the
-//! disk.
+//! `nemesis-agent echo`: an echo server that stands in for a broker in the tests of the faults.
 //!
-//! As a broker does, it keeps connections to its peers in use, writes to its data directory, ends
-//! itself when a sync fails, waits when its disk is full, and ends in good order when it is told
-//! to. Of the two files that it writes one is synced after each line and the other never: what a
-//! power loss takes and what it must not take is seen from their lengths.
+//! Like a broker, it keeps connections to its peers busy, writes to its data directory, exits when
+//! an fsync fails, waits while its disk is full, and shuts down gracefully on SIGTERM. It syncs one
+//! file after each line and another never, so their lengths show what a power loss discarded.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};

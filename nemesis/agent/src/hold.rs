@@ -1,8 +1,8 @@
 //! `nemesis-agent hold`: the process that owns a node's network namespace.
 //!
-//! It is pid 1 of the holder container (so it reaps), runs the delayer, and answers the other
-//! commands over a socket in the abstract name space, which belongs to the network namespace:
-//! whoever is in the pod finds it, nobody else does. One thread, one `poll`, no locks.
+//! It is PID 1 of the holder container, so it reaps children. It runs the delayer, and responds to
+//! the other commands on an abstract Unix socket, which is visible only in that network namespace.
+//! It uses one thread, one `poll` and no locks.
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::os::fd::AsFd;

@@ -1,4 +1,4 @@
-//! Whether the kernel has what a cluster in network namespaces is made of.
+//! Checks that the kernel has the modules that the `namespaces` runtime needs.
 
 use std::fs::File;
 use std::io;

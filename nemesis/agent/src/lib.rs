@@ -1,9 +1,9 @@
-//! The agent: what runs inside a node's network namespace, and how it is spoken to.
+//! The agent, which injects faults inside a node's network namespace, and its commands.
 //!
-//! It is `nemesis-agent`, or the harness in that role ([`process`]). As `hold` it owns the
-//! namespace; every other command is run beside it, does one thing to the kernel's tables and
-//! prints one line of JSON, an [`AgentReply`]. The kernel is the only store of rules: an agent that
-//! was killed forgets nothing.
+//! It runs as `nemesis-agent`, or as the harness in that role ([`process`]). The `hold` command
+//! owns the namespace. Every other command runs next to it, performs one operation, and prints an
+//! [`AgentReply`] as one line of JSON. Rules are stored only in the kernel, so killing an agent
+//! loses none.
 
 pub mod cli;
 mod delayer;
@@ -28,8 +28,8 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 
 use serde::{Deserialize, Serialize};
 
-/// One order to the agent. `tag` names the fault that a rule belongs to, so that it can be healed
-/// alone; giving an order twice has the effect of giving it once.
+/// A command to the agent. Commands are idempotent. `tag` identifies the fault that a rule belongs
+/// to, so that it can be healed separately.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AgentCommand {
     /// Drops what arrives from these addresses.
@@ -111,7 +111,7 @@ pub struct Impair {
     pub manner: Manner,
 }
 
-/// What happens to the packets of a line. The default is nothing.
+/// The delay, reordering, loss and rate limit of a packet queue. The default is none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub struct Manner {
@@ -174,7 +174,7 @@ pub struct Probe {
     pub say: Option<String>,
 }
 
-/// The answer to any order: one line of JSON on standard output.
+/// The response to any command: one line of JSON on standard output.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub struct AgentReply {
@@ -211,7 +211,7 @@ pub struct LineStatus {
     pub overtaken: u64,
 }
 
-/// What it is like to need a processor on a machine.
+/// The CPU contention on a machine, and the resources that the agent holds.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub struct Strain {

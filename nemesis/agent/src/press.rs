@@ -1,5 +1,5 @@
-//! Takes what a broker needs: processors by busy threads, memory by pages that are written to
-//! again and again. And measures what is left: how long a busy thread waits.
+//! CPU and memory pressure: busy threads, and pages that are rewritten continually. It also
+//! measures how long a busy thread waits for the CPU.
 
 use std::io;
 use std::sync::Arc;

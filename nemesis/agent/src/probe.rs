@@ -1,8 +1,8 @@
-//! Measures connections: whether one comes about, how long it takes, whether anybody answers.
+//! Probes TCP connections: whether they succeed, how long they take, and whether the server
+//! responds.
 //!
-//! A connection that comes about proves that packets go both ways; it does not prove that the
-//! process behind the port is alive, because the kernel accepts on its behalf. Ask for an answer
-//! to see that.
+//! A successful connect proves that packets pass both ways, but not that the process is alive,
+//! because the kernel accepts on its behalf. Only a response proves that.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, SocketAddrV4, TcpStream};

@@ -1,5 +1,5 @@
-//! The agent as a process: one order, one line of JSON, an exit code (0 done, 1 not done, 64
-//! usage).
+//! The agent's entry point. It runs one command, prints one line of JSON, and exits with 0
+//! (success), 1 (failure) or 64 (usage).
 
 use std::ffi::OsString;
 use std::io;

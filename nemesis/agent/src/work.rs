@@ -1,7 +1,7 @@
-//! Carries out one [`AgentCommand`] in the network namespace that this process is in.
+//! Executes one [`AgentCommand`] in this process's network namespace.
 //!
-//! The order of healing matters and is kept here: delays to zero, what is held drains, rules are
-//! deleted, lines are closed.
+//! Healing must follow this order: set delays to zero, drain the queues, delete the rules, close
+//! the queues.
 
 use std::io;
 use std::net::Ipv4Addr;

@@ -1,9 +1,8 @@
-//! The bytes of one file, and how to take back what was not synced.
+//! The contents of one file, with an undo log of unsynced changes.
 //!
-//! Each change is made at once and leaves a note of what was there before. A sync makes the notes
-//! before it void, and so does time: a kernel writes back by itself what is old enough. A power
-//! loss takes the changes back by the notes that are left, newest first; a torn one then puts some
-//! sectors of what was written back in their place.
+//! Each change is applied immediately and logs the old bytes. An fsync discards the earlier
+//! entries, and so does periodic writeback. A power loss undoes the remaining entries, newest
+//! first. A torn one then restores some of the written sectors.
 
 use std::fs::File;
 use std::io;

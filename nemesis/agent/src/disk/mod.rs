@@ -1,13 +1,11 @@
-//! `nemesis-agent disk`: a disk that loses what was not synced, tears, fills up, fails, slows
-//! down and rots, on request.
+//! `nemesis-agent disk`: a FUSE file system that injects power loss, torn writes, a full disk, I/O
+//! errors, slow fsyncs and corruption.
 //!
-//! It is a file system of the kernel (FUSE) whose files are files in a directory beside it.
-//! Whoever started it speaks with it over its standard input and output, a line of JSON each; when
-//! that one is gone, however it went, the disk unmounts itself and ends.
+//! Its files are stored in a backing directory. The parent controls it with JSON lines on standard
+//! input and output. When standard input closes, it unmounts itself and exits.
 //!
-//! A killed broker loses nothing: what it wrote is in here, as it would be in a kernel's page
-//! cache. Only the order to lose power takes what was not synced, and not yet written back: as a
-//! kernel does, the disk keeps by itself what is half a minute old.
+//! A killed broker loses nothing, as with a page cache. Only a power loss discards data that was
+//! neither synced nor written back, which happens after half a minute.
 
 mod content;
 mod mount;

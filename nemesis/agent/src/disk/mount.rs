@@ -1,7 +1,7 @@
-//! The disk as a file system of the kernel, through FUSE.
+//! The FUSE interface of the disk.
 //!
-//! Nothing of it is cached by the kernel (direct IO, names and attributes that expire at once):
-//! what a power loss takes must be gone for whoever looks next. Permissions are not checked.
+//! The kernel caches nothing (direct I/O, and a zero TTL for names and attributes), so that a power
+//! loss is visible to the next reader. Permissions are not checked.
 
 use std::ffi::OsStr;
 use std::io;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// What can be done to the disk of a node, where a runtime has such disks.
+/// A command to a node's fault-injecting disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum DiskOrder {
@@ -27,7 +27,7 @@ pub enum DiskOrder {
     CutTail,
 }
 
-/// What a disk has seen of what can be done to it.
+/// The counters of a fault-injecting disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub struct DiskReport {

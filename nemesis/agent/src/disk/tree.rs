@@ -1,9 +1,8 @@
-//! Names of files and directories: as they are, and as the disk has them.
+//! The directory tree, with its current and its durable entries.
 //!
-//! A name is made, changed or taken away at once, and durable when its directory was synced (or,
-//! on a disk that keeps names in order as ext4 and XFS do, when anything was), or when the kernel
-//! had the time to write it back. A power loss brings the durable names back. What has no name of
-//! either kind, and is not open, goes.
+//! A change is visible immediately. It becomes durable on writeback or when its directory is
+//! synced; on an ordered disk, like ext4 and XFS, any fsync suffices. A power loss restores the
+//! durable entries. A file is deleted when it has no entry of either kind and is not open.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};

@@ -1,4 +1,4 @@
-//! What is on the disk, what is wrong with it just now, and what has come of that.
+//! The state of one disk: its files, its active faults and its counters.
 
 use std::fs::OpenOptions;
 use std::io;
