@@ -1,7 +1,7 @@
-//! Whether a run can carry a schedule out: nodes and partitions that there are, faults that the
-//! runtime has, times that the executor keeps.
+//! Checks that a run can execute a schedule: its nodes and partitions exist, the runtime supports
+//! its faults, and the executor can keep its timing.
 
-use nemesis::{Action, NodeId, Platform, Shape, Target};
+use nemesis::{Platform, Target};
 
 use super::{Entry, Limits};
 use harness_base::source::{Mistake, Text};
@@ -9,7 +9,7 @@ use harness_base::source::{Mistake, Text};
 pub(super) fn check(text: Text<'_>, entries: &[Entry], limits: &Limits) -> Result<(), Mistake> {
     for entry in entries {
         offered(text, entry, limits.platform)?;
-        aimed(text, entry, limits)?;
+        check_target(text, entry, limits)?;
         let ends_ms = entry.fault.at_ms + entry.fault.for_ms;
         if ends_ms > limits.main_ms {
             let (ends, main) = (seconds(ends_ms), seconds(limits.main_ms));
@@ -33,122 +33,31 @@ fn offered(text: Text<'_>, entry: &Entry, platform: Platform) -> Result<(), Mist
         return Ok(());
     }
     let platforms: Vec<&str> = kind.platforms().map(Platform::name).collect();
-    let mend = if platforms.is_empty() {
+    let fix = if platforms.is_empty() {
         "no runtime has it".to_owned()
     } else {
         format!("it needs --runtime {}", platforms.join(" or "))
     };
     let here = platform.name();
-    let what = format!("the runtime {here} does not offer {kind}; {mend}");
-    Err(text.mistake(entry.aim.clone(), what))
+    let what = format!("the runtime {here} does not offer {kind}; {fix}");
+    Err(text.mistake(entry.target.clone(), what))
 }
 
-fn aimed(text: Text<'_>, entry: &Entry, limits: &Limits) -> Result<(), Mistake> {
+fn check_target(text: Text<'_>, entry: &Entry, limits: &Limits) -> Result<(), Mistake> {
     let action = &entry.fault.action;
-    let wrong = |what: String| Err(text.mistake(entry.aim.clone(), what));
-    let partition = match (action, action.target()) {
-        (
-            _,
-            Some(
-                Target::Leader { partition }
-                | Target::Follower { partition }
-                | Target::InSync { partition },
-            ),
-        )
-        | (Action::KillFollowers { partition }, _) => Some(*partition),
-        _ => None,
-    };
-    if let Some(partition) = partition.filter(|partition| *partition >= limits.partitions) {
-        let last = limits.partitions.saturating_sub(1);
-        return wrong(format!(
-            "there is no partition {partition}: they are 0 to {last} (--partitions)"
-        ));
-    }
-    let nobody = match action.target() {
+    let no_coordinator = match action.target() {
         Some(Target::GroupCoordinator) => limits.no_group,
         Some(Target::TransactionCoordinator) => limits.no_transactions,
         _ => None,
     };
-    if let Some(why) = nobody {
-        return wrong(why.to_owned());
-    }
-    let named = nodes(action);
-    let missing = named
-        .iter()
-        .find(|node| !(1..=limits.nodes).contains(&node.0));
-    if let Some(node) = missing {
-        let last = limits.nodes;
-        return wrong(format!(
-            "there is no node {}: they are 1 to {last} (--brokers)",
-            node.0
-        ));
-    }
-    let mut once = named.clone();
-    once.sort_unstable();
-    once.dedup();
-    if once.len() != named.len() {
-        return wrong("a node is named twice".to_owned());
-    }
-    let all = once.len() == limits.nodes as usize;
-    match action {
-        Action::Partition {
-            shape: Shape::Halves { .. },
-            ..
-        } if named.is_empty() || all => {
-            wrong("a side has some of the nodes, and neither none nor all".to_owned())
-        }
-        Action::Partition {
-            shape: Shape::Ring { .. } | Shape::Bridge { .. },
-            ..
-        } if !all => wrong("the order has all nodes".to_owned()),
-        Action::Partition { .. } if limits.nodes < 2 => {
-            wrong("a partition needs two brokers; there is one (--brokers)".to_owned())
-        }
-        _ => Ok(()),
-    }
+    let result = match no_coordinator {
+        Some(why) => Err(why.to_owned()),
+        None => action.validate(limits.nodes, limits.partitions),
+    };
+    result.map_err(|why| text.mistake(entry.target.clone(), why))
 }
 
-/// Every node that the action names.
-fn nodes(action: &Action) -> Vec<NodeId> {
-    if let Some(Target::Node { node }) = action.target() {
-        return vec![*node];
-    }
-    match action {
-        Action::Partition { shape, .. } => match shape {
-            Shape::Halves { side } => side.clone(),
-            Shape::Ring { order } | Shape::Bridge { order } => order.clone(),
-            Shape::Isolate { .. }
-            | Shape::OneWay { .. }
-            | Shape::Clients { .. }
-            | Shape::AllClients => Vec::new(),
-        },
-        Action::Blackout { nodes, .. } => nodes.clone(),
-        Action::RollingRestart { order, .. } => order.clone(),
-        Action::Kill { .. }
-        | Action::Pause { .. }
-        | Action::DelayWatermark { .. }
-        | Action::PowerLoss { .. }
-        | Action::DiskFull { .. }
-        | Action::SyncError { .. }
-        | Action::ReadError { .. }
-        | Action::BitFlip { .. }
-        | Action::Truncation { .. }
-        | Action::SlowDisk { .. }
-        | Action::Impair { .. }
-        | Action::Reset { .. }
-        | Action::HalfOpen { .. }
-        | Action::KillFollowers { .. }
-        | Action::Stop { .. }
-        | Action::Chase { .. }
-        | Action::Pressure { .. }
-        | Action::Wire { .. }
-        | Action::ClientCrash { .. }
-        | Action::ZombieClient { .. }
-        | Action::Clock { .. } => Vec::new(),
-    }
-}
-
-/// That one fault is gone cannot be measured while another one holds that began later.
+/// Overlapping faults must nest: healing cannot be verified while a later fault is still active.
 fn nested(text: Text<'_>, entries: &[Entry]) -> Result<(), Mistake> {
     for (at, later) in entries.iter().enumerate() {
         let begins = later.fault.at_ms;

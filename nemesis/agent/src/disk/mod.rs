@@ -1,0 +1,160 @@
+//! `nemesis-agent disk`: a FUSE file system that injects power loss, torn writes, a full disk, I/O
+//! errors, slow fsyncs and corruption.
+//!
+//! Its files are stored in a backing directory. The parent controls it with JSON lines on standard
+//! input and output. When standard input closes, it unmounts itself and exits.
+//!
+//! A killed broker loses nothing, as with a page cache. Only a power loss discards data that was
+//! neither synced nor written back, which happens after half a minute.
+
+mod content;
+mod mount;
+mod protocol;
+mod tree;
+mod volume;
+
+use std::io::{self, BufRead, Write};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+use std::thread;
+use std::time::Instant;
+
+use fuser::{Config, INodeNo, MountOption, Session, SessionACL};
+use nix::mount::{MntFlags, umount2};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use serde::{Deserialize, Serialize};
+
+use self::mount::Mounted;
+pub use self::protocol::{DiskOrder, DiskReport};
+use self::volume::{Volume, WRITE_BACK_EVERY, locked};
+
+/// What the kernel lists it under: mounts that outlived their disk are found by it.
+pub const SOURCE: &str = "nemesis-disk";
+/// Requests that are worked on at the same time.
+const THREADS: usize = 4;
+
+/// One line to a disk. Every one is answered with a report.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum DiskRequest {
+    /// Do this.
+    Order(DiskOrder),
+    /// Only report.
+    Report,
+}
+
+/// One line from it.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", default)]
+pub struct DiskReply {
+    /// Why it was not done.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+    /// How it is.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub report: Option<DiskReport>,
+}
+
+/// What a disk is to be.
+#[derive(Debug, Clone)]
+pub struct DiskSpec {
+    /// Where it is mounted: an empty directory.
+    pub at: PathBuf,
+    /// Where its bytes are: another one.
+    pub backing: PathBuf,
+    /// Names become durable in order with any sync, as on ext4 and XFS; else each directory by a
+    /// sync of its own, which is all that POSIX promises.
+    pub ordered: bool,
+    /// For tears and flipped bits.
+    pub seed: u64,
+}
+
+/// Mounts, and serves until standard input ends.
+pub fn run(spec: &DiskSpec) -> io::Result<()> {
+    many_files()?;
+    let volume = Arc::new(Volume::new(&spec.backing, spec.ordered, spec.seed));
+    let mut config = Config::default();
+    config.mount_options = vec![MountOption::FSName(SOURCE.to_owned()), MountOption::NoAtime];
+    // The broker is another user than the one who mounts.
+    config.acl = SessionACL::All;
+    config.n_threads = Some(THREADS);
+    let session = Session::new(Mounted(volume.clone()), &spec.at, &config)?.spawn()?;
+    let notifier = session.notifier();
+    let kernel = volume.clone();
+    thread::spawn(move || {
+        loop {
+            thread::sleep(WRITE_BACK_EVERY);
+            kernel.write_back(Instant::now());
+        }
+    });
+    answer(&Ok(()), &volume)?;
+    for line in io::stdin().lock().lines() {
+        let done = match serde_json::from_str(&line?) {
+            Ok(DiskRequest::Order(order)) => {
+                let done = volume.execute(&order);
+                // Of a file that was mapped the kernel has pages; of others nothing. It writes
+                // those that were changed to us first: nothing may be locked meanwhile.
+                let numbers = locked(&volume.tree).numbers();
+                for number in numbers {
+                    let _ = notifier.inval_inode(INodeNo(number), 0, 0);
+                }
+                done
+            }
+            Ok(DiskRequest::Report) => Ok(()),
+            Err(error) => Err(io::Error::other(format!("not a request: {error}"))),
+        };
+        answer(&done, &volume)?;
+    }
+    unmount(&spec.at)?;
+    // Requests that are under way have nobody any more to be answered for.
+    std::process::exit(0)
+}
+
+fn answer(done: &io::Result<()>, volume: &Volume) -> io::Result<()> {
+    let mut reply = DiskReply::default();
+    match (done, volume.report()) {
+        (Ok(()), Ok(report)) => reply.report = Some(report),
+        (Err(error), _) => reply.error = Some(error.to_string()),
+        (_, Err(error)) => reply.error = Some(error.to_string()),
+    }
+    let mut line = serde_json::to_vec(&reply)?;
+    line.push(b'\n');
+    let mut output = io::stdout().lock();
+    output.write_all(&line)?;
+    output.flush()
+}
+
+/// Takes a mount away, whoever is still in it.
+pub fn unmount(at: &Path) -> io::Result<()> {
+    match umount2(at, MntFlags::MNT_DETACH) {
+        Err(nix::errno::Errno::EPERM) => {}
+        done => return Ok(done?),
+    }
+    let helper = fusermount().ok_or(io::ErrorKind::PermissionDenied)?;
+    let output = Command::new(helper)
+        .args(["-u", "-z", "--"])
+        .arg(at)
+        .output()?;
+    match output.status.success() {
+        true => Ok(()),
+        false => Err(io::Error::other(
+            String::from_utf8_lossy(&output.stderr).trim(),
+        )),
+    }
+}
+
+/// The program that mounts and unmounts for a user who is not root, if it is installed. A disk's
+/// process has no `PATH`.
+pub fn fusermount() -> Option<PathBuf> {
+    let places = |name| ["/bin", "/usr/bin"].map(|dir| Path::new(dir).join(name));
+    let mut all = ["fusermount3", "fusermount"].into_iter().flat_map(places);
+    all.find(|path| path.is_file())
+}
+
+/// Each file of the broker is an open file here.
+fn many_files() -> io::Result<()> {
+    let (_, most) = getrlimit(Resource::RLIMIT_NOFILE)?;
+    setrlimit(Resource::RLIMIT_NOFILE, most, most)?;
+    Ok(())
+}

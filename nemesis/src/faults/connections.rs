@@ -1,0 +1,251 @@
+//! Resets the connections to a node's listeners, or leaves them half-open.
+//!
+//! A reset is active when the process runs but connections from another node are refused. Half-open
+//! is active when the rules have dropped packets of connections that were established before the
+//! fault, while new connections succeed.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use super::definition::{Behavior, Category, Definition, InAll, Nesting, Runtimes};
+use super::{Action, FaultKind, HalfOpen, Reset};
+use crate::agent::{AgentCommand, PortsOf};
+use crate::cluster::NodeState;
+use crate::effect::process::state;
+use crate::effect::resolve::Resolution;
+use crate::effect::{Context, Effect, Failure, Measured, PROBE_TIMEOUT, no_rule_left};
+use crate::node::{Listener, NodeId, join};
+use crate::shape::Target;
+
+pub(super) const RESET: Definition = Definition {
+    name: "reset",
+    about: "connections to a node are reset (RST), and new ones refused",
+    category: Category::Network,
+    needs: &[],
+    nesting: Nesting::Outer,
+    in_all: InAll::Yes,
+    runtimes: Runtimes::isolated("exact: nftables answers each packet with a TCP reset").local(
+        "fair: our link resets connections that stand, and new ones after they were accepted",
+    ),
+    commands: &[],
+    draw: |draw| Action::Reset {
+        target: draw.target(),
+        listeners: DATA_LISTENERS.to_vec(),
+    },
+};
+
+pub(super) const HALF_OPEN: Definition = Definition {
+    name: "half-open",
+    about: "connections that stand go silent, and nobody is told; new ones work",
+    runtimes: Runtimes::isolated(
+        "exact: packets of connections that stood are dropped; new ones pass",
+    )
+    .local(
+        "fair: our link holds what arrives over connections that stood; their senders are \
+         acknowledged",
+    ),
+    draw: |draw| Action::HalfOpen {
+        target: draw.target(),
+        listeners: DATA_LISTENERS.to_vec(),
+    },
+    ..RESET
+};
+
+/// The listeners that carry records.
+const DATA_LISTENERS: [Listener; 2] = [Listener::Client, Listener::Replication];
+/// A connection in use carries a packet within this time.
+const TRAFFIC_TIMEOUT: Duration = Duration::from_secs(4);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// After this long without a packet, the blocked connections may already have been abandoned, so
+/// the current ones are blocked instead.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
+
+fn describe(target: &Target, listeners: &[Listener]) -> String {
+    format!("the port of {} of {target}", join(listeners, ", "))
+}
+
+/// The listeners of one node.
+struct Ports {
+    tag: String,
+    node: NodeId,
+    listeners: Vec<Listener>,
+}
+
+impl Ports {
+    fn new(resolution: &mut Resolution<'_>, listeners: &[Listener]) -> Self {
+        resolution.record("only", listeners);
+        Self {
+            tag: resolution.tag.to_owned(),
+            node: resolution.node(),
+            listeners: listeners.to_vec(),
+        }
+    }
+
+    fn command(&self, context: &Context) -> Result<PortsOf, Failure> {
+        let ports = context.cluster.ports();
+        Ok(PortsOf {
+            tag: self.tag.clone(),
+            ports: self.listeners.iter().map(|l| ports.of(*l)).collect(),
+            peers: context.peers_of(self.node)?,
+        })
+    }
+
+    /// Connects to each listener from another node. Returns each connect time or error.
+    async fn connects(&self, context: &Context) -> Result<Vec<Result<u64, String>>, Failure> {
+        let nodes = context.cluster.nodes();
+        let peer = nodes.into_iter().find(|node| *node != self.node);
+        let peer = peer.ok_or_else(|| Failure::Measured("there is no other node".to_owned()))?;
+        let to: Vec<_> = self.listeners.iter().map(|l| (self.node, *l)).collect();
+        let probes = context.probe(peer, &to, PROBE_TIMEOUT, None).await?;
+        let results = |probe: crate::agent::ProbeResult| {
+            let why = probe.error.unwrap_or_else(|| "no answer".to_owned());
+            probe.connect_us.ok_or(why)
+        };
+        Ok(probes.into_iter().map(results).collect())
+    }
+
+    async fn open(&self, context: &Context) -> Measured {
+        let times: Result<Vec<u64>, String> = self.connects(context).await?.into_iter().collect();
+        let times = times.map_err(|why| {
+            let node = self.node;
+            Failure::Measured(format!("a new connection to {node}: {why}"))
+        })?;
+        Ok(json!(times))
+    }
+}
+
+#[async_trait]
+impl Behavior for Reset {
+    fn kind(&self) -> FaultKind {
+        FaultKind::Reset
+    }
+
+    fn describe(&self) -> String {
+        describe(&self.target, &self.listeners)
+    }
+
+    async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
+        let ports = Ports::new(resolution, &self.listeners);
+        Some(Box::new(ResetEffect(ports)))
+    }
+}
+
+struct ResetEffect(Ports);
+
+#[async_trait]
+impl Effect for ResetEffect {
+    fn nodes(&self) -> Vec<NodeId> {
+        vec![self.0.node]
+    }
+
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
+        let command = AgentCommand::Reset(self.0.command(context)?);
+        context.agent(self.0.node, &command).await.map(|_| ())
+    }
+
+    async fn verify_active(&self, context: &Context) -> Measured {
+        let state = state(context, self.0.node).await?;
+        let results = self.0.connects(context).await?;
+        // nftables resets before a connection is established, and the local runtime's proxy after
+        // it.
+        let refused = |results: &Result<u64, String>| {
+            results
+                .as_ref()
+                .is_err_and(|why| why == "refused" || why == "reset")
+        };
+        if state != NodeState::Running || !results.iter().all(refused) {
+            return Err(Failure::Measured(format!(
+                "{} is {state:?}, and connecting went {results:?}",
+                self.0.node
+            )));
+        }
+        let packets = context.packets(self.0.node, &self.0.tag).await?;
+        Ok(json!({"process": "running", "connect": "refused", "reset-packets": packets}))
+    }
+
+    async fn heal(&self, context: &Context) -> Result<(), Failure> {
+        context.remove_rules(self.0.node, &self.0.tag).await
+    }
+
+    async fn verify_healed(&self, context: &Context) -> Measured {
+        no_rule_left(context, self.0.node, &self.0.tag).await?;
+        Ok(json!({"rules": 0, "connect-us": self.0.open(context).await?}))
+    }
+}
+
+#[async_trait]
+impl Behavior for HalfOpen {
+    fn kind(&self) -> FaultKind {
+        FaultKind::HalfOpen
+    }
+
+    fn describe(&self) -> String {
+        describe(&self.target, &self.listeners)
+    }
+
+    async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
+        let ports = Ports::new(resolution, &self.listeners);
+        Some(Box::new(HalfOpenEffect(ports)))
+    }
+}
+
+struct HalfOpenEffect(Ports);
+
+#[async_trait]
+impl Effect for HalfOpenEffect {
+    fn nodes(&self) -> Vec<NodeId> {
+        vec![self.0.node]
+    }
+
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
+        let command = AgentCommand::Strand(self.0.command(context)?);
+        let began = Instant::now();
+        // A peer that was just cut off or reset needs a moment to reconnect.
+        while context.agent(self.0.node, &command).await?.rules.is_empty() {
+            if began.elapsed() > TRAFFIC_TIMEOUT {
+                let node = self.0.node;
+                return Err(Failure::NoTarget(format!("{node} has no connection there")));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    async fn verify_active(&self, context: &Context) -> Measured {
+        let began = Instant::now();
+        let mut blocked_at = began;
+        let mut packets = 0;
+        while packets == 0 {
+            if began.elapsed() > TRAFFIC_TIMEOUT {
+                let why = "nothing came over the connections that stood";
+                return Err(Failure::Measured(why.to_owned()));
+            }
+            if blocked_at.elapsed() > IDLE_TIMEOUT {
+                self.heal(context).await?;
+                self.apply(context).await?;
+                blocked_at = Instant::now();
+            }
+            packets = context.packets(self.0.node, &self.0.tag).await?;
+            sleep(POLL_INTERVAL).await;
+        }
+        let response = context.agent(self.0.node, &AgentCommand::Status).await?;
+        let own = response.rules.iter().filter(|rule| rule.tag == self.0.tag);
+        let new = self.0.open(context).await?;
+        Ok(json!({
+            "connections": own.count(), "dropped-packets": packets, "new-connect-us": new,
+        }))
+    }
+
+    async fn heal(&self, context: &Context) -> Result<(), Failure> {
+        context.remove_rules(self.0.node, &self.0.tag).await
+    }
+
+    async fn verify_healed(&self, context: &Context) -> Measured {
+        no_rule_left(context, self.0.node, &self.0.tag).await?;
+        Ok(json!({"rules": 0, "connect-us": self.0.open(context).await?}))
+    }
+}

@@ -1,0 +1,466 @@
+//! Disk faults, on the agent's FUSE file system or on a simulated disk.
+//!
+//! A full disk is active when it has no space left; an fsync error when the broker has exited, as
+//! it must; a slow disk when an fsync took the configured time; read errors when a read has failed.
+//! The history also records the disk's own counters.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use super::definition::{Behavior, Category, Definition, InAll, Nesting, Runtimes};
+use super::{Action, BitFlip, DiskFull, FaultKind, ReadError, SlowDisk, SyncError, Truncation};
+use crate::cluster::{DiskOrder, DiskReport, NodeState};
+use crate::effect::process::{start, state, verify_responsive};
+use crate::effect::resolve::Resolution;
+use crate::effect::{Context, Effect, Failure, Measured, with_timeout};
+use crate::node::NodeId;
+
+pub(super) const DISK_FULL: Definition = Definition {
+    name: "disk-full",
+    about: "a disk without room, for a while",
+    category: Category::Disk,
+    needs: &[],
+    nesting: Nesting::InnerOnRequest,
+    in_all: InAll::Yes,
+    runtimes: Runtimes::DISKS,
+    commands: &[],
+    draw: |draw| Action::DiskFull {
+        target: draw.target(),
+    },
+};
+
+pub(super) const SYNC_ERROR: Definition = Definition {
+    name: "sync-error",
+    about: "a sync that fails: the broker has to stop",
+    draw: |draw| Action::SyncError {
+        target: draw.target(),
+    },
+    ..DISK_FULL
+};
+
+pub(super) const SLOW_DISK: Definition = Definition {
+    name: "slow-disk",
+    about: "a disk whose syncs take very long",
+    nesting: Nesting::Outer,
+    draw: |draw| Action::SlowDisk {
+        target: draw.target(),
+        sync_ms: draw.delay_ms(),
+    },
+    ..DISK_FULL
+};
+
+pub(super) const READ_ERROR: Definition = Definition {
+    name: "read-error",
+    about: "every read from a disk fails with an I/O error, for a while",
+    draw: |draw| Action::ReadError {
+        target: draw.target(),
+    },
+    ..DISK_FULL
+};
+
+pub(super) const BIT_FLIP: Definition = Definition {
+    name: "bit-flip",
+    about: "one bit of a broker's records turns over on its disk, silently",
+    in_all: InAll::No,
+    runtimes: Runtimes::FUSE,
+    draw: |draw| Action::BitFlip {
+        target: draw.target(),
+    },
+    ..DISK_FULL
+};
+
+pub(super) const TRUNCATION: Definition = Definition {
+    name: "truncation",
+    about: "kill -9 of a broker, whose newest file of records then lacks some of its end",
+    draw: |draw| Action::Truncation {
+        target: draw.target(),
+    },
+    ..BIT_FLIP
+};
+
+/// A broker syncs something within this time.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(8);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+pub(super) async fn report(context: &Context, node: NodeId) -> Result<Option<DiskReport>, Failure> {
+    with_timeout(node, "the disk's report", context.cluster.disk_report(node)).await
+}
+
+async fn command(context: &Context, node: NodeId, command: DiskOrder) -> Result<(), Failure> {
+    with_timeout(
+        node,
+        "an order to the disk",
+        context.cluster.disk(node, command),
+    )
+    .await
+}
+
+/// Polls the disk until `wanted` accepts its report. Returns the last report, and whether it did.
+async fn until(
+    context: &Context,
+    node: NodeId,
+    wanted: impl Fn(&DiskReport) -> bool,
+) -> Result<(DiskReport, bool), Failure> {
+    let began = Instant::now();
+    loop {
+        let disk = report(context, node).await?.unwrap_or_default();
+        let reached = wanted(&disk);
+        if reached || began.elapsed() > SYNC_TIMEOUT {
+            return Ok((disk, reached));
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+#[async_trait]
+impl Behavior for DiskFull {
+    fn kind(&self) -> FaultKind {
+        FaultKind::DiskFull
+    }
+
+    fn describe(&self) -> String {
+        self.target.to_string()
+    }
+
+    async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
+        let node = resolution.node();
+        Some(Box::new(DiskFullEffect { node }))
+    }
+}
+
+struct DiskFullEffect {
+    node: NodeId,
+}
+
+#[async_trait]
+impl Effect for DiskFullEffect {
+    fn nodes(&self) -> Vec<NodeId> {
+        vec![self.node]
+    }
+
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
+        let full = context.cluster.disk(self.node, DiskOrder::Full(true));
+        with_timeout(self.node, "fill the disk", full).await
+    }
+
+    async fn verify_active(&self, context: &Context) -> Measured {
+        let room = report(context, self.node)
+            .await?
+            .map_or(u64::MAX, |disk| disk.room);
+        match room < 1 << 20 {
+            true => Ok(json!({"room": room})),
+            false => Err(Failure::Measured(format!("{room} bytes still fit"))),
+        }
+    }
+
+    async fn heal(&self, context: &Context) -> Result<(), Failure> {
+        let empty = context.cluster.disk(self.node, DiskOrder::Full(false));
+        with_timeout(self.node, "empty the disk", empty).await
+    }
+
+    async fn verify_healed(&self, context: &Context) -> Measured {
+        if !context.cluster.outlives_full_disk() {
+            // Retried each time: the broker may have been about to exit when space was freed.
+            start(context, self.node).await?;
+        }
+        verify_responsive(context, self.node).await
+    }
+}
+
+#[async_trait]
+impl Behavior for SyncError {
+    fn kind(&self) -> FaultKind {
+        FaultKind::SyncError
+    }
+
+    fn describe(&self) -> String {
+        self.target.to_string()
+    }
+
+    fn forces_election(&self) -> bool {
+        true
+    }
+
+    async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
+        let node = resolution.node();
+        Some(Box::new(SyncErrorEffect { node }))
+    }
+}
+
+struct SyncErrorEffect {
+    node: NodeId,
+}
+
+#[async_trait]
+impl Effect for SyncErrorEffect {
+    fn nodes(&self) -> Vec<NodeId> {
+        vec![self.node]
+    }
+
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
+        let fail = context.cluster.disk(self.node, DiskOrder::FailSync(true));
+        with_timeout(self.node, "fail a sync", fail).await
+    }
+
+    async fn verify_active(&self, context: &Context) -> Measured {
+        let began = Instant::now();
+        while began.elapsed() < SYNC_TIMEOUT {
+            if matches!(state(context, self.node).await?, NodeState::Stopped { .. }) {
+                let after = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+                return Ok(json!({"process": "stopped itself", "after-ms": after}));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        let waits = report(context, self.node).await?;
+        match waits.is_some_and(|disk| disk.sync_will_fail) {
+            // A broker that is cut off from the controller may have nothing to sync.
+            true => Err(Failure::NoTarget(format!(
+                "{} synced nothing within {} s",
+                self.node,
+                SYNC_TIMEOUT.as_secs()
+            ))),
+            false => Err(Failure::Measured(format!(
+                "{} goes on after a sync that failed",
+                self.node
+            ))),
+        }
+    }
+
+    async fn heal(&self, context: &Context) -> Result<(), Failure> {
+        let spare = context.cluster.disk(self.node, DiskOrder::FailSync(false));
+        with_timeout(self.node, "spare the syncs", spare).await?;
+        start(context, self.node).await
+    }
+
+    async fn verify_healed(&self, context: &Context) -> Measured {
+        verify_responsive(context, self.node).await
+    }
+}
+
+#[async_trait]
+impl Behavior for SlowDisk {
+    fn kind(&self) -> FaultKind {
+        FaultKind::SlowDisk
+    }
+
+    fn describe(&self) -> String {
+        format!("{}: {} ms a sync", self.target, self.sync_ms)
+    }
+
+    async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
+        resolution.record("sync-ms", self.sync_ms);
+        let node = resolution.node();
+        let sync = Duration::from_millis(self.sync_ms.into());
+        Some(Box::new(SlowDiskEffect { node, sync }))
+    }
+}
+
+struct SlowDiskEffect {
+    node: NodeId,
+    sync: Duration,
+}
+
+impl SlowDiskEffect {
+    async fn set(&self, context: &Context, sync: Duration) -> Result<(), Failure> {
+        let command = context.cluster.disk(self.node, DiskOrder::Slow(sync));
+        with_timeout(self.node, "slow the disk", command).await
+    }
+}
+
+#[async_trait]
+impl Effect for SlowDiskEffect {
+    fn nodes(&self) -> Vec<NodeId> {
+        vec![self.node]
+    }
+
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
+        self.set(context, self.sync).await
+    }
+
+    async fn verify_active(&self, context: &Context) -> Measured {
+        let sync_ms = u64::try_from(self.sync.as_millis()).unwrap_or(u64::MAX);
+        let Some(before) = report(context, self.node)
+            .await?
+            .filter(|disk| disk.syncs > 0)
+        else {
+            // A simulated disk does not count its syncs, so the delay is assumed.
+            return Ok(json!({"sync-ms": sync_ms}));
+        };
+        let long =
+            |disk: &DiskReport| disk.syncs > before.syncs && disk.last_sync_us >= sync_ms * 1_000;
+        let (disk, reached) = until(context, self.node, long).await?;
+        match (reached, disk.syncs > before.syncs) {
+            (true, _) => Ok(json!({"sync-us": disk.last_sync_us, "at-least-ms": sync_ms})),
+            (false, true) => Err(Failure::Measured(format!("{disk:?}"))),
+            (false, false) => Err(no_io(self.node, "synced")),
+        }
+    }
+
+    async fn heal(&self, context: &Context) -> Result<(), Failure> {
+        self.set(context, Duration::ZERO).await
+    }
+
+    async fn verify_healed(&self, context: &Context) -> Measured {
+        verify_responsive(context, self.node).await
+    }
+}
+
+/// The broker did no I/O that the fault could affect.
+fn no_io(node: NodeId, done: &str) -> Failure {
+    Failure::NoTarget(format!(
+        "{node} {done} nothing within {} s",
+        SYNC_TIMEOUT.as_secs()
+    ))
+}
+
+#[async_trait]
+impl Behavior for ReadError {
+    fn kind(&self) -> FaultKind {
+        FaultKind::ReadError
+    }
+
+    fn describe(&self) -> String {
+        self.target.to_string()
+    }
+
+    async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
+        let node = resolution.node();
+        Some(Box::new(ReadErrorEffect { node }))
+    }
+}
+
+struct ReadErrorEffect {
+    node: NodeId,
+}
+
+#[async_trait]
+impl Effect for ReadErrorEffect {
+    fn nodes(&self) -> Vec<NodeId> {
+        vec![self.node]
+    }
+
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
+        command(context, self.node, DiskOrder::FailReads(true)).await
+    }
+
+    async fn verify_active(&self, context: &Context) -> Measured {
+        let (disk, reached) = until(context, self.node, |disk| disk.failed_reads > 0).await?;
+        match reached {
+            true => Ok(json!({"failed-reads": disk.failed_reads})),
+            false => Err(no_io(self.node, "read")),
+        }
+    }
+
+    async fn heal(&self, context: &Context) -> Result<(), Failure> {
+        command(context, self.node, DiskOrder::FailReads(false)).await?;
+        // Restarts a broker that exited because of the read errors.
+        start(context, self.node).await
+    }
+
+    async fn verify_healed(&self, context: &Context) -> Measured {
+        verify_responsive(context, self.node).await
+    }
+}
+
+#[async_trait]
+impl Behavior for BitFlip {
+    fn kind(&self) -> FaultKind {
+        FaultKind::BitFlip
+    }
+
+    fn describe(&self) -> String {
+        self.target.to_string()
+    }
+
+    async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
+        let node = resolution.node();
+        Some(Box::new(BitFlipEffect { node }))
+    }
+}
+
+struct BitFlipEffect {
+    node: NodeId,
+}
+
+#[async_trait]
+impl Effect for BitFlipEffect {
+    fn nodes(&self) -> Vec<NodeId> {
+        vec![self.node]
+    }
+
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
+        command(context, self.node, DiskOrder::FlipBit).await
+    }
+
+    async fn verify_active(&self, context: &Context) -> Measured {
+        let flipped = report(context, self.node)
+            .await?
+            .and_then(|disk| disk.flipped);
+        Ok(json!({"flipped": flipped}))
+    }
+
+    /// The corruption stays. The broker must detect it, and repair it if it can.
+    async fn heal(&self, _: &Context) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    async fn verify_healed(&self, context: &Context) -> Measured {
+        verify_responsive(context, self.node).await
+    }
+}
+
+#[async_trait]
+impl Behavior for Truncation {
+    fn kind(&self) -> FaultKind {
+        FaultKind::Truncation
+    }
+
+    fn describe(&self) -> String {
+        self.target.to_string()
+    }
+
+    fn forces_election(&self) -> bool {
+        true
+    }
+
+    async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
+        let node = resolution.node();
+        Some(Box::new(TruncationEffect { node }))
+    }
+}
+
+struct TruncationEffect {
+    node: NodeId,
+}
+
+#[async_trait]
+impl Effect for TruncationEffect {
+    fn nodes(&self) -> Vec<NodeId> {
+        vec![self.node]
+    }
+
+    async fn apply(&self, context: &Context) -> Result<(), Failure> {
+        with_timeout(self.node, "kill", context.cluster.kill(self.node)).await?;
+        command(context, self.node, DiskOrder::CutTail).await
+    }
+
+    async fn verify_active(&self, context: &Context) -> Measured {
+        let state = state(context, self.node).await?;
+        if !matches!(state, NodeState::Stopped { .. }) {
+            return Err(Failure::Measured(format!("{} is {state:?}", self.node)));
+        }
+        let cut = report(context, self.node).await?.and_then(|disk| disk.cut);
+        Ok(json!({"process": "gone", "cut": cut}))
+    }
+
+    async fn heal(&self, context: &Context) -> Result<(), Failure> {
+        start(context, self.node).await
+    }
+
+    async fn verify_healed(&self, context: &Context) -> Measured {
+        verify_responsive(context, self.node).await
+    }
+}
