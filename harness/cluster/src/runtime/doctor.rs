@@ -6,7 +6,7 @@ use std::process::Command;
 
 use nemesis::Platform;
 
-use super::{disks, docker, local, namespaces};
+use super::{RuntimeKind, disks, docker};
 
 /// How bad it is that something is missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,42 +34,32 @@ pub struct Finding {
 
 /// Looks at everything that a run needs.
 pub async fn examine() -> Vec<Finding> {
-    let engine = docker::answers().await;
-    let allowed = namespaces::allowed().map(|()| "the kernel allows them".to_owned());
-    let processes = local::allowed().map(|()| "works, less faithfully than packets".to_owned());
-    let neither = engine.is_err() && allowed.is_err() && processes.is_err();
-    let runtime = |found: Result<String, String>| match found {
-        Ok(detail) => (Health::Good, detail),
-        Err(detail) if neither => (Health::Needed, detail),
-        Err(detail) => (Health::Missing, detail),
-    };
-    // Who has a harness that is built needs no compiler.
-    let builds = |found: Result<String, String>| match found {
-        Ok(detail) => (Health::Good, detail),
-        Err(detail) => (Health::Missing, detail),
-    };
-    let finding = |what, (health, detail), for_what| Finding {
+    let finding = |what, result: Result<String, String>, for_what| Finding {
         what,
-        health,
-        detail,
+        health: result.as_ref().map_or(Health::Missing, |_| Health::Good),
+        detail: result.unwrap_or_else(|why| why),
         for_what,
     };
-    vec![
-        finding("docker", runtime(engine), "--runtime docker"),
-        finding("namespaces", runtime(allowed), "--runtime namespaces"),
-        finding("local", runtime(processes), "--runtime local"),
+    let mut findings = Vec::new();
+    for kind in RuntimeKind::ALL {
+        if let Some((for_what, check)) = kind.definition().doctor {
+            findings.push(finding(kind.name(), check().await, for_what));
+        }
+    }
+    if findings.iter().all(|it| it.health == Health::Missing) {
+        for runtime in &mut findings {
+            runtime.health = Health::Needed;
+        }
+    }
+    findings.extend([
         finding(
             "cargo",
-            builds(version("CARGO", "cargo", "install Rust: https://rustup.rs")),
+            version("CARGO", "cargo", "install Rust: https://rustup.rs"),
             "building from source",
         ),
         finding(
             "C compiler",
-            builds(version(
-                "CC",
-                "cc",
-                "Debian: sudo apt install build-essential",
-            )),
+            version("CC", "cc", "Debian: sudo apt install build-essential"),
             "building from source: linking, and librdkafka",
         ),
         finding("cores", cores(), "three brokers and their clients at once"),
@@ -85,7 +75,8 @@ pub async fn examine() -> Vec<Finding> {
             fuse(Platform::Docker),
             "faults of disks in containers",
         ),
-    ]
+    ]);
+    findings
 }
 
 /// The first line that a program says of itself.
@@ -102,47 +93,35 @@ fn version(variable: &str, default: &str, advice: &str) -> Result<String, String
     }
 }
 
-fn cores() -> (Health, String) {
+fn cores() -> Result<String, String> {
     let count = std::thread::available_parallelism().map_or(1, usize::from);
     if count >= 2 {
-        return (Health::Good, format!("{count}"));
+        return Ok(count.to_string());
     }
     let detail = "1: runs are slow, and faults are hard to tell from a busy machine; 2 are better";
-    (Health::Missing, detail.to_owned())
+    Err(detail.to_owned())
 }
 
 /// The kernel's queue for packets shows as a file in `/proc` once the module is there; where it
 /// is loaded on demand it does not show before the first use.
-fn netfilter() -> (Health, String) {
+fn netfilter() -> Result<String, String> {
     if std::path::Path::new("/proc/net/netfilter/nfnetlink_queue").exists() {
-        return (Health::Good, "the kernel has it".to_owned());
+        return Ok("the kernel has it".to_owned());
     }
     let detail = "not loaded (the kernel may load it when it is first used; else: sudo modprobe \
                   nfnetlink_queue xt_NFQUEUE); every other fault works without it";
-    (Health::Missing, detail.to_owned())
+    Err(detail.to_owned())
 }
 
-fn fuse(platform: Platform) -> (Health, String) {
-    match disks::possible_on(platform) {
-        Ok(()) => (
-            Health::Good,
-            "the kernel has it, and this user may use it".to_owned(),
-        ),
-        Err(why) => (
-            Health::Missing,
-            format!("{why}; in simulation disks fail without it"),
-        ),
-    }
+fn fuse(platform: Platform) -> Result<String, String> {
+    disks::possible_on(platform)
+        .map(|()| "the kernel has it, and this user may use it".to_owned())
+        .map_err(|why| format!("{why}; in simulation disks fail without it"))
 }
 
-async fn clocks() -> (Health, String) {
-    match docker::clocks::examine().await {
-        Ok(found) => (Health::Good, found),
-        Err(why) => (
-            Health::Missing,
-            format!("{why}; in simulation clocks go wrong without it"),
-        ),
-    }
+async fn clocks() -> Result<String, String> {
+    let found = docker::clocks::examine().await;
+    found.map_err(|why| format!("{why}; in simulation clocks go wrong without it"))
 }
 
 #[cfg(test)]

@@ -10,18 +10,14 @@
 //! [`enter`], then [`up`], and [`Runtime::down`] at the end.
 
 mod data;
+#[macro_use]
+mod definition;
 pub mod disks;
-pub mod docker;
 pub mod doctor;
-pub mod driver;
 mod kafka;
-pub mod local;
-mod name;
-pub mod namespaces;
 mod node;
 mod plan;
 mod probing;
-pub mod sim;
 mod slot;
 mod untouched;
 
@@ -30,55 +26,56 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use clap::ValueEnum;
 use futures_util::future::try_join_all;
 use harness_security::Connector;
 use nemesis::{Cluster, ClusterError, FaultKind, NodeId, Platform, journal};
+use serde::{Deserialize, Serialize};
 
+use self::definition::Definition;
 use crate::artifacts::Artifacts;
 use harness_kafka::wire::odd::Odd;
 
 pub use kafka::IMAGE as KAFKA_IMAGE;
-pub use name::RuntimeName;
 pub use plan::Program;
 pub use untouched::Untouched;
 
-/// The runtimes there are.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RuntimeKind {
-    /// Containers of a Docker engine.
-    Docker,
-    /// Plain processes in network namespaces; no Docker, no root.
-    Namespaces,
-    /// Somebody else's cluster, whose processes are worked by a [`driver`].
-    External,
-    /// Plain processes on the loopback behind links of this process; no privilege at all.
-    Local,
+// `module: RuntimeName => RuntimeKind`, in the order of `--help` and of preference for `auto`.
+runtimes! {
+    docker: Docker => Docker;
+    namespaces: Namespaces => Namespaces;
+    local: Local => Local;
+    sim: Sim;
+    driver: External => External;
+}
+
+impl RuntimeName {
+    /// The name on the command line.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        self.definition().name
+    }
+
+    /// The platform whose faults it offers; for `auto`, those of namespaces.
+    pub fn platform(self) -> Platform {
+        self.definition().platform
+    }
 }
 
 impl RuntimeKind {
     /// The name on the command line.
     pub fn name(self) -> &'static str {
-        match self {
-            Self::Docker => "docker",
-            Self::Namespaces => "namespaces",
-            Self::External => "external",
-            Self::Local => "local",
-        }
+        self.definition().name
     }
 
     /// Whether its cluster can outlive the harness (`--keep`).
     pub fn can_keep(self) -> bool {
-        matches!(self, Self::Docker | Self::External)
+        self.definition().can_keep
     }
 
-    /// Where faults are done there.
+    /// The platform whose faults it offers.
     pub fn platform(self) -> Platform {
-        match self {
-            Self::Docker => Platform::Docker,
-            Self::Namespaces => Platform::Namespaces,
-            Self::External => Platform::External,
-            Self::Local => Platform::Local,
-        }
+        self.definition().platform
     }
 }
 
@@ -270,38 +267,21 @@ pub async fn select_for(
     choice: RuntimeChoice,
     faults: &[FaultKind],
 ) -> Result<Selected, RuntimeError> {
-    if namespaces::inside() {
-        let why = namespaces::why();
-        let kind = RuntimeKind::Namespaces;
-        return Ok(Selected { kind, why });
+    for &kind in RuntimeKind::ALL {
+        if let Some(why) = (kind.definition().entered)() {
+            return Ok(Selected { kind, why });
+        }
     }
     let mut missing = Vec::new();
-    for kind in [
-        RuntimeKind::Docker,
-        RuntimeKind::Namespaces,
-        RuntimeKind::Local,
-    ] {
-        if choice != RuntimeChoice::Auto && choice != RuntimeChoice::Only(kind) {
-            continue;
-        }
-        let works = match kind {
-            RuntimeKind::Docker if faults.iter().any(|kind| kind.is_of_disks()) => {
-                let engine = docker::answers().await;
-                engine.and_then(|why| disks::possible_on(Platform::Docker).map(|()| why))
-            }
-            RuntimeKind::Docker => docker::answers().await,
-            RuntimeKind::Namespaces => {
-                namespaces::allowed().map(|()| "network namespaces work".to_owned())
-            }
-            RuntimeKind::Local => {
-                let why =
-                    "plain processes behind links of this process, less faithful than packets";
-                local::allowed().map(|()| why.to_owned())
-            }
-            // It is not chosen, but named by its addresses.
-            RuntimeKind::External => continue,
+    for &kind in RuntimeKind::ALL {
+        let wanted = match choice {
+            RuntimeChoice::Auto => kind.definition().auto,
+            RuntimeChoice::Only(only) => only == kind,
         };
-        match works {
+        let Some(probe) = kind.definition().probe.filter(|_| wanted) else {
+            continue;
+        };
+        match probe(faults).await {
             Ok(mut why) => {
                 for no in missing {
                     why.push_str(&format!("; not {no}"));
@@ -322,13 +302,7 @@ pub async fn select_for(
 /// Call it before anything is opened that should not be opened twice. The process keeps its id, its
 /// terminal and its exit code.
 pub fn enter(selected: &Selected, artifacts: &Artifacts) -> Result<(), RuntimeError> {
-    match selected.kind {
-        RuntimeKind::Docker | RuntimeKind::Local | RuntimeKind::External => Ok(()),
-        RuntimeKind::Namespaces if namespaces::inside() => Ok(()),
-        RuntimeKind::Namespaces => {
-            namespaces::enter(&artifacts.agent, &selected.why).map(|never| match never {})
-        }
-    }
+    (selected.kind.definition().enter)(selected, artifacts)
 }
 
 /// Brings a cluster up: every broker's process exists when this returns (whether the cluster
@@ -345,15 +319,7 @@ pub async fn up(
             why: format!("between 1 and {max} are possible"),
         });
     }
-    match kind {
-        RuntimeKind::Docker => Ok(docker::up(spec, artifacts).await?),
-        RuntimeKind::Namespaces => Ok(namespaces::up(spec, artifacts).await?),
-        RuntimeKind::External => Err(RuntimeError::Failed {
-            what: "making a cluster".to_owned(),
-            why: "somebody else's is there already, or is not".to_owned(),
-        }),
-        RuntimeKind::Local => Ok(local::up(spec, artifacts).await?),
-    }
+    (kind.definition().up)(spec, artifacts).await
 }
 
 /// What was found of runs whose harness is dead, and removed.
@@ -381,8 +347,8 @@ pub async fn heal(journal_dir: &Path, kept: bool) -> Result<Healed, RuntimeError
     let found = journal::find(journal_dir).map_err(RuntimeError::at(reading))?;
     // Held until everything is gone: two cleaners do not meet.
     let (alive, dead): (Vec<_>, Vec<_>) = found.into_iter().partition(journal::Found::alive);
-    if !namespaces::inside() {
-        docker::heal(&dead, kept, &mut healed).await?;
+    for kind in RuntimeKind::ALL {
+        (kind.definition().sweep)(&dead, kept, &mut healed).await?;
     }
     for run in alive.iter().filter_map(|found| found.owner.as_ref()) {
         let run = &run.run;
@@ -393,13 +359,11 @@ pub async fn heal(journal_dir: &Path, kept: bool) -> Result<Healed, RuntimeError
         }
     }
     for journal in dead {
-        let path = journal.path.clone();
-        local::end_processes(&path, &mut healed)?;
+        for kind in RuntimeKind::ALL {
+            (kind.definition().heal)(&journal, &mut healed).await?;
+        }
         if let Some(owner) = &journal.owner {
             data::remove(&owner.dir, &mut healed)?;
-            let again = |error| unhealed(&path, error);
-            let driven = driver::heal(&owner.dir, &journal.open, &mut healed).await;
-            driven.map_err(again)?;
             let open: Vec<String> = journal.open.iter().map(|l| l.kind.clone()).collect();
             let open = if open.is_empty() {
                 String::new()
@@ -408,19 +372,8 @@ pub async fn heal(journal_dir: &Path, kept: bool) -> Result<Healed, RuntimeError
             };
             healed.removed.push(format!("run {}{open}", owner.run));
         }
-        let removing = format!("removing {}", path.display());
+        let removing = format!("removing {}", journal.path.display());
         journal.close().map_err(RuntimeError::at(removing))?;
     }
     Ok(healed)
-}
-
-/// What a driven cluster has to be mended from by hand, and how that is told to us.
-fn unhealed(journal: &Path, error: RuntimeError) -> RuntimeError {
-    RuntimeError::Failed {
-        what: "healing what a killed run left on somebody else's cluster".to_owned(),
-        why: format!(
-            "{error}; where it is mended by hand, remove {}",
-            journal.display()
-        ),
-    }
 }

@@ -46,8 +46,8 @@ use futures_util::StreamExt;
 use futures_util::future::try_join_all;
 use nemesis::agent::{AgentCommand, AgentReply};
 use nemesis::{
-    ClockReading, Cluster, ClusterError, DiskOrder, DiskReport, Listener, NodeId, NodeState, Ports,
-    Skew, WireOrder, WireStatus,
+    ClockReading, Cluster, ClusterError, DiskOrder, DiskReport, Listener, NodeId, NodeState,
+    Platform, Ports, Skew, WireOrder, WireStatus,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep, timeout};
@@ -60,12 +60,33 @@ use self::signals::PausedBy;
 use super::disks::{self, Disk};
 use super::kafka;
 use super::plan::{self, API_VERSIONS, Node, Program};
-use super::{ClusterSpec, Healed, Runtime, RuntimeError, data};
+use super::{ClusterSpec, Definition, Healed, Runtime, RuntimeError, data, namespaces};
 use crate::artifacts::{Artifacts, Executable};
 use harness_kafka::wire::Fronts;
 
 pub use compose::ComposeDriver;
 pub use heal::heal;
+
+pub(super) const RUNTIME: Definition = Definition {
+    auto: true,
+    can_keep: true,
+    probe: Some(|faults| {
+        Box::pin(async move {
+            let engine = answers().await?;
+            if faults.iter().any(|kind| kind.is_of_disks()) {
+                disks::possible_on(Platform::Docker)?;
+            }
+            Ok(engine)
+        })
+    }),
+    doctor: Some(("--runtime docker", || Box::pin(answers()))),
+    up: |spec, artifacts| Box::pin(up(spec, artifacts)),
+    sweep: |dead, kept, healed| match namespaces::inside() {
+        true => Box::pin(async { Ok(()) }),
+        false => Box::pin(heal(dead, kept, healed)),
+    },
+    ..Definition::new("docker", "Containers of a Docker engine", Platform::Docker)
+};
 
 const DATA: &str = "/data";
 /// Who sets rules; every capability but one is taken from it.

@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use nemesis::journal::Lease;
+use nemesis::journal::{Found, Lease};
 use nemesis::{FaultKind, NodeId};
 use serde_json::Value as Json;
 
@@ -25,6 +25,19 @@ pub(super) fn store(dir: &Path, driver: &dyn Driver, access: &Access) -> Result<
             serde_json::to_value(&access.source).map_err(RuntimeError::at(&writing))?;
     }
     std::fs::write(&path, format!("{stored:#}\n")).map_err(RuntimeError::at(writing))
+}
+
+/// Calls [`heal`] for a dead run. The error explains how to recover by hand.
+pub(super) async fn heal_run(journal: &Found, healed: &mut Healed) -> Result<(), RuntimeError> {
+    let Some(owner) = &journal.owner else {
+        return Ok(());
+    };
+    let result = heal(&owner.dir, &journal.open, healed).await;
+    let path = journal.path.display();
+    result.map_err(|error| RuntimeError::Failed {
+        what: "healing what a killed run left on somebody else's cluster".to_owned(),
+        why: format!("{error}; where it is mended by hand, remove {path}"),
+    })
 }
 
 /// Brings the nodes of open leases back to where they answer, and ends those that had been

@@ -26,17 +26,30 @@ use harness_security::{Connector, secrets};
 use nemesis::agent::{AgentCommand, AgentReply, Probe, ProbeResult, work};
 use nemesis::journal::Lease;
 use nemesis::{
-    Cluster, ClusterError, FaultKind, Firewall, Journal, Listener, NodeId, NodeState, Ports,
+    Cluster, ClusterError, FaultKind, Firewall, Journal, Listener, NodeId, NodeState, Platform,
+    Ports,
 };
 use tokio::time::{Instant, sleep};
 
 use self::file::{NodeEntry, Verb};
 use super::plan::API_VERSIONS;
-use super::{Runtime, RuntimeError, RuntimeKind, data};
+use super::{Definition, Runtime, RuntimeError, RuntimeKind, data};
 use harness_kafka::secure::{Access, admission};
 
 pub use commands::FileDriver;
 pub use heal::heal;
+
+/// An external cluster is named by its addresses, so it is never probed for or started.
+pub(super) const RUNTIME: Definition = Definition {
+    can_keep: true,
+    heal: |journal, healed| Box::pin(heal::heal_run(journal, healed)),
+    ..Definition::new(
+        "external",
+        "Somebody else's cluster, at --bootstrap (faults of clients alone), or worked by --driver \
+         (of processes)",
+        Platform::External,
+    )
+};
 
 /// A broker that is well answers ApiVersions within this; one that does not stands still.
 const ANSWER_LIMIT: Duration = Duration::from_millis(1000);

@@ -28,7 +28,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use nemesis::agent::{AgentCommand, AgentReply};
-use nemesis::{Cluster, ClusterError, Listener, NodeId, NodeState, Ports, WireOrder, WireStatus};
+use nemesis::{
+    Cluster, ClusterError, Listener, NodeId, NodeState, Platform, Ports, WireOrder, WireStatus,
+};
 use tokio::net::TcpListener;
 use tokio::task::AbortHandle;
 
@@ -39,10 +41,29 @@ use self::links::{End, Links};
 use self::probe::Tickets;
 use super::plan::{self, Node, Program};
 use super::slot::{Slot, refused};
-use super::{ClusterSpec, Healed, Runtime, RuntimeError, RuntimeKind, data};
+use super::{ClusterSpec, Definition, Healed, Runtime, RuntimeError, RuntimeKind, data};
 use crate::artifacts::{Artifacts, Executable};
 use harness_base::process::Spawner;
 use harness_kafka::wire::Fronts;
+
+pub(super) const RUNTIME: Definition = Definition {
+    auto: true,
+    probe: Some(|_| {
+        let why = "plain processes behind links of this process, less faithful than packets";
+        Box::pin(async move { allowed().map(|()| why.into()) })
+    }),
+    doctor: Some(("--runtime local", || {
+        Box::pin(async { allowed().map(|()| "works, less faithfully than packets".into()) })
+    })),
+    up: |spec, artifacts| Box::pin(up(spec, artifacts)),
+    heal: |journal, healed| Box::pin(async move { end_processes(&journal.path, healed) }),
+    ..Definition::new(
+        "local",
+        "Plain processes on the loopback behind links of this process: no privilege at all, and \
+         less like a network (`harness list nemeses` says how much)",
+        Platform::Local,
+    )
+};
 
 /// Listeners with a door; the admin listener is asked directly, as it is no part of any fault.
 const LISTENERS: [Listener; 3] = [

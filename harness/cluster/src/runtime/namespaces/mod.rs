@@ -26,8 +26,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use nemesis::agent::{AgentCommand, AgentReply, link::Links};
 use nemesis::{
-    Cluster, ClusterError, DiskOrder, DiskReport, Listener, NodeId, NodeState, Ports, WireOrder,
-    WireStatus,
+    Cluster, ClusterError, DiskOrder, DiskReport, Listener, NodeId, NodeState, Platform, Ports,
+    WireOrder, WireStatus,
 };
 use nix::sys::signal::Signal;
 use tokio::time::{Instant, timeout};
@@ -35,13 +35,32 @@ use tokio::time::{Instant, timeout};
 use super::disks::Disk;
 use super::plan::{self, Node};
 use super::slot::Slot;
-use super::{ClusterSpec, Healed, Runtime, RuntimeError, RuntimeKind, data};
+use super::{ClusterSpec, Definition, Healed, Runtime, RuntimeError, RuntimeKind, data};
 use crate::artifacts::{Artifacts, Executable};
 use harness_base::invocation::{CALLED, called};
 use harness_base::process::{Process, Spawner};
 use harness_kafka::wire::Fronts;
 
 pub use trial::allowed;
+
+pub(super) const RUNTIME: Definition = Definition {
+    auto: true,
+    probe: Some(|_| Box::pin(async { allowed().map(|()| "network namespaces work".into()) })),
+    doctor: Some(("--runtime namespaces", || {
+        Box::pin(async { allowed().map(|()| "the kernel allows them".into()) })
+    })),
+    enter: |selected, artifacts| match inside() {
+        true => Ok(()),
+        false => enter(&artifacts.agent, &selected.why).map(|never| match never {}),
+    },
+    entered: || inside().then(why),
+    up: |spec, artifacts| Box::pin(up(spec, artifacts)),
+    ..Definition::new(
+        "namespaces",
+        "Processes in network namespaces: no Docker, no root",
+        Platform::Namespaces,
+    )
+};
 
 /// Set for the process inside.
 const INSIDE: &str = "HARNESS_INTERNAL_NAMESPACES";

@@ -20,13 +20,21 @@ use broker::sim::{World, process};
 use broker::storage::Storage as _;
 use nemesis::agent::{AgentCommand, AgentReply};
 use nemesis::{
-    ClockReading, Cluster, ClusterError, DiskOrder, DiskReport, Listener, NodeId, NodeState, Ports,
-    Skew,
+    ClockReading, Cluster, ClusterError, DiskOrder, DiskReport, Listener, NodeId, NodeState,
+    Platform, Ports, Skew,
 };
+
+use super::Definition;
 
 pub use ambush::Ambush;
 use machine::Machine;
 pub use machine::{Crash, Ended};
+
+pub(super) const RUNTIME: Definition = Definition::new(
+    "sim",
+    "Whole brokers in this process, in simulated time, exactly repeatable; see --seeds",
+    Platform::Sim,
+);
 
 /// ApiVersions, version 0, of a client without a name: what any broker answers at once.
 const QUESTION: &str = "\0\0\0\u{a}\0\u{12}\0\0\0\0\0\u{1}\0\0";
