@@ -62,7 +62,7 @@ impl Definition {
             entered: || None,
             up: |_, _| {
                 let why = "somebody else's is there already, or is not";
-                Box::pin(ready(Err(RuntimeError::at("making a cluster")(why))))
+                Box::pin(ready(Err(RuntimeError::failed("making a cluster", why))))
             },
             sweep: |_, _, _| Box::pin(ready(Ok(()))),
             heal: |_, _| Box::pin(ready(Ok(()))),

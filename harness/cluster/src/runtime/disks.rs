@@ -22,6 +22,7 @@ use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
+use super::refused;
 use crate::artifacts::Executable;
 
 /// What the kernel offers it through.
@@ -155,18 +156,13 @@ impl Disk {
         read(&mut talk.output).await
     }
 
-    fn refused(&self, what: String, why: String) -> ClusterError {
-        let node = self.node;
-        ClusterError::Refused { what, node, why }
-    }
-
     /// How it is.
     ///
     /// # Errors
     /// It does not answer.
     pub async fn report(&self) -> Result<DiskReport, ClusterError> {
         let told = self.ask(&DiskRequest::Report).await;
-        told.map_err(|why| self.refused("asking the disk".to_owned(), why))
+        told.map_err(|why| refused("asking the disk", self.node, why))
     }
 
     /// Does something to it. For a loss of power the machine falls silent first: a process that
@@ -184,7 +180,7 @@ impl Disk {
             cluster.kill(self.node).await?;
         }
         let done = self.ask(&DiskRequest::Order(order)).await;
-        done.map_err(|why| self.refused(format!("{order:?} of the disk"), why))?;
+        done.map_err(|why| refused(format!("{order:?} of the disk"), self.node, why))?;
         Ok(())
     }
 
@@ -204,7 +200,7 @@ impl Disk {
     async fn agent(&self, cluster: &dyn Cluster, order: &AgentCommand) -> Result<(), ClusterError> {
         let reply = cluster.agent(self.node, order).await?;
         match reply.error {
-            Some(why) if !reply.ok => Err(self.refused(format!("`{}`", order.name()), why)),
+            Some(why) if !reply.ok => Err(refused(format!("`{}`", order.name()), self.node, why)),
             _ => Ok(()),
         }
     }

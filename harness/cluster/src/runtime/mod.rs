@@ -18,12 +18,13 @@ mod kafka;
 mod node;
 mod plan;
 mod probing;
-mod slot;
+mod processes;
 mod untouched;
 
+use std::fmt::Display;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use async_trait::async_trait;
 use clap::ValueEnum;
@@ -142,13 +143,25 @@ impl RuntimeError {
     }
 
     /// For `map_err`: what was tried when this error came.
-    pub(crate) fn at<E: std::fmt::Display>(what: impl Into<String>) -> impl FnOnce(E) -> Self {
+    pub(crate) fn at<E: Display>(what: impl Into<String>) -> impl FnOnce(E) -> Self {
         let what = what.into();
-        move |error| Self::Failed {
-            what,
-            why: error.to_string(),
-        }
+        move |error| Self::failed(what, error)
     }
+
+    fn failed(what: impl Into<String>, why: impl Display) -> Self {
+        let (what, why) = (what.into(), why.to_string());
+        Self::Failed { what, why }
+    }
+}
+
+fn refused(what: impl Into<String>, node: NodeId, why: impl Display) -> ClusterError {
+    let (what, why) = (what.into(), why.to_string());
+    ClusterError::Refused { what, node, why }
+}
+
+/// Locks a mutex, ignoring poisoning.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// What a cluster is to be.
@@ -313,11 +326,9 @@ pub async fn up(
     artifacts: &Artifacts,
 ) -> Result<Arc<dyn Runtime>, RuntimeError> {
     if spec.nodes == 0 || spec.nodes > plan::NODES_MAX {
-        let max = plan::NODES_MAX;
-        return Err(RuntimeError::Failed {
-            what: format!("a cluster of {} brokers", spec.nodes),
-            why: format!("between 1 and {max} are possible"),
-        });
+        let what = format!("a cluster of {} brokers", spec.nodes);
+        let why = format!("between 1 and {} are possible", plan::NODES_MAX);
+        return Err(RuntimeError::failed(what, why));
     }
     (kind.definition().up)(spec, artifacts).await
 }

@@ -1,18 +1,22 @@
 //! What every runtime starts: which node has which address, and its process's arguments.
 
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
-use std::path::Path;
 use std::time::Duration;
 
-use nemesis::{ClusterError, DiskOrder, Listener, NodeId, Ports};
+use nemesis::{Cluster, ClusterError, DiskOrder, DiskReport, Listener, NodeId, Ports};
 
 use super::disks::Disk;
 pub use super::node::Node;
-use super::{ClusterSpec, RuntimeError, kafka};
+use super::{ClusterSpec, RuntimeError, data, kafka, refused};
 use crate::artifacts::{Artifacts, Executable};
+use harness_kafka::wire::Fronts;
 
 /// ApiVersions, version 0, of a client whose name is empty: any Kafka broker answers it.
 pub const API_VERSIONS: &str = "\0\0\0\x0a\0\x12\0\0\0\0\0\x01\0\0";
+
+/// A process exits within this time of SIGKILL, unless its disk hangs.
+pub const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The process that plays the broker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -53,10 +57,10 @@ impl Program {
         match self {
             Self::Broker => Ok(artifacts.broker.clone()),
             Self::Echo => Ok(artifacts.agent.clone()),
-            Self::Kafka => Err(RuntimeError::Failed {
-                what: "starting Apache Kafka as plain processes".to_owned(),
-                why: "it runs in containers only (--runtime docker)".to_owned(),
-            }),
+            Self::Kafka => Err(RuntimeError::failed(
+                "starting Apache Kafka as plain processes",
+                "it runs in containers only (--runtime docker)",
+            )),
         }
     }
 
@@ -115,31 +119,79 @@ impl Program {
     }
 }
 
-/// The disk of a node, mounted in `place`.
-pub async fn disk(
-    spec: &ClusterSpec,
-    agent: &Executable,
-    place: &Path,
-    node: NodeId,
-) -> Result<Disk, RuntimeError> {
-    // Kafka does not sync the directory above a new partition's: it relies on what ext4 and XFS
-    // do. Our broker is held to what POSIX promises.
-    let ordered = spec.program == Program::Kafka;
-    let seed = u64::from(crc32c::crc32c(spec.run_id.as_bytes()));
-    let disk = Disk::mount(agent, place, node, (ordered, seed)).await;
-    disk.map_err(|why| RuntimeError::Failed {
-        what: format!("a disk for {node} that faults can be done to (FUSE)"),
-        why: format!("{why}; every other kind of fault works without one"),
-    })
+/// The fault-injecting disks of a cluster: one per node, or none if the run has no disk faults.
+#[derive(Default)]
+pub struct Disks(pub BTreeMap<NodeId, Disk>);
+
+impl Disks {
+    /// If this fails, the disks mounted so far still need [`Disks::unmount`].
+    pub async fn mount(
+        &mut self,
+        spec: &ClusterSpec,
+        agent: &Executable,
+    ) -> Result<(), RuntimeError> {
+        if !spec.disks {
+            return Ok(());
+        }
+        let dir = data::make(&spec.dir)?;
+        // Kafka does not sync a new partition's parent directory: it relies on the ordering of
+        // ext4 and XFS. The reference broker gets only what POSIX guarantees.
+        let ordered = spec.program == Program::Kafka;
+        let seed = u64::from(crc32c::crc32c(spec.run_id.as_bytes()));
+        for node in ids(spec.nodes) {
+            let what = format!("a disk for {node} that faults can be done to (FUSE)");
+            let disk = Disk::mount(agent, &dir, node, (ordered, seed)).await;
+            let disk =
+                disk.map_err(|why| format!("{why}; every other kind of fault works without one"));
+            self.0.insert(node, disk.map_err(RuntimeError::at(what))?);
+        }
+        Ok(())
+    }
+
+    pub async fn apply(
+        &self,
+        cluster: &dyn Cluster,
+        node: NodeId,
+        order: DiskOrder,
+    ) -> Result<(), ClusterError> {
+        let why = "this run began without disks that faults can be done to";
+        match self.0.get(&node) {
+            Some(disk) => disk.obey(cluster, order).await,
+            None => Err(refused(format!("{order:?}"), node, why)),
+        }
+    }
+
+    pub async fn report(&self, node: NodeId) -> Result<Option<DiskReport>, ClusterError> {
+        match self.0.get(&node) {
+            Some(disk) => Ok(Some(disk.report().await?)),
+            None => Ok(None),
+        }
+    }
+
+    pub async fn power_on(&self, cluster: &dyn Cluster, node: NodeId) -> Result<(), ClusterError> {
+        match self.0.get(&node) {
+            Some(disk) => disk.power_on(cluster).await,
+            None => Ok(()),
+        }
+    }
+
+    pub async fn unmount(&self) -> Result<(), RuntimeError> {
+        for (node, disk) in &self.0 {
+            let unmounting = format!("unmounting the disk of {node}");
+            disk.down().await.map_err(RuntimeError::at(unmounting))?;
+        }
+        Ok(())
+    }
 }
 
-/// The answer to a fault of disks in a run that has none of ours.
-pub fn no_disk(node: NodeId, order: DiskOrder) -> ClusterError {
-    ClusterError::Refused {
-        what: format!("{order:?}"),
-        node,
-        why: "this run began without disks that faults can be done to".to_owned(),
+/// If the run needs Kafka proxies, opens one per node and makes it the node's client address.
+pub fn open_kafka_proxies(spec: &ClusterSpec, nodes: &mut [Node]) -> Result<Fronts, RuntimeError> {
+    let mut proxies = Fronts::of(spec.odd.clone()).secured(spec.connector.clone());
+    for node in nodes.iter_mut().filter(|_| spec.wire) {
+        let opened = proxies.open(node.id, node.client);
+        node.client = opened.map_err(RuntimeError::at("opening a front for clients"))?;
     }
+    Ok(proxies)
 }
 
 /// The node of that number.

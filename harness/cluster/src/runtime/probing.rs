@@ -1,29 +1,49 @@
 //! What the probes of runtimes without an agent's process have in common.
 
 use std::io;
+use std::net::SocketAddrV4;
 use std::time::Duration;
 
 use nemesis::agent::ProbeResult;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::{Instant, timeout};
 
-/// Sends a request over a probe's connection, and notes when the first byte came back, or why not.
-pub async fn ask(
-    mut stream: impl AsyncRead + AsyncWrite + Unpin,
-    request: &str,
-    limit: Duration,
-    result: &mut ProbeResult,
-) {
-    let asked = Instant::now();
-    let answer = async {
-        stream.write_all(request.as_bytes()).await?;
-        stream.read_u8().await
-    };
-    let answered = timeout(limit, answer).await;
-    match answered.unwrap_or_else(|elapsed| Err(io::Error::from(elapsed))) {
-        Ok(_) => result.answer_us = Some(micros(asked)),
-        Err(error) => result.error = Some(ProbeResult::error_name(&error)),
+pub fn empty_result(to: SocketAddrV4) -> ProbeResult {
+    ProbeResult {
+        to,
+        connect_us: None,
+        answer_us: None,
+        error: None,
     }
+}
+
+/// Times `connect` and, if there is a request, the first byte of its response.
+pub async fn measure<S: AsyncRead + AsyncWrite + Unpin>(
+    to: SocketAddrV4,
+    connect: impl Future<Output = Result<S, String>>,
+    request: Option<&str>,
+    limit: Duration,
+) -> ProbeResult {
+    let mut result = empty_result(to);
+    let probe = async {
+        let began = Instant::now();
+        let mut stream = connect.await?;
+        result.connect_us = Some(micros(began));
+        if let Some(request) = request {
+            let sent = Instant::now();
+            let exchange = async {
+                stream.write_all(request.as_bytes()).await?;
+                stream.read_u8().await
+            };
+            let response = timeout(limit, exchange).await;
+            let response = response.unwrap_or_else(|elapsed| Err(io::Error::from(elapsed)));
+            response.map_err(|error| ProbeResult::error_name(&error))?;
+            result.answer_us = Some(micros(sent));
+        }
+        Ok(())
+    };
+    result.error = probe.await.err();
+    result
 }
 
 /// Microseconds since then.

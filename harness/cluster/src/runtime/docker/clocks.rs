@@ -12,7 +12,7 @@ use std::fs;
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bollard::Docker;
@@ -23,7 +23,7 @@ use nemesis::{ClockReading, ClusterError, NodeId, Skew};
 use tokio::time::{Instant, sleep};
 
 use super::{engine, heal};
-use crate::runtime::kafka;
+use crate::runtime::{kafka, lock};
 use harness_kafka::kafka::{Conn, RequestError, create_clocks, time_of_day};
 
 /// In the folder of a run's data.
@@ -100,7 +100,7 @@ impl Clocks {
     /// Makes a clock wrong, or right again.
     pub fn set(&self, node: NodeId, skew: Skew) -> io::Result<()> {
         let (dir, now) = (self.of(node), Instant::now());
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = lock(&self.last);
         last.insert(node, now);
         write(&dir, skew.jump_ms)?;
         if skew.drift_ppm != 0 {
@@ -115,7 +115,7 @@ async fn drift(dir: PathBuf, skew: Skew, set: (NodeId, Instant), last: Weak<Last
     loop {
         sleep(STEP).await;
         let Some(last) = last.upgrade() else { return };
-        let last = last.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = lock(&last);
         if last.get(&set.0) != Some(&set.1) {
             return;
         }
@@ -192,11 +192,7 @@ fn unix_ms() -> i64 {
 
 /// What could not be done to the clock of a node.
 pub fn refused(node: NodeId, why: String) -> ClusterError {
-    ClusterError::Refused {
-        what: "a fault of its clock".to_owned(),
-        node,
-        why,
-    }
+    crate::runtime::refused("a fault of its clock", node, why)
 }
 
 /// Whether a container (of that image) can be told the time; if not, why.

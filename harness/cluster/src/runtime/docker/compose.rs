@@ -14,9 +14,7 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use bollard::Docker;
 use bollard::models::ContainerSummary;
-use bollard::query_parameters::{
-    ListContainersOptionsBuilder, LogsOptionsBuilder, StopContainerOptionsBuilder,
-};
+use bollard::query_parameters::{ListContainersOptionsBuilder, LogsOptionsBuilder};
 use futures_util::StreamExt as _;
 use harness_security::Connector;
 use nemesis::{FaultKind, NodeId};
@@ -159,8 +157,7 @@ fn is_of(container: &ContainerSummary, file: &Path) -> bool {
 }
 
 fn container(found: ContainerSummary) -> Container {
-    let names = found.names.unwrap_or_default();
-    let name = names.into_iter().next().or(found.id).unwrap_or_default();
+    let name = engine::name_of(&found);
     let ports = found.ports.unwrap_or_default();
     let networks = found
         .network_settings
@@ -168,7 +165,7 @@ fn container(found: ContainerSummary) -> Container {
         .unwrap_or_default();
     let addresses = networks.into_values().filter_map(|end| end.ip_address);
     Container {
-        name: name.trim_start_matches('/').to_owned(),
+        name,
         image: found.image_id.unwrap_or_default(),
         ports: ports
             .into_iter()
@@ -368,12 +365,7 @@ fn out_of_reach(containers: &[&str], members: &[Member]) -> Vec<String> {
 async fn act(docker: &Docker, name: &str, verb: Verb) -> Result<(), bollard::errors::Error> {
     let done = match verb {
         Verb::Start => docker.start_container(name, None).await,
-        Verb::Stop => {
-            let options = StopContainerOptionsBuilder::default()
-                .t(GRACE_SECONDS)
-                .build();
-            docker.stop_container(name, Some(options)).await
-        }
+        Verb::Stop => signals::stop(docker, name, GRACE_SECONDS).await,
         Verb::Kill => signals::send(docker, name, "KILL").await,
         Verb::Pause => signals::pause(docker, name).await.map(drop),
         Verb::Resume => signals::resume(docker, name).await,

@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use bollard::Docker;
 use bollard::errors::Error;
-use bollard::models::ContainerState;
+use bollard::models::{ContainerState, ContainerSummary};
 use nemesis::{ClusterError, NodeId};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::endpoint;
+use crate::runtime::{RuntimeError, refused};
 
 /// On everything that a run makes: the run's id.
 pub const RUN: &str = "harness.run";
@@ -117,14 +118,23 @@ fn has_status(error: &Error, wanted: &[u16]) -> bool {
     }
 }
 
+pub fn ignore_missing(result: Result<(), Error>) -> Result<(), Error> {
+    result.or_else(|error| is_missing(&error).then_some(()).ok_or(error))
+}
+
+pub fn name_of(container: &ContainerSummary) -> String {
+    let name = container.names.iter().flatten().chain(&container.id).next();
+    name.map_or("", |it| it.trim_start_matches('/')).to_owned()
+}
+
+pub fn failed(what: String) -> impl FnOnce(Error) -> RuntimeError {
+    move |error| RuntimeError::failed(what, message(&error))
+}
+
 /// The error of something that failed on one node.
 pub fn on(node: NodeId, what: &str) -> impl Fn(Error) -> ClusterError + use<> {
     let what = what.to_owned();
-    move |error| ClusterError::Refused {
-        what: what.clone(),
-        node,
-        why: message(&error),
-    }
+    move |error| refused(&what, node, message(&error))
 }
 
 /// What the engine said, without our client's words around it.

@@ -96,26 +96,14 @@ async fn list(docker: &Docker, run: Option<&str>) -> Result<BTreeMap<String, Lef
         left.labels = labels;
         put(left);
     };
-    let listing = |what: &str| {
-        let what = format!("listing our {what}");
-        move |error: bollard::errors::Error| RuntimeError::Failed {
-            what,
-            why: engine::message(&error),
-        }
-    };
+    let listing = |what: &str| engine::failed(format!("listing our {what}"));
     let options = ListContainersOptionsBuilder::default()
         .all(true)
         .filters(&filters)
         .build();
     let containers = engine::steadily(|| docker.list_containers(Some(options.clone()))).await;
     for container in containers.map_err(listing("containers"))? {
-        let names = container.names.unwrap_or_default();
-        let name = names
-            .into_iter()
-            .next()
-            .or(container.id)
-            .unwrap_or_default();
-        let name = name.trim_start_matches('/').to_owned();
+        let name = engine::name_of(&container);
         note(container.labels.unwrap_or_default(), &|left| {
             left.containers.push(name.clone());
         });
@@ -185,17 +173,7 @@ pub async fn remove_container(docker: &Docker, name: &str) -> Result<(), bollard
 }
 
 async fn remove_all(docker: &Docker, left: &Left) -> Result<Vec<String>, RuntimeError> {
-    let failed = |what: &str, name: &str| {
-        let what = format!("removing the {what} {name}");
-        move |error: bollard::errors::Error| RuntimeError::Failed {
-            what,
-            why: engine::message(&error),
-        }
-    };
-    let gone = |done: Result<(), bollard::errors::Error>| match done {
-        Err(error) if engine::is_missing(&error) => Ok(()),
-        other => other,
-    };
+    let failed = |what: &str, name: &str| engine::failed(format!("removing the {what} {name}"));
     let mut removed = Vec::new();
     // Podman keeps a holder for as long as a broker is in its network.
     let is_holder = |name: &&String| name.ends_with(network::HOLDER);
@@ -218,13 +196,13 @@ async fn remove_all(docker: &Docker, left: &Left) -> Result<Vec<String>, Runtime
     );
     for name in &left.volumes {
         let options = RemoveVolumeOptionsBuilder::default().force(true).build();
-        gone(docker.remove_volume(name, Some(options)).await).map_err(failed("volume", name))?;
+        let result = docker.remove_volume(name, Some(options)).await;
+        engine::ignore_missing(result).map_err(failed("volume", name))?;
         removed.push(format!("volume {name}"));
     }
     for name in &left.networks {
-        network::remove(docker, name)
-            .await
-            .map_err(failed("network", name))?;
+        let result = docker.remove_network(name).await;
+        engine::ignore_missing(result).map_err(failed("network", name))?;
         removed.push(format!("network {name}"));
     }
     Ok(removed)

@@ -70,10 +70,7 @@ impl Containers {
         ports: &[u16],
     ) -> Result<Vec<SocketAddr>, RuntimeError> {
         let name = format!("{}-{host}{}", self.name, network::HOLDER);
-        let failed = |why| RuntimeError::Failed {
-            what: format!("starting the container {name}"),
-            why,
-        };
+        let failed = |why| RuntimeError::failed(format!("starting the container {name}"), why);
         let refused = |error: Error| failed(engine::message(&error));
         let endpoint = EndpointSettings {
             ipam_config: Some(EndpointIpamConfig {

@@ -55,14 +55,11 @@ pub async fn beside(
     broker: &str,
 ) -> Result<Images, RuntimeError> {
     let found = docker.inspect_image(broker).await;
-    found.map_err(|error| RuntimeError::Failed {
-        what: format!("the image {broker}"),
-        why: format!(
+    found.map_err(|error| RuntimeError::failed(format!("the image {broker}"), format!(
             "{}; `targets/kafka/build-image.sh` makes {}, `docker pull` fetches a published one",
             engine::message(&error),
             crate::runtime::KAFKA_IMAGE,
-        ),
-    })?;
+        )))?;
     Ok(Images {
         broker: broker.to_owned(),
         agent: built(docker, &recipe(&artifacts.agent)?).await?,
@@ -142,10 +139,7 @@ async fn built(docker: &Docker, recipe: &Recipe) -> Result<String, RuntimeError>
     let body = bollard::body_full(archive.into());
     let mut output = docker.build_image(options, None, Some(body));
     let mut said = String::new();
-    let failed = |why: String| RuntimeError::Failed {
-        what: format!("building the image {name}"),
-        why,
-    };
+    let failed = |why: String| RuntimeError::failed(format!("building the image {name}"), why);
     while let Some(step) = output.next().await {
         let step = step.map_err(|error| failed(engine::message(&error)))?;
         if let Some(detail) = step.error_detail {

@@ -26,10 +26,10 @@ mod runtime;
 mod signals;
 mod traffic;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -40,7 +40,7 @@ use bollard::models::{
     MountType, VolumeCreateRequest,
 };
 use bollard::query_parameters::{
-    ContainerArchiveInfoOptionsBuilder, CreateContainerOptionsBuilder, StopContainerOptionsBuilder,
+    ContainerArchiveInfoOptionsBuilder, CreateContainerOptionsBuilder,
 };
 use futures_util::StreamExt;
 use futures_util::future::try_join_all;
@@ -57,10 +57,10 @@ use self::engine::{Engine, settled};
 use self::image::{Images, PROGRAM};
 use self::network::Access;
 use self::signals::PausedBy;
-use super::disks::{self, Disk};
 use super::kafka;
-use super::plan::{self, API_VERSIONS, Node, Program};
+use super::plan::{self, API_VERSIONS, Disks, KILL_TIMEOUT, Node, Program};
 use super::{ClusterSpec, Definition, Healed, Runtime, RuntimeError, data, namespaces};
+use super::{disks, lock, refused};
 use crate::artifacts::{Artifacts, Executable};
 use harness_kafka::wire::Fronts;
 
@@ -93,8 +93,6 @@ const DATA: &str = "/data";
 const ROOT: &str = "0:0";
 /// Between two looks at a container that is on its way to another state.
 const POLL: Duration = Duration::from_millis(10);
-/// A killed process is gone within this, unless the disk hangs.
-const DEATH_LIMIT: Duration = Duration::from_secs(10);
 
 /// Whether an engine answers: which, in words; or what is missing.
 pub async fn answers() -> Result<String, String> {
@@ -125,7 +123,7 @@ pub struct Containers {
     /// In front of the brokers, if requests are to be hurt.
     fronts: Fronts,
     /// In place of volumes, where the nemesis is to have a hand in them.
-    disks: BTreeMap<NodeId, Disk>,
+    disks: Disks,
     /// Where the nemesis is to have a hand in them.
     clocks: Option<Clocks>,
     agent: Executable,
@@ -163,8 +161,8 @@ pub async fn up(
             },
             signalled: Mutex::default(),
             nodes: Vec::new(),
-            fronts: Fronts::of(spec.odd.clone()).secured(spec.connector.clone()),
-            disks: BTreeMap::new(),
+            fronts: Fronts::of(None),
+            disks: Disks::default(),
             clocks: None,
             agent: artifacts.agent.clone(),
         };
@@ -207,19 +205,8 @@ impl Containers {
             heal::remove_containers(&self.docker, &self.spec.run_id).await?;
             self.nodes = self.holders().await?;
         }
-        if self.spec.wire {
-            for node in &mut self.nodes {
-                let opened = self.fronts.open(node.id, node.client);
-                node.client = opened.map_err(RuntimeError::at("opening a front for clients"))?;
-            }
-        }
-        if self.spec.disks {
-            let place = data::make(&self.spec.dir)?;
-            for node in plan::ids(self.spec.nodes) {
-                let disk = plan::disk(&self.spec, &self.agent, &place, node).await?;
-                self.disks.insert(node, disk);
-            }
-        }
+        self.fronts = plan::open_kafka_proxies(&self.spec, &mut self.nodes)?;
+        self.disks.mount(&self.spec, &self.agent).await?;
         if self.spec.clocks {
             let place = data::make(&self.spec.dir)?;
             let clocks = Clocks::new(&place, plan::ids(self.spec.nodes));
@@ -288,16 +275,12 @@ impl Containers {
         let options = CreateContainerOptionsBuilder::default().name(&name).build();
         let created = self.docker.create_container(Some(options), body).await;
         created.map_err(engine::on(id, "creating the broker"))?;
-        if self.disks.contains_key(&id) {
+        if self.disks.0.contains_key(&id) {
             self.check_disk_is_seen(id).await?;
         }
         if let Some(dir) = &self.spec.private {
             let copied = private::copy_in(&self.docker, &name, dir).await;
-            copied.map_err(|why| ClusterError::Refused {
-                what: "copying keys into the container".to_owned(),
-                node: id,
-                why,
-            })?;
+            copied.map_err(|why| refused("copying keys into the container", id, why))?;
         }
         if self.clocks.is_some() {
             let possible = clocks::possible(&self.docker, &name, &self.images.broker).await;
@@ -310,7 +293,7 @@ impl Containers {
     /// mounted on this machine before the broker's container is.
     async fn data_of(&self, id: NodeId, name: &str) -> Result<Mount, ClusterError> {
         let target = Some(DATA.to_owned());
-        if let Some(disk) = self.disks.get(&id) {
+        if let Some(disk) = self.disks.0.get(&id) {
             return Ok(Mount {
                 target,
                 source: Some(disk.at().display().to_string()),
@@ -343,19 +326,12 @@ impl Containers {
         if covered.await.is_err() {
             return Ok(());
         }
-        Err(ClusterError::Refused {
-            what: "mounting a disk that faults can be done to".to_owned(),
+        Err(refused(
+            "mounting a disk that faults can be done to",
             node,
-            why: "the engine does not see what is mounted after its start: share mounts (sudo \
-                  mount --make-rshared /) and restart it, or give --runtime namespaces"
-                .to_owned(),
-        })
-    }
-
-    fn signalled(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
-        self.signalled
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+            "the engine does not see what is mounted after its start: share mounts (sudo \
+                  mount --make-rshared /) and restart it, or give --runtime namespaces",
+        ))
     }
 
     fn known(&self, node: NodeId) -> Result<&Node, ClusterError> {
@@ -392,31 +368,12 @@ impl Containers {
     /// The directory of a node's volume, where the engine is on this machine and this user may
     /// read it: then nothing needs to be copied through the engine.
     async fn volume_here(&self, node: NodeId) -> Option<PathBuf> {
-        if let Some(disk) = self.disks.get(&node) {
+        if let Some(disk) = self.disks.0.get(&node) {
             return Some(disk.at().to_owned());
         }
         let volume = self.docker.inspect_volume(&self.broker(node)).await.ok()?;
         let path = PathBuf::from(volume.mountpoint);
         std::fs::read_dir(&path).is_ok().then_some(path)
-    }
-
-    /// Waits until the broker is in a state.
-    async fn until(
-        &self,
-        node: NodeId,
-        what: &str,
-        limit: Duration,
-        wanted: impl Fn(NodeState) -> bool,
-    ) -> Result<(), ClusterError> {
-        let deadline = Instant::now() + limit;
-        while !wanted(self.state(node).await?) {
-            if Instant::now() >= deadline {
-                let what = what.to_owned();
-                return Err(ClusterError::TimedOut { what, node, limit });
-            }
-            sleep(POLL).await;
-        }
-        Ok(())
     }
 }
 
@@ -461,11 +418,8 @@ impl Cluster for Containers {
             .exec(node, command)
             .await
             .map_err(engine::on(node, &what))?;
-        serde_json::from_str(said.trim()).map_err(|error| ClusterError::Refused {
-            what,
-            node,
-            why: format!("{error}: {said:?}"),
-        })
+        serde_json::from_str(said.trim())
+            .map_err(|error| refused(what, node, format!("{error}: {said:?}")))
     }
 
     async fn reach(
@@ -500,38 +454,34 @@ impl Cluster for Containers {
         let _ = self.docker.unpause_container(&self.broker(node)).await;
         let killed = signals::send(&self.docker, &self.broker(node), "KILL").await;
         killed.map_err(engine::on(node, "kill -9 of the broker"))?;
-        let gone = |state| matches!(state, NodeState::Stopped { .. });
-        self.until(node, "kill -9 of the broker", DEATH_LIMIT, gone)
-            .await
+        let deadline = Instant::now() + KILL_TIMEOUT;
+        while !matches!(self.state(node).await?, NodeState::Stopped { .. }) {
+            if Instant::now() >= deadline {
+                let (what, limit) = ("kill -9 of the broker".to_owned(), KILL_TIMEOUT);
+                return Err(ClusterError::TimedOut { what, node, limit });
+            }
+            sleep(POLL).await;
+        }
+        Ok(())
     }
 
     async fn stop(&self, node: NodeId, grace: Duration) -> Result<(), ClusterError> {
         self.known(node)?;
         let seconds = i32::try_from(grace.as_secs().max(1)).unwrap_or(i32::MAX);
-        let options = StopContainerOptionsBuilder::default().t(seconds).build();
-        let stopped = self
-            .docker
-            .stop_container(&self.broker(node), Some(options))
-            .await;
-        settled(stopped).map_err(engine::on(node, "stopping the broker"))
+        let stopped = signals::stop(&self.docker, &self.broker(node), seconds).await;
+        stopped.map_err(engine::on(node, "stopping the broker"))
     }
 
     async fn start(&self, node: NodeId) -> Result<(), ClusterError> {
         if !matches!(self.state(node).await?, NodeState::Stopped { .. }) {
             return Ok(());
         }
-        self.signalled().remove(&node);
-        if let Some(disk) = self.disks.get(&node) {
-            disk.power_on(self).await?;
-        }
+        lock(&self.signalled).remove(&node);
+        self.disks.power_on(self, node).await?;
         let name = self.broker(node);
         logs::follow(&self.docker, &name, &self.log_file(node)?)
             .await
-            .map_err(|why| ClusterError::Refused {
-                what: "following the broker's log".to_owned(),
-                node,
-                why,
-            })?;
+            .map_err(|why| refused("following the broker's log", node, why))?;
         let started = self.docker.start_container(&name, None).await;
         settled(started).map_err(engine::on(node, "starting the broker"))
     }
@@ -540,7 +490,7 @@ impl Cluster for Containers {
         self.known(node)?;
         let paused = signals::pause(&self.docker, &self.broker(node)).await;
         if paused.map_err(engine::on(node, "pausing the broker"))? == PausedBy::Signal {
-            self.signalled().insert(node);
+            lock(&self.signalled).insert(node);
         }
         Ok(())
     }
@@ -551,7 +501,7 @@ impl Cluster for Containers {
         }
         let resumed = signals::resume(&self.docker, &self.broker(node)).await;
         resumed.map_err(engine::on(node, "resuming the broker"))?;
-        self.signalled().remove(&node);
+        lock(&self.signalled).remove(&node);
         Ok(())
     }
 
@@ -560,17 +510,11 @@ impl Cluster for Containers {
     }
 
     async fn disk(&self, node: NodeId, order: DiskOrder) -> Result<(), ClusterError> {
-        match self.disks.get(&node) {
-            Some(disk) => disk.obey(self, order).await,
-            None => Err(plan::no_disk(node, order)),
-        }
+        self.disks.apply(self, node, order).await
     }
 
     async fn disk_report(&self, node: NodeId) -> Result<Option<DiskReport>, ClusterError> {
-        match self.disks.get(&node) {
-            Some(disk) => Ok(Some(disk.report().await?)),
-            None => Ok(None),
-        }
+        self.disks.report(node).await
     }
 
     async fn set_clock(&self, node: NodeId, skew: Skew) -> Result<(), ClusterError> {
@@ -593,7 +537,7 @@ impl Cluster for Containers {
         let state = engine::state(&self.docker, &self.broker(node)).await;
         let state = state.map_err(engine::on(node, "asking for the broker's state"))?;
         Ok(match state.status {
-            Some(ContainerStateStatusEnum::RUNNING) if self.signalled().contains(&node) => {
+            Some(ContainerStateStatusEnum::RUNNING) if lock(&self.signalled).contains(&node) => {
                 NodeState::Paused
             }
             Some(ContainerStateStatusEnum::RUNNING) => NodeState::Running,

@@ -5,7 +5,6 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::time::Duration;
 
 use bollard::Docker;
-use bollard::errors::Error;
 use bollard::models::{Ipam, IpamConfig, NetworkCreateRequest};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -80,10 +79,10 @@ pub async fn create(
             break;
         }
     }
-    Err(RuntimeError::Failed {
-        what: format!("creating the network {name}"),
-        why: refusal,
-    })
+    Err(RuntimeError::failed(
+        format!("creating the network {name}"),
+        refusal,
+    ))
 }
 
 /// Where to look, spread by the run's name so that runs side by side seldom meet.
@@ -133,14 +132,6 @@ pub async fn is_reached(ip: Ipv4Addr) -> bool {
         Ok(Ok(_)) => true,
         Ok(Err(error)) => error.kind() == std::io::ErrorKind::ConnectionRefused,
         Err(_) => false,
-    }
-}
-
-/// Removes a network; one that is not there is removed.
-pub async fn remove(docker: &Docker, name: &str) -> Result<(), Error> {
-    match docker.remove_network(name).await {
-        Err(error) if engine::is_missing(&error) => Ok(()),
-        other => other,
     }
 }
 

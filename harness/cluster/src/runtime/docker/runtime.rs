@@ -10,7 +10,7 @@ use futures_util::StreamExt;
 use nemesis::{Cluster, ClusterError, NodeId, NodeState};
 
 use super::{Containers, DATA, engine, heal};
-use crate::runtime::{Healed, Runtime, RuntimeError, RuntimeKind, data};
+use crate::runtime::{Healed, Runtime, RuntimeError, RuntimeKind, data, refused};
 
 #[async_trait]
 impl Runtime for Containers {
@@ -41,15 +41,10 @@ impl Runtime for Containers {
 
     async fn copy_data(&self, node: NodeId, to: &Path) -> Result<(), ClusterError> {
         let what = "copying the data directory";
-        let refused = |why: String| ClusterError::Refused {
-            what: what.to_owned(),
-            node,
-            why,
-        };
         if !matches!(self.state(node).await?, NodeState::Stopped { .. }) {
-            return Err(refused("its broker runs".to_owned()));
+            return Err(refused(what, node, "its broker runs"));
         }
-        let io = |error: std::io::Error| refused(error.to_string());
+        let io = |error: std::io::Error| refused(what, node, error);
         if let Some(volume) = self.volume_here(node).await {
             return data::link_or_copy(&volume, to).map_err(io);
         }
@@ -76,12 +71,11 @@ impl Runtime for Containers {
     }
 
     fn keep(&self) -> Result<(), RuntimeError> {
-        if !self.disks.is_empty() || self.clocks.is_some() {
-            return Err(RuntimeError::Failed {
-                what: "keeping the cluster".to_owned(),
-                why: "its disks or clocks, to which faults are done, end with the harness"
-                    .to_owned(),
-            });
+        if !self.disks.0.is_empty() || self.clocks.is_some() {
+            return Err(RuntimeError::failed(
+                "keeping the cluster",
+                "its disks or clocks, to which faults are done, end with the harness",
+            ));
         }
         let mark = heal::kept_mark(&self.spec.journal);
         let marking = format!("writing {}", mark.display());
@@ -90,10 +84,7 @@ impl Runtime for Containers {
 
     async fn down(&self) -> Result<(), RuntimeError> {
         heal::remove_run(&self.docker, &self.spec.run_id).await?;
-        for (node, disk) in &self.disks {
-            let unmounting = format!("unmounting the disk of {node}");
-            disk.down().await.map_err(RuntimeError::at(unmounting))?;
-        }
+        self.disks.unmount().await?;
         data::remove(&self.spec.dir, &mut Healed::default())
     }
 }

@@ -2,7 +2,7 @@
 
 use bollard::Docker;
 use bollard::errors::Error;
-use bollard::query_parameters::KillContainerOptionsBuilder;
+use bollard::query_parameters::{KillContainerOptionsBuilder, StopContainerOptionsBuilder};
 
 use super::engine::{settled, state};
 
@@ -21,6 +21,12 @@ pub async fn send(docker: &Docker, container: &str, signal: &str) -> Result<(), 
         .signal(signal)
         .build();
     settled(docker.kill_container(container, Some(options)).await)
+}
+
+/// Shuts a container down gracefully, and kills it after `seconds`.
+pub async fn stop(docker: &Docker, container: &str, seconds: i32) -> Result<(), Error> {
+    let options = StopContainerOptionsBuilder::default().t(seconds).build();
+    settled(docker.stop_container(container, Some(options)).await)
 }
 
 /// Makes a container stand still. A rootless engine has a freezer only with delegated cgroups v2.

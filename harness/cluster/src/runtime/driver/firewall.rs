@@ -7,7 +7,7 @@ use nemesis::{ClusterError, Firewall, Listener, NodeId};
 
 use super::file::{LinkCommands, NodeEntry};
 use super::shell::{Shell, Variables, variables};
-use crate::runtime::slot::refused;
+use crate::runtime::refused;
 
 pub(super) struct ByCommands {
     pub commands: LinkCommands,
@@ -46,19 +46,19 @@ impl Firewall for ByCommands {
             ("ISOLATED", isolated.to_string()),
         ]);
         let done = self.shell.act(&self.commands.cut, &variables, &log).await;
-        done.map_err(|why| refused("`cut`", node, &why))
+        done.map_err(|why| refused("`cut`", node, why))
     }
 
     async fn heal(&self, node: NodeId) -> Result<(), ClusterError> {
         let (variables, log) = (self.variables(node)?, self.log(node));
         let done = self.shell.act(&self.commands.heal, &variables, &log).await;
-        done.map_err(|why| refused("`heal`", node, &why))
+        done.map_err(|why| refused("`heal`", node, why))
     }
 
     async fn reaches(&self, from: NodeId, to: NodeId) -> Result<bool, ClusterError> {
         let mut variables = self.variables(from)?;
         variables.push(("PEER_ID", to.0.to_string()));
-        let failed = |why: String| refused("`reaches`", from, &why);
+        let failed = |why: String| refused("`reaches`", from, why);
         // Not by its exit code: a command that is broken must not pass for a link that is cut.
         let output = self.shell.ask(&self.commands.reaches, &variables).await;
         match String::from_utf8_lossy(&output.map_err(failed)?).trim() {

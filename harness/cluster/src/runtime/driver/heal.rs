@@ -34,9 +34,11 @@ pub(super) async fn heal_run(journal: &Found, healed: &mut Healed) -> Result<(),
     };
     let result = heal(&owner.dir, &journal.open, healed).await;
     let path = journal.path.display();
-    result.map_err(|error| RuntimeError::Failed {
-        what: "healing what a killed run left on somebody else's cluster".to_owned(),
-        why: format!("{error}; where it is mended by hand, remove {path}"),
+    result.map_err(|error| {
+        RuntimeError::failed(
+            "healing what a killed run left on somebody else's cluster",
+            format!("{error}; where it is mended by hand, remove {path}"),
+        )
     })
 }
 

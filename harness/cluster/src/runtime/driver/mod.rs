@@ -8,32 +8,30 @@
 //! address, paused when connections are accepted and nothing is answered, and well when
 //! ApiVersions is answered. Links are the business of [`firewall`]; disks cannot be read.
 
+mod cluster;
 mod commands;
 pub mod file;
 mod firewall;
 mod heal;
 mod shell;
 
-use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
+use std::net::{SocketAddr, SocketAddrV4};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::{join_all, try_join_all};
 use harness_security::{Connector, secrets};
-use nemesis::agent::{AgentCommand, AgentReply, Probe, ProbeResult, work};
+use nemesis::agent::{AgentCommand, Probe, ProbeResult, work};
 use nemesis::journal::Lease;
-use nemesis::{
-    Cluster, ClusterError, FaultKind, Firewall, Journal, Listener, NodeId, NodeState, Platform,
-    Ports,
-};
+use nemesis::{Cluster, ClusterError, FaultKind, Firewall, Journal, NodeId, NodeState, Platform};
 use tokio::time::{Instant, sleep};
 
 use self::file::{NodeEntry, Verb};
 use super::plan::API_VERSIONS;
-use super::{Definition, Runtime, RuntimeError, RuntimeKind, data};
+use super::{Definition, Runtime, RuntimeError, data, lock, refused};
 use harness_kafka::secure::{Access, admission};
 
 pub use commands::FileDriver;
@@ -206,13 +204,13 @@ impl Driven {
             return Ok(());
         }
         if !self.driver.has(Verb::Start) {
-            return Err(RuntimeError::Failed {
-                what: format!("brokers {}", listed(&down)),
-                why: format!(
+            return Err(RuntimeError::failed(
+                format!("brokers {}", listed(&down)),
+                format!(
                     "they do not answer, and {} has no `start`",
                     self.driver.name()
                 ),
-            });
+            ));
         }
         notice!("brokers {} are down and are started", listed(&down));
         let lease = Lease {
@@ -224,7 +222,7 @@ impl Driven {
         };
         let writing = format!("writing {}", journal.path().display());
         journal.lease(&lease).map_err(RuntimeError::at(writing))?;
-        *self.started.lock().unwrap_or_else(PoisonError::into_inner) = down.clone();
+        *lock(&self.started) = down.clone();
         try_join_all(down.iter().map(|node| self.start(*node))).await?;
         try_join_all(down.iter().map(|node| self.until_well(*node))).await?;
         Ok(())
@@ -239,7 +237,7 @@ impl Driven {
         let place = self.place(node)?;
         let logs = self.dir.join("brokers");
         let done = self.driver.act(&place.entry, verb, &logs).await;
-        done.map_err(|why| refused(verb, node, why))
+        done.map_err(|why| command_failed(verb, node, why))
     }
 
     /// Has a broker end, and waits until nobody answers in its place.
@@ -276,7 +274,7 @@ impl Driven {
                     NodeState::Stopped { .. } => "does not accept connections",
                 };
                 let why = format!("the command ended well, but the broker at {at} {seen}");
-                return Err(refused(verb, node, why));
+                return Err(command_failed(verb, node, why));
             }
             sleep(POLL).await;
         }
@@ -293,7 +291,7 @@ impl Driven {
                     "it does not answer within {seconds} s; {}",
                     self.last_words(node).await
                 );
-                return Err(refused(Verb::Start, node, why));
+                return Err(command_failed(Verb::Start, node, why));
             }
             // Whoever sees why it died need not wait for the end.
             if !warned && began.elapsed() >= WARN_AFTER {
@@ -452,10 +450,7 @@ async fn place(entry: NodeEntry) -> Result<Place, RuntimeError> {
         SocketAddr::V4(at) => Some(at),
         SocketAddr::V6(_) => None,
     });
-    let at = at.ok_or(RuntimeError::Failed {
-        what: looking,
-        why: "it has no IPv4 address".to_owned(),
-    })?;
+    let at = at.ok_or(RuntimeError::failed(looking, "it has no IPv4 address"))?;
     let node = NodeId(entry.id);
     Ok(Place { node, at, entry })
 }
@@ -465,12 +460,8 @@ fn listed(nodes: &[NodeId]) -> String {
     names.join(", ")
 }
 
-fn refused(verb: Verb, node: NodeId, why: String) -> ClusterError {
-    ClusterError::Refused {
-        what: format!("`{}`", verb.name()),
-        node,
-        why,
-    }
+fn command_failed(verb: Verb, node: NodeId, why: String) -> ClusterError {
+    refused(format!("`{}`", verb.name()), node, why)
 }
 
 /// What a broker's answer to ApiVersions says of its process.
@@ -482,213 +473,5 @@ fn state_of(probe: &ProbeResult) -> NodeState {
     } else {
         // Also where something in front accepts for it and hangs up: nobody is behind that.
         NodeState::Stopped { code: None }
-    }
-}
-
-#[async_trait]
-impl Cluster for Driven {
-    fn nodes(&self) -> Vec<NodeId> {
-        self.places.iter().map(|place| place.node).collect()
-    }
-
-    fn address(&self, node: NodeId) -> Result<Ipv4Addr, ClusterError> {
-        self.place(node).map(|place| *place.at.ip())
-    }
-
-    fn ports(&self) -> Ports {
-        let client = self.places.first().map_or(0, |place| place.at.port());
-        Ports {
-            client,
-            ..Ports::REFERENCE
-        }
-    }
-
-    fn endpoint(&self, node: NodeId, listener: Listener) -> Result<SocketAddrV4, ClusterError> {
-        let place = self.place(node)?;
-        if listener == Listener::Client {
-            return Ok(place.at);
-        }
-        Err(ClusterError::Refused {
-            what: format!("finding the {listener} port"),
-            node,
-            why: "of somebody else's broker only the client port is known".to_owned(),
-        })
-    }
-
-    fn healing_limit(&self) -> Duration {
-        self.start_limit.get().copied().unwrap_or(UP_LIMIT)
-    }
-
-    fn question(&self) -> (Listener, String) {
-        (Listener::Client, API_VERSIONS.to_owned())
-    }
-
-    fn client_addresses(&self) -> Vec<Ipv4Addr> {
-        Vec::new()
-    }
-
-    fn firewall(&self) -> Option<&dyn Firewall> {
-        self.firewall.as_deref()
-    }
-
-    /// Nothing of ours is on the nodes: only probes are possible, and they are made from here.
-    async fn agent(
-        &self,
-        node: NodeId,
-        command: &AgentCommand,
-    ) -> Result<AgentReply, ClusterError> {
-        let AgentCommand::Probe(order) = command else {
-            return Err(ClusterError::Refused {
-                what: format!("`{}` of the agent", command.name()),
-                node,
-                why: "there is no agent on the nodes of somebody else's cluster".to_owned(),
-            });
-        };
-        let limit = Duration::from_millis(u64::from(order.timeout_ms));
-        let mut probes = self.probe(order.to.clone(), limit).await;
-        if order.say.is_none() {
-            for probe in &mut probes {
-                let place = self.places.iter().find(|place| place.at == probe.to);
-                let Some(place) = place else { continue };
-                if matches!(self.state_by(place, probe).await, NodeState::Stopped { .. }) {
-                    probe.connect_us = None;
-                }
-            }
-        }
-        Ok(AgentReply {
-            ok: true,
-            probes,
-            ..AgentReply::default()
-        })
-    }
-
-    async fn reach(
-        &self,
-        node: NodeId,
-        listener: Listener,
-        limit: Duration,
-    ) -> Result<Option<Duration>, ClusterError> {
-        let to = self.endpoint(node, listener)?;
-        let begin = Instant::now();
-        let probes = self.probe(vec![to], limit).await;
-        let answered = probes.iter().any(|probe| probe.answer_us.is_some());
-        Ok(answered.then(|| begin.elapsed()))
-    }
-
-    async fn kill(&self, node: NodeId) -> Result<(), ClusterError> {
-        self.take_down(node, Verb::Kill).await
-    }
-
-    async fn stop(&self, node: NodeId, _grace: Duration) -> Result<(), ClusterError> {
-        self.take_down(node, Verb::Stop).await
-    }
-
-    async fn start(&self, node: NodeId) -> Result<(), ClusterError> {
-        match self.state(node).await? {
-            NodeState::Running => return Ok(()),
-            // A second broker on the same data would be worse than one that stands still.
-            NodeState::Paused if self.driver.has(Verb::Resume) => return self.resume(node).await,
-            NodeState::Paused | NodeState::Stopped { .. } => self.act(node, Verb::Start).await?,
-        }
-        // One that is coming up cannot be told from one that is down: a second order to start it
-        // must not come before it accepts.
-        let deadline = Instant::now() + SEEN_LIMIT;
-        while matches!(self.state(node).await?, NodeState::Stopped { .. })
-            && Instant::now() < deadline
-        {
-            sleep(POLL).await;
-        }
-        Ok(())
-    }
-
-    async fn pause(&self, node: NodeId) -> Result<(), ClusterError> {
-        if matches!(self.state(node).await?, NodeState::Stopped { .. }) {
-            self.found_down.store(true, Ordering::Relaxed);
-            return Err(refused(Verb::Pause, node, "it is down".to_owned()));
-        }
-        self.act(node, Verb::Pause).await?;
-        self.until(node, Verb::Pause, SEEN_LIMIT, |state| {
-            state == NodeState::Paused
-        })
-        .await
-    }
-
-    async fn resume(&self, node: NodeId) -> Result<(), ClusterError> {
-        self.act(node, Verb::Resume).await
-    }
-
-    async fn state(&self, node: NodeId) -> Result<NodeState, ClusterError> {
-        let place = self.place(node)?;
-        Ok(
-            match self.probe(vec![place.at], ANSWER_LIMIT).await.first() {
-                Some(probe) => self.state_by(place, probe).await,
-                None => NodeState::Stopped { code: None },
-            },
-        )
-    }
-}
-
-#[async_trait]
-impl Runtime for Driven {
-    fn kind(&self) -> RuntimeKind {
-        RuntimeKind::External
-    }
-
-    fn run_id(&self) -> &str {
-        &self.run_id
-    }
-
-    fn bootstrap(&self) -> String {
-        let addresses = self.places.iter().map(|place| place.entry.address.clone());
-        addresses.collect::<Vec<String>>().join(",")
-    }
-
-    fn client_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError> {
-        self.place(node).map(|place| SocketAddr::V4(place.at))
-    }
-
-    fn admin_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError> {
-        self.endpoint(node, Listener::Admin).map(SocketAddr::V4)
-    }
-
-    fn log_file(&self, node: NodeId) -> Result<PathBuf, ClusterError> {
-        self.place(node)
-            .map(|place| data::log_file(&self.dir, place.node))
-    }
-
-    fn restarts(&self) -> bool {
-        self.driver.has(Verb::Kill) && self.driver.has(Verb::Start) && self.driver.reaches_brokers()
-    }
-
-    fn copies_data(&self) -> bool {
-        false
-    }
-
-    async fn copy_data(&self, node: NodeId, _to: &Path) -> Result<(), ClusterError> {
-        Err(ClusterError::Refused {
-            what: "copying the data directory".to_owned(),
-            node,
-            why: "the data of somebody else's broker is out of reach".to_owned(),
-        })
-    }
-
-    async fn restart_all(&self) -> Result<(), ClusterError> {
-        let nodes = self.nodes();
-        let killed = join_all(nodes.iter().map(|node| self.kill(*node))).await;
-        // One that does not die must not keep the others down.
-        let started = join_all(nodes.iter().map(|node| self.start(*node))).await;
-        killed.into_iter().chain(started).collect()
-    }
-
-    fn keep(&self) -> Result<(), RuntimeError> {
-        let mut started = self.started.lock().unwrap_or_else(PoisonError::into_inner);
-        started.clear();
-        Ok(())
-    }
-
-    async fn down(&self) -> Result<(), RuntimeError> {
-        let started =
-            std::mem::take(&mut *self.started.lock().unwrap_or_else(PoisonError::into_inner));
-        self.end(&started).await
     }
 }

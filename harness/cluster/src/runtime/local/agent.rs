@@ -1,7 +1,7 @@
 //! What `nemesis-agent` does inside a pod, done to the links between plain processes.
 
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -11,12 +11,13 @@ use nemesis::{Listener, NodeId, Ports};
 
 use super::links::{End, Order};
 use super::probe::{self, Path};
-use super::{LISTENERS, Local};
+use super::{LISTENERS, Loopback, address};
+use crate::runtime::lock;
 
 /// Processors and memory taken for faults, by node.
 pub type Taken = Mutex<Vec<(NodeId, Pressed)>>;
 
-impl Local {
+impl Loopback {
     /// Carries out one order at a node.
     pub(super) async fn execute(&self, node: NodeId, command: &AgentCommand) -> AgentReply {
         let done = self.carry_out(node, command).await;
@@ -118,28 +119,30 @@ impl Local {
         })
     }
 
+    fn node_at(&self, ip: Ipv4Addr) -> Result<NodeId, String> {
+        let node = self.nodes.iter().find(|node| node.ip == ip);
+        Ok(node.ok_or(format!("nobody has the address {ip}"))?.id)
+    }
+
     /// Who has these addresses.
     fn ends(&self, addresses: &[Ipv4Addr]) -> Result<Vec<End>, String> {
         let end = |address: &Ipv4Addr| {
             if *address == Ipv4Addr::LOCALHOST {
                 return Ok(End::Clients);
             }
-            let seat = self.seats.values().find(|seat| seat.node.ip == *address);
-            let node = seat.map(|seat| End::Node(seat.node.id));
-            node.ok_or_else(|| format!("nobody has the address {address}"))
+            self.node_at(*address).map(End::Node)
         };
         addresses.iter().map(end).collect()
     }
 
     /// How `from` gets to what the nemesis calls by this address, and where that really is.
     pub(super) fn path(&self, from: End, to: SocketAddrV4) -> Result<(Path, SocketAddr), String> {
-        let seat = self.seats.values().find(|seat| seat.node.ip == *to.ip());
-        let seat = seat.ok_or_else(|| format!("nobody has the address {}", to.ip()))?;
+        let node = self.node_at(*to.ip())?;
         let has_door = LISTENERS
             .iter()
             .any(|l| Ports::REFERENCE.of(*l) == to.port());
-        if !has_door || from == End::Node(seat.node.id) {
-            let behind = SocketAddr::from((seat.behind, to.port()));
+        if !has_door || from == End::Node(node) {
+            let behind = SocketAddr::from((address(self.number, 1, node), to.port()));
             return Ok((Path::Straight, behind));
         }
         let door = Path::Door(self.tickets.clone(), from);
@@ -167,7 +170,7 @@ impl Local {
     }
 
     fn press(&self, node: NodeId, order: &Press) -> Result<(), String> {
-        let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut taken = lock(&self.taken);
         let same = |(at, pressed): &(NodeId, Pressed)| *at == node && pressed.tag == order.tag;
         if taken.iter().any(same) {
             return Ok(());
@@ -179,7 +182,7 @@ impl Local {
 
     /// Ends what was taken beside a node.
     fn give_back(&self, node: NodeId, tag: Option<&str>) {
-        let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut taken = lock(&self.taken);
         let mine = |(at, pressed): &(NodeId, Pressed)| {
             *at == node && tag.is_none_or(|tag| pressed.tag == tag)
         };
@@ -193,7 +196,7 @@ impl Local {
             stretch: stretch.map_err(|error| error.to_string())?,
             ..Strain::default()
         };
-        let taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
+        let taken = lock(&self.taken);
         for (_, pressed) in taken.iter().filter(|(at, _)| *at == node) {
             let (threads, mib) = pressed.taken();
             strain.threads += threads;

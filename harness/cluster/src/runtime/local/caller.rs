@@ -8,11 +8,12 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use nemesis::NodeId;
 
 use super::links::End;
+use crate::runtime::lock;
 use harness_kafka::sockets;
 
 /// The processes that are brokers.
@@ -24,11 +25,7 @@ pub struct Callers {
 impl Callers {
     /// From now on this process is a node's broker.
     pub fn is(&self, node: NodeId, pid: u32) {
-        self.brokers().insert(node, pid);
-    }
-
-    fn brokers(&self) -> MutexGuard<'_, BTreeMap<NodeId, u32>> {
-        self.brokers.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.brokers).insert(node, pid);
     }
 
     /// Who made the connection that goes from there to here.
@@ -36,7 +33,7 @@ impl Callers {
         let Some(socket) = sockets::calling(from, here).await else {
             return End::Clients;
         };
-        let brokers = self.brokers().clone();
+        let brokers = lock(&self.brokers).clone();
         let found = tokio::task::spawn_blocking(move || {
             brokers
                 .into_iter()

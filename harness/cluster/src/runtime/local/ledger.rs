@@ -16,9 +16,9 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 
+use crate::runtime::plan::KILL_TIMEOUT;
+
 const EXTENSION: &str = "processes";
-/// A process that was sent SIGKILL is gone within this, unless the disk hangs.
-const DEATH_LIMIT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(5);
 
 /// One process, told from any other that ever had its id.
@@ -90,7 +90,7 @@ pub fn end_all(ledger: &Path) -> io::Result<Vec<String>> {
             Ok(()) | Err(Errno::ESRCH) => {}
             Err(error) => return Err(error.into()),
         }
-        let deadline = Instant::now() + DEATH_LIMIT;
+        let deadline = Instant::now() + KILL_TIMEOUT;
         while process.exists() {
             if Instant::now() > deadline {
                 let why = format!("process {} does not end", process.pid);

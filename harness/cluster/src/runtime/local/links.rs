@@ -6,7 +6,7 @@
 //! ends have acknowledged every byte already.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use nemesis::NodeId;
@@ -15,6 +15,8 @@ use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until};
+
+use crate::runtime::lock;
 
 /// Bytes that are taken from a socket at once, where the link is not slow.
 const PORTION: usize = 32 << 10;
@@ -326,7 +328,7 @@ impl Links {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// Does something to the links of a node; the same thing twice is once.

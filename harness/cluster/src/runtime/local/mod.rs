@@ -19,18 +19,16 @@ pub mod ledger;
 mod links;
 mod probe;
 
-use std::collections::BTreeMap;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
+use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use nemesis::agent::{AgentCommand, AgentReply};
-use nemesis::{
-    Cluster, ClusterError, Listener, NodeId, NodeState, Platform, Ports, WireOrder, WireStatus,
-};
+use nemesis::{ClusterError, Listener, NodeId, Platform, Ports};
 use tokio::net::TcpListener;
 use tokio::task::AbortHandle;
 
@@ -40,11 +38,9 @@ use self::door::Door;
 use self::links::{End, Links};
 use self::probe::Tickets;
 use super::plan::{self, Node, Program};
-use super::slot::{Slot, refused};
-use super::{ClusterSpec, Definition, Healed, Runtime, RuntimeError, RuntimeKind, data};
-use crate::artifacts::{Artifacts, Executable};
-use harness_base::process::Spawner;
-use harness_kafka::wire::Fronts;
+use super::processes::{Network, ProcessCluster};
+use super::{ClusterSpec, Definition, Healed, Runtime, RuntimeError, RuntimeKind, refused};
+use crate::artifacts::Artifacts;
 
 pub(super) const RUNTIME: Definition = Definition {
     auto: true,
@@ -74,28 +70,23 @@ const LISTENERS: [Listener; 3] = [
 /// Networks of the loopback that are tried: 127.16.0.0 to 127.250.0.0. Others may use the first.
 const NETWORKS: std::ops::RangeInclusive<u8> = 16..=250;
 
-/// One node.
-struct Seat {
-    node: Node,
-    /// Where its broker really listens.
-    behind: Ipv4Addr,
-    broker: Slot,
-}
-
 /// A cluster of plain processes.
-pub struct Local {
-    spec: ClusterSpec,
+pub type Local = ProcessCluster<Loopback>;
+
+/// The loopback network 127.N.0.0, with the proxies that make its links.
+#[doc(hidden)]
+pub struct Loopback {
+    number: u8,
     nodes: Vec<Node>,
-    seats: BTreeMap<NodeId, Seat>,
-    program: Executable,
+    program: Program,
+    journal: PathBuf,
+    /// Bound, until `open` hands them to the proxies.
+    listeners: Listeners,
+    proxies: Vec<AbortHandle>,
     links: Arc<Links>,
     callers: Arc<Callers>,
     tickets: Arc<Tickets>,
     taken: Taken,
-    doors: Mutex<Vec<AbortHandle>>,
-    /// In front of the clients' doors, if requests are to be hurt.
-    fronts: Fronts,
-    spawner: Spawner,
 }
 
 /// Whether this system can do it; if not, why.
@@ -126,27 +117,25 @@ pub async fn up(
     artifacts: &Artifacts,
 ) -> Result<Arc<dyn Runtime>, RuntimeError> {
     let program = spec.program.executable(artifacts)?;
-    let (network, listeners) = network(spec.nodes).await?;
-    let node = |id: NodeId| Node::direct(id, address(network, 0, id));
-    let mut cluster = Local {
-        spec: spec.clone(),
-        nodes: plan::ids(spec.nodes).map(node).collect(),
-        seats: BTreeMap::new(),
-        program,
+    let (number, listeners) = network(spec.nodes).await?;
+    let node = |id| Node {
+        admin: at(address(number, 1, id), Listener::Admin).into(),
+        ..Node::direct(id, address(number, 0, id))
+    };
+    let nodes: Vec<Node> = plan::ids(spec.nodes).map(node).collect();
+    let loopback = Loopback {
+        number,
+        nodes: nodes.clone(),
+        program: spec.program,
+        journal: spec.journal.clone(),
+        listeners,
+        proxies: Vec::new(),
         links: Links::new(),
         callers: Arc::default(),
         tickets: Arc::default(),
         taken: Taken::default(),
-        doors: Mutex::default(),
-        fronts: Fronts::of(spec.odd.clone()).secured(spec.connector.clone()),
-        spawner: Spawner::start(),
     };
-    let begun = cluster.begin(network, listeners).await;
-    let cluster = Arc::new(cluster);
-    if let Err(error) = begun {
-        return Err(error.after(cluster.down().await));
-    }
-    Ok(cluster)
+    ProcessCluster::up(spec, program, &artifacts.agent, nodes, loopback).await
 }
 
 /// 127.N.SIDE.ID: the doors on side 0, the brokers on side 1.
@@ -172,14 +161,14 @@ async fn network(nodes: u32) -> Result<(u8, Listeners), RuntimeError> {
         }
     }
     let why = last.map(|error| error.to_string()).unwrap_or_default();
-    Err(RuntimeError::Failed {
-        what: "finding a network on the loopback that nobody uses".to_owned(),
-        why: format!(
+    Err(RuntimeError::failed(
+        "finding a network on the loopback that nobody uses",
+        format!(
             "{why}; somebody who listens on ports {} to {} of every address is in the way",
             Ports::REFERENCE.client,
             Ports::REFERENCE.admin
         ),
-    })
+    ))
 }
 
 async fn take(network: u8, nodes: u32) -> io::Result<Listeners> {
@@ -199,65 +188,41 @@ async fn take(network: u8, nodes: u32) -> io::Result<Listeners> {
     Ok(listeners)
 }
 
-impl Local {
-    async fn begin(&mut self, network: u8, listeners: Listeners) -> Result<(), RuntimeError> {
-        data::make(&self.spec.dir)?;
-        data::make_logs(&self.spec.dir)?;
-        for node in &mut self.nodes {
-            let (id, behind) = (node.id, address(network, 1, node.id));
-            // No door: it is asked by the harness alone.
-            node.admin = at(behind, Listener::Admin).into();
-            if self.spec.wire {
-                let opened = self.fronts.open(id, node.client);
-                node.client = opened.map_err(RuntimeError::at("opening a front for clients"))?;
-            }
-            let seat = Seat {
-                node: *node,
-                behind,
-                broker: Slot::new(&self.spec.dir, id),
-            };
-            self.seats.insert(id, seat);
-        }
-        for (node, listener, door) in listeners {
-            let behind = self.seat(node)?.behind;
+#[async_trait]
+impl Network for Loopback {
+    const KIND: RuntimeKind = RuntimeKind::Local;
+    const CLIENTS: Ipv4Addr = Ipv4Addr::LOCALHOST;
+    const SUPPORTS_DISK_FAULTS: bool = false;
+    const NOT_KEPT: &'static str = "its links end with the harness; Docker could";
+
+    async fn open(&mut self, _: &[Node]) -> Result<(), RuntimeError> {
+        for (node, kind, listener) in self.listeners.drain(..) {
             let door = Door {
                 node,
-                listener: door,
-                behind: at(behind, listener).into(),
+                listener,
+                behind: at(address(self.number, 1, node), kind).into(),
                 links: self.links.clone(),
                 callers: self.callers.clone(),
                 tickets: self.tickets.clone(),
             };
-            let serving = tokio::spawn(door.serve()).abort_handle();
-            self.doors().push(serving);
-        }
-        for node in self.nodes() {
-            self.start(node).await?;
+            self.proxies.push(tokio::spawn(door.serve()).abort_handle());
         }
         Ok(())
     }
 
-    fn doors(&self) -> std::sync::MutexGuard<'_, Vec<AbortHandle>> {
-        self.doors.lock().unwrap_or_else(PoisonError::into_inner)
+    async fn close(&self) -> Result<(), RuntimeError> {
+        self.proxies.iter().for_each(AbortHandle::abort);
+        end_processes(&self.journal, &mut Healed::default())
     }
 
-    fn seat(&self, node: NodeId) -> Result<&Seat, ClusterError> {
-        self.seats.get(&node).ok_or(ClusterError::NoSuchNode(node))
-    }
-
-    /// What the broker of a seat is told: it listens behind its doors, and advertises them.
-    fn arguments(&self, seat: &Seat) -> Vec<String> {
-        let more = &self.spec.broker_args;
-        let data = seat.broker.data.display().to_string();
-        let mut arguments = self
-            .spec
-            .program
-            .arguments(&self.nodes, &seat.node, &data, more);
-        if self.spec.program == Program::Echo {
-            arguments.push(format!("--address={}", seat.behind));
-            return arguments;
+    /// Makes the broker listen behind its proxies, and advertise the proxies.
+    fn prepare(&self, node: &Node, arguments: &mut Vec<String>) -> Option<Arc<OwnedFd>> {
+        let behind = address(self.number, 1, node.id);
+        if self.program == Program::Echo {
+            arguments.push(format!("--address={behind}"));
+            return None;
         }
-        let door = at(seat.node.ip, Listener::Replication);
+        let door = at(node.ip, Listener::Replication);
         arguments.push(format!("--replication-advertised={door}"));
         for (flag, listener) in [
             ("--client-listen", Listener::Client),
@@ -265,144 +230,26 @@ impl Local {
             ("--controller-listen", Listener::Controller),
             ("--admin-listen", Listener::Admin),
         ] {
-            // In place of what it is told where it has an address of its own.
             arguments.retain(|argument| !argument.starts_with(flag));
-            arguments.push(format!("{flag}={}", at(seat.behind, listener)));
+            arguments.push(format!("{flag}={}", at(behind, listener)));
         }
-        arguments
-    }
-}
-
-#[async_trait]
-impl Cluster for Local {
-    fn nodes(&self) -> Vec<NodeId> {
-        self.nodes.iter().map(|node| node.id).collect()
+        None
     }
 
-    fn address(&self, node: NodeId) -> Result<Ipv4Addr, ClusterError> {
-        self.seat(node).map(|seat| seat.node.ip)
-    }
-
-    fn ports(&self) -> Ports {
-        Ports::REFERENCE
-    }
-
-    fn question(&self) -> (Listener, String) {
-        self.spec.program.question()
-    }
-
-    fn client_addresses(&self) -> Vec<Ipv4Addr> {
-        vec![Ipv4Addr::LOCALHOST]
-    }
-
-    async fn agent(
-        &self,
-        node: NodeId,
-        command: &AgentCommand,
-    ) -> Result<AgentReply, ClusterError> {
-        self.seat(node)?;
-        Ok(self.execute(node, command).await)
-    }
-
-    async fn reach(
-        &self,
-        node: NodeId,
-        listener: Listener,
-        limit: Duration,
-    ) -> Result<Option<Duration>, ClusterError> {
-        let to = at(self.address(node)?, listener);
-        let path = self.path(End::Clients, to);
-        let (path, address) = path.map_err(|why| refused("reaching a node", node, &why))?;
-        let result = probe::probe(path, address, to, limit, None).await;
-        Ok(result.connect_us.map(Duration::from_micros))
-    }
-
-    async fn kill(&self, node: NodeId) -> Result<(), ClusterError> {
-        self.seat(node)?.broker.kill().await
-    }
-
-    async fn stop(&self, node: NodeId, grace: Duration) -> Result<(), ClusterError> {
-        self.seat(node)?.broker.stop(grace).await
-    }
-
-    async fn start(&self, node: NodeId) -> Result<(), ClusterError> {
-        let seat = self.seat(node)?;
-        if seat.broker.is_taken() {
-            return Ok(());
-        }
-        let arguments = self.arguments(seat);
-        let starting = seat
-            .broker
-            .start(&self.spawner, &self.program, arguments, None);
-        let pid = starting.await?;
+    fn started(&self, node: NodeId, pid: u32) -> Result<(), ClusterError> {
         self.callers.is(node, pid);
-        let noted = ledger::note(&ledger::beside(&self.spec.journal), pid);
-        noted.map_err(|error| refused("writing the broker's process down", node, &error))
+        let noted = ledger::note(&ledger::beside(&self.journal), pid);
+        noted.map_err(|error| refused("writing the broker's process down", node, error))
     }
 
-    async fn pause(&self, node: NodeId) -> Result<(), ClusterError> {
-        self.seat(node)?.broker.pause().await
+    async fn agent(&self, id: NodeId, command: &AgentCommand) -> Result<AgentReply, ClusterError> {
+        Ok(self.execute(id, command).await)
     }
 
-    async fn resume(&self, node: NodeId) -> Result<(), ClusterError> {
-        self.seat(node)?.broker.resume()
-    }
-
-    async fn wire(&self, node: NodeId, order: &WireOrder) -> Result<Vec<WireStatus>, ClusterError> {
-        self.fronts.obey(node, order)
-    }
-
-    async fn state(&self, node: NodeId) -> Result<NodeState, ClusterError> {
-        Ok(self.seat(node)?.broker.state())
-    }
-}
-
-#[async_trait]
-impl Runtime for Local {
-    fn kind(&self) -> RuntimeKind {
-        RuntimeKind::Local
-    }
-
-    fn run_id(&self) -> &str {
-        &self.spec.run_id
-    }
-
-    fn client_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError> {
-        plan::find(&self.nodes, node).map(|node| node.client)
-    }
-
-    fn direct_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError> {
-        let behind = self.fronts.behind(node);
-        behind.map_or_else(|| self.client_address(node), Ok)
-    }
-
-    fn admin_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError> {
-        plan::find(&self.nodes, node).map(|node| node.admin)
-    }
-
-    fn log_file(&self, node: NodeId) -> Result<PathBuf, ClusterError> {
-        self.seat(node).map(|seat| seat.broker.log.clone())
-    }
-
-    async fn copy_data(&self, node: NodeId, to: &Path) -> Result<(), ClusterError> {
-        self.seat(node)?.broker.copy_data(to)
-    }
-
-    fn keep(&self) -> Result<(), RuntimeError> {
-        Err(RuntimeError::Failed {
-            what: "keeping the cluster".to_owned(),
-            why: "its links end with the harness; Docker could".to_owned(),
-        })
-    }
-
-    async fn down(&self) -> Result<(), RuntimeError> {
-        for node in self.seats.keys() {
-            self.kill(*node).await?;
-        }
-        for door in self.doors().drain(..) {
-            door.abort();
-        }
-        end_processes(&self.spec.journal, &mut Healed::default())?;
-        data::remove(&self.spec.dir, &mut Healed::default())
+    async fn reach(&self, node: &Node, to: Listener, limit: Duration) -> Option<Duration> {
+        let to = at(node.ip, to);
+        let (path, address) = self.path(End::Clients, to).ok()?;
+        let result = probe::probe(path, address, to, limit, None).await;
+        result.connect_us.map(Duration::from_micros)
     }
 }

@@ -8,7 +8,7 @@
 use std::collections::HashMap;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use nemesis::agent::{Flood, ProbeResult};
@@ -18,7 +18,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use super::links::End;
-use crate::runtime::probing::{ask, micros};
+use crate::runtime::lock;
+use crate::runtime::probing::{self, micros};
 
 /// As long as nothing is known of a measured connection it is on its way.
 type Opened = Option<Result<(), String>>;
@@ -60,11 +61,7 @@ struct Measured {
 impl Tickets {
     /// The ticket of the connection that comes from there, if it has one.
     pub fn take(&self, from: SocketAddr) -> Option<Ticket> {
-        self.waiting().remove(&from)
-    }
-
-    fn waiting(&self) -> MutexGuard<'_, HashMap<SocketAddr, Ticket>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.waiting).remove(&from)
     }
 
     async fn connect(&self, caller: End, door: SocketAddr) -> io::Result<Measured> {
@@ -77,7 +74,7 @@ impl Tickets {
             opened,
             carried,
         };
-        self.waiting().insert(here, ticket);
+        lock(&self.waiting).insert(here, ticket);
         let connected = socket.connect(door).await;
         if connected.is_err() {
             self.take(here);
@@ -108,29 +105,11 @@ pub async fn probe(
     limit: Duration,
     say: Option<&str>,
 ) -> ProbeResult {
-    let mut result = ProbeResult {
-        to,
-        connect_us: None,
-        answer_us: None,
-        error: None,
+    let connect = async {
+        let opened = timeout(limit, open(&path, address)).await;
+        Ok(opened.map_err(|_| TIMEOUT.to_owned())??.stream)
     };
-    let began = Instant::now();
-    let mut stream = match timeout(limit, open(&path, address)).await {
-        Ok(Ok(opened)) => opened.stream,
-        Ok(Err(why)) => {
-            result.error = Some(why);
-            return result;
-        }
-        Err(_) => {
-            result.error = Some(TIMEOUT.to_owned());
-            return result;
-        }
-    };
-    result.connect_us = Some(micros(began));
-    if let Some(say) = say {
-        ask(&mut stream, say, limit, &mut result).await;
-    }
-    result
+    probing::measure(to, connect, say, limit).await
 }
 
 /// Sends so many bytes: the beginning of a request that never ends. `answer_us` is the time until
@@ -139,12 +118,7 @@ pub async fn flood(path: Path, address: SocketAddr, order: &Flood) -> ProbeResul
     /// Below what brokers take for hostile.
     const ANNOUNCED: u32 = 900 << 10;
     let limit = Duration::from_millis(order.timeout_ms.max(1).into());
-    let mut result = ProbeResult {
-        to: order.to,
-        connect_us: None,
-        answer_us: None,
-        error: None,
-    };
+    let mut result = probing::empty_result(order.to);
     let began = Instant::now();
     let sending = async {
         let mut opened = open(&path, address).await?;

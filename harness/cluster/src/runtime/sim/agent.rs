@@ -8,9 +8,8 @@ use broker::net;
 use broker::sim::{Cut, Delay, World, process};
 use futures_util::future::join_all;
 use nemesis::agent::{AgentCommand, AgentReply, Probe, ProbeResult, RuleStatus};
-use tokio::time::Instant;
 
-use crate::runtime::probing::{ask, micros};
+use crate::runtime::probing;
 
 /// Carries out one order at the machine `here`.
 pub async fn execute(world: &World, here: Ipv4Addr, command: &AgentCommand) -> AgentReply {
@@ -75,23 +74,9 @@ async fn probes(here: Ipv4Addr, probe: &Probe) -> Vec<ProbeResult> {
 }
 
 async fn one(to: SocketAddrV4, within: Duration, say: Option<&str>) -> ProbeResult {
-    let mut result = ProbeResult {
-        to,
-        connect_us: None,
-        answer_us: None,
-        error: None,
+    let connect = async {
+        let stream = net::connect(&endpoint(*to.ip(), to.port()), within).await;
+        stream.map_err(|error| ProbeResult::error_name(&error))
     };
-    let began = Instant::now();
-    let mut stream = match net::connect(&endpoint(*to.ip(), to.port()), within).await {
-        Ok(stream) => stream,
-        Err(error) => {
-            result.error = Some(ProbeResult::error_name(&error));
-            return result;
-        }
-    };
-    result.connect_us = Some(micros(began));
-    if let Some(say) = say {
-        ask(&mut stream, say, within, &mut result).await;
-    }
-    result
+    probing::measure(to, connect, say, within).await
 }

@@ -10,7 +10,7 @@ mod machine;
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -24,7 +24,8 @@ use nemesis::{
     Platform, Ports, Skew,
 };
 
-use super::Definition;
+use super::plan::API_VERSIONS;
+use super::{Definition, lock, refused};
 
 pub use ambush::Ambush;
 use machine::Machine;
@@ -35,9 +36,6 @@ pub(super) const RUNTIME: Definition = Definition::new(
     "Whole brokers in this process, in simulated time, exactly repeatable; see --seeds",
     Platform::Sim,
 );
-
-/// ApiVersions, version 0, of a client without a name: what any broker answers at once.
-const QUESTION: &str = "\0\0\0\u{a}\0\u{12}\0\0\0\0\0\u{1}\0\0";
 
 /// The brokers of one simulation.
 pub struct SimCluster {
@@ -72,12 +70,12 @@ impl SimCluster {
     fn machine(&self, node: NodeId) -> Result<MutexGuard<'_, Machine>, ClusterError> {
         let machine = self.machines.get(&node);
         let machine = machine.ok_or(ClusterError::NoSuchNode(node))?;
-        Ok(machine.lock().unwrap_or_else(PoisonError::into_inner))
+        Ok(lock(machine))
     }
 
     fn each(&self) -> impl Iterator<Item = MutexGuard<'_, Machine>> {
         let machines = self.machines.values();
-        machines.map(|machine| machine.lock().unwrap_or_else(PoisonError::into_inner))
+        machines.map(lock)
     }
 
     /// From its next start on a broker names itself by another address than its own.
@@ -174,7 +172,7 @@ impl Cluster for SimCluster {
     }
 
     fn question(&self) -> (Listener, String) {
-        (Listener::Client, QUESTION.to_owned())
+        (Listener::Client, API_VERSIONS.to_owned())
     }
 
     fn client_addresses(&self) -> Vec<Ipv4Addr> {
@@ -239,13 +237,9 @@ impl Cluster for SimCluster {
 
     async fn disk_report(&self, node: NodeId) -> Result<Option<DiskReport>, ClusterError> {
         let disk = self.machine(node)?.disk();
-        let refused = |error: std::io::Error| ClusterError::Refused {
-            what: "room".to_owned(),
-            node,
-            why: error.to_string(),
-        };
+        let failed = |error: std::io::Error| refused("room", node, error);
         Ok(Some(DiskReport {
-            room: disk.free_space("/data".as_ref()).map_err(refused)?,
+            room: disk.free_space("/data".as_ref()).map_err(failed)?,
             sync_will_fail: disk.will_fail_datasync(),
             failed_reads: disk.failed_reads(),
             ..DiskReport::default()
