@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicU8, Ordering};
 
-use harness::artifacts::{self, Artifacts, Executable, Wanted};
+use harness_cluster::artifacts::{self, Artifacts, Executable, Wanted};
 
 use crate::support::{HARNESS, LIGHT, assert_exit, harness, healed_faults, stored, until};
 

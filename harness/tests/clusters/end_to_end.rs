@@ -20,9 +20,7 @@ fn works(runtime: &str) -> bool {
         .find(|row| row["what"] == runtime)
         .expect("it is looked at");
     if row["health"] != "good" {
-        let required = std::env::var("REQUIRE_DOCKER").is_ok_and(|value| value == "1");
-        assert!(!required || runtime != "docker", "REQUIRE_DOCKER=1: {row}");
-        crate::skipped::tell(&row.to_string());
+        crate::skipped::unless_required(runtime, &row.to_string());
     }
     row["health"] == "good"
 }

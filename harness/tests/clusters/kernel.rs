@@ -3,7 +3,7 @@
 use std::io;
 use std::os::unix::process::CommandExt as _;
 
-use harness::runtime::namespaces;
+use harness_cluster::runtime::namespaces;
 use libc::{BPF_ABS, BPF_JEQ, BPF_JMP, BPF_LD, BPF_RET, BPF_W, sock_filter, sock_fprog};
 
 use crate::support::{self, LIGHT, assert_exit};
@@ -46,7 +46,7 @@ fn forget_netfilter() -> io::Result<()> {
 #[test]
 fn without_an_engine_and_without_nf_tables_a_run_goes_on_to_plain_processes() {
     if let Err(why) = namespaces::allowed() {
-        return crate::skipped::tell(&why);
+        return crate::skipped::unless_required("namespaces", &why);
     }
     let dir = tempfile::tempdir().expect("temp dir");
     let mut run = support::harness(&format!("--nemesis none --time 1 --members 0 {LIGHT}"));

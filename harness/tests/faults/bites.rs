@@ -5,7 +5,7 @@ use std::fmt::Write;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use harness::runtime::{RuntimeKind, disks};
+use harness_cluster::runtime::RuntimeKind;
 use nemesis::agent::AgentCommand;
 use nemesis::executor::ExecutedFault;
 use nemesis::{
@@ -97,8 +97,7 @@ pub async fn every_mechanism(kind: RuntimeKind) {
 }
 
 pub async fn every_disk_fault(kind: RuntimeKind) {
-    if let Err(why) = disks::possible_on(kind.platform()) {
-        crate::stage::skipped("every fault of a disk", &why);
+    if !crate::stage::fuse_available(kind, "every fault of a disk") {
         return;
     }
     let begun = Instant::now();
@@ -362,7 +361,9 @@ pub async fn two_clusters(kind: RuntimeKind) {
     assert_ne!(ip(&first), ip(&second));
     // A cleaner leaves both alone: their harness is this process.
     let journals = first.dir.join("journal");
-    let healed = harness::runtime::heal(&journals, false).await.unwrap();
+    let healed = harness_cluster::runtime::heal(&journals, false)
+        .await
+        .unwrap();
     assert!(
         healed
             .alive

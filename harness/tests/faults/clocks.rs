@@ -8,8 +8,8 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use harness::runtime::docker::clocks;
-use harness::runtime::{self, Program, RuntimeKind};
+use harness_cluster::runtime::docker::clocks;
+use harness_cluster::runtime::{self, Program, RuntimeKind};
 use tokio::sync::watch;
 use tokio::time::Instant;
 

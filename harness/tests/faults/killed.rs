@@ -9,9 +9,9 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use harness::artifacts::{Executable, Role};
-use harness::runtime::local::ledger::Noted;
-use harness::runtime::{self, RuntimeKind, disks, namespaces};
+use harness_cluster::artifacts::{Executable, Role};
+use harness_cluster::runtime::local::ledger::Noted;
+use harness_cluster::runtime::{self, RuntimeKind, disks, namespaces};
 use nemesis::{Observer, Step, StepKind};
 use tokio::sync::watch;
 
@@ -117,9 +117,8 @@ const SAMPLE: [&str; 7] = [
 /// Faults by name, and whether each needs disks of ours.
 fn every_fault(kind: RuntimeKind, test: &str) -> Vec<(&'static str, bool)> {
     let mut all = every_action(kind);
-    match disks::possible_on(kind.platform()) {
-        Ok(()) => all.extend(every_disk_action()),
-        Err(why) => stage::skipped(&format!("{test}, every fault of a disk"), &why),
+    if stage::fuse_available(kind, &format!("{test}, every fault of a disk")) {
+        all.extend(every_disk_action());
     }
     let faults = stage::sample(all, &SAMPLE).into_iter();
     faults

@@ -4,15 +4,17 @@
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use harness::artifacts::{Artifacts, Executable, Role};
-use harness::kafka::{Brokers, CreateTopic};
-use harness::runtime::{
-    self, ClusterSpec, Program, Runtime, RuntimeChoice, RuntimeKind, namespaces,
+use harness_cluster::artifacts::{Artifacts, Executable, Role};
+use harness_cluster::runtime::{
+    self, ClusterSpec, Program, Runtime, RuntimeChoice, RuntimeKind, disks, namespaces,
 };
+use harness_kafka::kafka::{Brokers, CreateTopic};
+use nemesis::agent::disk::DiskSpec;
 use nemesis::journal::Owner;
 use nemesis::{
     Action, Impairment, Journal, Leadership, Listener, NodeId, NodeState, Roles, Shape, Skew,
@@ -61,7 +63,7 @@ pub fn on<T: Future<Output = ()>>(place: Where, test: &str, body: impl FnOnce(Ru
     }
     if place == Where::DockerPublished && std::env::var_os(PUBLISH).is_none() {
         let exe = std::env::current_exe().expect("a test knows its file");
-        let mut command = std::process::Command::new(exe);
+        let mut command = Command::new(exe);
         command
             .args(["--exact", test, "--nocapture"])
             .env(PUBLISH, "1");
@@ -84,10 +86,45 @@ pub fn block_on<T>(future: impl Future<Output = T>) -> T {
 pub fn available(kind: RuntimeKind, test: &str) -> bool {
     let found = block_on(runtime::select(RuntimeChoice::Only(kind)));
     let Err(why) = found else { return true };
-    let required = std::env::var("REQUIRE_DOCKER").is_ok_and(|value| value == "1");
-    assert!(kind != RuntimeKind::Docker || !required, "{why}");
-    skipped(test, &why.to_string());
+    crate::skipped::unless_required(kind.name(), &format!("{test}: {why}"));
     false
+}
+
+/// Whether this runtime can mount a FUSE disk. If not, reports a skip, or fails with
+/// `REQUIRE_FUSE=1`.
+pub fn fuse_available(kind: RuntimeKind, test: &str) -> bool {
+    let result = disks::possible_on(kind.platform()).and_then(|()| try_mount(kind));
+    let skip = |why| crate::skipped::unless_required("fuse", &format!("{test}: {why}"));
+    result.map_err(skip).is_ok()
+}
+
+/// Mounts a disk as the runtime would: opening `/dev/fuse` does not prove the right to mount.
+fn try_mount(kind: RuntimeKind) -> Result<(), String> {
+    let dir = tempfile::tempdir().unwrap();
+    let spec = DiskSpec {
+        at: dir.path().join("at"),
+        backing: dir.path().join("backing"),
+        ordered: false,
+        seed: 0,
+    };
+    std::fs::create_dir(&spec.at).unwrap();
+    std::fs::create_dir(&spec.backing).unwrap();
+    let agent = agent().agent;
+    let mut command = match kind == RuntimeKind::Namespaces && !namespaces::inside() {
+        true => namespaces::reentry(&agent, agent.path(), [Role::Agent.word()]),
+        false => agent.command_alone(),
+    };
+    // Its standard input is empty, so the disk unmounts at once.
+    succeeds(command.args(spec.arguments()))
+}
+
+fn succeeds(command: &mut Command) -> Result<(), String> {
+    let output = command.output().expect("the agent runs");
+    let text = [output.stdout, output.stderr].concat();
+    match output.status.success() {
+        true => Ok(()),
+        false => Err(String::from_utf8_lossy(&text).trim().to_owned()),
+    }
 }
 
 /// Whether what takes long for little is wanted, too: `ALL_FAULTS=1`, as in the nightly job.
@@ -131,7 +168,7 @@ pub fn agent() -> Artifacts {
 /// writing, a child that another test forks just then would have it open, too, and nobody could run
 /// it ("text file busy").
 pub fn copy_program(from: &Path, to: &Path) {
-    let copied = std::process::Command::new("cp").arg(from).arg(to).status();
+    let copied = Command::new("cp").arg(from).arg(to).status();
     assert!(
         copied.expect("cp runs").success(),
         "{} is copied",
@@ -159,14 +196,18 @@ fn again_inside(place: Where, test: &str) {
         let exe = copy(&exe, "test");
         let harness = copy(harness.path(), "harness");
         let agent = Executable::open(&harness).expect("it was copied");
-        let mut command = namespaces::reentry(&agent.playing(Role::Agent), &exe, arguments);
-        command.env(HARNESS, &harness);
-        // Supplementary groups go when root sets a user.
-        command.uid(NOBODY).gid(NOBODY);
-        command
-            .current_dir(shared.path())
-            .env("TMPDIR", shared.path());
-        command.status()
+        let as_nobody = |program: &Path, arguments: &[&str]| {
+            let mut command = namespaces::reentry(&agent.playing(Role::Agent), program, arguments);
+            // Setting the user as root also drops the supplementary groups.
+            command.env(HARNESS, &harness).uid(NOBODY).gid(NOBODY);
+            command.current_dir(&shared).env("TMPDIR", shared.path());
+            command
+        };
+        // Root passed the probe, but AppArmor on Ubuntu 24.04 restricts only ordinary users.
+        if let Err(why) = succeeds(&mut as_nobody(Path::new("true"), &[])) {
+            return crate::skipped::unless_required("namespaces", &format!("{test}: {why}"));
+        }
+        as_nobody(&exe, &arguments).status()
     } else {
         namespaces::reentry(&harness.playing(Role::Agent), &exe, arguments).status()
     };

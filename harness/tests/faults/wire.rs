@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use harness::artifacts::{self, Wanted};
-use harness::clients::{Acks, ClientSettings, Library};
-use harness::runtime::{Program, RuntimeKind};
+use harness_cluster::artifacts::{self, Wanted};
+use harness_cluster::runtime::{Program, RuntimeKind};
+use harness_workload::clients::{Acks, ClientSettings, Library};
 use nemesis::wire::{Lie, Request};
 use nemesis::{Action, Target, WireFault};
 use rdkafka::consumer::{BaseConsumer, Consumer};
@@ -112,8 +112,8 @@ impl Traffic {
             delivery_timeout: Duration::from_secs(30),
             tuning: Vec::new(),
             library: Library::Librdkafka,
-            manners: harness::clients::Manners::default(),
-            who: harness::clients::Who::default(),
+            manners: harness_workload::clients::Manners::default(),
+            who: harness_workload::clients::Who::default(),
         };
         let traffic = Self {
             stop: Arc::default(),

@@ -1,8 +1,17 @@
-//! Says aloud that a test is skipped: its standard error is shown only when it fails.
+//! Reports skipped tests. The test runner hides the output of tests that pass.
 
-/// To whoever runs the tests.
 pub fn tell(why: &str) {
-    // Only the print macros are captured. Where it cannot be written, nobody reads it either.
+    // Only the print macros are captured. If stderr is closed, there is no one to report to.
     let line = format!("SKIPPED: {why}\n");
     let _ = std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes());
+}
+
+/// Reports a skip for lack of `feature`, or fails the test if `REQUIRE_<FEATURE>=1` is set.
+#[allow(dead_code, reason = "not every test program has such tests")]
+#[track_caller]
+pub fn unless_required(feature: &str, why: &str) {
+    let variable = format!("REQUIRE_{}", feature.to_uppercase());
+    let required = std::env::var(&variable).is_ok_and(|value| value == "1");
+    assert!(!required, "{variable}=1, but {why}");
+    tell(why);
 }

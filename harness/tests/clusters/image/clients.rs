@@ -87,10 +87,8 @@ fn answers(program: PathBuf, arguments: &[&str]) -> bool {
 }
 
 fn found(there: bool, what: &str) -> bool {
-    let required = std::env::var("REQUIRE_CLIENTS").is_ok_and(|value| value == "1");
-    assert!(there || !required, "REQUIRE_CLIENTS=1, but no {what}");
     if !there {
-        crate::skipped::tell(&format!("no {what}"));
+        crate::skipped::unless_required("clients", &format!("no {what}"));
     }
     there
 }

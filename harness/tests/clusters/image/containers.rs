@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bollard::models::PortBinding;
-use harness::artifacts::{self, Executable, Wanted};
-use harness::runtime::docker;
+use harness_cluster::artifacts::{self, Executable, Wanted};
+use harness_cluster::runtime::docker;
 use rdkafka::ClientConfig;
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
@@ -28,9 +28,7 @@ const ADMIN: u16 = 9095;
 /// The name of the image, built if need be; `None`, said aloud, where there is no Docker.
 pub async fn docker_works() -> Option<String> {
     if let Err(why) = docker::answers().await {
-        let required = std::env::var("REQUIRE_DOCKER").is_ok_and(|value| value == "1");
-        assert!(!required, "REQUIRE_DOCKER=1, but {why}");
-        crate::skipped::tell(&why);
+        crate::skipped::unless_required("docker", &why);
         return None;
     }
     let harness = Executable::open(Path::new(env!("CARGO_BIN_EXE_harness")));

@@ -6,8 +6,8 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
-use harness::artifacts::{Executable, Role};
-use harness::runtime::namespaces;
+use harness_cluster::artifacts::{Executable, Role};
+use harness_cluster::runtime::namespaces;
 use toml::{Table, Value};
 
 use crate::support::{self, HARNESS, LIGHT, assert_exit, healed_faults, schedule, until};
@@ -30,14 +30,17 @@ fn with_pods(manners: &[&str], test: fn(&mut Pods)) {
     if namespaces::inside() {
         return test(&mut Pods::up(manners));
     }
+    if let Err(why) = namespaces::allowed() {
+        return crate::skipped::unless_required("namespaces", &why);
+    }
     let path = std::env::var("PATH").expect("it is set") + ":/usr/sbin:/sbin";
     let python = Command::new("sh")
         .args(["-c", NEEDS])
         .env("PATH", &path)
         .output();
     let python = String::from_utf8(python.expect("sh runs").stdout).expect("a path");
-    if python.is_empty() || namespaces::allowed().is_err() {
-        return crate::skipped::tell("pods need namespaces, Python 3.10, iproute2 and iptables");
+    if python.is_empty() {
+        return crate::skipped::tell("pods need Python 3.10, iproute2 and iptables");
     }
     let dir = tempfile::tempdir().expect("temp dir");
     let harness = Executable::open(Path::new(HARNESS)).expect("it is built");
