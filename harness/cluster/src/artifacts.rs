@@ -1,9 +1,9 @@
-//! The programs that nodes run: the broker, and the agent beside it.
+//! Finds the programs that nodes run: the broker and the nemesis agent.
 //!
-//! This harness is both, in roles of its own ([`executable::Role`]): nothing else has to be there,
-//! wherever it is installed. A broker without switches of seeded bugs, the one that is shipped, is
-//! a program of its own, which may lie beside the harness; one that was left there by an older
-//! build is known by its sources ([`broker::build`]) and passed over.
+//! The harness can act as both ([`executable::Role`]), so it needs no other file. The shipped
+//! broker, which has no seeded bugs, is a separate binary and is preferred if it is next to the
+//! harness. One left by an older build is recognized by its source hash ([`broker::build`]) and
+//! ignored.
 
 pub mod executable;
 pub mod libraries;
@@ -18,28 +18,25 @@ use serde_json::{Value as Json, json};
 
 pub use executable::{Executable, Role};
 
-/// The name of a broker that lies beside the harness.
+/// The file name of a broker next to the harness.
 const BESIDE: &str = "broker";
 
-/// What the broker has to be.
+/// Requirements for the broker.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Wanted<'a> {
-    /// The file that the user names.
+    /// The value of `--broker-binary`.
     pub named: Option<&'a Path>,
-    /// With switches of seeded bugs.
+    /// Whether it must support seeded bugs.
     pub seeded_bugs: bool,
 }
 
-/// What nodes run.
+/// The programs that nodes run.
 #[derive(Clone, Debug)]
 pub struct Artifacts {
-    /// The broker.
     pub broker: Executable,
-    /// The agent.
     pub agent: Executable,
-    /// Whether the broker has switches of seeded bugs.
+    /// Whether the broker supports seeded bugs.
     pub seeded_bugs: bool,
-    /// Why it is this broker.
     pub choice: Choice,
 }
 
@@ -48,47 +45,34 @@ pub struct Artifacts {
 pub enum Choice {
     /// The user named it.
     Named,
-    /// It lies beside the harness, and is of the same build.
+    /// It is next to the harness, and from the same build.
     Beside,
-    /// It is the harness; and why not the one beside it, if there is one.
+    /// The harness itself, with the reason why a broker next to it was rejected, if there is one.
     Itself(Option<String>),
-    /// Nodes run somebody else's broker, or none.
+    /// Nodes run a third-party broker, or none.
     Other,
 }
 
-/// Why there is no broker to run.
+/// Why the named broker cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum FindError {
     /// It cannot be read.
     #[error("the broker {path:?} cannot be run: {reason}")]
-    Unreadable {
-        /// Which.
-        path: PathBuf,
-        /// Why.
-        reason: io::Error,
-    },
-    /// It is another program.
+    Unreadable { path: PathBuf, reason: io::Error },
+    /// It is not the reference broker.
     #[error("{path:?} is no broker of ours: {found}")]
-    NoBroker {
-        /// Which.
-        path: PathBuf,
-        /// What it did instead.
-        found: String,
-    },
-    /// Its rules cannot be switched off.
+    NoBroker { path: PathBuf, found: String },
+    /// It was built without seeded bugs.
     #[error(
         "--seeded-bug needs a broker with switches of seeded bugs, and {path:?} has none: leave \
          --broker-binary away (the harness has them), or build one: cargo build -p broker \
          --features seeded-bugs"
     )]
-    NoSeededBugs {
-        /// Which.
-        path: PathBuf,
-    },
+    NoSeededBugs { path: PathBuf },
 }
 
 impl Artifacts {
-    /// What is needed beside brokers that are somebody else's, or none.
+    /// For nodes that run a third-party broker, or none.
     #[must_use]
     pub fn of_agent_alone(harness: &Executable) -> Self {
         let agent = harness.playing(Role::Agent);
@@ -100,7 +84,7 @@ impl Artifacts {
         }
     }
 
-    /// The harness in both roles; `passed_over` says why not the broker beside it.
+    /// The harness in both roles. `passed_over` is why the broker next to it was rejected.
     #[must_use]
     pub fn of_itself(harness: &Executable, passed_over: Option<String>) -> Self {
         Self {
@@ -151,11 +135,8 @@ impl fmt::Display for Artifacts {
     }
 }
 
-/// Finds what nodes are to run: the broker that is named, else one of the same build beside the
-/// harness, else the harness.
-///
-/// # Errors
-/// Where the broker that is named will not do.
+/// Chooses the named broker, else one from the same build next to the harness, else the harness
+/// itself. Fails only if the named broker is unusable.
 pub fn find(harness: &Executable, wanted: Wanted<'_>) -> Result<Artifacts, FindError> {
     let agent = harness.playing(Role::Agent);
     if let Some(path) = wanted.named {
@@ -193,8 +174,7 @@ pub fn find(harness: &Executable, wanted: Wanted<'_>) -> Result<Artifacts, FindE
     Ok(Artifacts::of_itself(harness, passed_over))
 }
 
-/// The broker in a file that the user names, of whatever build, and whether it has switches of
-/// seeded bugs.
+/// Opens a broker of any build, and reports whether it supports seeded bugs.
 fn named(path: &Path) -> Result<(Executable, bool), FindError> {
     let unreadable = |reason| FindError::Unreadable {
         path: path.to_owned(),
@@ -204,8 +184,8 @@ fn named(path: &Path) -> Result<(Executable, bool), FindError> {
     if let Some(known) = has_seeded_bugs(&broker).map_err(unreadable)? {
         return Ok((broker, known));
     }
-    let asked = broker.command().arg("--help").stdin(Stdio::null()).output();
-    let help = asked.map_err(unreadable)?;
+    let output = broker.command().arg("--help").stdin(Stdio::null()).output();
+    let help = output.map_err(unreadable)?;
     let text = String::from_utf8_lossy(&help.stdout);
     if !help.status.success() || !text.contains("--min-insync-replicas") {
         return Err(FindError::NoBroker {
@@ -220,8 +200,8 @@ fn named(path: &Path) -> Result<(Executable, bool), FindError> {
     Ok((broker, seeded_bugs))
 }
 
-/// Whether the broker in that file is of a build without consumer groups: it has no setting for
-/// them. What is wrong with a file that cannot be asked, [`find`] says.
+/// Whether this broker was built without consumer groups, judging by its `--help`. An unusable file
+/// is left for [`find`] to report.
 #[must_use]
 pub fn lacks_groups(path: &Path) -> bool {
     let help = Executable::open(path)
@@ -229,15 +209,14 @@ pub fn lacks_groups(path: &Path) -> bool {
     help.is_ok_and(|help| memmem::find(&help.stdout, b"--group-").is_none())
 }
 
-/// Whether a broker from the sources of this harness has switches of seeded bugs; `None`: it is
-/// from others.
+/// Whether the broker supports seeded bugs; `None` if it was built from other sources.
 fn has_seeded_bugs(broker: &Executable) -> io::Result<Option<bool>> {
     let content = broker.mapped()?;
-    let says = |text: &str| memmem::find(&content, text.as_bytes()).is_some();
-    Ok(if says(broker::build::WITHOUT_SEEDED_BUGS) {
+    let contains = |text: &str| memmem::find(&content, text.as_bytes()).is_some();
+    Ok(if contains(broker::build::WITHOUT_SEEDED_BUGS) {
         Some(false)
     } else {
-        says(broker::build::WITH_SEEDED_BUGS).then_some(true)
+        contains(broker::build::WITH_SEEDED_BUGS).then_some(true)
     })
 }
 

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::runtime::Program;
 
-/// Whose broker is under test in a cluster that the harness starts.
+/// The broker implementation in a cluster that the harness starts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Target {
@@ -26,7 +26,6 @@ impl Target {
         }
     }
 
-    /// What plays the broker.
     #[must_use]
     pub fn program(self) -> Program {
         match self {

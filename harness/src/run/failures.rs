@@ -27,7 +27,7 @@ impl Run<'_> {
         if let (Some(driven), Some(id)) = (&self.site.driven, broker) {
             to_stderr!(
                 "broker {id}: {}",
-                driven.last_words(nemesis::NodeId(id)).await
+                driven.log_tail(nemesis::NodeId(id)).await
             );
         }
         let details = json!({"broker": broker});

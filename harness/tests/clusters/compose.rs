@@ -1,9 +1,8 @@
-//! Somebody else's cluster in the containers of a compose project: our own broker, in containers
-//! that carry the label that compose would put on them (so that no compose is needed here), reached
-//! through published ports, which the engine's proxy keeps open when the broker behind is dead. The
-//! harness comes while the cluster still forms: to wait for that is the driver's part.
+//! Tests of `--compose`. The reference broker runs in containers with Compose's label, so Compose
+//! itself is not needed. Published ports stay open while a broker is down, because of the engine's
+//! proxy. The harness starts while the cluster is forming, and the driver must wait for it.
 //!
-//! Without a Docker engine the test says so and passes; with REQUIRE_DOCKER=1 it fails instead.
+//! Without a Docker engine the test is skipped, or fails with `REQUIRE_DOCKER=1`.
 
 use std::path::Path;
 use std::process::Command;
@@ -14,7 +13,7 @@ use crate::support::{HARNESS, LIGHT, assert_exit, harness, healed_faults, schedu
 const LABEL: &str = "com.docker.compose.project.config_files";
 const NODES: u32 = 3;
 
-/// Runs the engine's command line, which must do it.
+/// Runs the engine's CLI, which must succeed.
 fn engine(arguments: &[&str]) -> String {
     let output = Command::new("docker").args(arguments).output();
     let output = output.expect("docker runs");
@@ -23,7 +22,7 @@ fn engine(arguments: &[&str]) -> String {
     String::from_utf8_lossy(&output.stdout).trim().to_owned()
 }
 
-/// Containers of a project, gone when it is dropped.
+/// A project's containers, removed on drop.
 struct Project {
     name: String,
     bootstrap: String,
@@ -79,7 +78,7 @@ impl Project {
 impl Drop for Project {
     fn drop(&mut self) {
         for id in 1..=NODES {
-            // What was never made cannot be removed.
+            // Removal fails for what was never created.
             let container = self.container(id);
             let mut removal = Command::new("docker");
             let _ = removal.args(["rm", "-f", "-v", &container]).output();
@@ -90,7 +89,7 @@ impl Drop for Project {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn containers_of_somebody_else_are_killed_and_paused_behind_their_published_ports() {
+async fn containers_of_an_external_cluster_are_killed_and_paused_behind_their_published_ports() {
     let Some(image) = docker_works().await else {
         return;
     };
@@ -112,7 +111,7 @@ async fn containers_of_somebody_else_are_killed_and_paused_behind_their_publishe
         .expect("the binary runs");
     assert_exit(&output, 0, "");
     assert_eq!(healed_faults(dir.path()), ["kill", "pause"]);
-    // Each broker runs again, and what it logged is kept.
+    // Each broker is running again, and its log is kept.
     for id in 1..=NODES {
         let container = project.container(id);
         let state = engine(&["inspect", "-f", "{{.State.Status}}", &container]);
@@ -122,7 +121,7 @@ async fn containers_of_somebody_else_are_killed_and_paused_behind_their_publishe
         assert!(written, "{log:?}");
     }
 
-    // Anybody's cluster can be measured, too.
+    // An external cluster can be benchmarked too.
     let output = Command::new(HARNESS)
         .args(["bench", "--bootstrap", &project.bootstrap])
         .args(["--only", "base", "--seconds", "1", "--out"])
@@ -135,7 +134,7 @@ async fn containers_of_somebody_else_are_killed_and_paused_behind_their_publishe
 }
 
 #[tokio::test]
-async fn a_project_that_does_not_run_is_told_with_the_mend() {
+async fn a_project_that_does_not_run_is_reported_with_the_fix() {
     if docker_works().await.is_none() {
         return;
     }

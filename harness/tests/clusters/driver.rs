@@ -1,9 +1,9 @@
-//! Somebody else's cluster, worked by a `driver.toml`: our own broker, started by plain commands
-//! as three processes on loopback addresses. No privilege, no Docker.
+//! Tests of `--driver`, on three reference brokers that shell commands start on loopback addresses.
+//! They need neither privileges nor Docker.
 //!
-//! What is shown: faults of processes bite and heal over the protocol alone; a seeded bug is
-//! caught through them; a harness that was killed in a fault leaves a cluster that the next one
-//! mends; topics are removed; mistakes in the file are told with their place.
+//! Process faults take effect and heal, as seen through the protocol alone; a seeded bug is caught;
+//! the next harness heals what a killed one left; topics are removed; and errors in the file are
+//! reported with their position.
 
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
@@ -19,11 +19,11 @@ struct Cluster {
     dir: tempfile::TempDir,
 }
 
-/// Clusters of one process have networks of their own.
+/// Gives each cluster in this process its own network.
 static NETWORK: AtomicU8 = AtomicU8::new(0);
 
 impl Cluster {
-    /// A folder with a `driver.toml`; nothing runs yet. `more` are flags of every broker.
+    /// Writes a `driver.toml`, and starts nothing. `more` holds extra flags for every broker.
     fn new(more: &str) -> Self {
         let dir = tempfile::tempdir().expect("temp dir");
         let broker = artifacts().broker;
@@ -78,7 +78,7 @@ logs = "cat $NODE_ID.log"
         run.expect("the binary runs")
     }
 
-    /// The letter that the kernel gives a broker's process; `None`: there is no such process.
+    /// The kernel's state letter for a broker's process; `None` if there is no process.
     fn state(&self, node: u32) -> Option<char> {
         let pid = std::fs::read_to_string(self.path(&format!("{node}.pid"))).ok()?;
         let stat = std::fs::read_to_string(format!("/proc/{}/stat", pid.trim())).ok()?;
@@ -93,7 +93,7 @@ impl Drop for Cluster {
             if self.state(node).is_some() {
                 let kill = format!("kill -9 $(cat {node}.pid)");
                 let mut kill = sh(self.dir.path(), &kill);
-                // Nothing more can be done for one that cannot be killed.
+                // Best effort.
                 let _ = kill.status();
             }
         }
@@ -116,7 +116,7 @@ fn artifacts() -> Artifacts {
 }
 
 #[test]
-fn processes_of_somebody_else_are_killed_and_paused_and_nothing_is_left() {
+fn processes_of_an_external_cluster_are_killed_and_paused_and_nothing_is_left() {
     let cluster = Cluster::new("");
     let output = cluster.run(&["--nemesis", "kill,pause", "--seed", "11", "--time", "20"]);
     assert_exit(&output, 0, "Valid");
@@ -126,7 +126,7 @@ fn processes_of_somebody_else_are_killed_and_paused_and_nothing_is_left() {
         "{done:?}"
     );
 
-    // Both passes: every broker was killed and started between them.
+    // Two full reads, with every broker killed and restarted between them.
     let run = stored(&cluster.path("results"), "run.json");
     assert!(run["notes"]["restart-seconds"].is_f64(), "{run}");
     assert_eq!(run["config"]["runtime"], "external");
@@ -138,7 +138,7 @@ fn processes_of_somebody_else_are_killed_and_paused_and_nothing_is_left() {
         "{run}"
     );
 
-    // Brokers that were started for the run are gone with it; what they logged is kept.
+    // Brokers that the run started have stopped, and their logs are kept.
     for node in 1..=3 {
         assert_eq!(cluster.state(node), None, "broker {node}");
         let log = cluster.path(&format!("results/latest/brokers/{node}.log"));
@@ -171,7 +171,7 @@ fn started(cluster: &Cluster, arguments: &[&str]) -> Child {
         .expect("the binary runs")
 }
 
-/// Waits until some broker's process is in that state (`None`: gone), and says whose.
+/// Waits until some broker's process is in this state (`None`: exited), and returns its id.
 fn hit(cluster: &Cluster, state: Option<char>) -> u32 {
     let mut node = 0;
     until("a fault", || {
@@ -185,10 +185,10 @@ fn hit(cluster: &Cluster, state: Option<char>) -> u32 {
 }
 
 #[test]
-fn what_a_killed_harness_left_is_mended_by_the_next_one() {
+fn what_a_killed_harness_left_is_healed_by_the_next_one() {
     for (nemesis, state) in [("pause", Some('T')), ("kill", None)] {
         let cluster = Cluster::new("");
-        // The cluster runs already: it is not the harness's to take down.
+        // The cluster is already running, so the harness must not stop it.
         for node in 1..=3 {
             start(&cluster, node);
         }
@@ -231,7 +231,7 @@ fn start(cluster: &Cluster, node: u32) {
     sh.env("NODE_ID", node.to_string());
     sh.env("NODE_ADDRESS", address).env("NODE_HOST", host);
     assert!(sh.status().expect("sh runs").success());
-    // Else the harness takes it for down, and starts a second one.
+    // Otherwise the harness would consider it down, and start a second one.
     until("a broker that listens", || {
         TcpStream::connect(address).is_ok()
     });
@@ -249,7 +249,7 @@ fn a_command_that_does_nothing_is_found_out() {
 }
 
 #[test]
-fn mistakes_are_told_before_anything_is_done() {
+fn mistakes_are_reported_before_anything_is_done() {
     let cluster = Cluster::new("");
     let path = cluster.path("driver.toml");
     let refused = |arguments: &[&str], code: i32, expected: &str| {
@@ -281,6 +281,6 @@ fn a_driver_that_mistakes_one_broker_for_another_is_found_out_before_it_hits_one
     std::fs::write(&path, swapped.replace("id = 9", "id = 2")).expect("written");
     let output = cluster.run(&["--nemesis", "kill"]);
     assert_exit(&output, 5, "the driver says that broker");
-    // They were not the run's to take down.
+    // The run did not start them, so it leaves them running.
     assert!((1..=3).all(|node| cluster.state(node).is_some()));
 }

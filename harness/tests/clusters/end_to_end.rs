@@ -1,7 +1,6 @@
-//! The main job on a real cluster, as a user starts it: the binary, a runtime, a fault, a verdict.
+//! End-to-end runs on real clusters: the binary, a runtime, a fault and a verdict.
 //!
-//! Where a runtime does not work its tests say so and pass; with REQUIRE_DOCKER=1 those of Docker
-//! fail instead.
+//! An unavailable runtime is skipped, or fails with `REQUIRE_DOCKER=1` or `REQUIRE_NAMESPACES=1`.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -11,7 +10,7 @@ use serde_json::Value as Json;
 
 use crate::support::{LIGHT, assert_exit, harness, run, schedule, stored, until};
 
-/// Whether the doctor finds that a runtime works here; says so where it does not.
+/// Whether `harness doctor` finds that a runtime works here. Reports a skip if not.
 fn works(runtime: &str) -> bool {
     let doctor = harness("doctor --json").output().expect("the binary runs");
     let found: Vec<Json> = serde_json::from_slice(&doctor.stdout).expect("a list");
@@ -25,8 +24,8 @@ fn works(runtime: &str) -> bool {
     row["health"] == "good"
 }
 
-/// That output, `run.json` and report agree on which broker ran. What lies beside the harness
-/// depends on what was built last.
+/// Asserts that output, `run.json` and report agree on which broker ran. The binary next to the
+/// harness depends on the latest build.
 fn assert_names_its_broker(output: &Output, out: &Path) {
     let broker = &stored(out, "run.json")["broker"];
     let choice = broker["choice"].as_str().expect("how it was chosen");
@@ -106,7 +105,7 @@ fn a_partition_is_survived_and_everything_is_left_behind_but_the_cluster() {
     assert!(last[1].contains("--seed 1"), "{last:?}");
     assert!(last[2].starts_with("power: "), "{last:?}");
     assert!(last[3].starts_with("Valid"), "{last:?}");
-    // What the tests beside this one leave is not this run's.
+    // Ignore what concurrent tests leave.
     let folder = std::fs::canonicalize(out.path().join("latest")).expect("a link");
     let name = folder
         .file_name()
@@ -180,7 +179,7 @@ fn broker_of(harness: &Child, id: u32) -> Option<i32> {
 }
 
 #[test]
-fn a_broker_that_ends_by_itself_is_told_and_no_such_run_is_valid() {
+fn a_broker_that_exits_unexpectedly_is_reported_and_no_such_run_is_valid() {
     if !works("local") {
         return;
     }

@@ -1,4 +1,4 @@
-//! A kernel that gives namespaces and has no nf_tables, played by a seccomp filter.
+//! Emulates, with a seccomp filter, a kernel that has namespaces but no nf_tables.
 
 use std::io;
 use std::os::unix::process::CommandExt as _;
@@ -8,7 +8,7 @@ use libc::{BPF_ABS, BPF_JEQ, BPF_JMP, BPF_LD, BPF_RET, BPF_W, sock_filter, sock_
 
 use crate::support::{self, LIGHT, assert_exit};
 
-/// From now on sockets of netfilter are refused to this process, as such a kernel does.
+/// Makes this process's netfilter sockets fail, as on such a kernel.
 fn forget_netfilter() -> io::Result<()> {
     const CALL: u32 = 0;
     const THIRD_ARGUMENT: u32 = 32;

@@ -1,6 +1,6 @@
-//! The harness as a user starts it, on real clusters: its own, a driver's, a compose project's,
-//! pods; the broker's image; and the clients on mock clusters. One program, so that tests that wait
-//! do so side by side.
+//! Tests of the harness binary on real clusters (its own, a driver's, a Compose project's, and
+//! pods), of the broker's image, and of the clients on mock clusters. They share one program so
+//! that they wait concurrently.
 
 mod compose;
 mod driver;

@@ -1,4 +1,4 @@
-//! Starting the harness, and reading what it left.
+//! Helpers that start the harness and read its results.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -7,18 +7,18 @@ use std::time::{Duration, Instant};
 use serde_json::Value as Json;
 
 pub const HARNESS: &str = env!("CARGO_BIN_EXE_harness");
-/// A workload that leaves the processors to the tests beside it.
+/// A workload that leaves CPU for concurrent tests.
 pub const LIGHT: &str =
     "--messages 1000 --batch 100 --size 100..1000 --producers 2 --partitions 3 --trickles 3";
 
-/// The harness with these words as its arguments.
+/// A harness command with these space-separated arguments.
 pub fn harness(words: &str) -> Command {
     let mut command = Command::new(HARNESS);
     command.args(words.split_whitespace());
     command
 }
 
-/// Runs it to its end, with its results in `out`.
+/// Runs the harness, with its results in `out`.
 pub fn run(words: &str, out: &Path) -> Output {
     harness(words)
         .arg("--out")
@@ -27,7 +27,7 @@ pub fn run(words: &str, out: &Path) -> Output {
         .expect("the binary runs")
 }
 
-/// That a program ended with that code, and printed `text` on either of its outputs.
+/// Asserts the exit code, and that `text` is on stdout or stderr.
 #[track_caller]
 pub fn assert_exit(output: &Output, code: i32, text: &str) {
     let printed = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
@@ -42,7 +42,7 @@ pub fn stored(out: &Path, file: &str) -> Json {
     serde_json::from_str(&text.expect("it is stored")).expect("it is JSON")
 }
 
-/// The kinds of the last run's faults that were measured to bite and to be gone.
+/// The kinds of the last run's faults that were measured to take effect and to heal.
 pub fn healed_faults(out: &Path) -> Vec<Json> {
     let schedule = stored(out, "schedule.json");
     let all = schedule["executed"].as_array().expect("a list").iter();
@@ -68,7 +68,7 @@ pub fn schedule(dir: &Path, faults: &[(&str, &str, u64)]) -> PathBuf {
     path
 }
 
-/// Polls until it is so.
+/// Polls until the condition holds.
 pub fn until(what: &str, mut so: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(180);
     while !so() {

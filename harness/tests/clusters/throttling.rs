@@ -1,4 +1,4 @@
-//! A broker with a fetch quota: consumers wait for as long as it says, and the verdict mentions it.
+//! A broker with a fetch quota: consumers wait out the throttle time, and the verdict mentions it.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -39,7 +39,7 @@ fn throttled(version: i16, response: &Bytes) -> Bytes {
     frame.freeze()
 }
 
-/// Carries one connection, a request at a time. The quota holds from the first fetch on.
+/// Proxies one connection, a request at a time. The quota applies from the first fetch.
 fn carry(mut client: TcpStream, port: u16, first: &Mutex<Option<Instant>>) -> io::Result<()> {
     let mut broker = TcpStream::connect(("127.0.0.1", port))?;
     loop {

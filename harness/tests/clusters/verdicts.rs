@@ -1,5 +1,5 @@
 //! Verdicts on an external cluster: gross failures are found, a healthy broker is not blamed, and a
-//! run that proves nothing says why.
+//! vacuous run explains why.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -70,7 +70,7 @@ impl Broker {
 
 impl Drop for Broker {
     fn drop(&mut self) {
-        // It may have ended already.
+        // It may have exited already.
         let _ = (self.process.kill(), self.process.wait());
     }
 }
@@ -88,7 +88,7 @@ fn driver(dir: &Path, stop: &str) -> String {
     format!("--driver {} {SMALL}", path.display())
 }
 
-/// `harness check` and the history alone come to the verdict of the last run.
+/// Asserts that `harness check` and the history alone give the last run's verdict.
 fn assert_checks_agree(out: &Path) {
     let stored = stored(out, "verdict.json");
     for path in ["latest", "latest/history.jsonl"] {

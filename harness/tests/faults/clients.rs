@@ -1,6 +1,6 @@
-//! Faults of clients on a cluster of real brokers: those of the workload, each in a process of its
-//! own. One is killed, one is frozen and comes back from the dead, one is cut off from one broker;
-//! each is measured to bite, others go on in their places, and the history tells it all.
+//! Client faults on a cluster of real brokers, with each workload client in its own process. One is
+//! killed, one is frozen and returns as a zombie, and one is cut off from a broker. Each fault must
+//! take effect, the clients must be replaced, and the history must record it all.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -20,7 +20,7 @@ use serde_json::Value;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::bites::{Steps, executor, schedule};
+use crate::effects::{Steps, executor, schedule};
 use crate::rows;
 use crate::stage::{self, Stage};
 
@@ -29,7 +29,7 @@ const PARTITIONS: i32 = 3;
 const PRODUCERS: u32 = 3;
 const UP_WITHIN: Duration = Duration::from_secs(60);
 const HELD_MS: u64 = 300;
-/// Whose identity the messages have.
+/// The run id in the messages.
 const RUN: u64 = 7;
 
 fn every_fault() -> Vec<(&'static str, Action)> {
@@ -53,7 +53,7 @@ fn every_fault() -> Vec<(&'static str, Action)> {
     vec![
         ("crash of a producer", crash(producer(0))),
         ("crash of a consumer", crash(consumer)),
-        // Numbers count round.
+        // Client numbers wrap around.
         ("zombie producer", zombie(producer(PRODUCERS + 2))),
         ("zombie consumer", zombie(consumer)),
         ("one client cut off", alone),
@@ -71,7 +71,7 @@ pub async fn every_fault_of_clients(kind: RuntimeKind) {
     let clients = Clients::new(recorder, settings, TOPIC.into(), PARTITIONS, RUN);
     let clients = clients.apart(Some(places.clone()));
     let threads = at_work(&clients);
-    goes_on(&clients).await;
+    makes_progress(&clients).await;
     let mut rows = Vec::new();
     for (name, action) in every_fault() {
         let (_stop, stopped) = watch::channel(false);
@@ -85,26 +85,26 @@ pub async fn every_fault_of_clients(kind: RuntimeKind) {
         let executed = &execution.faults[0];
         assert!(executed.skipped.is_none(), "{name}: {executed:?}");
         eprintln!("{name}: {}", executed.measured);
-        look_at(&action, &executed.measured);
+        check(&action, &executed.measured);
         rows.push(rows::row(name, executed));
-        goes_on(&clients).await;
+        makes_progress(&clients).await;
     }
     clients.stop();
     let ended = threads.into_iter().map(std::thread::JoinHandle::join);
     assert!(ended.collect::<Result<Vec<()>, _>>().is_ok());
     drop(clients);
     writing.finish().unwrap();
-    look_at_history(&path);
+    check_history(&path);
     rows::write(kind.name(), &rows);
     stage.down().await;
 }
 
-/// Freezes a client that sends to nobody, says so when another has its place, and waits.
-pub async fn freeze_one_and_say(done: &str) {
+/// Freezes a client that has no broker, prints `done` once it has been replaced, and waits.
+pub async fn freeze_one_and_print(done: &str) {
     let dir = tempfile::tempdir().unwrap();
     let (recorder, _writing) = history::start(&dir.path().join("history.jsonl")).unwrap();
     let places = Arc::new(Places::new(stage::harness().path()));
-    // Nobody listens there: an operation lasts until it is given up.
+    // Nothing listens there, so every operation times out.
     let settings = settings("127.0.0.1:1".to_owned());
     let clients = Clients::new(recorder, settings, TOPIC.into(), PARTITIONS, RUN);
     let _threads = at_work(&clients.apart(Some(places.clone())));
@@ -154,7 +154,7 @@ fn at_work(clients: &Clients) -> Vec<std::thread::JoinHandle<()>> {
 }
 
 /// Waits until more was acknowledged, and more was read.
-async fn goes_on(clients: &Clients) {
+async fn makes_progress(clients: &Clients) {
     let stats = &clients.stats;
     let now = || {
         let (sent, read) = (&stats.acknowledged, &stats.polled);
@@ -168,7 +168,7 @@ async fn goes_on(clients: &Clients) {
     }
 }
 
-fn look_at(action: &Action, measured: &Value) {
+fn check(action: &Action, measured: &Value) {
     let (effective, verified) = (&measured["effective"], &measured["verified"]);
     match action {
         Action::Wire { .. } => {
@@ -191,9 +191,9 @@ fn look_at(action: &Action, measured: &Value) {
     }
 }
 
-/// No process number is used after its client's end; who was killed has left something uncertain;
-/// and somebody ended an operation in which others had done theirs.
-fn look_at_history(path: &Path) {
+/// Checks that no process number is reused after its client ends, that a killed client left an
+/// indeterminate operation, and that one operation completed after others had run during it.
+fn check_history(path: &Path) {
     let text = std::fs::read_to_string(path).unwrap();
     let mut over = BTreeSet::new();
     let mut open: BTreeMap<u64, usize> = BTreeMap::new();

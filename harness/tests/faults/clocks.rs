@@ -1,7 +1,7 @@
-//! Clocks of Apache Kafka, whose process loads libfaketime: wrong and right again by what the
-//! broker itself dates. The harness that does it is killed in the middle of the last one.
+//! Clock faults on Apache Kafka with libfaketime, measured by the broker's own timestamps. The
+//! harness is killed during the last one.
 //!
-//! It needs the image of `targets/kafka/build-image.sh`, and runs with REQUIRE_KAFKA=1 alone.
+//! It needs the image of `targets/kafka/build-image.sh`, and runs only with `REQUIRE_KAFKA=1`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -13,11 +13,11 @@ use harness_cluster::runtime::{self, Program, RuntimeKind};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::bites::{executor, schedule, table_of};
-use crate::killed::{DIR, Tell, folder, left_in_docker, until_it_bites};
+use crate::effects::{executor, schedule, table_of};
+use crate::killed::{DIR, PrintEffective, folder, left_in_docker, until_effective};
 use crate::stage::{self, Stage, every_clock_action};
 
-/// Three virtual machines that start at once on a busy machine.
+/// Three JVMs start at once on a busy machine.
 const UP_WITHIN: Duration = Duration::from_secs(120);
 
 pub fn in_apache_kafka(test: &str) {
@@ -38,7 +38,7 @@ pub fn in_apache_kafka(test: &str) {
     let run = dir.file_name().unwrap().to_string_lossy().into_owned();
     let mut command = Command::new(std::env::current_exe().unwrap());
     command.args(["--exact", test, "--nocapture"]);
-    let mut victim = until_it_bites(command, "clock", &dir);
+    let mut victim = until_effective(command, "clock", &dir);
     victim.kill().unwrap();
     victim.wait().unwrap();
     assert!(!left_in_docker(&run).is_empty());
@@ -66,7 +66,7 @@ async fn each_and_hold_the_last(dir: &Path) {
     let (_, last) = actions.remove(0);
     let (_stop, stopped) = watch::channel(false);
     let held = schedule(&last, 600_000);
-    let executor = executor(&stage, Arc::new(Tell));
+    let executor = executor(&stage, Arc::new(PrintEffective));
     let execution = executor.run(&held, Instant::now(), stopped).await;
     panic!("it was to be killed: {execution:?}");
 }

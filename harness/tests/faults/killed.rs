@@ -1,5 +1,4 @@
-//! A harness that is killed in the middle of a fault: the next one finds what it left, and
-//! removes it.
+//! Kills a harness during a fault, and checks that the next one removes what it left.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
@@ -10,30 +9,30 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use harness_cluster::artifacts::{Executable, Role};
-use harness_cluster::runtime::local::ledger::Noted;
-use harness_cluster::runtime::{self, RuntimeKind, disks, namespaces};
+use harness_cluster::runtime::local::ledger::ProcessId;
+use harness_cluster::runtime::{self, RuntimeKind, namespaces};
 use nemesis::{Observer, Step, StepKind};
 use tokio::sync::watch;
 
-use crate::bites::{executor, schedule};
 use crate::clients;
+use crate::effects::{executor, schedule};
 use crate::stage::{self, Stage, every_action, every_disk_action};
 
-/// For the process that is to be killed: which fault, in which folder.
+/// The victim's fault and directory.
 const FAULT: &str = "TEST_VICTIM_FAULT";
 pub const DIR: &str = "TEST_VICTIM_DIR";
-/// Said by the victim when its fault bites.
-const BITES: &str = "the fault bites";
+/// Printed by the victim when its fault takes effect.
+const EFFECTIVE: &str = "the fault bites";
 const DEATH_LIMIT: Duration = Duration::from_secs(10);
-/// For a fault to bite.
+/// The time for a fault to take effect.
 const READY_LIMIT: Duration = Duration::from_secs(90);
 
-pub struct Tell;
+pub struct PrintEffective;
 
-impl Observer for Tell {
+impl Observer for PrintEffective {
     fn step(&self, step: &Step) {
         if step.kind == StepKind::Effective {
-            println!("{BITES}");
+            println!("{EFFECTIVE}");
         }
     }
 }
@@ -58,38 +57,38 @@ fn be_victim(kind: RuntimeKind) -> bool {
         let disks = action.kind().is_of_disks();
         let stage = Stage::up_in(kind, &dir, &run, disks).await;
         let (_stop, stopped) = watch::channel(false);
-        let executor = executor(&stage, Arc::new(Tell));
+        let executor = executor(&stage, Arc::new(PrintEffective));
         let begun = tokio::time::Instant::now();
         let schedule = schedule(action, 600_000);
-        let carry_out = || {
+        let execute = || {
             let now = tokio::time::Instant::now();
             executor.run(&schedule, now, stopped.clone())
         };
-        let mut execution = carry_out().await;
+        let mut execution = execute().await;
         // A disk has nothing to lose before its node has written, and on a busy machine a node may
         // not listen at each of its ports yet.
         while execution.error.is_some() && begun.elapsed() < READY_LIMIT {
             tokio::time::sleep(Duration::from_millis(20)).await; // a poll's pause
-            execution = carry_out().await;
+            execution = execute().await;
         }
         panic!("it was to be killed: {execution:?}");
     })
 }
 
-/// Starts the victim, and returns once its fault bites.
-pub fn until_it_bites(mut command: Command, fault: &str, dir: &Path) -> Child {
+/// Starts the victim, and returns once its fault has taken effect.
+pub fn until_effective(mut command: Command, fault: &str, dir: &Path) -> Child {
     command
         .env(FAULT, fault)
         .env(DIR, dir)
         .stdout(Stdio::piped());
     let mut victim = command.spawn().expect("the test runs itself");
     let output = BufReader::new(victim.stdout.take().unwrap());
-    let bites = output
+    let effects = output
         .lines()
         .map_while(Result::ok)
-        .any(|line| line.contains(BITES));
+        .any(|line| line.contains(EFFECTIVE));
     assert!(
-        bites,
+        effects,
         "{fault}: the victim ended before its fault took effect"
     );
     victim
@@ -102,8 +101,8 @@ pub fn folder(parent: &Path, kind: RuntimeKind) -> PathBuf {
     dir
 }
 
-/// One fault for each thing that can be left: a rule, a dead and a frozen process, held packets,
-/// busy threads, a mount whose disk is killed as well, and one whose disk is not.
+/// One fault for each kind of leftover: a rule, a dead and a frozen process, held packets, busy
+/// threads, and a mount with and without a surviving server.
 const SAMPLE: [&str; 7] = [
     "isolate",
     "kill",
@@ -114,7 +113,7 @@ const SAMPLE: [&str; 7] = [
     "slow disk",
 ];
 
-/// Faults by name, and whether each needs disks of ours.
+/// The faults' names, and whether each needs FUSE disks.
 fn every_fault(kind: RuntimeKind, test: &str) -> Vec<(&'static str, bool)> {
     let mut all = every_action(kind);
     if stage::fuse_available(kind, &format!("{test}, every fault of a disk")) {
@@ -138,11 +137,11 @@ pub fn in_docker(test: &str) {
         let run = dir.file_name().unwrap().to_string_lossy().into_owned();
         let mut command = Command::new(std::env::current_exe().unwrap());
         command.args(["--exact", test, "--nocapture"]);
-        let mut victim = until_it_bites(command, fault, &dir);
-        // Three holders, three brokers, a network, and three volumes where there are no disks.
+        let mut victim = until_effective(command, fault, &dir);
+        // Three sidecars, three brokers, a network, and three volumes unless there are FUSE disks.
         let made = left_in_docker(&run);
         assert!(made.len() >= if of_disks { 7 } else { 10 }, "{made:?}");
-        // Disks see that their harness is gone; every other time they are killed, too.
+        // Disk servers notice that their harness has died; every second time, they are killed too.
         let servers = if of_disks && at % 2 == 0 {
             processes_of(&dir)
         } else {
@@ -152,7 +151,7 @@ pub fn in_docker(test: &str) {
         victim.wait().unwrap();
         for pid in &servers {
             let pid = nix::unistd::Pid::from_raw(*pid as i32);
-            // It may have ended since.
+            // It may have exited since.
             let _ = nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGKILL);
         }
         let healed = stage::block_on(runtime::heal(&dir.join("journal"), false)).unwrap();
@@ -184,7 +183,7 @@ fn nothing_of_disks(fault: &str, dir: &Path) {
     assert!(!dir.join("data").exists(), "{fault}");
 }
 
-/// Asked of the engine by its own command line or, without one, by the label that we set.
+/// Queries the engine through its CLI or, without one, by our label.
 pub fn left_in_docker(run: &str) -> Vec<String> {
     let lists = [
         vec!["ps", "-a", "--format", "{{.Names}}"],
@@ -212,7 +211,7 @@ pub fn in_namespaces(test: &str) {
         return;
     }
     let parent = tempfile::tempdir().unwrap();
-    // An agent under a name of its own: its processes are told from everybody else's.
+    // A copy of the agent under its own name, to distinguish its processes from other tests'.
     let agent = parent.path().join("nemesis-agent");
     stage::copy_program(stage::harness().path(), &agent);
     let copied = Executable::open(&agent).expect("it was copied");
@@ -222,23 +221,23 @@ pub fn in_namespaces(test: &str) {
         let exe = std::env::current_exe().unwrap();
         let mut command = namespaces::reentry(&copied, &exe, ["--exact", test, "--nocapture"]);
         command.env(stage::HARNESS, &agent);
-        let mut victim = until_it_bites(command, fault, &dir);
+        let mut victim = until_effective(command, fault, &dir);
         let running = processes_of(&agent);
-        // Outside, init, three holders, and three brokers unless some are killed.
+        // The outer process, init, three sidecars, and three brokers unless some are killed.
         assert!(running.len() >= 6, "{fault}: {running:?}");
-        // Of our processes alone: others may run clusters at the same time.
+        // Only this test's processes: others may be running clusters too.
         let outside = namespace_of(std::process::id()).expect("we are in one");
         let mut ours: BTreeSet<u64> = running.iter().copied().filter_map(namespace_of).collect();
         ours.remove(&outside);
         assert!(ours.len() >= 4, "{fault}: {ours:?}");
-        // By their processes: the kernel gives a namespace's number to the next one.
+        // Track processes, because the kernel reuses namespace ids.
         let within = |pid: &u32| namespace_of(*pid).is_some_and(|one| ours.contains(&one));
         let inside: Vec<u32> = pids().into_iter().filter(within).collect();
         victim.kill().unwrap();
         victim.wait().unwrap();
-        // Killed from outside, the rest follows within moments: every process of ours, the harness
-        // inside, which holds the journal, and what they had begun in their namespaces (a tool that
-        // sets rules ends by itself).
+        // Once the outer process is killed, the rest exit promptly: our processes, the inner
+        // harness that holds the journal, and their children (a tool that sets rules exits on its
+        // own).
         let journal = dir.join("journal").join(dir.file_name().unwrap());
         let journal = journal.with_extension("jsonl");
         let left = || -> Vec<u32> { inside.iter().copied().filter(within).collect() };
@@ -280,15 +279,15 @@ pub fn in_local(test: &str) {
         let dir = folder(parent.path(), kind);
         let mut command = Command::new(std::env::current_exe().unwrap());
         command.args(["--exact", test, "--nocapture"]);
-        let mut victim = until_it_bites(command, fault, &dir);
+        let mut victim = until_effective(command, fault, &dir);
         let journal = dir.join("journal").join(dir.file_name().unwrap());
         let written = std::fs::read_to_string(journal.with_extension("processes")).unwrap();
-        let brokers: Vec<Noted> = written
+        let brokers: Vec<ProcessId> = written
             .lines()
             .map(|line| serde_json::from_str(line).unwrap())
             .collect();
         let alive = || brokers.iter().filter(|noted| noted.exists()).count();
-        // One or two of the three may be the victim's victims.
+        // The fault may have killed one or two of the three.
         assert!(alive() >= 1, "{fault}: {brokers:?}");
         victim.kill().unwrap();
         victim.wait().unwrap();
@@ -307,21 +306,21 @@ pub fn in_local(test: &str) {
 /// Clients in processes of their own, one of them frozen, end with their harness.
 pub fn with_clients(test: &str) {
     if std::env::var_os(DIR).is_some() {
-        stage::block_on(clients::freeze_one_and_say(BITES));
+        stage::block_on(clients::freeze_one_and_print(EFFECTIVE));
     }
     let dir = tempfile::tempdir().unwrap();
     let mut command = Command::new(std::env::current_exe().unwrap());
     command.args(["--exact", test, "--nocapture"]);
-    let mut victim = until_it_bites(command, "a frozen client", dir.path());
+    let mut victim = until_effective(command, "a frozen client", dir.path());
     let of_victim = |pid: &u32| parent_of(*pid) == Some(victim.id());
     let processes = pids().into_iter().filter(of_victim);
-    let clients: Vec<Noted> = processes.filter_map(Noted::now).collect();
-    // The frozen one, and who took its place.
+    let clients: Vec<ProcessId> = processes.filter_map(ProcessId::now).collect();
+    // The frozen client, and its replacement.
     assert!(clients.len() >= 2, "{clients:?}");
     victim.kill().unwrap();
     victim.wait().unwrap();
     let deadline = Instant::now() + DEATH_LIMIT;
-    while clients.iter().any(Noted::exists) {
+    while clients.iter().any(ProcessId::exists) {
         assert!(Instant::now() < deadline, "{clients:?}");
         std::thread::sleep(Duration::from_millis(5)); // a poll's pause
     }

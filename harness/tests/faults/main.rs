@@ -1,19 +1,18 @@
-//! Every fault on every runtime: it bites and it heals, by measurement; and when the process that
-//! holds it is killed, nothing of it is left.
+//! Tests that every fault takes effect and heals on every runtime, by measurement, and that nothing
+//! is left when the harness is killed during it.
 //!
-//! The cluster's nodes run the agent's `echo` in place of a broker: what is tested is networks,
-//! processes and cleaning up. Faults of the wire and of clients have real brokers.
+//! Nodes run the agent's `echo` instead of a broker, because the subjects are networks, processes
+//! and cleanup. Request faults and client faults use real brokers.
 //!
-//! Docker tests probe for the engine, skip aloud without one, and fail where `REQUIRE_DOCKER=1`;
-//! tests of namespaces skip aloud where the kernel forbids them. Plain processes need nothing but
-//! Linux.
+//! A test that lacks Docker, namespaces or FUSE is skipped, or fails with `REQUIRE_DOCKER=1`,
+//! `REQUIRE_NAMESPACES=1` or `REQUIRE_FUSE=1`. Plain processes need only Linux.
 //!
-//! Through published ports, without root, and with a harness that is killed, a sample of the faults
-//! is tried; `ALL_FAULTS=1` tries all. The clocks of Apache Kafka need `REQUIRE_KAFKA=1`.
+//! The tests with published ports, without root, and with a killed harness try a sample of the
+//! faults; `ALL_FAULTS=1` tries all. Apache Kafka's clocks need `REQUIRE_KAFKA=1`.
 
-mod bites;
 mod clients;
 mod clocks;
+mod effects;
 mod killed;
 mod rows;
 #[path = "../skipped/mod.rs"]
@@ -24,66 +23,66 @@ mod wire;
 use stage::Where;
 
 #[test]
-fn bites_and_heals_in_docker() {
+fn faults_take_effect_and_heal_in_docker() {
     stage::on(
         Where::Docker,
-        "bites_and_heals_in_docker",
-        bites::every_fault,
+        "faults_take_effect_and_heal_in_docker",
+        effects::every_fault,
     );
 }
 
 #[test]
-fn bites_and_heals_in_docker_through_published_ports() {
-    let name = "bites_and_heals_in_docker_through_published_ports";
-    stage::on(Where::DockerPublished, name, bites::every_mechanism);
+fn faults_take_effect_and_heal_in_docker_through_published_ports() {
+    let name = "faults_take_effect_and_heal_in_docker_through_published_ports";
+    stage::on(Where::DockerPublished, name, effects::every_mechanism);
 }
 
 #[test]
-fn bites_and_heals_in_namespaces() {
-    let name = "bites_and_heals_in_namespaces";
-    stage::on(Where::Namespaces, name, bites::every_fault);
+fn faults_take_effect_and_heal_in_namespaces() {
+    let name = "faults_take_effect_and_heal_in_namespaces";
+    stage::on(Where::Namespaces, name, effects::every_fault);
 }
 
 #[test]
-fn bites_and_heals_in_namespaces_without_root() {
-    let name = "bites_and_heals_in_namespaces_without_root";
-    stage::on(Where::NamespacesAsNobody, name, bites::every_mechanism);
+fn faults_take_effect_and_heal_in_namespaces_without_root() {
+    let name = "faults_take_effect_and_heal_in_namespaces_without_root";
+    stage::on(Where::NamespacesAsNobody, name, effects::every_mechanism);
 }
 
 #[test]
-fn bites_and_heals_between_plain_processes() {
-    let name = "bites_and_heals_between_plain_processes";
-    stage::on(Where::Local, name, bites::every_fault);
+fn faults_take_effect_and_heal_between_plain_processes() {
+    let name = "faults_take_effect_and_heal_between_plain_processes";
+    stage::on(Where::Local, name, effects::every_fault);
 }
 
 #[test]
-fn the_wire_is_hurt_and_heals_between_plain_processes() {
-    let name = "the_wire_is_hurt_and_heals_between_plain_processes";
+fn request_faults_take_effect_and_heal_between_plain_processes() {
+    let name = "request_faults_take_effect_and_heal_between_plain_processes";
     stage::on(Where::Local, name, wire::every_fault_of_the_wire);
 }
 
 #[test]
-fn clients_crash_and_come_back_from_the_dead_beside_plain_processes() {
-    let name = "clients_crash_and_come_back_from_the_dead_beside_plain_processes";
+fn clients_crash_and_return_as_zombies_beside_plain_processes() {
+    let name = "clients_crash_and_return_as_zombies_beside_plain_processes";
     stage::on(Where::Local, name, clients::every_fault_of_clients);
 }
 
 #[test]
-fn clients_crash_and_come_back_from_the_dead_beside_containers() {
-    let name = "clients_crash_and_come_back_from_the_dead_beside_containers";
+fn clients_crash_and_return_as_zombies_beside_containers() {
+    let name = "clients_crash_and_return_as_zombies_beside_containers";
     stage::on(Where::Docker, name, clients::every_fault_of_clients);
 }
 
 #[test]
 fn a_second_cluster_lives_beside_the_first_of_plain_processes() {
     let name = "a_second_cluster_lives_beside_the_first_of_plain_processes";
-    stage::on(Where::Local, name, bites::two_clusters);
+    stage::on(Where::Local, name, effects::two_clusters);
 }
 
 #[test]
 fn the_data_of_a_stopped_broker_is_copied_from_a_plain_process() {
     let name = "the_data_of_a_stopped_broker_is_copied_from_a_plain_process";
-    stage::on(Where::Local, name, bites::data_and_logs);
+    stage::on(Where::Local, name, effects::data_and_logs);
 }
 
 #[test]
@@ -99,31 +98,31 @@ fn killed_with_a_frozen_client_leaves_no_client() {
 #[test]
 fn disks_fail_and_heal_in_docker() {
     let name = "disks_fail_and_heal_in_docker";
-    stage::on(Where::Docker, name, bites::every_disk_fault);
+    stage::on(Where::Docker, name, effects::every_disk_fault);
 }
 
 #[test]
 fn disks_fail_and_heal_in_namespaces() {
     let name = "disks_fail_and_heal_in_namespaces";
-    stage::on(Where::Namespaces, name, bites::every_disk_fault);
+    stage::on(Where::Namespaces, name, effects::every_disk_fault);
 }
 
 #[test]
 fn a_second_cluster_lives_beside_the_first_in_docker() {
     let name = "a_second_cluster_lives_beside_the_first_in_docker";
-    stage::on(Where::Docker, name, bites::two_clusters);
+    stage::on(Where::Docker, name, effects::two_clusters);
 }
 
 #[test]
 fn the_data_of_a_stopped_broker_is_copied_in_docker() {
     let name = "the_data_of_a_stopped_broker_is_copied_in_docker";
-    stage::on(Where::Docker, name, bites::data_and_logs);
+    stage::on(Where::Docker, name, effects::data_and_logs);
 }
 
 #[test]
 fn the_data_of_a_stopped_broker_is_copied_in_namespaces() {
     let name = "the_data_of_a_stopped_broker_is_copied_in_namespaces";
-    stage::on(Where::Namespaces, name, bites::data_and_logs);
+    stage::on(Where::Namespaces, name, effects::data_and_logs);
 }
 
 #[test]

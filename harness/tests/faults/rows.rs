@@ -1,5 +1,5 @@
-//! What the suite measured, left for the table in the documentation:
-//! `cargo run -p harness --example fault_table`.
+//! Saves the suite's measurements for the table in the documentation: `cargo run -p harness
+//! --example fault_table`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -21,11 +21,11 @@ pub fn row(name: &str, executed: &ExecutedFault) -> Value {
     })
 }
 
-/// Leaves the rows of one place where the table looks for them; a second test of the same runtime
-/// adds its own.
+/// Writes one runtime's rows where the example reads them. A second test of the same runtime adds
+/// its own.
 pub fn write(runtime: &str, rows: &[Value]) {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/fault-suite");
-    // A user without rights cannot leave anything; the table is made of the others' rows.
+    // An unprivileged user cannot write here; the table uses the other tests' rows.
     if fs::create_dir_all(&dir).is_err() {
         return;
     }

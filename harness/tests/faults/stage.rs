@@ -1,5 +1,4 @@
-//! Where a test plays: finds out whether it can, goes inside namespaces if it must, and brings a
-//! cluster up for it.
+//! The test fixture: probes for a runtime, enters namespaces if needed, and starts a cluster.
 
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
@@ -25,7 +24,7 @@ use tokio::time::Instant;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Where {
     Docker,
-    /// Clients come through published ports, as where containers cannot be reached.
+    /// Clients use published ports, as when containers are not directly reachable.
     DockerPublished,
     Namespaces,
     NamespacesAsNobody,
@@ -43,7 +42,7 @@ impl Where {
 }
 
 /// For a cluster to come up on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Asks the runtime for published ports.
 const PUBLISH: &str = "HARNESS_DOCKER_PUBLISH";
@@ -51,7 +50,7 @@ const PUBLISH: &str = "HARNESS_DOCKER_PUBLISH";
 /// The user without any privilege, on any Linux.
 const NOBODY: u32 = 65_534;
 
-/// Runs a test where it belongs, or says aloud why not.
+/// Runs a test in its runtime, or reports a skip.
 pub fn on<T: Future<Output = ()>>(place: Where, test: &str, body: impl FnOnce(RuntimeKind) -> T) {
     let kind = place.kind();
     if !available(kind, test) {
@@ -82,7 +81,7 @@ pub fn block_on<T>(future: impl Future<Output = T>) -> T {
     runtime.expect("tokio starts").block_on(future)
 }
 
-/// Whether a runtime works here. Skipping is told; `REQUIRE_DOCKER=1` forbids it for Docker.
+/// Whether a runtime works here. If not, reports a skip, or fails with `REQUIRE_<RUNTIME>=1`.
 pub fn available(kind: RuntimeKind, test: &str) -> bool {
     let found = block_on(runtime::select(RuntimeChoice::Only(kind)));
     let Err(why) = found else { return true };
@@ -127,12 +126,12 @@ fn succeeds(command: &mut Command) -> Result<(), String> {
     }
 }
 
-/// Whether what takes long for little is wanted, too: `ALL_FAULTS=1`, as in the nightly job.
+/// Whether to run the slow, low-yield cases too: `ALL_FAULTS=1`, as in the nightly job.
 pub fn all_faults() -> bool {
     std::env::var("ALL_FAULTS").is_ok_and(|value| value == "1")
 }
 
-/// Those of these names; all of them with [`all_faults`].
+/// The faults with these names, or all of them with [`all_faults`].
 pub fn sample(mut all: Vec<(&'static str, Action)>, names: &[&str]) -> Vec<(&'static str, Action)> {
     let known = [every_action(RuntimeKind::Docker), every_disk_action()].concat();
     assert!(
@@ -144,12 +143,11 @@ pub fn sample(mut all: Vec<(&'static str, Action)>, names: &[&str]) -> Vec<(&'st
     all
 }
 
-/// Says aloud that a test is skipped.
 pub fn skipped(test: &str, why: &str) {
     crate::skipped::tell(&format!("{test}: {why}"));
 }
 
-/// Where the harness lies, for a test that runs itself again where ours cannot be read.
+/// The harness's path, for a test that re-executes itself as a user who cannot read the original.
 pub const HARNESS: &str = "TEST_HARNESS";
 
 /// The harness, which every node runs.
@@ -159,14 +157,13 @@ pub fn harness() -> Executable {
     Executable::open(&path).expect("the harness can be read")
 }
 
-/// The agent, in the place of the broker, too.
+/// The agent, which also stands in for the broker.
 pub fn agent() -> Artifacts {
     Artifacts::of_agent_alone(&harness())
 }
 
-/// Copies a file that is to be run. Another process does it: while this one had the copy open for
-/// writing, a child that another test forks just then would have it open, too, and nobody could run
-/// it ("text file busy").
+/// Copies an executable in a separate process. If this process held the copy open for writing, a
+/// child forked by another test would inherit it, and `exec` would fail with "text file busy".
 pub fn copy_program(from: &Path, to: &Path) {
     let copied = Command::new("cp").arg(from).arg(to).status();
     assert!(
@@ -176,14 +173,14 @@ pub fn copy_program(from: &Path, to: &Path) {
     );
 }
 
-/// This very test, inside.
+/// Re-executes this test inside namespaces.
 fn again_inside(place: Where, test: &str) {
     let harness = harness();
     let exe = std::env::current_exe().expect("a test knows its file");
     let arguments = ["--exact", test, "--nocapture"];
     let is_root = nix::unistd::geteuid().is_root();
     let status = if place == Where::NamespacesAsNobody && is_root {
-        // What root owns need not be readable for others: the files are put where they are.
+        // Root's files may be unreadable for other users, so copy them to a shared directory.
         let shared = tempfile::tempdir().unwrap();
         let open = std::fs::Permissions::from_mode(0o777);
         std::fs::set_permissions(shared.path(), open).unwrap();
@@ -217,7 +214,7 @@ fn again_inside(place: Where, test: &str) {
     );
 }
 
-/// A cluster with everything around it.
+/// A cluster with its journal and directory.
 pub struct Stage {
     pub cluster: Arc<dyn Runtime>,
     pub journal: Arc<Journal>,
@@ -231,7 +228,7 @@ impl Stage {
         Self::up_with(kind, false).await
     }
 
-    /// The same, on disks that do as they are told.
+    /// [`Stage::up`], optionally on FUSE disks.
     pub async fn up_with(kind: RuntimeKind, disks: bool) -> Self {
         let owned = tempfile::tempdir().unwrap();
         let run = format!("test-{}", uuid::Uuid::new_v4().simple());
@@ -240,7 +237,7 @@ impl Stage {
         stage
     }
 
-    /// Three nodes of that program, with somebody between them and their clients.
+    /// Three nodes of this program, behind Kafka proxies.
     pub async fn of(kind: RuntimeKind, program: Program, artifacts: &Artifacts) -> Self {
         let owned = tempfile::tempdir().unwrap();
         let run = format!("test-{}", uuid::Uuid::new_v4().simple());
@@ -254,7 +251,7 @@ impl Stage {
     pub async fn up_in(kind: RuntimeKind, dir: &Path, run: &str, disks: bool) -> Self {
         let what = (Program::Echo, disks, false);
         let stage = Self::made(kind, dir, run, what, &agent()).await;
-        // Before that a node neither listens nor hears SIGTERM.
+        // Until then a node neither listens nor handles SIGTERM.
         for node in stage.cluster.nodes() {
             started(stage.cluster.as_ref(), node, 1).await;
         }
@@ -274,7 +271,7 @@ impl Stage {
             min_insync_replicas: Some(2),
             settings: &[],
         };
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + START_TIMEOUT;
         // A broker that joins later would lead no partition, and faults aimed at it hit nothing.
         let all = cluster.nodes().len();
         loop {
@@ -291,7 +288,7 @@ impl Stage {
         }
     }
 
-    /// `what`: the program, whether disks are ours, and whether somebody is before the brokers.
+    /// `what`: the program, whether to use FUSE disks, and whether to use Kafka proxies.
     pub async fn made(
         kind: RuntimeKind,
         dir: &Path,
@@ -314,7 +311,7 @@ impl Stage {
             program,
             image: None,
             disks,
-            // Of the others none loads a library.
+            // The other programs do not load libfaketime.
             clocks: program == Program::Kafka,
             broker_args: Vec::new(),
             odd: None,
@@ -338,14 +335,14 @@ impl Stage {
     }
 }
 
-/// Waits until a node's log tells of so many starts.
+/// Waits until a node's log shows `count` starts.
 pub async fn started(cluster: &dyn Runtime, node: NodeId, count: usize) {
     let log = cluster.log_file(node).unwrap();
     let starts = || {
         let text = std::fs::read_to_string(&log).unwrap_or_default();
         text.matches("echo on ports").count()
     };
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + START_TIMEOUT;
     while starts() < count && Instant::now() < deadline {
         tokio::time::sleep(Duration::from_millis(10)).await; // a poll's pause
     }

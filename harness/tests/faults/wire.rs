@@ -1,5 +1,5 @@
-//! Faults of the wire on a cluster of real brokers, with clients of librdkafka at work: each hits
-//! requests or answers, by the proxy's count of what it did, and nothing of it is left.
+//! Request faults on real brokers under librdkafka traffic. Each must hit requests or responses, by
+//! the proxy's counters, and leave nothing behind.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -16,7 +16,7 @@ use rdkafka::{Offset, TopicPartitionList};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::bites::{Steps, executor, schedule};
+use crate::effects::{Steps, executor, schedule};
 use crate::stage::{self, Stage};
 
 const TOPIC: &str = "wire";
@@ -87,14 +87,14 @@ pub async fn every_fault_of_the_wire(kind: RuntimeKind) {
         assert_eq!(measured["verified"]["holds"], false, "{wire:?}");
         let (name, all) = (wire.kind().name(), &measured["verified"]["all-in-all"]);
         table.push_str(&format!("{name:<18} {}: {all}\n", wire.describe()));
-        traffic.goes_on().await;
+        traffic.makes_progress().await;
     }
     eprintln!("{table}");
     traffic.end();
     stage.down().await;
 }
 
-/// Messages sent and read all the time, by clients as in a run.
+/// Continuous traffic from the same clients as in a run.
 struct Traffic {
     stop: Arc<AtomicBool>,
     acknowledged: Arc<AtomicU64>,
@@ -135,7 +135,7 @@ impl Traffic {
                 }
             });
         }
-        // librdkafka wants a name for a group that nobody joins.
+        // librdkafka needs a group id even if the consumer never joins.
         let mut reading = settings.reader();
         let consumer: BaseConsumer = reading.set("group.id", "nobody").create().unwrap();
         let mut all = TopicPartitionList::new();
@@ -152,12 +152,12 @@ impl Traffic {
                 }
             }
         });
-        traffic.goes_on().await;
+        traffic.makes_progress().await;
         traffic
     }
 
     /// Waits until more was acknowledged, and more was read.
-    async fn goes_on(&self) {
+    async fn makes_progress(&self) {
         let now = || {
             let (sent, read) = (&self.acknowledged, &self.read);
             (sent.load(Ordering::Relaxed), read.load(Ordering::Relaxed))

@@ -1,8 +1,8 @@
-//! Which broker is chosen, and how it is told.
+//! Tests of which broker is chosen, and how the choice is reported.
 
 use super::*;
 
-/// A folder with a program called `harness`, and one called `broker` that holds this text.
+/// A directory with a `harness` binary, and a `broker` binary that contains this text.
 fn installed(text: &str) -> (tempfile::TempDir, Executable) {
     let dir = tempfile::tempdir().unwrap();
     let harness = dir.path().join("harness");
@@ -23,14 +23,14 @@ fn a_broker_of_the_same_build_beside_the_harness_is_taken() {
     let found = find(&harness, Wanted::default()).unwrap();
     assert_eq!((found.seeded_bugs, &found.choice), (false, &Choice::Beside));
     assert_eq!(found.describe()["choice"], "beside the harness");
-    // It has no rules that could be switched off: the harness has.
+    // It has no seeded bugs, but the harness does.
     let found = find(&harness, BUGS).unwrap();
     assert!(found.seeded_bugs && found.broker.is_file_of(&harness));
     assert!(found.to_string().contains("broker has none"), "{found}");
 }
 
 #[test]
-fn a_broker_of_another_build_is_passed_over_aloud() {
+fn a_broker_of_another_build_is_rejected_with_a_reason() {
     let (dir, harness) = installed("built from sources 0, without switches of seeded bugs");
     let found = find(&harness, Wanted::default()).unwrap();
     assert!(found.broker.is_file_of(&harness));

@@ -1,6 +1,5 @@
-//! A program that nodes run. Its file is held open, and is what runs whenever the nemesis has
-//! killed a broker: a build that puts another one in its place meanwhile does not change who is
-//! under test.
+//! A program that nodes run. Its file is held open, so a rebuild during a run does not change the
+//! binary that is restarted after a kill.
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -13,20 +12,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 const ELF: [u8; 4] = *b"\x7fELF";
-/// Where the loader looks for libraries first: no setting of a broker.
+/// Passed on to brokers, because it configures the loader and not the broker.
 const LIBRARY_PATH: &str = "LD_LIBRARY_PATH";
 
-/// What the harness is in a node: the first word of its command line.
+/// The program that the harness acts as on a node, given as its first argument.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// The reference broker.
     Broker,
-    /// The nemesis' agent.
     Agent,
 }
 
 impl Role {
-    /// The word on the command line.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -35,7 +31,6 @@ impl Role {
         }
     }
 
-    /// The role of that word.
     #[must_use]
     pub fn of(word: &std::ffi::OsStr) -> Option<Self> {
         let roles = [Self::Broker, Self::Agent];
@@ -43,7 +38,6 @@ impl Role {
     }
 }
 
-/// A program.
 #[derive(Clone, Debug)]
 pub struct Executable {
     path: PathBuf,
@@ -52,10 +46,7 @@ pub struct Executable {
 }
 
 impl Executable {
-    /// The program that this process runs.
-    ///
-    /// # Errors
-    /// Where `/proc` does not tell.
+    /// The binary of this process.
     pub fn this() -> io::Result<Self> {
         Ok(Self {
             path: std::env::current_exe()?,
@@ -64,10 +55,7 @@ impl Executable {
         })
     }
 
-    /// The program in a file.
-    ///
-    /// # Errors
-    /// Where it cannot be read, or is none.
+    /// Opens a file, which must be an ELF binary.
     pub fn open(path: &Path) -> io::Result<Self> {
         let mut file = File::open(path)?;
         let mut magic = [0; ELF.len()];
@@ -83,7 +71,7 @@ impl Executable {
         })
     }
 
-    /// The same program, in that role.
+    /// The same binary, started in this role.
     #[must_use]
     pub fn playing(&self, role: Role) -> Self {
         Self {
@@ -92,7 +80,6 @@ impl Executable {
         }
     }
 
-    /// Where it was found.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
@@ -104,38 +91,34 @@ impl Executable {
         Arc::ptr_eq(&self.file, &other.file)
     }
 
-    /// All its bytes.
-    ///
-    /// # Errors
-    /// The system's.
     pub fn read(&self) -> io::Result<Vec<u8>> {
         Ok(self.mapped()?.into())
     }
 
-    /// The same without a copy: a program with debug information has hundreds of megabytes.
+    /// The contents without a copy: a binary with debug information has hundreds of megabytes.
     pub fn mapped(&self) -> io::Result<Bytes> {
         // SAFETY: the file must not be written meanwhile. The kernel refuses that for a program
         // that runs, and linkers and installers put a new file in the place of the old one.
         unsafe { memmap2::Mmap::map(self.file.as_ref()) }.map(Bytes::from_owner)
     }
 
-    /// Its command line, where its file is called `name`.
+    /// Its command line, if the file is installed as `name`.
     #[must_use]
     pub fn words(&self, name: &str) -> Vec<String> {
         let role = self.role.map(Role::word);
         [name].into_iter().chain(role).map(str::to_owned).collect()
     }
 
-    /// Runs it here, in this process' environment.
+    /// A command that inherits this process's environment.
     #[must_use]
     pub fn command(&self) -> Command {
-        // The child has the same descriptors until it becomes the program.
+        // The child inherits the descriptor until `exec`.
         let mut command = Command::new(format!("/proc/self/fd/{}", self.file.as_raw_fd()));
         command.arg0(&self.path).args(self.role.map(Role::word));
         command
     }
 
-    /// Runs it here with no settings but its arguments, as in a container.
+    /// A command with an empty environment, as in a container.
     #[must_use]
     pub fn command_alone(&self) -> Command {
         let mut command = self.command();

@@ -1,4 +1,4 @@
-//! The shared libraries of a program: what its loader loads, as the loader itself tells.
+//! Lists a program's shared libraries, as reported by its dynamic loader.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
@@ -9,40 +9,38 @@ use object::Endianness;
 use object::elf::FileHeader64;
 use object::read::elf::{FileHeader as _, ProgramHeader as _};
 
-/// What has to be there for a program to run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Libraries {
-    /// Where the program expects its loader; `None`: it is static and needs nothing.
+    /// The loader's path; `None` for a static binary.
     pub loader: Option<PathBuf>,
-    /// Each library by the name under which it is looked for, and where it is.
+    /// The name and the resolved path of each library.
     pub files: Vec<(String, PathBuf)>,
 }
 
-/// The libraries of the program at `path`, whose bytes are `content`.
-///
-/// # Errors
-/// In words: it is no such program, or a library is missing.
+/// Lists the libraries of the binary `content` at `path`. Fails if one is missing.
 pub fn of(path: &Path, content: &[u8]) -> Result<Libraries, String> {
     let Some(loader) = loader(content).map_err(|error| format!("{}: {error}", path.display()))?
     else {
         return Ok(Libraries::default());
     };
-    let asked = Command::new(&loader).arg("--list").arg(path).output();
-    let asked = asked.map_err(|error| format!("{}: {error}", loader.display()))?;
-    let told = String::from_utf8_lossy(&asked.stdout);
-    if !asked.status.success() {
-        let why = String::from_utf8_lossy(&asked.stderr);
+    let output = Command::new(&loader).arg("--list").arg(path).output();
+    let output = output.map_err(|error| format!("{}: {error}", loader.display()))?;
+    let lines = String::from_utf8_lossy(&output.stdout);
+    if !output.status.success() {
+        let why = String::from_utf8_lossy(&output.stderr);
         let (path, why) = (path.display(), why.trim());
         return Err(format!("the libraries of {path} are not all there: {why}"));
     }
-    let files = told.lines().filter_map(library).collect::<Result<_, _>>()?;
+    let files = lines
+        .lines()
+        .filter_map(library)
+        .collect::<Result<_, _>>()?;
     Ok(Libraries {
         loader: Some(loader),
         files,
     })
 }
 
-/// What a program names as its loader.
 fn loader(content: &[u8]) -> object::Result<Option<PathBuf>> {
     let header = FileHeader64::<Endianness>::parse(content)?;
     let endian = header.endian()?;
@@ -54,15 +52,17 @@ fn loader(content: &[u8]) -> object::Result<Option<PathBuf>> {
     Ok(None)
 }
 
-/// One line of a loader's list: `libc.so.6 => /lib/libc.so.6 (0x7f..)`. The kernel's own library
-/// and the loader, which has a place of its own, have no arrow.
+/// Parses a line such as `libc.so.6 => /lib/libc.so.6 (0x7f..)`. The vDSO and the loader itself
+/// have no arrow.
 fn library(line: &str) -> Option<Result<(String, PathBuf), String>> {
     let (name, found) = line.trim().split_once(" => ")?;
-    let place = found.rsplit_once(" (0x").map_or(found, |(place, _)| place);
-    Some(if place.starts_with('/') {
-        Ok((name.to_owned(), place.into()))
+    let location = found
+        .rsplit_once(" (0x")
+        .map_or(found, |(location, _)| location);
+    Some(if location.starts_with('/') {
+        Ok((name.to_owned(), location.into()))
     } else {
-        Err(format!("the library {name} is {place}"))
+        Err(format!("the library {name} is {location}"))
     })
 }
 
@@ -76,8 +76,12 @@ mod tests {
         let content = std::fs::read(&this).unwrap();
         let libraries = of(&this, &content).unwrap();
         assert_eq!(libraries.loader.is_none(), libraries.files.is_empty());
-        for (name, place) in &libraries.files {
-            assert!(place.is_file(), "{name} is not at {}", place.display());
+        for (name, location) in &libraries.files {
+            assert!(
+                location.is_file(),
+                "{name} is not at {}",
+                location.display()
+            );
         }
         assert!(of(&this, b"#!/bin/sh").is_err());
     }

@@ -1,6 +1,5 @@
-//! The data of brokers in a run's folder: made, marked as ours, and removed.
-//!
-//! There is some for brokers that are plain processes, and for all whose disks are ours.
+//! The brokers' data directories and logs in a run's folder. Data is kept there for brokers that
+//! are plain processes or have FUSE disks.
 
 use std::fs;
 use std::io;
@@ -10,12 +9,11 @@ use nemesis::NodeId;
 
 use super::{Healed, RuntimeError, disks};
 
-/// The folder in a run's folder, and the file in it that says that it is ours to remove.
+/// The directory's name, and the marker file that permits the harness to remove it.
 const DATA: &str = "data";
 const MARK: &str = ".data-of-a-harness-run";
 const LOGS: &str = "brokers";
 
-/// Makes the folder.
 pub fn make(run_dir: &Path) -> Result<PathBuf, RuntimeError> {
     let data = run_dir.join(DATA);
     let making = format!("making {}", data.display());
@@ -24,7 +22,7 @@ pub fn make(run_dir: &Path) -> Result<PathBuf, RuntimeError> {
     Ok(data)
 }
 
-/// Removes the data of a run that is over, if it is marked as such.
+/// Removes the data of a finished run, if it has the marker.
 pub fn remove(run_dir: &Path, healed: &mut Healed) -> Result<(), RuntimeError> {
     let data = run_dir.join(DATA);
     if !data.join(MARK).exists() {
@@ -32,15 +30,15 @@ pub fn remove(run_dir: &Path, healed: &mut Healed) -> Result<(), RuntimeError> {
     }
     let unmounting = format!("unmounting what is below {}", data.display());
     let stale = disks::unmount_below(&data).map_err(RuntimeError::at(unmounting))?;
-    let told = stale.iter().map(|at| format!("mount {}", at.display()));
-    healed.removed.extend(told);
+    let lines = stale.iter().map(|at| format!("mount {}", at.display()));
+    healed.removed.extend(lines);
     let removing = format!("removing {}", data.display());
     fs::remove_dir_all(&data).map_err(RuntimeError::at(removing))?;
     healed.removed.push(format!("data {}", data.display()));
     Ok(())
 }
 
-/// A copy of a directory: a hard link for each file where the file system allows it.
+/// Copies a directory, with hard links where the file system allows them.
 pub fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir(to)?;
     for entry in fs::read_dir(from)? {
@@ -55,19 +53,16 @@ pub fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Makes the folder of the brokers' logs.
 pub fn make_logs(run_dir: &Path) -> Result<(), RuntimeError> {
     let logs = run_dir.join(LOGS);
     let making = format!("making {}", logs.display());
     fs::create_dir_all(&logs).map_err(RuntimeError::at(making))
 }
 
-/// The log of one broker.
 pub fn log_file(run_dir: &Path, node: NodeId) -> PathBuf {
     run_dir.join(LOGS).join(format!("{}.log", node.0))
 }
 
-/// The data directory of one broker.
 pub fn of_node(run_dir: &Path, node: NodeId) -> PathBuf {
     run_dir.join(DATA).join(node.0.to_string())
 }

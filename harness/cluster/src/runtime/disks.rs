@@ -1,11 +1,11 @@
-//! Disks that do as the nemesis tells them, under the data directories of brokers.
+//! Fault-injecting disks for the brokers' data directories.
 //!
-//! Each is a file system in user space (FUSE) that our agent serves: a process of this machine,
-//! spoken to over its standard input and output. It is mounted before its broker starts, and only
-//! for runs that ask for such faults: every write goes through one process more.
+//! Each is a FUSE file system, served by an agent process on this machine and controlled over its
+//! stdin and stdout. It is mounted before its broker starts, and only in runs with disk faults,
+//! because every write passes through the extra process.
 //!
-//! It unmounts itself when this process is gone. If it is killed with it, a stale mount is left,
-//! which [`unmount_below`] takes away, told by the journal where to look.
+//! It unmounts itself when the harness exits. If both are killed, the journal leads the next
+//! harness to the stale mount, which [`unmount_below`] removes.
 
 use std::fs;
 use std::io;
@@ -25,18 +25,16 @@ use tokio::time::timeout;
 use super::refused;
 use crate::artifacts::Executable;
 
-/// What the kernel offers it through.
 const DEVICE: &str = "/dev/fuse";
-/// What `fusermount` lets users do.
 const CONFIG: &str = "/etc/fuse.conf";
-/// A file that a disk covers: whoever sees it does not see the disk.
+/// A file under the mount point. It is visible only where the mount is not.
 pub(super) const COVERED: &str = ".not-mounted";
-/// No order takes longer on a machine that works.
-const ANSWER_LIMIT: Duration = Duration::from_secs(20);
-/// The name of the rules of a machine without power.
-const DARK: &str = "power";
+/// Ample for any request on a healthy machine.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
+/// The tag of the firewall rules that silence a node during a power loss.
+const POWER_LOSS_TAG: &str = "power";
 
-/// Whether this machine and this user can have such disks; if not, why, and what would help.
+/// Checks that this user can use FUSE. The error includes a remedy.
 pub fn possible() -> Result<(), String> {
     match fs::OpenOptions::new().read(true).write(true).open(DEVICE) {
         Ok(_) => Ok(()),
@@ -51,8 +49,8 @@ pub fn possible() -> Result<(), String> {
     }
 }
 
-/// The same for one runtime. In namespaces everybody is root; a container's broker is another user
-/// than the one who mounts, which the machine has to allow.
+/// [`possible`] for one runtime. In namespaces every user is root, but a container's broker runs as
+/// a different user from the one who mounts, which needs `user_allow_other`.
 pub fn possible_on(platform: Platform) -> Result<(), String> {
     possible()?;
     if platform != Platform::Docker || nix::unistd::geteuid().is_root() {
@@ -75,38 +73,35 @@ fn allows_others(config: &str) -> bool {
     lines.any(|line| line.trim() == "user_allow_other")
 }
 
-struct Talk {
+struct Pipes {
     input: ChildStdin,
     output: BufReader<ChildStdout>,
 }
 
-/// One disk.
+/// One mounted FUSE disk.
 pub struct Disk {
     node: NodeId,
     at: PathBuf,
     process: Mutex<Child>,
-    talk: Mutex<Talk>,
-    /// Its machine has no power: nothing gets in or out until it is started.
-    dark: AtomicBool,
+    pipes: Mutex<Pipes>,
+    /// The node has lost power: its traffic is dropped until it is started.
+    powered_off: AtomicBool,
 }
 
 impl Disk {
-    /// Makes an empty disk and mounts it in `place`: at `<node>`, with its bytes beside it.
-    ///
-    /// # Errors
-    /// The kernel's or the agent's, in words.
+    /// Mounts an empty disk at `<dir>/<node>`, backed by a directory next to it.
     pub async fn mount(
         agent: &Executable,
-        place: &Path,
+        dir: &Path,
         node: NodeId,
         (ordered, seed): (bool, u64),
     ) -> Result<Self, String> {
         possible()?;
         let io = |error: io::Error| error.to_string();
-        let place = std::path::absolute(place).map_err(io)?;
+        let dir = std::path::absolute(dir).map_err(io)?;
         let spec = DiskSpec {
-            at: place.join(node.0.to_string()),
-            backing: place.join(format!("{}.disk", node.0)),
+            at: dir.join(node.0.to_string()),
+            backing: dir.join(format!("{}.disk", node.0)),
             ordered,
             seed: seed ^ u64::from(node.0),
         };
@@ -116,7 +111,7 @@ impl Disk {
         fs::write(spec.at.join(COVERED), "").map_err(io)?;
         let mut command = Command::from(agent.command_alone());
         command.args(spec.arguments());
-        // A terminal's Ctrl-C is for the harness, which takes its time.
+        // Ctrl-C must reach only the harness, which shuts down gracefully.
         command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -130,105 +125,92 @@ impl Disk {
             node,
             at: spec.at,
             process: Mutex::new(process),
-            talk: Mutex::new(Talk { input, output }),
-            dark: AtomicBool::new(false),
+            pipes: Mutex::new(Pipes { input, output }),
+            powered_off: AtomicBool::new(false),
         };
-        disk.hear().await?;
+        disk.receive().await?;
         Ok(disk)
     }
 
-    /// Where it is mounted.
     pub fn at(&self) -> &Path {
         &self.at
     }
 
-    async fn hear(&self) -> Result<DiskReport, String> {
-        let mut talk = self.talk.lock().await;
-        read(&mut talk.output).await
+    async fn receive(&self) -> Result<DiskReport, String> {
+        let mut pipes = self.pipes.lock().await;
+        read(&mut pipes.output).await
     }
 
-    async fn ask(&self, request: &DiskRequest) -> Result<DiskReport, String> {
+    async fn send(&self, request: &DiskRequest) -> Result<DiskReport, String> {
         let mut line = serde_json::to_vec(request).map_err(|error| error.to_string())?;
         line.push(b'\n');
-        let mut talk = self.talk.lock().await;
-        let sent = talk.input.write_all(&line).await;
+        let mut pipes = self.pipes.lock().await;
+        let sent = pipes.input.write_all(&line).await;
         sent.map_err(|error| format!("the disk is gone: {error}"))?;
-        read(&mut talk.output).await
+        read(&mut pipes.output).await
     }
 
-    /// How it is.
-    ///
-    /// # Errors
-    /// It does not answer.
     pub async fn report(&self) -> Result<DiskReport, ClusterError> {
-        let told = self.ask(&DiskRequest::Report).await;
-        told.map_err(|why| refused("asking the disk", self.node, why))
+        let report = self.send(&DiskRequest::Report).await;
+        report.map_err(|why| refused("asking the disk", self.node, why))
     }
 
-    /// Does something to it. For a loss of power the machine falls silent first: a process that
-    /// is killed says so to its peers, one that has no power does not.
-    ///
-    /// # Errors
-    /// Any step's.
+    /// Applies a fault. A power loss first drops the node's traffic: a killed process would close
+    /// its connections, but a machine without power sends nothing.
     pub async fn obey(&self, cluster: &dyn Cluster, order: DiskOrder) -> Result<(), ClusterError> {
         if let DiskOrder::LosePower { .. } = order {
-            let tag = DARK.to_owned();
+            let tag = POWER_LOSS_TAG.to_owned();
             let peers = peers(cluster, self.node)?;
-            self.dark.store(true, Ordering::Relaxed);
+            self.powered_off.store(true, Ordering::Relaxed);
             let silence = AgentCommand::Silence(Silence { tag, peers });
             self.agent(cluster, &silence).await?;
             cluster.kill(self.node).await?;
         }
-        let done = self.ask(&DiskRequest::Order(order)).await;
+        let done = self.send(&DiskRequest::Order(order)).await;
         done.map_err(|why| refused(format!("{order:?} of the disk"), self.node, why))?;
         Ok(())
     }
 
-    /// The machine has power again, before its broker starts.
-    ///
-    /// # Errors
-    /// The agent's.
+    /// Restores the node's network after a power loss. Call it before the broker starts.
     pub async fn power_on(&self, cluster: &dyn Cluster) -> Result<(), ClusterError> {
-        if self.dark.load(Ordering::Relaxed) {
-            let tag = Some(DARK.to_owned());
+        if self.powered_off.load(Ordering::Relaxed) {
+            let tag = Some(POWER_LOSS_TAG.to_owned());
             self.agent(cluster, &AgentCommand::Heal { tag }).await?;
-            self.dark.store(false, Ordering::Relaxed);
+            self.powered_off.store(false, Ordering::Relaxed);
         }
         Ok(())
     }
 
     async fn agent(&self, cluster: &dyn Cluster, order: &AgentCommand) -> Result<(), ClusterError> {
-        let reply = cluster.agent(self.node, order).await?;
-        match reply.error {
-            Some(why) if !reply.ok => Err(refused(format!("`{}`", order.name()), self.node, why)),
+        let response = cluster.agent(self.node, order).await?;
+        match response.error {
+            Some(why) if !response.ok => {
+                Err(refused(format!("`{}`", order.name()), self.node, why))
+            }
             _ => Ok(()),
         }
     }
 
-    /// Unmounts it; its broker must be gone.
-    ///
-    /// # Errors
-    /// The kernel's.
+    /// Unmounts the disk. Its broker must have exited.
     pub async fn down(&self) -> io::Result<()> {
         if mounts_below(&self.at)?.is_empty() {
             return Ok(());
         }
         unmount(&self.at)?;
-        // It has nothing left to serve.
         self.process.lock().await.kill().await
     }
 }
 
 async fn read(output: &mut BufReader<ChildStdout>) -> Result<DiskReport, String> {
     let mut line = String::new();
-    match timeout(ANSWER_LIMIT, output.read_line(&mut line)).await {
+    match timeout(RESPONSE_TIMEOUT, output.read_line(&mut line)).await {
         Ok(Ok(_)) => {}
         Ok(Err(error)) => return Err(error.to_string()),
-        Err(_) => return Err(format!("no answer within {} s", ANSWER_LIMIT.as_secs())),
+        Err(_) => return Err(format!("no answer within {} s", RESPONSE_TIMEOUT.as_secs())),
     }
-    let reply: DiskReply =
+    let response: DiskReply =
         serde_json::from_str(&line).map_err(|error| format!("{error}: {line:?}"))?;
-    match (reply.error, reply.report) {
+    match (response.error, response.report) {
         (Some(error), _) => Err(error),
         (None, Some(report)) => Ok(report),
         (None, None) => Err("it reports nothing".to_owned()),
@@ -249,7 +231,7 @@ fn mounts_below(dir: &Path) -> io::Result<Vec<PathBuf>> {
     let table = fs::read_to_string("/proc/self/mountinfo")?;
     let ours = table.lines().filter_map(|line| {
         let (left, right) = line.split_once(" - ")?;
-        // Numbers, then the root within the file system, then where it is; spaces are `\040`.
+        // The fifth field is the mount point; spaces are written as `\040`.
         let at = left.split(' ').nth(4)?.replace("\\040", " ");
         let source = right.split(' ').nth(1)?;
         (source == SOURCE).then(|| PathBuf::from(at))
@@ -259,15 +241,12 @@ fn mounts_below(dir: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(below)
 }
 
-/// Takes away mounts that outlived their disks.
-///
-/// # Errors
-/// The kernel's.
+/// Removes mounts whose agent has exited.
 pub fn unmount_below(dir: &Path) -> io::Result<Vec<PathBuf>> {
     let stale = mounts_below(dir)?;
     for at in &stale {
         match unmount(at) {
-            // A disk whose harness is gone unmounts itself: it was faster.
+            // The disk noticed the harness's death, and unmounted itself first.
             Err(_) if mounts_below(at)?.is_empty() => {}
             other => other?,
         }

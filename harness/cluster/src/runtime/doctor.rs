@@ -1,6 +1,5 @@
-//! What this machine can do, what is missing, and how to get it: the probes of `harness doctor`.
-//!
-//! Each probe tries the thing itself; nothing is concluded from version numbers.
+//! The checks of `harness doctor`: what works on this machine, and how to get what is missing. Each
+//! check tries the operation, instead of relying on version numbers.
 
 use std::process::Command;
 
@@ -8,31 +7,28 @@ use nemesis::Platform;
 
 use super::{RuntimeKind, disks, docker};
 
-/// How bad it is that something is missing.
+/// The severity of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Health {
-    /// It is there.
     Good,
-    /// Something else does the same: named in the finding.
+    /// Missing, but the finding names an alternative.
     Missing,
-    /// Without it nothing runs.
+    /// Missing, and no run is possible.
     Needed,
 }
 
-/// One finding.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// What was looked for (`docker`, `namespaces`, `cargo`, ...).
+    /// The subject of the check (`docker`, `namespaces`, `cargo`, ...).
     pub what: &'static str,
-    /// How it is.
     pub health: Health,
     /// What was found, or what is missing and how to get it.
     pub detail: String,
-    /// What it is for.
+    /// What needs it.
     pub for_what: &'static str,
 }
 
-/// Looks at everything that a run needs.
+/// Runs all checks.
 pub async fn examine() -> Vec<Finding> {
     let finding = |what, result: Result<String, String>, for_what| Finding {
         what,
@@ -79,7 +75,7 @@ pub async fn examine() -> Vec<Finding> {
     findings
 }
 
-/// The first line that a program says of itself.
+/// The first line of a program's `--version`.
 fn version(variable: &str, default: &str, advice: &str) -> Result<String, String> {
     let program = std::env::var_os(variable).unwrap_or_else(|| default.into());
     let missing = |why: String| Err(format!("{}: {why}; {advice}", program.to_string_lossy()));
@@ -102,8 +98,7 @@ fn cores() -> Result<String, String> {
     Err(detail.to_owned())
 }
 
-/// The kernel's queue for packets shows as a file in `/proc` once the module is there; where it
-/// is loaded on demand it does not show before the first use.
+/// NFQUEUE appears in `/proc` once its module is loaded, which may happen only on first use.
 fn netfilter() -> Result<String, String> {
     if std::path::Path::new("/proc/net/netfilter/nfnetlink_queue").exists() {
         return Ok("the kernel has it".to_owned());
@@ -134,8 +129,8 @@ mod tests {
         assert!(findings.len() >= 7);
         for finding in findings {
             assert!(!finding.detail.is_empty() && !finding.for_what.is_empty());
-            let said = matches!(finding.health, Health::Good) || finding.detail.len() > 20;
-            assert!(said, "{finding:?}");
+            let explained = matches!(finding.health, Health::Good) || finding.detail.len() > 20;
+            assert!(explained, "{finding:?}");
         }
     }
 

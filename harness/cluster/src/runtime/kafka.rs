@@ -1,4 +1,4 @@
-//! Apache Kafka as the broker under test: KRaft, every node broker and controller at once.
+//! Apache Kafka as the broker under test, in KRaft mode with combined broker and controller nodes.
 
 use nemesis::Ports;
 
@@ -7,18 +7,16 @@ use super::node::Node;
 /// The image that `targets/kafka/build-image.sh` makes.
 pub const IMAGE: &str = "harness-kafka:4.3.1";
 
-/// What a container of it does: a shell script for `sh -c`.
+/// The container's start script, for `sh -c`.
 pub const START: &str = include_str!("../../../../targets/kafka/start.sh");
 
-/// The properties of one node. `more` comes last, and so is what counts where a name is there
-/// twice.
+/// One node's properties. `more` comes last, so it overrides the others.
 ///
-/// A listener for each way, as the reference broker has, so that the same faults can cut the same
-/// ways. Failures are noticed sooner than by default, so that a fault of some seconds has an
-/// election and a smaller ISR within it, not after it: a broker is dead after 2 s (9), a follower
-/// out of sync after 2 s (30), a controller without a leader after 1.5 s (2), and an election among
-/// them is given up after 0.5 s (1). The worst is a leader that is the controller, too: all but
-/// one of them, after each other.
+/// Clients, replication and controllers have separate listeners, as in the reference broker, so the
+/// same faults apply. Timeouts are shortened so that elections and ISR shrinks happen during a
+/// fault of a few seconds: broker session 2 s (default 9), replica lag 2 s (30), quorum fetch 1.5 s
+/// (2), quorum election 0.5 s (1). Losing a leader that is also the active controller incurs all
+/// but one of them in turn.
 pub fn properties(nodes: &[Node], node: &Node, data_dir: &str, more: &[String]) -> Vec<String> {
     let Ports {
         replication,

@@ -1,13 +1,13 @@
-//! Where a cluster runs: containers, network namespaces without any privilege, or plain processes
-//! behind links of ours.
+//! The runtimes in which a cluster can run. Each has a module with its `Definition`, and a line in
+//! the `runtimes!` list.
 //!
-//! A [`Runtime`] brings brokers up, offers the nemesis its [`nemesis::Cluster`], and takes
-//! everything down. In the first two a node is a *pod*: a holder (our agent) that owns the
-//! network namespace with its address, and the broker inside it, so that a kill of the broker
-//! keeps address, port and the rules of the nemesis; in the third, this process has them.
+//! A [`Runtime`] starts the brokers, implements [`nemesis::Cluster`], and tears everything down.
+//! With containers and namespaces, a node is a *pod*: a sidecar (the agent) owns the network
+//! namespace and the broker joins it, so the address, ports and firewall rules survive a kill of
+//! the broker. With plain processes, the harness owns them.
 //!
-//! The order of a run: [`heal`] what others left, [`select`], [`crate::artifacts::find`],
-//! [`enter`], then [`up`], and [`Runtime::down`] at the end.
+//! A run calls [`heal`], [`select`], [`crate::artifacts::find`], [`enter`], [`up`] and finally
+//! [`Runtime::down`].
 
 mod data;
 #[macro_use]
@@ -15,11 +15,11 @@ mod definition;
 pub mod disks;
 pub mod doctor;
 mod kafka;
+mod no_cluster;
 mod node;
 mod plan;
 mod probing;
 mod processes;
-mod untouched;
 
 use std::fmt::Display;
 use std::net::SocketAddr;
@@ -38,8 +38,8 @@ use crate::artifacts::Artifacts;
 use harness_kafka::wire::odd::Odd;
 
 pub use kafka::IMAGE as KAFKA_IMAGE;
+pub use no_cluster::NoCluster;
 pub use plan::Program;
-pub use untouched::Untouched;
 
 // `module: RuntimeName => RuntimeKind`, in the order of `--help` and of preference for `auto`.
 runtimes! {
@@ -80,30 +80,28 @@ impl RuntimeKind {
     }
 }
 
-/// What `--runtime` asks for.
+/// The runtimes that [`select`] may choose from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RuntimeChoice {
-    /// Docker where its engine answers, else namespaces where the kernel allows them, else local.
+    /// The first that works, of Docker, namespaces and local.
     #[default]
     Auto,
     /// This one or none.
     Only(RuntimeKind),
 }
 
-/// A runtime that works here, and why it was taken, in words for the user.
+/// A runtime that works on this machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Selected {
-    /// Which.
     pub kind: RuntimeKind,
-    /// `"Docker 20.10.24 answers at unix:///var/run/docker.sock"`.
+    /// For the user: `"Docker 20.10.24 answers at unix:///var/run/docker.sock"`.
     pub why: String,
 }
 
-/// What could not be done. All of them are infrastructure (exit 5), none says anything about the
-/// broker under test.
+/// An infrastructure failure (exit code 5). It implies nothing about the broker under test.
 #[derive(Debug, thiserror::Error)]
 pub enum RuntimeError {
-    /// Neither the runtime asked for, nor any, works on this machine.
+    /// None of the candidate runtimes works on this machine.
     #[error("no runtime works here:\n{missing}\n`harness doctor` says how to get one")]
     NoRuntime {
         /// What is missing, a line for each runtime.
@@ -111,27 +109,16 @@ pub enum RuntimeError {
     },
     /// The engine or the kernel refused.
     #[error("{what}: {why}")]
-    Failed {
-        /// What was tried.
-        what: String,
-        /// The answer.
-        why: String,
-    },
-    /// About one node.
+    Failed { what: String, why: String },
     #[error(transparent)]
     Cluster(#[from] ClusterError),
-    /// A cluster did not come up, and something of it is still there.
+    /// A cluster failed to start, and so did its cleanup.
     #[error("{why}; what had come up is not taken down: {left}")]
-    Left {
-        /// Why it did not come up.
-        why: Box<Self>,
-        /// Why something is left.
-        left: Box<Self>,
-    },
+    Left { why: Box<Self>, left: Box<Self> },
 }
 
 impl RuntimeError {
-    /// Why a cluster did not come up, once it was tried to take it down.
+    /// Combines a startup error with the result of the cleanup.
     pub(crate) fn after(self, taken_down: Result<(), Self>) -> Self {
         match taken_down {
             Ok(()) => self,
@@ -142,7 +129,7 @@ impl RuntimeError {
         }
     }
 
-    /// For `map_err`: what was tried when this error came.
+    /// For `map_err`: adds the operation that failed.
     pub(crate) fn at<E: Display>(what: impl Into<String>) -> impl FnOnce(E) -> Self {
         let what = what.into();
         move |error| Self::failed(what, error)
@@ -164,7 +151,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// What a cluster is to be.
+/// The specification of a cluster.
 #[derive(Clone, Debug)]
 pub struct ClusterSpec {
     /// Names the run in labels and in the journal: letters, digits, `-`.
@@ -173,41 +160,36 @@ pub struct ClusterSpec {
     pub nodes: u32,
     /// The run's folder: logs go to `brokers/<id>.log` in it.
     pub dir: PathBuf,
-    /// The file of this run's open [`nemesis::Journal`]: whoever finds something of this run later
-    /// sees by its lock whether the run is alive.
+    /// The run's open [`nemesis::Journal`], whose lock shows other processes that the run is alive.
     pub journal: PathBuf,
-    /// What plays the broker.
     pub program: Program,
-    /// The image of a program that is not built here; [`KAFKA_IMAGE`] where none is named.
+    /// The image of a third-party broker; [`KAFKA_IMAGE`] by default.
     pub image: Option<String>,
-    /// Data directories are on disks that do as they are told ([`disks`]).
+    /// Whether data directories are on fault-injecting [`disks`].
     pub disks: bool,
-    /// Clocks can be made wrong, where the runtime is [`RuntimeKind::Docker`] and the program's
-    /// image has libfaketime.
+    /// Whether clocks can be skewed. Needs [`RuntimeKind::Docker`] and an image with libfaketime.
     pub clocks: bool,
-    /// Further arguments of every broker's command line (`--wal-roll-bytes=8388608`, ...).
+    /// Extra arguments for every broker (`--wal-roll-bytes=8388608`, ...).
     pub broker_args: Vec<String>,
-    /// Whether clients come through a proxy that understands their requests ([`harness_kafka::wire`]).
+    /// Whether clients connect through a Kafka proxy ([`harness_kafka::wire`]).
     pub wire: bool,
-    /// How that proxy makes the brokers odd, if it does.
+    /// The unusual broker behaviour that the proxy emulates, if any.
     pub odd: Option<Arc<Odd>>,
-    /// The TLS and SASL that the brokers want, which that proxy speaks for the clients.
+    /// The brokers' TLS and SASL settings, which the proxy uses on behalf of the clients.
     pub connector: Option<Arc<Connector>>,
-    /// A directory with secrets, which every broker is to find at this same path.
+    /// A directory with secrets, which every broker must see at the same path.
     pub private: Option<PathBuf>,
 }
 
-/// A cluster that is up. Dropping it does not take it down: call [`Runtime::down`].
+/// A running cluster. Dropping it does not tear it down: call [`Runtime::down`].
 #[async_trait]
 pub trait Runtime: Cluster {
-    /// Which runtime this is.
     fn kind(&self) -> RuntimeKind;
 
     /// The run's id, as in its labels.
     fn run_id(&self) -> &str;
 
-    /// What clients use as `bootstrap.servers`. Valid for as long as the cluster is up, across
-    /// kills and restarts.
+    /// The clients' `bootstrap.servers`, which stays valid across kills and restarts.
     fn bootstrap(&self) -> String {
         let nodes = self.nodes().into_iter();
         let addresses = nodes.filter_map(|node| self.client_address(node).ok());
@@ -217,27 +199,26 @@ pub trait Runtime: Cluster {
             .join(",")
     }
 
-    /// Where clients reach one node; equal to what the broker advertises.
+    /// A node's advertised address.
     fn client_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError>;
 
-    /// Where the harness itself asks one node, past whatever stands between it and its clients.
+    /// The address for the harness's own requests, which bypasses the Kafka proxy.
     fn direct_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError> {
         self.client_address(node)
     }
 
-    /// Where `/healthz` and `/metrics` of one node are reached from here.
+    /// The address of a node's `/healthz` and `/metrics`.
     fn admin_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError>;
 
-    /// Where the log of one node's broker is written, from its first start on.
+    /// The file with a broker's log, across all its restarts.
     fn log_file(&self, node: NodeId) -> Result<PathBuf, ClusterError>;
 
-    /// Copies the data directory of a stopped broker to `to`, which must not exist yet. Refused
-    /// while the broker runs. The copy may share its bytes with the original, so it is to be read
-    /// before the broker is started again, and not to be written to.
+    /// Copies a stopped broker's data directory to `to`, which must not exist. The copy may use
+    /// hard links, so never write to it, and read it before the broker restarts.
     async fn copy_data(&self, node: NodeId, to: &Path) -> Result<(), ClusterError>;
 
-    /// The data directory of a stopped broker, where it is better read in place than copied. It is
-    /// there until [`Runtime::down`], and is not to be written to.
+    /// A stopped broker's data directory, if reading it in place is better than copying it. It is
+    /// read-only, and exists until [`Runtime::down`].
     async fn data_in_place(&self, _node: NodeId) -> Option<PathBuf> {
         None
     }
@@ -252,7 +233,7 @@ pub trait Runtime: Cluster {
         true
     }
 
-    /// SIGKILL to every broker at once, then starts them all. Returns when the processes exist.
+    /// Sends SIGKILL to all brokers at once, then starts them. Returns when the processes exist.
     async fn restart_all(&self) -> Result<(), ClusterError> {
         let nodes = self.nodes();
         try_join_all(nodes.iter().map(|node| self.kill(*node))).await?;
@@ -260,22 +241,20 @@ pub trait Runtime: Cluster {
         Ok(())
     }
 
-    /// From now on the cluster outlives this process: only `harness heal` removes it.
+    /// Lets the cluster outlive this process, until `harness heal` removes it.
     fn keep(&self) -> Result<(), RuntimeError>;
 
-    /// Removes everything that this runtime made: processes, containers, networks, volumes,
-    /// namespaces, data. Can be called again; an error says what is left.
+    /// Removes everything that the runtime created: processes, containers, networks, volumes,
+    /// namespaces and data. Idempotent; an error names what is left.
     async fn down(&self) -> Result<(), RuntimeError>;
 }
 
-/// Decides where to run, by asking what works. Inside namespaces that [`enter`] made the answer
-/// is those namespaces.
+/// Chooses a runtime by probing. Inside the namespaces of [`enter`], it returns those.
 pub async fn select(choice: RuntimeChoice) -> Result<Selected, RuntimeError> {
     select_for(choice, &[]).await
 }
 
-/// The same for a run with these faults: containers are passed over where their disks could not be
-/// made to fail.
+/// [`select`] for a run with these faults: Docker is skipped if it cannot provide disk faults.
 pub async fn select_for(
     choice: RuntimeChoice,
     faults: &[FaultKind],
@@ -309,17 +288,17 @@ pub async fn select_for(
     Err(RuntimeError::NoRuntime { missing })
 }
 
-/// For [`RuntimeKind::Namespaces`]: replaces this process by itself inside fresh namespaces, with
-/// the same arguments, and does not return; inside, returns at once. For Docker: returns at once.
+/// For [`RuntimeKind::Namespaces`], re-executes this process inside new namespaces, with the same
+/// arguments, pid, terminal and exit code. Returns at once if already inside, or for other
+/// runtimes.
 ///
-/// Call it before anything is opened that should not be opened twice. The process keeps its id, its
-/// terminal and its exit code.
+/// Call it before opening anything that must not be opened twice.
 pub fn enter(selected: &Selected, artifacts: &Artifacts) -> Result<(), RuntimeError> {
     (selected.kind.definition().enter)(selected, artifacts)
 }
 
-/// Brings a cluster up: every broker's process exists when this returns (whether the cluster
-/// serves, the caller finds out over the protocol). On error nothing is left.
+/// Starts a cluster. On return every broker's process exists, but it may not be serving yet. On
+/// error nothing is left behind.
 pub async fn up(
     kind: RuntimeKind,
     spec: &ClusterSpec,
@@ -333,7 +312,7 @@ pub async fn up(
     (kind.definition().up)(spec, artifacts).await
 }
 
-/// What was found of runs whose harness is dead, and removed.
+/// The result of cleaning up after dead runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Healed {
     /// One line for each thing removed (`container harness-ab12-n1`, ...).
@@ -342,28 +321,25 @@ pub struct Healed {
     pub alive: Vec<String>,
 }
 
-/// Heals what killed harnesses left: open journals in `journal_dir`, and labelled containers,
-/// networks and volumes of the Docker engine, if one answers. Called at every start and by
-/// `harness heal`.
+/// Cleans up after killed harnesses: the open journals in `journal_dir`, and labelled Docker
+/// resources if an engine responds. Called at every start, and by `harness heal`.
 ///
-/// Processes and namespaces of the `namespaces` runtime need no healing: the kernel ended them
-/// with their harness. Processes of the `local` runtime that it did not end are ended here. The
-/// data of both is removed.
-///
-/// Clusters that were to be kept (`--keep`) go only where `kept` says so.
+/// The kernel has already removed everything of the `namespaces` runtime but its data. Surviving
+/// processes of the `local` runtime are killed. The data of both is removed. Clusters marked by
+/// `--keep` are removed only if `kept` is set.
 pub async fn heal(journal_dir: &Path, kept: bool) -> Result<Healed, RuntimeError> {
     harness_kafka::secure::private::remove_abandoned();
     let mut healed = Healed::default();
     let reading = format!("reading the journals in {}", journal_dir.display());
     let found = journal::find(journal_dir).map_err(RuntimeError::at(reading))?;
-    // Held until everything is gone: two cleaners do not meet.
+    // The locks are held until the end, so that two cleanups do not overlap.
     let (alive, dead): (Vec<_>, Vec<_>) = found.into_iter().partition(journal::Found::alive);
     for kind in RuntimeKind::ALL {
         (kind.definition().sweep)(&dead, kept, &mut healed).await?;
     }
     for run in alive.iter().filter_map(|found| found.owner.as_ref()) {
         let run = &run.run;
-        // The engine tells of its own.
+        // A sweep may have reported this run already.
         if !healed.alive.iter().any(|line| line.contains(run.as_str())) {
             let line = format!("run {run}: its harness is running");
             healed.alive.push(line);
@@ -388,3 +364,7 @@ pub async fn heal(journal_dir: &Path, kept: bool) -> Result<Healed, RuntimeError
     }
     Ok(healed)
 }
+
+#[doc(hidden)]
+#[deprecated = "renamed to `NoCluster`"]
+pub use NoCluster as Untouched;

@@ -1,19 +1,17 @@
-//! Where a node is in the network.
+//! A node's network addresses.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
 use nemesis::{Listener, NodeId, Ports};
 
-/// One node's place in the network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Node {
-    /// Which.
     pub id: NodeId,
-    /// Its address among the nodes.
+    /// The address that other nodes use.
     pub ip: Ipv4Addr,
-    /// Where clients outside reach its client listener.
+    /// The client listener, as reached from outside the cluster.
     pub client: SocketAddr,
-    /// Where its admin listener is reached from outside.
+    /// The admin listener, as reached from outside the cluster.
     pub admin: SocketAddr,
 }
 

@@ -1,4 +1,5 @@
-//! What every runtime starts: which node has which address, and its process's arguments.
+//! The parts of a cluster that runtimes share: addresses, broker arguments, disks and Kafka
+//! proxies.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -12,27 +13,26 @@ use super::{ClusterSpec, RuntimeError, data, kafka, refused};
 use crate::artifacts::{Artifacts, Executable};
 use harness_kafka::wire::Fronts;
 
-/// ApiVersions, version 0, of a client whose name is empty: any Kafka broker answers it.
+/// An ApiVersions v0 request with an empty client id, to which any Kafka broker responds.
 pub const API_VERSIONS: &str = "\0\0\0\x0a\0\x12\0\0\0\0\0\x01\0\0";
 
 /// A process exits within this time of SIGKILL, unless its disk hangs.
 pub const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The process that plays the broker.
+/// The program that runs as the broker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Program {
-    /// The reference broker.
     #[default]
     Broker,
     /// Apache Kafka; its settings are lines of properties.
     Kafka,
-    /// The agent's `echo`: for tests of runtimes and faults, in which no broker is wanted.
+    /// The agent's `echo`, for tests of runtimes and faults that need no broker.
     Echo,
 }
 
 impl Program {
-    /// Something that it answers when it is alive.
-    pub fn question(self) -> (Listener, String) {
+    /// A liveness request, and the listener to send it to.
+    pub fn liveness_request(self) -> (Listener, String) {
         match self {
             Self::Broker => (
                 Listener::Admin,
@@ -43,16 +43,16 @@ impl Program {
         }
     }
 
-    /// How long it may take from its start to its first answer, on a busy machine.
+    /// The longest time from start to first response on a busy machine.
     pub fn comes_up_within(self) -> Duration {
         match self {
             Self::Broker | Self::Echo => Duration::from_secs(15),
-            // A virtual machine that has to warm up: three at once need a minute on two busy cores.
+            // Three JVMs that start at once need a minute on two busy cores.
             Self::Kafka => Duration::from_secs(120),
         }
     }
 
-    /// What plays it outside of containers.
+    /// The binary to run outside containers.
     pub(super) fn executable(self, artifacts: &Artifacts) -> Result<Executable, RuntimeError> {
         match self {
             Self::Broker => Ok(artifacts.broker.clone()),
@@ -64,7 +64,6 @@ impl Program {
         }
     }
 
-    /// Its arguments on one node.
     pub fn arguments(
         self,
         nodes: &[Node],
@@ -116,6 +115,12 @@ impl Program {
                 arguments
             }
         }
+    }
+
+    #[doc(hidden)]
+    #[deprecated = "renamed to `liveness_request`"]
+    pub fn question(self) -> (Listener, String) {
+        self.liveness_request()
     }
 }
 
@@ -194,13 +199,11 @@ pub fn open_kafka_proxies(spec: &ClusterSpec, nodes: &mut [Node]) -> Result<Fron
     Ok(proxies)
 }
 
-/// The node of that number.
 pub fn find(nodes: &[Node], id: NodeId) -> Result<&Node, ClusterError> {
     let found = nodes.iter().find(|node| node.id == id);
     found.ok_or(ClusterError::NoSuchNode(id))
 }
 
-/// Numbers of the nodes of a cluster of this size.
 pub fn ids(count: u32) -> impl Iterator<Item = NodeId> {
     (1..=count).map(NodeId)
 }
@@ -212,7 +215,7 @@ pub fn address_in(network: Ipv4Addr, number: u32) -> Ipv4Addr {
     Ipv4Addr::new(a, b, c, u8::try_from(host).unwrap_or(u8::MAX))
 }
 
-/// As many nodes as have addresses in a network of our size.
+/// The number of node addresses in a /24 network.
 pub const NODES_MAX: u32 = 240;
 
 #[cfg(test)]
@@ -220,7 +223,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_broker_is_told_everybodys_controller_and_its_own_addresses() {
+    fn a_broker_is_given_every_controller_and_its_own_addresses() {
         let network = Ipv4Addr::new(10, 1, 2, 0);
         let node = |id: NodeId| Node::direct(id, address_in(network, id.0));
         let nodes: Vec<Node> = ids(3).map(node).collect();
@@ -235,7 +238,7 @@ mod tests {
         ] {
             assert!(arguments.iter().any(|a| a == expected), "no {expected}");
         }
-        // The broker's own reader takes them, all of them.
+        // The broker's own parser accepts all of them.
         let mut command = vec!["broker".to_owned()];
         command.extend(arguments);
         let parsed = broker::config::cli::parse(command, []).expect("they parse");

@@ -1,4 +1,4 @@
-//! What the probes of runtimes without an agent's process have in common.
+//! The probe of the runtimes that have no agent process.
 
 use std::io;
 use std::net::SocketAddrV4;
@@ -46,7 +46,6 @@ pub async fn measure<S: AsyncRead + AsyncWrite + Unpin>(
     result
 }
 
-/// Microseconds since then.
 pub fn micros(since: Instant) -> u64 {
     u64::try_from(since.elapsed().as_micros()).unwrap_or(u64::MAX)
 }

@@ -141,7 +141,7 @@ impl<N: Network> Cluster for ProcessCluster<N> {
     }
 
     fn question(&self) -> (Listener, String) {
-        self.spec.program.question()
+        self.spec.program.liveness_request()
     }
 
     fn client_addresses(&self) -> Vec<Ipv4Addr> {

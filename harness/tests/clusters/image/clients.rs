@@ -1,4 +1,4 @@
-//! Clients that somebody else wrote, as processes: what they are given, and what they print.
+//! Third-party clients, run as processes.
 
 use std::path::PathBuf;
 use std::process::Stdio;
@@ -12,7 +12,7 @@ const SCRIPT: &str = concat!(
     "/tests/clusters/image/client.py"
 );
 /// Nothing here takes longer, unless it hangs.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A client program.
 pub enum Client {
@@ -25,7 +25,7 @@ pub enum Client {
 impl Client {
     /// kcat, if it is installed.
     pub fn kcat() -> Option<Self> {
-        let there = answers("kcat".into(), &["-V"]);
+        let there = succeeds("kcat".into(), &["-V"]);
         found(there, "kcat (Debian: apt install kcat)").then_some(Self::Kcat)
     }
 
@@ -33,12 +33,12 @@ impl Client {
     pub fn python() -> Option<Self> {
         let python = std::env::var_os("CLIENTS_PYTHON").unwrap_or_else(|| "python3".into());
         let python = PathBuf::from(python);
-        let there = answers(python.clone(), &["-c", "import confluent_kafka"]);
+        let there = succeeds(python.clone(), &["-c", "import confluent_kafka"]);
         let what = "confluent-kafka for Python (CLIENTS_PYTHON names the interpreter)";
         found(there, what).then_some(Self::Python(python))
     }
 
-    /// What is in the cluster, in the client's words.
+    /// The client's listing of the cluster's metadata.
     pub async fn list(&self, bootstrap: &str) -> String {
         run(self.command(&["-L"], "list", bootstrap, ""), "").await
     }
@@ -66,7 +66,8 @@ impl Client {
             Self::Kcat => {
                 let mut command = Command::new("kcat");
                 command.args(["-b", bootstrap]).args(options);
-                // Debian's librdkafka asks too little of a broker that it cannot place.
+                // Debian's librdkafka assumes too old a version for a broker that it cannot
+                // identify.
                 command.args(["-X", "broker.version.fallback=2.3.0"]);
                 command
             }
@@ -79,7 +80,7 @@ impl Client {
     }
 }
 
-fn answers(program: PathBuf, arguments: &[&str]) -> bool {
+fn succeeds(program: PathBuf, arguments: &[&str]) -> bool {
     let mut command = std::process::Command::new(program);
     let command = command.args(arguments);
     let quiet = command.stdout(Stdio::null()).stderr(Stdio::null());
@@ -93,7 +94,7 @@ fn found(there: bool, what: &str) -> bool {
     there
 }
 
-/// Runs a client to its end, which must be a good one; what it printed.
+/// Runs a client, which must succeed, and returns its output.
 async fn run(mut command: Command, input: &str) -> String {
     command.kill_on_drop(true).stdin(Stdio::piped());
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -101,7 +102,7 @@ async fn run(mut command: Command, input: &str) -> String {
     let mut stdin = child.stdin.take().expect("it has an input");
     let input = input.to_owned();
     let fed = tokio::spawn(async move { stdin.write_all(input.as_bytes()).await });
-    let ended = tokio::time::timeout(PATIENCE, child.wait_with_output()).await;
+    let ended = tokio::time::timeout(TIMEOUT, child.wait_with_output()).await;
     let output = ended.expect("the client comes to an end").expect("ends");
     let told = String::from_utf8_lossy(&output.stdout).into_owned();
     let complaints = String::from_utf8_lossy(&output.stderr);
@@ -114,7 +115,7 @@ async fn run(mut command: Command, input: &str) -> String {
     told
 }
 
-/// Messages to send: each with a number of its own.
+/// Uniquely numbered messages.
 pub fn lines(count: usize) -> Vec<String> {
     (0..count)
         .map(|n| format!("{n:06} {}", "x".repeat(100)))

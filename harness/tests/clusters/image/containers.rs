@@ -20,14 +20,14 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
-const PATIENCE: Duration = Duration::from_secs(60);
-const AGAIN: Duration = Duration::from_millis(50);
+const TIMEOUT: Duration = Duration::from_secs(60);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 const CLIENT: u16 = 9092;
 const ADMIN: u16 = 9095;
 
-/// The name of the image, built if need be; `None`, said aloud, where there is no Docker.
+/// The image's name, after building it if necessary. Reports a skip if there is no Docker.
 pub async fn docker_works() -> Option<String> {
-    if let Err(why) = docker::answers().await {
+    if let Err(why) = docker::probe_engine().await {
         crate::skipped::unless_required("docker", &why);
         return None;
     }
@@ -42,7 +42,7 @@ fn image_of(name: &str) -> GenericImage {
     GenericImage::new(name, tag)
 }
 
-/// Runs the image to the end of its process: exit code, and what it printed.
+/// Runs the image, and returns its exit code and output.
 pub async fn run_to_end(image: &str, arguments: &[&str]) -> (i64, String) {
     let image = image_of(image).with_wait_for(WaitFor::exit(ExitWaitStrategy::new()));
     let started = image.with_cmd(arguments.iter().copied()).start().await;
@@ -66,7 +66,7 @@ struct Ports {
 pub struct Brokers {
     containers: Vec<ContainerAsync<GenericImage>>,
     ports: Vec<Ports>,
-    /// Removed with it: the data of every broker.
+    /// Every broker's data, removed on drop.
     data: tempfile::TempDir,
     image: String,
     network: String,
@@ -100,7 +100,7 @@ impl Brokers {
         let count = self.ports.len();
         let starting = (1..=count).map(|number| self.start_one(number));
         self.containers = futures_util::future::join_all(starting).await;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         for number in 1..=count {
             while !self
                 .get(number, "/healthz")
@@ -108,7 +108,7 @@ impl Brokers {
                 .starts_with("HTTP/1.1 200")
             {
                 assert!(Instant::now() < deadline, "broker {number} is not healthy");
-                sleep(AGAIN).await; // a poll's pause
+                sleep(RETRY_BACKOFF).await; // a poll's pause
             }
         }
     }
@@ -145,8 +145,8 @@ impl Brokers {
         request.start().await.expect("the container starts")
     }
 
-    /// Stops all brokers by SIGTERM, after which they must end by themselves and well; then starts
-    /// new containers on the same data.
+    /// Stops all brokers with SIGTERM, checks that they exit cleanly, and starts new containers on
+    /// the same data.
     pub async fn stopped_and_started(mut self) -> Self {
         for container in self.containers.drain(..) {
             container.stop_with_timeout(Some(30)).await.expect("stops");
@@ -172,12 +172,12 @@ impl Brokers {
             .expect("an admin client");
         let replicas = i32::try_from(self.ports.len()).expect("few");
         let new = NewTopic::new(topic, partitions, TopicReplication::Fixed(replicas));
-        let options = AdminOptions::new().operation_timeout(Some(PATIENCE));
+        let options = AdminOptions::new().operation_timeout(Some(TIMEOUT));
         let created = admin.create_topics([&new], &options).await;
         assert!(created.expect("an answer")[0].is_ok(), "{topic} is created");
     }
 
-    /// What a broker's admin listener answers; nothing, if it does not.
+    /// The response of a broker's admin listener; empty if there is none.
     pub async fn get(&self, number: usize, path: &str) -> String {
         let port = self.ports[number - 1].admin;
         let asked = async {
@@ -188,7 +188,7 @@ impl Brokers {
             stream.read_to_end(&mut answer).await?;
             std::io::Result::Ok(String::from_utf8_lossy(&answer).into_owned())
         };
-        let answered = timeout(PATIENCE / 10, asked).await;
+        let answered = timeout(TIMEOUT / 10, asked).await;
         answered.ok().and_then(Result::ok).unwrap_or_default()
     }
 }
@@ -200,8 +200,7 @@ fn loopback(port: u16) -> PortBinding {
     }
 }
 
-/// A port that was free a moment ago, and that no outgoing connection is given meanwhile: those
-/// come from 32768 on. Each is handed out once in this process.
+/// A recently free port below the ephemeral range (32768 and up), unique within this process.
 pub fn free_port() -> u16 {
     static TAKEN: AtomicU32 = AtomicU32::new(0);
     loop {
@@ -213,7 +212,7 @@ pub fn free_port() -> u16 {
     }
 }
 
-/// The image's user is nobody on this machine.
+/// The image's user has no rights on this machine.
 fn open_to_all(path: &Path) {
     use std::os::unix::fs::PermissionsExt;
     let everybody = std::fs::Permissions::from_mode(0o777);

@@ -1,8 +1,8 @@
-//! The broker's image, as people use it: containers of it, and clients that are not ours (kcat,
-//! and Python's confluent-kafka), one broker alone and three of them.
+//! Tests of the broker's image with third-party clients (kcat and Python's confluent-kafka), on one
+//! broker and on three.
 //!
-//! Without Docker the tests say so and pass; where `REQUIRE_DOCKER=1` they fail. The same holds for
-//! the clients and `REQUIRE_CLIENTS=1`; `CLIENTS_PYTHON` names a Python that has confluent-kafka.
+//! Without Docker the tests are skipped, or fail with `REQUIRE_DOCKER=1`. The same holds for the
+//! clients and `REQUIRE_CLIENTS=1`; `CLIENTS_PYTHON` names a Python that has confluent-kafka.
 
 mod clients;
 pub mod containers;
@@ -10,7 +10,7 @@ pub mod containers;
 use clients::Client;
 use containers::{Brokers, docker_works};
 
-/// As many as the batch that the story of this project is about.
+/// The batch size of the scenario that motivates this project.
 const MESSAGES: usize = 5_000;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -43,7 +43,7 @@ async fn what_was_acknowledged_outlives_its_container() {
     brokers.create_topic(topic, 1).await;
     let sent = clients::lines(MESSAGES);
     kcat.produce(&brokers.bootstrap(), topic, &sent).await;
-    // SIGTERM, as `docker stop` sends it: a clean end, and the volume stays.
+    // SIGTERM, as from `docker stop`: a graceful shutdown that keeps the volume.
     let brokers = brokers.stopped_and_started().await;
     let read = kcat.consume(&brokers.bootstrap(), topic, MESSAGES).await;
     assert_eq!(clients::sorted(&read), clients::sorted(&sent));

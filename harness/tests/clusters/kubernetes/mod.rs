@@ -1,5 +1,5 @@
-//! `targets/kubernetes` as it is shipped, against a stand-in for kubectl (`kubectl.py`) that does
-//! everything to real brokers. Each test runs itself again in namespaces that end with it.
+//! Tests the shipped `targets/kubernetes` against a fake kubectl (`kubectl.py`) that controls real
+//! brokers. Each test re-executes itself in namespaces that end with it.
 
 use std::fs;
 use std::net::TcpStream;
@@ -13,7 +13,7 @@ use toml::{Table, Value};
 use crate::support::{self, HARNESS, LIGHT, assert_exit, healed_faults, schedule, until};
 
 const TARGET: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../targets/kubernetes");
-/// For the test inside: the Python to use, without any wrapper's time to start.
+/// The real Python binary for the inner test, which avoids a wrapper's startup time.
 const PYTHON: &str = "TEST_PYTHON";
 const NEEDS: &str = "for tool in ip ss iptables-restore nsenter unshare; do command -v $tool \
     >/dev/null || exit; done; python3 -c 'import sys; assert sys.version_info >= (3, 10); \
@@ -25,10 +25,10 @@ struct Pods {
     operator: Child,
 }
 
-/// Runs `test` inside namespaces, on pods that answer. `manners`: see `kubectl.py`.
-fn with_pods(manners: &[&str], test: fn(&mut Pods)) {
+/// Runs `test` inside namespaces, once the pods respond. For `options`, see `kubectl.py`.
+fn with_pods(options: &[&str], test: fn(&mut Pods)) {
     if namespaces::inside() {
-        return test(&mut Pods::up(manners));
+        return test(&mut Pods::up(options));
     }
     if let Err(why) = namespaces::allowed() {
         return crate::skipped::unless_required("namespaces", &why);
@@ -58,14 +58,14 @@ fn address(id: i64) -> String {
 }
 
 impl Pods {
-    fn up(manners: &[&str]) -> Self {
+    fn up(options: &[&str]) -> Self {
         let dir = std::env::current_dir().expect("the test's folder");
         let python = std::env::var(PYTHON).expect("it is set outside");
         fs::create_dir(dir.join("policies")).expect("made");
         fs::copy(format!("{TARGET}/pods.sh"), dir.join("pods.sh")).expect("copied");
         fs::write(dir.join("kubectl.py"), include_str!("kubectl.py")).expect("written");
-        for manner in manners {
-            fs::write(dir.join(manner), "").expect("written");
+        for option in options {
+            fs::write(dir.join(option), "").expect("written");
         }
         let shipped = fs::read_to_string(format!("{TARGET}/driver.toml")).expect("it is there");
         let mut driver: Table = shipped.parse().expect("TOML");
@@ -123,7 +123,7 @@ impl Pods {
 #[test]
 fn pods_are_cut_off_paused_killed_and_restarted() {
     with_pods(&[], |pods| {
-        // Valid only if the leader that is cut off loses its office.
+        // Valid only if the isolated leader loses its leadership.
         let faults = [
             ("partition", "leader", 2_000),
             ("pause", "follower", 300),
@@ -140,8 +140,8 @@ fn pods_are_cut_off_paused_killed_and_restarted() {
             faults.map(|(kind, ..)| kind)
         );
         assert_eq!(pods.policies(), 0);
-        // By SIGKILL, by SIGTERM, and all three by SIGKILL between the complete passes. SIGTERM may
-        // reach a broker that has only just been restarted and has no handler yet: 143, not 0.
+        // By SIGKILL, by SIGTERM, and all three by SIGKILL between the full reads. SIGTERM may
+        // reach a broker that has just restarted and has no handler yet: 143, not 0.
         let exits = fs::read_to_string(pods.dir.join("exits")).expect("pods were replaced");
         let codes: Vec<_> = exits.lines().collect();
         assert!(
@@ -167,7 +167,7 @@ fn the_policies_of_a_killed_harness_are_removed_by_the_next_one() {
 }
 
 #[test]
-fn a_fault_that_would_not_bite_is_refused_with_the_mend() {
+fn a_fault_that_would_have_no_effect_is_refused_with_the_fix() {
     with_pods(&["lenient", "no-init"], |pods| {
         for signal in ["kill", "pause"] {
             assert_exit(&pods.command(signal), 1, "the broker is PID 1");

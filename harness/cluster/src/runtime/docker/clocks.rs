@@ -1,11 +1,9 @@
-//! Clocks of containers that can be made wrong: the broker's process is told the time of day by
-//! libfaketime, which looks once a second into a file of ours how far ahead it is to be.
+//! Clock skew for containers. The broker loads libfaketime, which reads its offset from a file once
+//! a second.
 //!
-//! The library fakes more than is wanted, and is told not to: monotonic clocks and dates of files
-//! stay as they are. Its own way to have a clock drift would change how long a process waits, so
-//! here a clock drifts because its file is written anew each second.
-//!
-//! The kernel's clock is never touched: it is this machine's.
+//! Monotonic clocks and file times are not faked. The library's own drift would also change how
+//! long a process sleeps, so drift is done by rewriting the file every second. The kernel's clock
+//! belongs to the host, and is never changed.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -26,38 +24,37 @@ use super::{engine, heal};
 use crate::runtime::{kafka, lock};
 use harness_kafka::kafka::{Conn, RequestError, create_clocks, time_of_day};
 
-/// In the folder of a run's data.
+/// Under the run's data directory.
 const DIR: &str = "clocks";
-/// Where a container sees its own.
-const PLACE: &str = "/clock";
+/// The mount point in the container.
+const MOUNT_POINT: &str = "/clock";
 const FILE: &str = "ahead";
-/// As often as the library looks.
+/// The interval at which the library reads the file.
 const STEP: Duration = Duration::from_secs(1);
-/// For an answer of a broker that is asked for the time.
-const ANSWER: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The files of a cluster's clocks.
+/// The offset files of a cluster's clocks.
 pub struct Clocks {
     dir: PathBuf,
     last: Arc<LastSet>,
 }
 
-/// When each clock was last set. Held by whoever writes: one that drifted does so no more when it
-/// has been set again.
+/// When each clock was last set. Writers hold the lock, so a drift task cannot overwrite a newer
+/// setting.
 type LastSet = Mutex<BTreeMap<NodeId, Instant>>;
 
-/// Where Debian's package has the library.
+/// The path in Debian's package.
 fn library() -> String {
     let machine = std::env::consts::ARCH;
     format!("/usr/lib/{machine}-linux-gnu/faketime/libfaketimeMT.so.1")
 }
 
-/// What a process has to be started with.
+/// The environment that makes a process use the fake clock.
 pub fn environment() -> Vec<String> {
     vec![
         format!("LD_PRELOAD={}", library()),
-        format!("FAKETIME_TIMESTAMP_FILE={PLACE}/{FILE}"),
-        // Seconds for which what the file said holds, beside the one in which it was read.
+        format!("FAKETIME_TIMESTAMP_FILE={MOUNT_POINT}/{FILE}"),
+        // Cache the offset only for the second in which it was read.
         "FAKETIME_CACHE_DURATION=0".to_owned(),
         "DONT_FAKE_MONOTONIC=1".to_owned(),
         // Without this, version 0.9.10 (Debian 12) ends every timed wait for a monotonic clock at
@@ -68,10 +65,10 @@ pub fn environment() -> Vec<String> {
 }
 
 impl Clocks {
-    /// Clocks that are right, in the folder of a run's data.
+    /// Creates clocks without skew under the run's data directory.
     pub fn new(data: &Path, nodes: impl Iterator<Item = NodeId>) -> io::Result<Self> {
         let clocks = Self {
-            // As the engine wants it.
+            // The engine needs an absolute path.
             dir: std::path::absolute(data)?.join(DIR),
             last: Arc::default(),
         };
@@ -86,10 +83,10 @@ impl Clocks {
         self.dir.join(node.to_string())
     }
 
-    /// What a node's container has to have mounted.
+    /// The mount that a node's container needs.
     pub fn mount(&self, node: NodeId) -> Mount {
         Mount {
-            target: Some(PLACE.to_owned()),
+            target: Some(MOUNT_POINT.to_owned()),
             source: Some(self.of(node).display().to_string()),
             typ: Some(MountType::BIND),
             read_only: Some(true),
@@ -97,7 +94,7 @@ impl Clocks {
         }
     }
 
-    /// Makes a clock wrong, or right again.
+    /// Sets or clears a clock's skew.
     pub fn set(&self, node: NodeId, skew: Skew) -> io::Result<()> {
         let (dir, now) = (self.of(node), Instant::now());
         let mut last = lock(&self.last);
@@ -110,7 +107,7 @@ impl Clocks {
     }
 }
 
-/// Until the clock is set again, or gone.
+/// Runs until the clock is set again or dropped.
 async fn drift(dir: PathBuf, skew: Skew, set: (NodeId, Instant), last: Weak<LastSet>) {
     loop {
         sleep(STEP).await;
@@ -119,12 +116,12 @@ async fn drift(dir: PathBuf, skew: Skew, set: (NodeId, Instant), last: Weak<Last
         if last.get(&set.0) != Some(&set.1) {
             return;
         }
-        // A step that fails is made up for by the next; one that never comes is measured.
+        // The next write corrects a failed one, and a lasting failure shows in the measurement.
         let _ = write(&dir, skew.ahead_ms(set.1.elapsed()));
     }
 }
 
-/// Whole or not at all: where there is no file, the library takes the clock to be right.
+/// Replaces the file atomically, because the library treats a missing file as no skew.
 fn write(dir: &Path, ahead_ms: i64) -> io::Result<()> {
     let (sign, ahead) = (
         if ahead_ms < 0 { '-' } else { '+' },
@@ -138,7 +135,7 @@ fn write(dir: &Path, ahead_ms: i64) -> io::Result<()> {
     fs::rename(fresh, dir.join(FILE))
 }
 
-/// Asks the Kafka broker of a node, at `address`, for the time; `brokers` are all ids.
+/// Reads the clock of the Kafka broker at `address`. `brokers` lists all broker ids.
 pub async fn read(
     address: SocketAddr,
     brokers: Vec<i32>,
@@ -147,38 +144,38 @@ pub async fn read(
     read_secured(address, None, brokers, node).await
 }
 
-/// The same with TLS and SASL, where there is a connector.
+/// [`read`] with optional TLS and SASL.
 pub(super) async fn read_secured(
     address: SocketAddr,
     connector: Option<&Connector>,
     brokers: Vec<i32>,
     node: NodeId,
 ) -> Result<ClockReading, ClusterError> {
-    let reading = ask(&address.to_string(), connector, &brokers, node.0 as i32).await;
+    let reading = query(&address.to_string(), connector, &brokers, node.0 as i32).await;
     reading.map_err(|error| refused(node, error.to_string()))
 }
 
-async fn ask(
+async fn query(
     address: &str,
     connector: Option<&Connector>,
     brokers: &[i32],
     broker: i32,
 ) -> Result<ClockReading, RequestError> {
-    let mut conn = Conn::secured(address, connector, ANSWER).await?;
-    if time_of_day(&mut conn, brokers, broker, ANSWER)
+    let mut conn = Conn::secured(address, connector, REQUEST_TIMEOUT).await?;
+    if time_of_day(&mut conn, brokers, broker, REQUEST_TIMEOUT)
         .await
         .is_err()
     {
-        // Whoever asks first has no topic to ask by.
-        create_clocks(&mut conn, brokers, ANSWER).await?;
+        // The topic that the query needs does not exist the first time.
+        create_clocks(&mut conn, brokers, REQUEST_TIMEOUT).await?;
     }
     let (began, before) = (Instant::now(), unix_ms());
-    let told = time_of_day(&mut conn, brokers, broker, ANSWER).await?;
+    let reported = time_of_day(&mut conn, brokers, broker, REQUEST_TIMEOUT).await?;
     let half = began.elapsed() / 2;
     let half_ms = i64::try_from(half.as_millis()).unwrap_or(i64::MAX);
     Ok(ClockReading {
-        ahead_ms: told - before - half_ms,
-        // What is cut off of a millisecond, here and there.
+        ahead_ms: reported - before - half_ms,
+        // Both timestamps are truncated to milliseconds.
         within_ms: half_ms.unsigned_abs() + 1,
     })
 }
@@ -190,12 +187,12 @@ fn unix_ms() -> i64 {
     })
 }
 
-/// What could not be done to the clock of a node.
+/// The error for a failed clock fault.
 pub fn refused(node: NodeId, why: String) -> ClusterError {
     crate::runtime::refused("a fault of its clock", node, why)
 }
 
-/// Whether a container (of that image) can be told the time; if not, why.
+/// Checks that a container of `image` has libfaketime.
 pub async fn possible(docker: &Docker, container: &str, image: &str) -> Result<(), String> {
     let path = library();
     let options = ContainerArchiveInfoOptionsBuilder::new()
@@ -215,14 +212,14 @@ pub async fn possible(docker: &Docker, container: &str, image: &str) -> Result<(
     }
 }
 
-/// Whether Apache Kafka's clock can be made wrong on this machine; if not, why.
+/// Checks that Apache Kafka's image on this machine supports clock faults.
 pub async fn examine() -> Result<String, String> {
     let docker = engine::connect().await?;
     let image = kafka::IMAGE;
     let body = ContainerCreateBody {
         image: Some(image.to_owned()),
         cmd: Some(vec!["never started".to_owned()]),
-        // Of a run that is over: whoever heals removes what a killed process left.
+        // Labelled as a dead run, so that healing removes it if this process is killed.
         labels: Some(engine::labels("doctor", Path::new("none"))),
         ..ContainerCreateBody::default()
     };
@@ -246,18 +243,18 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let node = NodeId(2);
         let clocks = Clocks::new(dir.path(), [node].into_iter()).unwrap();
-        let said = || fs::read_to_string(clocks.of(node).join(FILE)).unwrap();
-        assert_eq!(said(), "+0.000\n");
+        let printed = || fs::read_to_string(clocks.of(node).join(FILE)).unwrap();
+        assert_eq!(printed(), "+0.000\n");
         let skew = |jump_ms, drift_ppm| Skew { jump_ms, drift_ppm };
         clocks.set(node, skew(-3_600_050, 0)).unwrap();
-        assert_eq!(said(), "-3600.050\n");
+        assert_eq!(printed(), "-3600.050\n");
         clocks.set(node, skew(2_000, -100_000)).unwrap();
         let deadline = Instant::now() + Duration::from_secs(10);
-        while said() == "+2.000\n" && Instant::now() < deadline {
+        while printed() == "+2.000\n" && Instant::now() < deadline {
             sleep(Duration::from_millis(10)).await; // a poll's pause
         }
-        assert!(said().starts_with("+1."), "{}", said());
+        assert!(printed().starts_with("+1."), "{}", printed());
         clocks.set(node, Skew::NONE).unwrap();
-        assert_eq!(said(), "+0.000\n");
+        assert_eq!(printed(), "+0.000\n");
     }
 }

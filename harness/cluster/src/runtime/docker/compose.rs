@@ -1,11 +1,10 @@
-//! Somebody else's cluster in the containers of a compose project (`--compose FILE`): killed,
-//! stopped, paused and started by the engine.
+//! Drives an external cluster that runs as a Compose project (`--compose FILE`), through the
+//! engine.
 //!
-//! The project is not read but found: compose leaves the path of its file on every container. And
-//! nobody is told which container is which broker: whoever answers Kafka's protocol at a published
-//! port is asked who is where, and a broker is the container that publishes the port (or has the
-//! address) at which it is advertised, unless that one is a proxy ([`traffic`]). A cluster that is
-//! still forming is waited for: whoever is asked meanwhile names only those that have come.
+//! The file is not parsed: Compose labels each container with its path. Brokers are discovered by
+//! sending Metadata requests to the published ports. A broker's container is the one that publishes
+//! its advertised port (or has its address), unless that is a proxy ([`traffic`]). Discovery waits
+//! for the cluster to form, because until then responses list only the registered brokers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -21,29 +20,26 @@ use nemesis::{FaultKind, NodeId};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-use super::engine::{self, Engine, settled};
+use super::engine::{self, Engine, ignore_already_in_state};
 use super::signals;
 use super::traffic::{self, Destination};
 use crate::runtime::driver::Driver;
 use crate::runtime::driver::file::{NodeEntry, Verb};
 use harness_kafka::kafka::{BrokerView, Conn, describe_cluster};
 
-/// The label by which compose says of which file a container is made.
+/// The label that lists a container's Compose files.
 const FILES: &str = "com.docker.compose.project.config_files";
-/// The folder of the project.
+/// The label with the project's directory.
 const FOLDER: &str = "com.docker.compose.project.working_dir";
-/// A broker answers within this.
-const WITHIN: Duration = Duration::from_secs(2);
-/// A cluster has formed within this; then what answers is all there is.
-const FORMED_WITHIN: Duration = Duration::from_secs(30);
-/// Until those are asked again who did not agree.
-const AGAIN: Duration = Duration::from_millis(200);
-/// A container ends within this when it is asked to.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long to wait for the cluster to form, before accepting the brokers that respond.
+const FORMATION_TIMEOUT: Duration = Duration::from_secs(30);
+const RETRY_BACKOFF: Duration = Duration::from_millis(200);
+/// The time allowed for a graceful shutdown.
 const GRACE_SECONDS: i32 = 10;
-/// Where published ports are; a certificate may have either name.
+/// The hosts of published ports; a certificate may have either name.
 const HOSTS: [&str; 2] = ["127.0.0.1", "localhost"];
 
-/// A broker and its container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Member {
     id: u32,
@@ -51,17 +47,16 @@ struct Member {
     container: String,
 }
 
-/// A compose project at work.
+/// A running Compose project.
 #[derive(Debug)]
 pub struct ComposeDriver {
     file: PathBuf,
     members: Vec<Member>,
     notes: Vec<String>,
-    /// Each broker was shown to run in its container, or there is no other that it could run in.
+    /// Each broker was shown to run in its container, or no other container exists.
     reaches_brokers: bool,
 }
 
-/// A container as it matters here.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Container {
     name: String,
@@ -71,15 +66,12 @@ struct Container {
 }
 
 impl ComposeDriver {
-    /// Finds the containers of a compose file, and the brokers in them.
-    ///
-    /// # Errors
-    /// What is missing, and what would help.
+    /// Finds the containers of a Compose file and their brokers. The error includes a remedy.
     pub async fn find(file: &Path) -> Result<Self, String> {
         Self::find_secured(file, None).await
     }
 
-    /// The same with TLS and SASL, where there is a connector.
+    /// [`Self::find`] with optional TLS and SASL.
     pub async fn find_secured(file: &Path, connector: Option<&Connector>) -> Result<Self, String> {
         let file = file
             .canonicalize()
@@ -92,7 +84,7 @@ impl ComposeDriver {
         let options = ListContainersOptionsBuilder::default()
             .filters(&std::collections::HashMap::from([("label", vec![FILES])]))
             .build();
-        let all = engine::steadily(|| docker.list_containers(Some(options.clone()))).await;
+        let all = engine::retry_unparsable(|| docker.list_containers(Some(options.clone()))).await;
         let all = all.map_err(|error| engine::message(&error))?;
         let mine = all.into_iter().filter(|one| is_of(one, &file));
         let containers: Vec<Container> = mine.map(container).collect();
@@ -121,10 +113,7 @@ impl ComposeDriver {
         })
     }
 
-    /// As it was stored by [`Driver::stored`].
-    ///
-    /// # Errors
-    /// What is missing.
+    /// The inverse of [`Driver::stored`].
     pub fn restored(stored: &Json) -> Result<Self, String> {
         let file = stored["file"].as_str().ok_or("`file` is missing")?;
         let members = serde_json::from_value(stored["members"].clone());
@@ -143,8 +132,8 @@ impl ComposeDriver {
     }
 }
 
-/// Whether compose made it of that file. podman-compose names files as they were typed, wherever
-/// that was, and the folder of the first one beside them.
+/// Whether Compose created the container from `file`. podman-compose records paths as typed,
+/// relative to an unknown directory, and also the first file's directory.
 fn is_of(container: &ContainerSummary, file: &Path) -> bool {
     let label = |name| container.labels.as_ref()?.get(name).map(String::as_str);
     let folder = Path::new(label(FOLDER).unwrap_or_default());
@@ -175,41 +164,40 @@ fn container(found: ContainerSummary) -> Container {
     }
 }
 
-/// The brokers, as soon as all that answer name the same ones, and every container that looks like
-/// a broker answers.
+/// Waits until all responses list the same brokers, and every likely broker container responds.
 async fn brokers(
     containers: &[Container],
     connector: Option<&Connector>,
 ) -> Result<Vec<BrokerView>, String> {
-    let deadline = Instant::now() + FORMED_WITHIN;
+    let deadline = Instant::now() + FORMATION_TIMEOUT;
     loop {
-        let mut heard = Vec::new();
+        let mut responses = Vec::new();
         for container in containers {
-            heard.push(named_by(container, connector).await);
+            responses.push(named_by(container, connector).await);
         }
         let late = Instant::now() >= deadline;
         let refusals = connector.map(Connector::take_refusals).unwrap_or_default();
-        // A port that does not answer yet may be the one that lets us in.
+        // A port that is not responding yet may still accept our credentials.
         let ports: usize = containers.iter().map(|one| one.ports.len()).sum();
         let refused = !refusals.is_empty() && (late || refusals.len() == ports * HOSTS.len());
-        match formed(containers, &heard) {
-            Err(Unformed::Nobody) if refused => return Err(refusals.join("; ")),
+        match formed(containers, &responses) {
+            Err(Unformed::NoResponse) if refused => return Err(refusals.join("; ")),
             Ok(brokers) => return Ok(brokers),
             Err(Unformed::Late(brokers)) if late => return Ok(brokers),
-            Err(Unformed::Nobody) if late => {
+            Err(Unformed::NoResponse) if late => {
                 return Err(
                     "no broker answers at any port that the containers publish; publish the port \
                      of each broker, and advertise it at 127.0.0.1; TLS and SASL need --client-config-file"
                         .to_owned(),
                 );
             }
-            Err(Unformed::Apart(why)) if late => return Err(why),
-            Err(_) => tokio::time::sleep(AGAIN).await,
+            Err(Unformed::Disagreement(why)) if late => return Err(why),
+            Err(_) => tokio::time::sleep(RETRY_BACKOFF).await,
         }
     }
 }
 
-/// The brokers that a container names, if it is one.
+/// The brokers in a container's Metadata response, if it responds.
 async fn named_by(container: &Container, connector: Option<&Connector>) -> Option<Vec<BrokerView>> {
     let hosts = HOSTS.iter().take(connector.map_or(1, |_| HOSTS.len()));
     for address in hosts.flat_map(|host| {
@@ -218,10 +206,10 @@ async fn named_by(container: &Container, connector: Option<&Connector>) -> Optio
             .iter()
             .map(move |port| format!("{host}:{port}"))
     }) {
-        let Ok(mut conn) = Conn::secured(&address, connector, WITHIN).await else {
+        let Ok(mut conn) = Conn::secured(&address, connector, REQUEST_TIMEOUT).await else {
             continue;
         };
-        match describe_cluster(&mut conn, None, WITHIN).await {
+        match describe_cluster(&mut conn, None, REQUEST_TIMEOUT).await {
             Ok(view) if !view.brokers.is_empty() => return Some(view.brokers),
             _ => {}
         }
@@ -229,29 +217,28 @@ async fn named_by(container: &Container, connector: Option<&Connector>) -> Optio
     None
 }
 
-/// Why a cluster is not taken for formed.
+/// Why a cluster does not count as formed.
 #[derive(Debug, PartialEq, Eq)]
 enum Unformed {
-    /// Nobody answers.
-    Nobody,
-    /// Two name different brokers.
-    Apart(String),
-    /// Those that answer agree on these, but more answer than are named, or a container of a
-    /// broker's image that publishes a port does not answer: it is late, or no broker.
+    NoResponse,
+    /// Two responses list different brokers.
+    Disagreement(String),
+    /// The responses agree on these brokers, but more containers respond than are listed, or one
+    /// with a broker's image and a published port is silent: it is starting, or is not a broker.
     Late(Vec<BrokerView>),
 }
 
-/// The brokers that all name, by what each container answered.
+/// The brokers that all containers' responses agree on.
 fn formed(
     containers: &[Container],
-    heard: &[Option<Vec<BrokerView>>],
+    responses: &[Option<Vec<BrokerView>>],
 ) -> Result<Vec<BrokerView>, Unformed> {
     let ids = |brokers: &[BrokerView]| -> BTreeSet<i32> { brokers.iter().map(|b| b.id).collect() };
-    let both = || containers.iter().zip(heard);
-    let mut answers = both().filter_map(|(of, named)| Some((of, named.as_ref()?)));
-    let (first, brokers) = answers.next().ok_or(Unformed::Nobody)?;
-    if let Some((other, named)) = answers.find(|(_, named)| ids(named) != ids(brokers)) {
-        return Err(Unformed::Apart(format!(
+    let both = || containers.iter().zip(responses);
+    let mut responding = both().filter_map(|(of, named)| Some((of, named.as_ref()?)));
+    let (first, brokers) = responding.next().ok_or(Unformed::NoResponse)?;
+    if let Some((other, named)) = responding.find(|(_, named)| ids(named) != ids(brokers)) {
+        return Err(Unformed::Disagreement(format!(
             "container {} names brokers {:?}, and container {} names {:?}: they are not one \
              cluster, or it has not formed",
             first.name,
@@ -263,14 +250,14 @@ fn formed(
     let is_broker = |image: &str| both().any(|(of, named)| named.is_some() && of.image == image);
     let silent =
         both().any(|(of, named)| named.is_none() && !of.ports.is_empty() && is_broker(&of.image));
-    let unnamed = heard.iter().flatten().count() > brokers.len();
+    let unnamed = responses.iter().flatten().count() > brokers.len();
     match silent || unnamed {
         true => Err(Unformed::Late(brokers.clone())),
         false => Ok(brokers.clone()),
     }
 }
 
-/// Which container each broker is.
+/// Matches each broker to its container.
 fn members(brokers: &[BrokerView], containers: &[Container]) -> Result<Vec<Member>, String> {
     let mut members: BTreeMap<u32, Member> = BTreeMap::new();
     for broker in brokers {
@@ -370,7 +357,7 @@ async fn act(docker: &Docker, name: &str, verb: Verb) -> Result<(), bollard::err
         Verb::Pause => signals::pause(docker, name).await.map(drop),
         Verb::Resume => signals::resume(docker, name).await,
     };
-    settled(done)
+    ignore_already_in_state(done)
 }
 
 #[async_trait]
@@ -491,11 +478,11 @@ mod tests {
         ];
         let brokers = [view(7, "172.20.0.2:9092"), view(0, "localhost:29092")];
         let members = members(&brokers, &containers).expect("both are found");
-        let told: Vec<(u32, &str)> = members
+        let reported: Vec<(u32, &str)> = members
             .iter()
             .map(|m| (m.id, m.container.as_str()))
             .collect();
-        assert_eq!(told, [(0, "b"), (7, "a")]);
+        assert_eq!(reported, [(0, "b"), (7, "a")]);
     }
 
     #[test]
@@ -507,12 +494,12 @@ mod tests {
         ];
         containers[2].image = "console".to_owned();
         let of = |ids: &[i32]| Some(ids.iter().map(|id| view(*id, "127.0.0.1:1")).collect());
-        let formed = |heard: [Option<Vec<BrokerView>>; 3]| formed(&containers, &heard);
-        assert_eq!(formed([None, None, None]), Err(Unformed::Nobody));
+        let formed = |responses: [Option<Vec<BrokerView>>; 3]| formed(&containers, &responses);
+        assert_eq!(formed([None, None, None]), Err(Unformed::NoResponse));
         let late = formed([None, of(&[2]), None]);
         assert_eq!(late, Err(Unformed::Late(of(&[2]).expect("some"))));
         let apart = formed([of(&[1]), of(&[1, 2]), None]).expect_err("apart");
-        let Unformed::Apart(why) = apart else {
+        let Unformed::Disagreement(why) = apart else {
             panic!("{apart:?}");
         };
         assert!(why.contains("a names brokers {1}"), "{why}");
@@ -523,7 +510,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_that_clients_cannot_reach_is_told() {
+    fn a_broker_that_clients_cannot_reach_is_reported() {
         let containers = [publishes("a", &[19092], "172.20.0.2")];
         let why = members(&[view(0, "redpanda-0:9092")], &containers).expect_err("unreachable");
         assert!(

@@ -1,5 +1,5 @@
-//! Where the engine is: where Docker's command line would look, and then where rootless Docker and
-//! Podman have their sockets.
+//! Finds the engine's socket: first as the Docker CLI does, then in the usual locations of rootless
+//! Docker and Podman.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -11,16 +11,15 @@ use serde_json::Value as Json;
 const UNIX: &str = "unix://";
 const DOCKER: &str = "/var/run/docker.sock";
 const PODMAN: &str = "/run/podman/podman.sock";
-/// The context that stands for no context.
 const DEFAULT: &str = "default";
 
-/// The address of the engine; or why there is none, and what would help.
+/// Returns the engine's address. The error includes a remedy.
 pub fn find() -> Result<String, String> {
     let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
     first_open(&candidates(&variable)?)
 }
 
-/// An engine that the environment names is the only one; else these are tried in turn.
+/// The addresses to try in order; only one if the environment names an engine.
 fn candidates(variable: &dyn Fn(&str) -> Option<String>) -> Result<Vec<String>, String> {
     if let Some(host) = variable("DOCKER_HOST") {
         return Ok(vec![host]);
@@ -47,7 +46,7 @@ fn candidates(variable: &dyn Fn(&str) -> Option<String>) -> Result<Vec<String>, 
         own("podman/podman.sock"),
         Some(format!("{UNIX}{PODMAN}")),
     ];
-    // Nobody asked the harness to use another machine.
+    // A remote engine is used only on explicit request.
     let local = |host: &String| host.starts_with(UNIX);
     Ok(all.into_iter().flatten().filter(local).collect())
 }
@@ -68,7 +67,7 @@ fn first_open(hosts: &[String]) -> Result<String, String> {
     let mut forbidden = None;
     for host in hosts {
         let Some(path) = host.strip_prefix(UNIX) else {
-            // Whether it can be spoken to, the client says.
+            // The client reports whether it supports this scheme.
             return Ok(host.clone());
         };
         match UnixStream::connect(path) {
@@ -138,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_socket_that_nobody_listens_on_is_passed_over() {
+    fn a_socket_without_a_listener_is_skipped() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("stale"), "").unwrap();
         let _open = UnixListener::bind(dir.path().join("open")).unwrap();

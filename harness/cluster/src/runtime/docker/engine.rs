@@ -1,5 +1,5 @@
-//! The engine: whether it answers, what its errors mean, and the labels by which everything of
-//! ours is found again.
+//! The container engine: connecting, interpreting its errors, and the labels that identify a run's
+//! resources.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -14,29 +14,27 @@ use tokio::time::{Instant, sleep, timeout};
 use super::endpoint;
 use crate::runtime::{RuntimeError, refused};
 
-/// On everything that a run makes: the run's id.
+/// The label with the run's id, on everything that a run creates.
 pub const RUN: &str = "harness.run";
-/// The path of the run's journal, whose lock says whether the run is alive.
+/// The label with the path of the run's journal, which is locked while the run is alive.
 pub const JOURNAL: &str = "harness.journal";
-/// On which machine that path means something.
+/// The label with the host on which that path is valid.
 pub const HOST: &str = "harness.host";
 
-/// An engine that is there answers within this.
-const PATIENCE: Duration = Duration::from_secs(10);
-const AGAIN: Duration = Duration::from_millis(20);
+const TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
-/// An engine that answers.
 pub struct Engine {
     pub docker: Docker,
     pub is_podman: bool,
-    /// Which, and where, in words.
+    /// Its name, version and address, for the user.
     pub description: String,
 }
 
 impl Engine {
-    /// Finds it. The error says what is wrong and what would help.
+    /// Connects to the engine. The error includes a remedy.
     ///
-    /// No version of the API is agreed on: bollard sends none, so each engine answers in its own.
+    /// No API version is negotiated: bollard sends none, so each engine uses its own.
     pub async fn find() -> Result<Self, String> {
         let host = endpoint::find()?;
         let help = |error: Error| {
@@ -47,8 +45,8 @@ impl Engine {
             format!("no engine answers at {host}: {error}; {advice}")
         };
         let docker = Docker::connect_with_host(&host).map_err(help)?;
-        let Ok(version) = timeout(PATIENCE, docker.version()).await else {
-            let seconds = PATIENCE.as_secs();
+        let Ok(version) = timeout(TIMEOUT, docker.version()).await else {
+            let seconds = TIMEOUT.as_secs();
             return Err(format!(
                 "the engine at {host} does not answer within {seconds} s"
             ));
@@ -66,48 +64,48 @@ impl Engine {
     }
 }
 
-/// The client of [`Engine::find`].
 pub async fn connect() -> Result<Docker, String> {
     Ok(Engine::find().await?.docker)
 }
 
-/// Whether the engine says that there is no such thing.
 pub fn is_missing(error: &Error) -> bool {
     has_status(error, &[404])
 }
 
-/// Whether the engine says that a container is in the wanted state already: what is to be started
-/// runs, what is to be killed does not.
-pub fn is_so_already(error: &Error) -> bool {
-    // Podman says it with 500.
+/// Whether the error means that the container is already in the requested state.
+pub fn is_already_in_state(error: &Error) -> bool {
+    // Podman reports this as 500.
     has_status(error, &[304, 409]) || message(error).starts_with("can only kill running")
 }
 
-/// Takes as done what the engine says is so already.
-pub fn settled(done: Result<(), bollard::errors::Error>) -> Result<(), bollard::errors::Error> {
+/// Treats "already in that state" as success.
+pub fn ignore_already_in_state(
+    done: Result<(), bollard::errors::Error>,
+) -> Result<(), bollard::errors::Error> {
     match done {
-        Err(error) if is_so_already(&error) => Ok(()),
+        Err(error) if is_already_in_state(&error) => Ok(()),
         other => other,
     }
 }
 
-/// Asks about containers until the answer can be read: those of Podman pass through states that
-/// Docker's API does not have (`stopped`, `initialized`).
-pub async fn steadily<T, F: Future<Output = Result<T, Error>>>(
-    ask: impl Fn() -> F,
+/// Retries a query until its response parses: Podman's containers pass through states that Docker's
+/// API lacks (`stopped`, `initialized`).
+pub async fn retry_unparsable<T, F: Future<Output = Result<T, Error>>>(
+    query: impl Fn() -> F,
 ) -> Result<T, Error> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
-        match ask().await {
-            Err(Error::JsonDataError { .. }) if Instant::now() < deadline => sleep(AGAIN).await,
-            answer => return answer,
+        match query().await {
+            Err(Error::JsonDataError { .. }) if Instant::now() < deadline => {
+                sleep(RETRY_BACKOFF).await
+            }
+            result => return result,
         }
     }
 }
 
-/// The state of a container.
 pub async fn state(docker: &Docker, container: &str) -> Result<ContainerState, Error> {
-    let inspected = steadily(|| docker.inspect_container(container, None)).await?;
+    let inspected = retry_unparsable(|| docker.inspect_container(container, None)).await?;
     Ok(inspected.state.unwrap_or_default())
 }
 
@@ -131,13 +129,13 @@ pub fn failed(what: String) -> impl FnOnce(Error) -> RuntimeError {
     move |error| RuntimeError::failed(what, message(&error))
 }
 
-/// The error of something that failed on one node.
+/// For `map_err`: an operation failed on one node.
 pub fn on(node: NodeId, what: &str) -> impl Fn(Error) -> ClusterError + use<> {
     let what = what.to_owned();
     move |error| refused(&what, node, message(&error))
 }
 
-/// What the engine said, without our client's words around it.
+/// The engine's message, without bollard's wrapping.
 pub fn message(error: &Error) -> String {
     match error {
         Error::DockerResponseServerError { message, .. } => message.clone(),
@@ -149,8 +147,8 @@ Error::JsonDataError { message, .. } if message.contains("`initialized`") => {
     }
 }
 
-/// This machine, as far as journals are concerned: its kernel's boot, and its host name, which a
-/// container that was given the engine's socket does not share.
+/// Identifies where journal paths are valid: the boot id, and the host name, which differs inside a
+/// container that was given the engine's socket.
 pub fn this_host() -> String {
     let read = |name: &str| {
         let text = std::fs::read_to_string(Path::new("/proc/sys/kernel").join(name));
@@ -159,7 +157,6 @@ pub fn this_host() -> String {
     format!("{}/{}", read("random/boot_id"), read("hostname"))
 }
 
-/// The labels of a run.
 pub fn labels(run: &str, journal: &Path) -> HashMap<String, String> {
     let journal = std::path::absolute(journal).unwrap_or_else(|_| journal.to_owned());
     HashMap::from([
@@ -169,7 +166,7 @@ pub fn labels(run: &str, journal: &Path) -> HashMap<String, String> {
     ])
 }
 
-/// A filter for things with one of our labels: of one run, or of any.
+/// A filter for the resources of one run, or of all runs.
 pub fn filter(run: Option<&str>) -> HashMap<String, Vec<String>> {
     let label = match run {
         Some(run) => format!("{RUN}={run}"),

@@ -1,4 +1,4 @@
-//! Removing what runs left: everything with our label whose run is not alive.
+//! Removes the labelled containers, networks and volumes of dead runs.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
@@ -15,23 +15,22 @@ use tokio::time::{Instant, sleep};
 use super::{engine, network, signals};
 use crate::runtime::{Healed, RuntimeError};
 
-/// What somebody else removes is gone within this, or an error.
-const REMOVED_WITHIN: Duration = Duration::from_secs(20);
+/// How long to wait for a concurrent removal.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// What an engine holds of one run.
+/// One run's resources in the engine.
 #[derive(Default)]
-struct Left {
+struct Resources {
     labels: HashMap<String, String>,
     containers: Vec<String>,
     networks: Vec<String>,
     volumes: Vec<String>,
 }
 
-/// Removes what runs left that are dead: those of `dead` (journals that this process has locked),
-/// and those whose journal nobody holds. Without an engine there is nothing to heal.
-///
-/// Clusters that were to be kept stay, unless `kept` asks for them.
+/// Removes the resources of the runs in `dead` (whose journals this process has locked), and of
+/// runs whose journals are unlocked. Does nothing without an engine. Clusters marked by `--keep`
+/// are removed only if `kept` is set.
 pub async fn heal(dead: &[Found], kept: bool, healed: &mut Healed) -> Result<(), RuntimeError> {
     let Ok(docker) = engine::connect().await else {
         return Ok(());
@@ -58,12 +57,12 @@ pub async fn heal(dead: &[Found], kept: bool, healed: &mut Healed) -> Result<(),
     Ok(())
 }
 
-/// The file beside a run's journal that says that its cluster is to be kept.
+/// The file next to a run's journal that marks its cluster as kept.
 pub fn kept_mark(journal: &Path) -> PathBuf {
     journal.with_extension("kept")
 }
 
-/// Why a run is to be left alone, if it is.
+/// The reason to leave a run alone, if there is one.
 fn alive(labels: &HashMap<String, String>, dead: &[Found]) -> Option<String> {
     let of = |label: &str| labels.get(label).map_or("", String::as_str);
     let path = Path::new(of(engine::JOURNAL));
@@ -74,7 +73,7 @@ fn alive(labels: &HashMap<String, String>, dead: &[Found]) -> Option<String> {
     let (here, there) = (engine::this_host(), of(engine::HOST).to_owned());
     let boot = |host: &str| host.split('/').next().unwrap_or_default().to_owned();
     if boot(&here) != boot(&there) {
-        // The machine was started anew: whoever made this is not there any more.
+        // The machine has rebooted, so the owner is dead.
         return None;
     }
     if here != there {
@@ -87,10 +86,13 @@ fn alive(labels: &HashMap<String, String>, dead: &[Found]) -> Option<String> {
 }
 
 /// Everything with our label, by run.
-async fn list(docker: &Docker, run: Option<&str>) -> Result<BTreeMap<String, Left>, RuntimeError> {
+async fn list(
+    docker: &Docker,
+    run: Option<&str>,
+) -> Result<BTreeMap<String, Resources>, RuntimeError> {
     let filters = engine::filter(run);
-    let mut all: BTreeMap<String, Left> = BTreeMap::new();
-    let mut note = |labels: HashMap<String, String>, put: &dyn Fn(&mut Left)| {
+    let mut all: BTreeMap<String, Resources> = BTreeMap::new();
+    let mut note = |labels: HashMap<String, String>, put: &dyn Fn(&mut Resources)| {
         let run = labels.get(engine::RUN).cloned().unwrap_or_default();
         let left = all.entry(run).or_default();
         left.labels = labels;
@@ -101,7 +103,8 @@ async fn list(docker: &Docker, run: Option<&str>) -> Result<BTreeMap<String, Lef
         .all(true)
         .filters(&filters)
         .build();
-    let containers = engine::steadily(|| docker.list_containers(Some(options.clone()))).await;
+    let containers =
+        engine::retry_unparsable(|| docker.list_containers(Some(options.clone()))).await;
     for container in containers.map_err(listing("containers"))? {
         let name = engine::name_of(&container);
         note(container.labels.unwrap_or_default(), &|left| {
@@ -134,7 +137,7 @@ async fn list(docker: &Docker, run: Option<&str>) -> Result<BTreeMap<String, Lef
     Ok(all)
 }
 
-/// Removes everything of one run. One line for each thing removed.
+/// Removes all of a run's resources, and returns a line for each.
 pub async fn remove_run(docker: &Docker, run: &str) -> Result<Vec<String>, RuntimeError> {
     let mut removed = Vec::new();
     for left in list(docker, Some(run)).await?.values() {
@@ -153,10 +156,9 @@ pub async fn remove_containers(docker: &Docker, run: &str) -> Result<(), Runtime
     Ok(())
 }
 
-/// Removes a container with its nameless volumes. Who heals at the same time may have begun to:
-/// then it is waited for.
+/// Removes a container and its anonymous volumes, or waits for a concurrent removal to finish.
 pub async fn remove_container(docker: &Docker, name: &str) -> Result<(), bollard::errors::Error> {
-    let deadline = Instant::now() + REMOVED_WITHIN;
+    let deadline = Instant::now() + REMOVAL_TIMEOUT;
     loop {
         let options = RemoveContainerOptionsBuilder::default()
             .force(true)
@@ -164,7 +166,7 @@ pub async fn remove_container(docker: &Docker, name: &str) -> Result<(), bollard
             .build();
         match docker.remove_container(name, Some(options)).await {
             Err(error) if engine::is_missing(&error) => return Ok(()),
-            Err(error) if engine::is_so_already(&error) && Instant::now() < deadline => {
+            Err(error) if engine::is_already_in_state(&error) && Instant::now() < deadline => {
                 sleep(PAUSE).await;
             }
             done => return done,
@@ -172,15 +174,15 @@ pub async fn remove_container(docker: &Docker, name: &str) -> Result<(), bollard
     }
 }
 
-async fn remove_all(docker: &Docker, left: &Left) -> Result<Vec<String>, RuntimeError> {
+async fn remove_all(docker: &Docker, left: &Resources) -> Result<Vec<String>, RuntimeError> {
     let failed = |what: &str, name: &str| engine::failed(format!("removing the {what} {name}"));
     let mut removed = Vec::new();
-    // Podman keeps a holder for as long as a broker is in its network.
-    let is_holder = |name: &&String| name.ends_with(network::HOLDER);
-    let (holders, brokers): (Vec<_>, Vec<_>) = left.containers.iter().partition(is_holder);
-    for names in [brokers, holders] {
+    // Podman refuses to remove a sidecar while a broker shares its network.
+    let is_sidecar = |name: &&String| name.ends_with(network::SIDECAR_SUFFIX);
+    let (sidecars, brokers): (Vec<_>, Vec<_>) = left.containers.iter().partition(is_sidecar);
+    for names in [brokers, sidecars] {
         let containers = names.into_iter().map(|name| async move {
-            // A frozen process cannot die, and a stopped one does not hear Podman's SIGTERM.
+            // A frozen process cannot exit, and a stopped one does not handle Podman's SIGTERM.
             let _ = docker.unpause_container(name).await;
             let _ = signals::send(docker, name, "KILL").await;
             remove_container(docker, name)

@@ -1,9 +1,7 @@
-//! Images built from nothing but a program: an archive in memory with a Dockerfile, the file, and
-//! the shared libraries that it loads.
+//! Builds images from an in-memory archive of a Dockerfile, a binary and its shared libraries.
 //!
-//! The tag holds a checksum of everything that goes in, so an image that exists is the right one
-//! and is not built again. Where the broker is the harness itself, one image serves it and its
-//! agent.
+//! The tag is a checksum of the contents, so an existing image is never rebuilt. If the broker is
+//! the harness itself, the broker and the agent share one image.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -19,36 +17,32 @@ use super::engine;
 use crate::artifacts::{Artifacts, Executable, libraries};
 use crate::runtime::RuntimeError;
 
-/// On our images, so that old ones are found.
+/// Marks our images, so that old ones can be found.
 const LABEL: &str = "harness.image";
 const REPOSITORY: &str = "harness-node";
-/// Images that are older than this, in seconds, make way for a new one.
+/// Older images are removed when a new one is built.
 const OLD_SECONDS: i64 = 24 * 3600;
 
-/// The Dockerfile of the repository, so that by hand and by harness the same image comes out.
+/// The repository's Dockerfile, so that a manual build gives the same image.
 const DOCKERFILE: &str = include_str!("../../../../../Dockerfile");
-/// The program in an image of ours.
+/// The binary's path in our images.
 pub const PROGRAM: &str = "/broker";
-/// Where its libraries are.
 const LIBRARIES: &str = "libraries";
 const LOADER: &str = "loader";
 
-/// The images of a cluster.
 #[derive(Clone, Debug)]
 pub struct Images {
     pub broker: String,
     pub agent: String,
 }
 
-/// What goes into an image.
 #[derive(Debug, PartialEq, Eq)]
 struct Recipe {
     dockerfile: String,
-    /// By name.
     files: Vec<(String, Bytes)>,
 }
 
-/// An image of somebody else's broker, which must be there already, beside our agent.
+/// Checks that a third-party broker's image exists, and builds the agent's.
 pub async fn beside(
     docker: &Docker,
     artifacts: &Artifacts,
@@ -92,14 +86,14 @@ fn recipe(program: &Executable) -> Result<Recipe, RuntimeError> {
     let mut dockerfile = DOCKERFILE.to_owned();
     let mut files = vec![("broker".to_owned(), content)];
     if let Some(loader) = needed.loader {
-        let place = loader.display();
+        let location = loader.display();
         dockerfile.push_str(&format!(
-            "COPY {LOADER} {place}\nCOPY {LIBRARIES} /{LIBRARIES}\n\
+            "COPY {LOADER} {location}\nCOPY {LIBRARIES} /{LIBRARIES}\n\
              ENV LD_LIBRARY_PATH=/{LIBRARIES}\n"
         ));
         files.push((LOADER.to_owned(), read(&loader)?));
-        for (name, place) in needed.files {
-            files.push((format!("{LIBRARIES}/{name}"), read(&place)?));
+        for (name, location) in needed.files {
+            files.push((format!("{LIBRARIES}/{name}"), read(&location)?));
         }
     }
     let words = serde_json::json!(program.words(PROGRAM));
@@ -108,7 +102,7 @@ fn recipe(program: &Executable) -> Result<Recipe, RuntimeError> {
 }
 
 impl Recipe {
-    /// The same for the same content, and for no other.
+    /// A name derived from the contents.
     fn name(&self) -> String {
         let mut sum = crc32c::crc32c(self.dockerfile.as_bytes());
         let mut length = 0;
@@ -121,7 +115,7 @@ impl Recipe {
     }
 }
 
-/// The name of the image, built if need be.
+/// Returns the image's name, after building it if necessary.
 async fn built(docker: &Docker, recipe: &Recipe) -> Result<String, RuntimeError> {
     let name = recipe.name();
     if docker.inspect_image(&name).await.is_ok() {
@@ -138,24 +132,24 @@ async fn built(docker: &Docker, recipe: &Recipe) -> Result<String, RuntimeError>
         .build();
     let body = bollard::body_full(archive.into());
     let mut output = docker.build_image(options, None, Some(body));
-    let mut said = String::new();
+    let mut printed = String::new();
     let failed = |why: String| RuntimeError::failed(format!("building the image {name}"), why);
     while let Some(step) = output.next().await {
         let step = step.map_err(|error| failed(engine::message(&error)))?;
         if let Some(detail) = step.error_detail {
             let why = detail.message.unwrap_or_default();
-            return Err(failed(format!("{why}; before that:\n{said}")));
+            return Err(failed(format!("{why}; before that:\n{printed}")));
         }
-        said.extend(step.stream);
+        printed.extend(step.stream);
     }
-    // A stream that breaks off is no success.
+    // The stream may have ended early without an error.
     let exists = docker.inspect_image(&name).await;
     exists.map_err(|error| failed(engine::message(&error)))?;
     remove_old(docker, &name).await;
     Ok(name)
 }
 
-/// Owner, times and order are fixed, so that the engine's cache knows the layers again.
+/// Owner, times and order are fixed, so that the engine's layer cache hits.
 fn archive(recipe: &Recipe) -> std::io::Result<Vec<u8>> {
     let mut archive = tar::Builder::new(Vec::new());
     let mut add = |name: &str, kind, mode, content: &[u8]| {
@@ -177,7 +171,7 @@ fn archive(recipe: &Recipe) -> std::io::Result<Vec<u8>> {
     archive.into_inner()
 }
 
-/// Best effort: an image in use, or gone already, stays as it is.
+/// Best effort: images that are in use or already removed are ignored.
 async fn remove_old(docker: &Docker, keep: &str) {
     let filters = HashMap::from([("label", vec![LABEL])]);
     let options = ListImagesOptionsBuilder::default()

@@ -1,5 +1,4 @@
-//! A broker's log, written to the run's folder as it comes, so that a harness that is killed has
-//! left it too.
+//! Streams a broker's log to the run's folder, so that it survives a killed harness.
 
 use std::path::Path;
 
@@ -9,8 +8,8 @@ use futures_util::StreamExt;
 use tokio::fs::OpenOptions;
 use tokio::io::AsyncWriteExt;
 
-/// Attaches to a container that is about to be started, and appends what it says to a file until
-/// it ends. Each start is followed anew: nothing is lost between, nothing comes twice.
+/// Appends a container's output to a file until it exits. Call it before each start, so that no
+/// output is lost or repeated.
 pub async fn follow(docker: &Docker, container: &str, file: &Path) -> Result<(), String> {
     let opened = OpenOptions::new()
         .create(true)
@@ -27,7 +26,7 @@ pub async fn follow(docker: &Docker, container: &str, file: &Path) -> Result<(),
     let mut attached = attached.map_err(|error| super::engine::message(&error))?;
     tokio::spawn(async move {
         while let Some(Ok(piece)) = attached.output.next().await {
-            // A disk that is full costs the log, not the run.
+            // A full disk ends the log, but not the run.
             let written = file.write_all(piece.as_ref()).await;
             if written.is_err() || file.flush().await.is_err() {
                 return;

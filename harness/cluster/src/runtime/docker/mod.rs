@@ -1,28 +1,27 @@
-//! The runtime in containers, through the engine's API.
+//! The Docker runtime, which uses the engine's API.
 //!
-//! A node is two containers. The *holder* runs the agent (every capability dropped but
-//! CAP_NET_ADMIN) and owns the network namespace: address, rules, published ports. The *broker*
-//! (no capability, not root, nothing but its program) joins that namespace and has a volume. So the
-//! broker can be killed and started without losing anything but its process, and a fault is an
-//! `exec` of the agent in the holder.
+//! A node is two containers. The *sidecar* runs the agent with only CAP_NET_ADMIN, and owns the
+//! network namespace: address, firewall rules and published ports. The *broker* (no capabilities,
+//! not root, only its binary) joins that namespace and has a volume. So killing the broker loses
+//! only its process, and a network fault is an `exec` of the agent in the sidecar.
 //!
-//! Clients reach a node at its own address where the engine is on this machine, else through
-//! published ports (`HARNESS_DOCKER_PUBLISH=1` asks for that).
+//! Clients connect to a node's own address if the engine is local, and otherwise to published ports
+//! (`HARNESS_DOCKER_PUBLISH=1` forces that).
 //!
-//! Everything carries labels (run, journal, host), by which it is removed at the end, or by the
-//! next harness if this one is killed.
+//! Every resource is labelled with its run, journal and host, so that it can be removed at the end,
+//! or by the next harness if this one is killed.
 
 pub mod clocks;
 mod compose;
 mod endpoint;
 mod engine;
 mod heal;
-mod holders;
 mod image;
 mod logs;
 mod network;
 mod private;
 mod runtime;
+mod sidecars;
 mod signals;
 mod traffic;
 
@@ -53,7 +52,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep, timeout};
 
 use self::clocks::Clocks;
-use self::engine::{Engine, settled};
+use self::engine::{Engine, ignore_already_in_state};
 use self::image::{Images, PROGRAM};
 use self::network::Access;
 use self::signals::PausedBy;
@@ -72,14 +71,14 @@ pub(super) const RUNTIME: Definition = Definition {
     can_keep: true,
     probe: Some(|faults| {
         Box::pin(async move {
-            let engine = answers().await?;
+            let engine = probe_engine().await?;
             if faults.iter().any(|kind| kind.is_of_disks()) {
                 disks::possible_on(Platform::Docker)?;
             }
             Ok(engine)
         })
     }),
-    doctor: Some(("--runtime docker", || Box::pin(answers()))),
+    doctor: Some(("--runtime docker", || Box::pin(probe_engine()))),
     up: |spec, artifacts| Box::pin(up(spec, artifacts)),
     sweep: |dead, kept, healed| match namespaces::inside() {
         true => Box::pin(async { Ok(()) }),
@@ -89,17 +88,16 @@ pub(super) const RUNTIME: Definition = Definition {
 };
 
 const DATA: &str = "/data";
-/// Who sets rules; every capability but one is taken from it.
+/// The user that sets firewall rules, with all other capabilities dropped.
 const ROOT: &str = "0:0";
-/// Between two looks at a container that is on its way to another state.
 const POLL: Duration = Duration::from_millis(10);
 
-/// Whether an engine answers: which, in words; or what is missing.
-pub async fn answers() -> Result<String, String> {
+/// Describes the engine that responds, or explains why none does.
+pub async fn probe_engine() -> Result<String, String> {
     Ok(Engine::find().await?.description)
 }
 
-/// The name of the broker's image, which is built if need be.
+/// Returns the name of the broker's image, after building it if necessary.
 pub async fn broker_image(artifacts: &Artifacts) -> Result<String, RuntimeError> {
     let docker = engine::connect()
         .await
@@ -112,19 +110,19 @@ pub struct Containers {
     docker: Docker,
     spec: ClusterSpec,
     images: Images,
-    /// `harness-<run>`: the network, and the first part of every other name.
+    /// `harness-<run>`: the network's name, and the prefix of all other names.
     name: String,
     labels: HashMap<String, String>,
     subnet: Ipv4Addr,
     access: Access,
-    /// Brokers that stand still by SIGSTOP, of which the engine knows nothing.
+    /// Brokers paused by SIGSTOP, which the engine still reports as running.
     signalled: Mutex<BTreeSet<NodeId>>,
     nodes: Vec<Node>,
-    /// In front of the brokers, if requests are to be hurt.
-    fronts: Fronts,
-    /// In place of volumes, where the nemesis is to have a hand in them.
+    /// Between clients and brokers, in runs with request faults.
+    kafka_proxies: Fronts,
+    /// Replace the volumes in runs with disk faults.
     disks: Disks,
-    /// Where the nemesis is to have a hand in them.
+    /// Present in runs with clock faults.
     clocks: Option<Clocks>,
     agent: Executable,
 }
@@ -161,7 +159,7 @@ pub async fn up(
             },
             signalled: Mutex::default(),
             nodes: Vec::new(),
-            fronts: Fronts::of(None),
+            kafka_proxies: Fronts::of(None),
             disks: Disks::default(),
             clocks: None,
             agent: artifacts.agent.clone(),
@@ -173,7 +171,7 @@ pub async fn up(
         Ok(cluster) => Ok(Arc::new(cluster)),
         Err(error) => {
             let removed = heal::remove_run(&docker, &spec.run_id).await;
-            // What is left in the run's own folder harms nobody.
+            // Leftovers in the run's own folder are harmless.
             let _ = data::remove(&spec.dir, &mut Healed::default());
             Err(error.after(removed.map(|_| ())))
         }
@@ -197,19 +195,19 @@ async fn images(
 impl Containers {
     async fn begin(&mut self, indirect: Access) -> Result<(), RuntimeError> {
         data::make_logs(&self.spec.dir)?;
-        // Ports are known once holders run; only then can brokers be told what to advertise.
-        self.nodes = self.holders().await?;
+        // Brokers advertise published ports, which are known only once the sidecars run.
+        self.nodes = self.sidecars().await?;
         if self.access == Access::Direct && !network::is_reached(self.nodes[0].ip).await {
-            // Something between here and there drops packets: the engine's proxy gets through.
+            // A firewall drops direct traffic, so go through the engine's proxy.
             self.access = indirect;
             heal::remove_containers(&self.docker, &self.spec.run_id).await?;
-            self.nodes = self.holders().await?;
+            self.nodes = self.sidecars().await?;
         }
-        self.fronts = plan::open_kafka_proxies(&self.spec, &mut self.nodes)?;
+        self.kafka_proxies = plan::open_kafka_proxies(&self.spec, &mut self.nodes)?;
         self.disks.mount(&self.spec, &self.agent).await?;
         if self.spec.clocks {
-            let place = data::make(&self.spec.dir)?;
-            let clocks = Clocks::new(&place, plan::ids(self.spec.nodes));
+            let location = data::make(&self.spec.dir)?;
+            let clocks = Clocks::new(&location, plan::ids(self.spec.nodes));
             self.clocks = Some(clocks.map_err(RuntimeError::at("making clocks"))?);
         }
         let this = &*self;
@@ -219,8 +217,8 @@ impl Containers {
         Ok(())
     }
 
-    fn holder(&self, node: NodeId) -> String {
-        format!("{}-{node}{}", self.name, network::HOLDER)
+    fn sidecar(&self, node: NodeId) -> String {
+        format!("{}-{node}{}", self.name, network::SIDECAR_SUFFIX)
     }
 
     fn broker(&self, node: NodeId) -> String {
@@ -245,7 +243,7 @@ impl Containers {
             config: Some(HashMap::from([("max-size".to_owned(), "20m".to_owned())])),
         };
         let more = &self.spec.broker_args;
-        // Whoever owns /data in an image that is not ours, root can write there without a right.
+        // In a third-party image, root can write to /data without any capability.
         let (image, entrypoint, user) = match self.spec.program {
             Program::Kafka => {
                 let words = ["/bin/sh", "-c", kafka::START, "start"].map(str::to_owned);
@@ -263,7 +261,7 @@ impl Containers {
             cmd: Some(self.spec.program.arguments(&self.nodes, node, DATA, more)),
             labels: Some(self.labels.clone()),
             host_config: Some(HostConfig {
-                network_mode: Some(format!("container:{}", self.holder(id))),
+                network_mode: Some(format!("container:{}", self.sidecar(id))),
                 cap_drop: Some(vec!["ALL".to_owned()]),
                 security_opt: Some(security),
                 mounts: Some(mounts),
@@ -289,8 +287,8 @@ impl Containers {
         Ok(())
     }
 
-    /// What is mounted at the broker's data directory: a volume, or a disk of ours, which is
-    /// mounted on this machine before the broker's container is.
+    /// The mount for the broker's data directory: a volume, or a FUSE disk that is already mounted
+    /// on the host.
     async fn data_of(&self, id: NodeId, name: &str) -> Result<Mount, ClusterError> {
         let target = Some(DATA.to_owned());
         if let Some(disk) = self.disks.0.get(&id) {
@@ -316,7 +314,7 @@ impl Containers {
         })
     }
 
-    /// An engine with a mount namespace of its own may see the bare folder under a disk.
+    /// An engine in its own mount namespace may see the directory under the FUSE mount.
     async fn check_disk_is_seen(&self, node: NodeId) -> Result<(), ClusterError> {
         let (name, path) = (self.broker(node), format!("{DATA}/{}", disks::COVERED));
         let options = ContainerArchiveInfoOptionsBuilder::new()
@@ -338,7 +336,7 @@ impl Containers {
         plan::find(&self.nodes, node)
     }
 
-    /// Runs the agent in the holder; what it said on standard output.
+    /// Runs the agent in the sidecar, and returns its output.
     async fn exec(
         &self,
         node: NodeId,
@@ -352,21 +350,24 @@ impl Containers {
             cmd: Some(words),
             ..CreateExecOptions::default()
         };
-        let exec = self.docker.create_exec(&self.holder(node), options).await?;
+        let exec = self
+            .docker
+            .create_exec(&self.sidecar(node), options)
+            .await?;
         let attached = StartExecOptions::default();
-        let mut said = String::new();
+        let mut printed = String::new();
         if let StartExecResults::Attached { mut output, .. } =
             self.docker.start_exec(&exec.id, Some(attached)).await?
         {
             while let Some(piece) = output.next().await {
-                said.push_str(&piece?.to_string());
+                printed.push_str(&piece?.to_string());
             }
         }
-        Ok(said)
+        Ok(printed)
     }
 
-    /// The directory of a node's volume, where the engine is on this machine and this user may
-    /// read it: then nothing needs to be copied through the engine.
+    /// The host directory of a node's volume, if the engine is local and this user can read it.
+    /// That avoids a copy through the engine.
     async fn volume_here(&self, node: NodeId) -> Option<PathBuf> {
         if let Some(disk) = self.disks.0.get(&node) {
             return Some(disk.at().to_owned());
@@ -400,7 +401,7 @@ impl Cluster for Containers {
     }
 
     fn question(&self) -> (Listener, String) {
-        self.spec.program.question()
+        self.spec.program.liveness_request()
     }
 
     fn client_addresses(&self) -> Vec<Ipv4Addr> {
@@ -414,12 +415,12 @@ impl Cluster for Containers {
     ) -> Result<AgentReply, ClusterError> {
         self.known(node)?;
         let what = format!("`{}` of the agent", command.name());
-        let said = self
+        let printed = self
             .exec(node, command)
             .await
             .map_err(engine::on(node, &what))?;
-        serde_json::from_str(said.trim())
-            .map_err(|error| refused(what, node, format!("{error}: {said:?}")))
+        serde_json::from_str(printed.trim())
+            .map_err(|error| refused(what, node, format!("{error}: {printed:?}")))
     }
 
     async fn reach(
@@ -430,7 +431,7 @@ impl Cluster for Containers {
     ) -> Result<Option<Duration>, ClusterError> {
         let node = self.known(node)?;
         let to = match listener {
-            Listener::Client => self.fronts.behind(node.id).unwrap_or(node.client),
+            Listener::Client => self.kafka_proxies.behind(node.id).unwrap_or(node.client),
             Listener::Admin => node.admin,
             other => SocketAddr::from((node.ip, self.ports().of(other))),
         };
@@ -438,7 +439,7 @@ impl Cluster for Containers {
         let reaching = async {
             let mut stream = tokio::net::TcpStream::connect(to).await?;
             if self.access != Access::Direct {
-                // The engine's proxy accepts whatever is behind it: only an answer counts.
+                // The engine's proxy accepts every connection, so only a response counts.
                 stream.write_all(API_VERSIONS.as_bytes()).await?;
                 stream.read_u8().await?;
             }
@@ -450,7 +451,7 @@ impl Cluster for Containers {
 
     async fn kill(&self, node: NodeId) -> Result<(), ClusterError> {
         self.known(node)?;
-        // A frozen process takes the signal when it thaws.
+        // A frozen process receives the signal only when it is thawed.
         let _ = self.docker.unpause_container(&self.broker(node)).await;
         let killed = signals::send(&self.docker, &self.broker(node), "KILL").await;
         killed.map_err(engine::on(node, "kill -9 of the broker"))?;
@@ -483,7 +484,7 @@ impl Cluster for Containers {
             .await
             .map_err(|why| refused("following the broker's log", node, why))?;
         let started = self.docker.start_container(&name, None).await;
-        settled(started).map_err(engine::on(node, "starting the broker"))
+        ignore_already_in_state(started).map_err(engine::on(node, "starting the broker"))
     }
 
     async fn pause(&self, node: NodeId) -> Result<(), ClusterError> {
@@ -506,7 +507,7 @@ impl Cluster for Containers {
     }
 
     async fn wire(&self, node: NodeId, order: &WireOrder) -> Result<Vec<WireStatus>, ClusterError> {
-        self.fronts.obey(node, order)
+        self.kafka_proxies.obey(node, order)
     }
 
     async fn disk(&self, node: NodeId, order: DiskOrder) -> Result<(), ClusterError> {
@@ -548,3 +549,7 @@ impl Cluster for Containers {
         })
     }
 }
+
+#[doc(hidden)]
+#[deprecated = "renamed to `probe_engine`"]
+pub use probe_engine as answers;

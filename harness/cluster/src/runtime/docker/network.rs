@@ -1,4 +1,4 @@
-//! A network of our own for each cluster, on a subnet that nobody uses.
+//! Creates a network for each cluster, on an unused subnet.
 
 use std::collections::HashMap;
 use std::net::{Ipv4Addr, TcpListener};
@@ -12,28 +12,27 @@ use tokio::time::timeout;
 use super::engine;
 use crate::runtime::{RuntimeError, plan};
 
-/// Ours are 10.128.0.0/24 to 10.255.255.0/24: the upper half of what is private and large.
+/// Subnets are chosen from 10.128.0.0/24 to 10.255.255.0/24.
 const SECOND_OCTET: u8 = 128;
-/// So many are tried before giving up.
 const ATTEMPTS: u32 = 64;
 
-/// How the names of containers end that own an address.
-pub const HOLDER: &str = "-net";
+/// The suffix of the names of containers that own an address.
+pub const SIDECAR_SUFFIX: &str = "-net";
 
 /// How clients on this machine reach the nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
     /// At the nodes' own addresses.
     Direct,
-    /// Through ports that each holder publishes.
+    /// Through ports that each sidecar publishes.
     Published,
-    /// Through ports that a relay publishes: a node would take what comes through its own ports
-    /// from rootless Podman for its own traffic, which no fault touches.
+    /// Through ports that a relay publishes. With rootless Podman, traffic to a node's own
+    /// published ports looks local to the node, and no fault would affect it.
     Relayed,
 }
 
 impl Access {
-    /// The address that clients have in the eyes of a node: the gateway's, or the relay's.
+    /// The clients' address as a node sees it: the gateway's, or the relay's.
     pub fn client_address(self, subnet: Ipv4Addr) -> Ipv4Addr {
         let gateway = plan::address_in(subnet, 0);
         match self {
@@ -43,7 +42,7 @@ impl Access {
     }
 }
 
-/// Creates the network of a run: its subnet.
+/// Creates a run's network, and returns its subnet.
 pub async fn create(
     docker: &Docker,
     name: &str,
@@ -74,7 +73,7 @@ pub async fn create(
             Ok(_) => return Ok(subnet),
             Err(error) => refusal = engine::message(&error),
         }
-        // In the words of Docker, and of Podman.
+        // Docker's and Podman's messages for a subnet in use.
         if !refusal.contains("overlap") && !refusal.contains("already used on the host") {
             break;
         }
@@ -85,7 +84,7 @@ pub async fn create(
     ))
 }
 
-/// Where to look, spread by the run's name so that runs side by side seldom meet.
+/// Derived from the run's name, so that concurrent runs rarely collide.
 fn candidate(name: &str, attempt: u32) -> Ipv4Addr {
     let number = crc32c::crc32c(name.as_bytes()).wrapping_add(attempt);
     let [_, _, second, third] = number.to_be_bytes();
@@ -114,21 +113,20 @@ fn covers(line: &str, subnet: Ipv4Addr) -> bool {
 
 /// Set to `1`: clients use published ports even where containers could be reached directly.
 const PUBLISH: &str = "HARNESS_DOCKER_PUBLISH";
-/// A container on this machine answers within this, or a firewall is in between.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// A local container responds within this time, unless a firewall is in the way.
+const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Whether containers may be reached at their own addresses from here: the gateway of the network
-/// is an address of this machine. (With Docker Desktop, a rootless or a remote engine it is not.)
+/// Whether containers may be reachable at their own addresses: the network's gateway is a local
+/// address. With Docker Desktop, or a rootless or remote engine, it is not.
 pub fn may_be_direct(subnet: Ipv4Addr) -> bool {
     let asked_not_to = std::env::var(PUBLISH).is_ok_and(|value| value == "1");
     !asked_not_to && TcpListener::bind((plan::address_in(subnet, 0), 0)).is_ok()
 }
 
-/// Whether a container that runs is indeed reached: its kernel refuses a connection to a port on
-/// which nobody listens.
+/// Whether a running container is reachable: its kernel refuses a connection to a closed port.
 pub async fn is_reached(ip: Ipv4Addr) -> bool {
     const DISCARD: u16 = 9;
-    match timeout(PATIENCE, TcpStream::connect((ip, DISCARD))).await {
+    match timeout(TIMEOUT, TcpStream::connect((ip, DISCARD))).await {
         Ok(Ok(_)) => true,
         Ok(Err(error)) => error.kind() == std::io::ErrorKind::ConnectionRefused,
         Err(_) => false,

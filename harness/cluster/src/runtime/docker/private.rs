@@ -1,5 +1,5 @@
-//! Keys and passwords, copied into a broker's container before it starts. A mount would have to be
-//! readable by the container's user on this machine, and the engine would have to be here.
+//! Copies keys and passwords into a broker's container before it starts. A bind mount would need a
+//! local engine, and host files that the container's user can read.
 
 use std::path::Path;
 
@@ -19,7 +19,7 @@ pub async fn copy_in(docker: &Docker, container: &str, dir: &Path) -> Result<(),
 
 fn pack(dir: &Path) -> std::io::Result<Vec<u8>> {
     let mut archive = tar::Builder::new(Vec::new());
-    // Root's, and readable by whoever is in the container.
+    // Owned by root, and readable by every user in the container.
     archive.mode(tar::HeaderMode::Deterministic);
     archive.append_dir_all(dir.strip_prefix("/").unwrap_or(dir), dir)?;
     archive.into_inner()

@@ -1,4 +1,4 @@
-//! What a run asks of its containers as a whole: addresses, logs, copies of data, and the end.
+//! [`Runtime`] for containers: addresses, logs, copying data, and teardown.
 
 use std::io::Write;
 use std::net::SocketAddr;
@@ -27,7 +27,7 @@ impl Runtime for Containers {
     }
 
     fn direct_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError> {
-        let behind = self.fronts.behind(node);
+        let behind = self.kafka_proxies.behind(node);
         behind.map_or_else(|| self.client_address(node), Ok)
     }
 
@@ -64,7 +64,7 @@ impl Runtime for Containers {
         std::fs::remove_file(&packed_path).map_err(io)
     }
 
-    /// The engine's volumes are on a mount of their own, so a copy could not be made of links.
+    /// Volumes are on a separate mount, so a copy could not use hard links.
     async fn data_in_place(&self, node: NodeId) -> Option<PathBuf> {
         let stopped = matches!(self.state(node).await, Ok(NodeState::Stopped { .. }));
         self.volume_here(node).await.filter(|_| stopped)

@@ -1,37 +1,36 @@
-//! Ending and freezing the process of a container, on engines with and without a freezer.
+//! Kills, stops and pauses containers, on engines with and without a cgroup freezer.
 
 use bollard::Docker;
 use bollard::errors::Error;
 use bollard::query_parameters::{KillContainerOptionsBuilder, StopContainerOptionsBuilder};
 
-use super::engine::{settled, state};
+use super::engine::{ignore_already_in_state, state};
 
-/// What makes a container stand still.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PausedBy {
     /// The freezer of its cgroup.
     Freezer,
-    /// SIGSTOP to its first process. The engine goes on saying that it runs.
+    /// SIGSTOP to its first process. The engine still reports it as running.
     Signal,
 }
 
-/// A signal to the first process of a container, if that runs.
+/// Signals a container's first process, if it is running.
 pub async fn send(docker: &Docker, container: &str, signal: &str) -> Result<(), Error> {
     let options = KillContainerOptionsBuilder::default()
         .signal(signal)
         .build();
-    settled(docker.kill_container(container, Some(options)).await)
+    ignore_already_in_state(docker.kill_container(container, Some(options)).await)
 }
 
 /// Shuts a container down gracefully, and kills it after `seconds`.
 pub async fn stop(docker: &Docker, container: &str, seconds: i32) -> Result<(), Error> {
     let options = StopContainerOptionsBuilder::default().t(seconds).build();
-    settled(docker.stop_container(container, Some(options)).await)
+    ignore_already_in_state(docker.stop_container(container, Some(options)).await)
 }
 
-/// Makes a container stand still. A rootless engine has a freezer only with delegated cgroups v2.
+/// Pauses a container. A rootless engine has a freezer only with delegated cgroups v2.
 pub async fn pause(docker: &Docker, container: &str) -> Result<PausedBy, Error> {
-    let paused = settled(docker.pause_container(container).await);
+    let paused = ignore_already_in_state(docker.pause_container(container).await);
     if paused.is_ok() || is_frozen(docker, container).await? {
         return Ok(PausedBy::Freezer);
     }
@@ -39,10 +38,10 @@ pub async fn pause(docker: &Docker, container: &str) -> Result<PausedBy, Error> 
     Ok(PausedBy::Signal)
 }
 
-/// Lets it go on, however it was paused.
+/// Resumes a container, however it was paused.
 pub async fn resume(docker: &Docker, container: &str) -> Result<(), Error> {
     match is_frozen(docker, container).await? {
-        true => settled(docker.unpause_container(container).await),
+        true => ignore_already_in_state(docker.unpause_container(container).await),
         false => send(docker, container, "CONT").await,
     }
 }

@@ -20,7 +20,7 @@ use harness_kafka::kafka::{Conn, RequestError, describe_cluster};
 const FIRST_BYTES: u64 = 256 << 10;
 const CLIENT_ID_BYTES: usize = 16 << 10;
 const ATTEMPTS: u32 = 3;
-const WITHIN: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Bytes received and sent, by container.
 type Counters = BTreeMap<String, (u64, u64)>;
@@ -44,7 +44,7 @@ pub(super) async fn follow(
     address: &str,
     connector: Option<&Connector>,
 ) -> Destination {
-    let Ok(mut conn) = Conn::secured(address, connector, WITHIN).await else {
+    let Ok(mut conn) = Conn::secured(address, connector, REQUEST_TIMEOUT).await else {
         return Destination::Unknown;
     };
     let mut found = Destination::Unknown;
@@ -74,7 +74,7 @@ pub(super) async fn follow(
 async fn send_padding(conn: &mut Conn, bytes: u64) -> Result<(), RequestError> {
     conn.set_client_id(format!("{:-<CLIENT_ID_BYTES$}", "harness"));
     for _ in 0..bytes.div_ceil(CLIENT_ID_BYTES as u64) {
-        describe_cluster(conn, None, WITHIN).await?;
+        describe_cluster(conn, None, REQUEST_TIMEOUT).await?;
     }
     Ok(())
 }

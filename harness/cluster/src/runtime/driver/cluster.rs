@@ -12,22 +12,22 @@ use nemesis::{Cluster, ClusterError, Firewall, Listener, NodeId, NodeState, Port
 use tokio::time::{Instant, sleep};
 
 use super::file::Verb;
-use super::{ANSWER_LIMIT, Driven, POLL, SEEN_LIMIT, UP_LIMIT, command_failed};
+use super::{Driven, EFFECT_TIMEOUT, POLL, RESPONSE_TIMEOUT, START_TIMEOUT, command_failed};
 use crate::runtime::plan::API_VERSIONS;
 use crate::runtime::{Runtime, RuntimeError, RuntimeKind, data, lock, refused};
 
 #[async_trait]
 impl Cluster for Driven {
     fn nodes(&self) -> Vec<NodeId> {
-        self.places.iter().map(|place| place.node).collect()
+        self.brokers.iter().map(|broker| broker.node).collect()
     }
 
     fn address(&self, node: NodeId) -> Result<Ipv4Addr, ClusterError> {
-        self.place(node).map(|place| *place.at.ip())
+        self.broker(node).map(|broker| *broker.at.ip())
     }
 
     fn ports(&self) -> Ports {
-        let client = self.places.first().map_or(0, |place| place.at.port());
+        let client = self.brokers.first().map_or(0, |broker| broker.at.port());
         Ports {
             client,
             ..Ports::REFERENCE
@@ -35,9 +35,9 @@ impl Cluster for Driven {
     }
 
     fn endpoint(&self, node: NodeId, listener: Listener) -> Result<SocketAddrV4, ClusterError> {
-        let place = self.place(node)?;
+        let broker = self.broker(node)?;
         if listener == Listener::Client {
-            return Ok(place.at);
+            return Ok(broker.at);
         }
         Err(refused(
             format!("finding the {listener} port"),
@@ -47,7 +47,7 @@ impl Cluster for Driven {
     }
 
     fn healing_limit(&self) -> Duration {
-        self.start_limit.get().copied().unwrap_or(UP_LIMIT)
+        self.start_limit.get().copied().unwrap_or(START_TIMEOUT)
     }
 
     fn question(&self) -> (Listener, String) {
@@ -62,7 +62,7 @@ impl Cluster for Driven {
         self.firewall.as_deref()
     }
 
-    /// Nothing of ours is on the nodes: only probes are possible, and they are made from here.
+    /// The nodes have no agent, so only probes are supported, and they are sent from here.
     async fn agent(
         &self,
         node: NodeId,
@@ -79,9 +79,12 @@ impl Cluster for Driven {
         let mut probes = self.probe(order.to.clone(), limit).await;
         if order.say.is_none() {
             for probe in &mut probes {
-                let place = self.places.iter().find(|place| place.at == probe.to);
-                let Some(place) = place else { continue };
-                if matches!(self.state_by(place, probe).await, NodeState::Stopped { .. }) {
+                let broker = self.brokers.iter().find(|broker| broker.at == probe.to);
+                let Some(broker) = broker else { continue };
+                if matches!(
+                    self.state_by(broker, probe).await,
+                    NodeState::Stopped { .. }
+                ) {
                     probe.connect_us = None;
                 }
             }
@@ -102,8 +105,8 @@ impl Cluster for Driven {
         let to = self.endpoint(node, listener)?;
         let begin = Instant::now();
         let probes = self.probe(vec![to], limit).await;
-        let answered = probes.iter().any(|probe| probe.answer_us.is_some());
-        Ok(answered.then(|| begin.elapsed()))
+        let responded = probes.iter().any(|probe| probe.answer_us.is_some());
+        Ok(responded.then(|| begin.elapsed()))
     }
 
     async fn kill(&self, node: NodeId) -> Result<(), ClusterError> {
@@ -117,13 +120,13 @@ impl Cluster for Driven {
     async fn start(&self, node: NodeId) -> Result<(), ClusterError> {
         match self.state(node).await? {
             NodeState::Running => return Ok(()),
-            // A second broker on the same data would be worse than one that stands still.
+            // A second broker on the same data would be worse than a paused one.
             NodeState::Paused if self.driver.has(Verb::Resume) => return self.resume(node).await,
             NodeState::Paused | NodeState::Stopped { .. } => self.act(node, Verb::Start).await?,
         }
-        // One that is coming up cannot be told from one that is down: a second order to start it
-        // must not come before it accepts.
-        let deadline = Instant::now() + SEEN_LIMIT;
+        // A starting broker looks like a stopped one. Wait until it accepts connections, so that
+        // it is not started twice.
+        let deadline = Instant::now() + EFFECT_TIMEOUT;
         while matches!(self.state(node).await?, NodeState::Stopped { .. })
             && Instant::now() < deadline
         {
@@ -138,7 +141,7 @@ impl Cluster for Driven {
             return Err(command_failed(Verb::Pause, node, "it is down".to_owned()));
         }
         self.act(node, Verb::Pause).await?;
-        self.until(node, Verb::Pause, SEEN_LIMIT, |state| {
+        self.until(node, Verb::Pause, EFFECT_TIMEOUT, |state| {
             state == NodeState::Paused
         })
         .await
@@ -149,10 +152,10 @@ impl Cluster for Driven {
     }
 
     async fn state(&self, node: NodeId) -> Result<NodeState, ClusterError> {
-        let place = self.place(node)?;
+        let broker = self.broker(node)?;
         Ok(
-            match self.probe(vec![place.at], ANSWER_LIMIT).await.first() {
-                Some(probe) => self.state_by(place, probe).await,
+            match self.probe(vec![broker.at], RESPONSE_TIMEOUT).await.first() {
+                Some(probe) => self.state_by(broker, probe).await,
                 None => NodeState::Stopped { code: None },
             },
         )
@@ -170,12 +173,15 @@ impl Runtime for Driven {
     }
 
     fn bootstrap(&self) -> String {
-        let addresses = self.places.iter().map(|place| place.entry.address.clone());
+        let addresses = self
+            .brokers
+            .iter()
+            .map(|broker| broker.entry.address.clone());
         addresses.collect::<Vec<String>>().join(",")
     }
 
     fn client_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError> {
-        self.place(node).map(|place| SocketAddr::V4(place.at))
+        self.broker(node).map(|broker| SocketAddr::V4(broker.at))
     }
 
     fn admin_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError> {
@@ -183,8 +189,8 @@ impl Runtime for Driven {
     }
 
     fn log_file(&self, node: NodeId) -> Result<PathBuf, ClusterError> {
-        self.place(node)
-            .map(|place| data::log_file(&self.dir, place.node))
+        self.broker(node)
+            .map(|broker| data::log_file(&self.dir, broker.node))
     }
 
     fn restarts(&self) -> bool {
@@ -206,7 +212,7 @@ impl Runtime for Driven {
     async fn restart_all(&self) -> Result<(), ClusterError> {
         let nodes = self.nodes();
         let killed = join_all(nodes.iter().map(|node| self.kill(*node))).await;
-        // One that does not die must not keep the others down.
+        // Start the others even if one could not be killed.
         let started = join_all(nodes.iter().map(|node| self.start(*node))).await;
         killed.into_iter().chain(started).collect()
     }

@@ -1,4 +1,4 @@
-//! A cluster that is worked by the commands of a `driver.toml`.
+//! The driver that runs the commands of a `driver.toml`.
 
 use std::path::{Path, PathBuf};
 
@@ -9,10 +9,9 @@ use serde_json::{Value as Json, json};
 
 use super::Driver;
 use super::file::{DriverFile, FileError, NodeEntry, Verb, is_address};
-use super::firewall::ByCommands;
+use super::firewall::CommandFirewall;
 use super::shell::{Shell, variables};
 
-/// A `driver.toml` at work.
 #[derive(Debug)]
 pub struct FileDriver {
     file: DriverFile,
@@ -20,18 +19,11 @@ pub struct FileDriver {
 }
 
 impl FileDriver {
-    /// Reads a file.
-    ///
-    /// # Errors
-    /// What is wrong with it, and where.
     pub fn read(path: &Path) -> Result<Self, FileError> {
         DriverFile::read(path).map(Self::of)
     }
 
-    /// As it was stored by [`Driver::stored`].
-    ///
-    /// # Errors
-    /// What is missing.
+    /// The inverse of [`Driver::stored`].
     pub fn restored(stored: &Json) -> Result<Self, String> {
         let text = |name: &str| {
             let value = stored[name].as_str();
@@ -46,7 +38,7 @@ impl FileDriver {
     }
 
     fn of(file: DriverFile) -> Self {
-        // Commands may print what they are given.
+        // Commands may print the secrets that they are given.
         secrets::remember_in(&file.text);
         for (name, value) in &file.variables {
             secrets::remember_setting(name, value);
@@ -83,9 +75,9 @@ impl Driver for FileDriver {
             Some(command) if self.file.nodes.is_empty() => command,
             _ => return Ok(self.file.nodes.clone()),
         };
-        let said = self.shell.ask(command, &Vec::new()).await;
-        let said = said.map_err(|why| format!("`addresses`: {why}"))?;
-        nodes_of(&String::from_utf8_lossy(&said))
+        let text = self.shell.query(command, &Vec::new()).await;
+        let text = text.map_err(|why| format!("`addresses`: {why}"))?;
+        nodes_of(&String::from_utf8_lossy(&text))
     }
 
     async fn act(&self, node: &NodeEntry, verb: Verb, dir: &Path) -> Result<(), String> {
@@ -99,7 +91,7 @@ impl Driver for FileDriver {
 
     async fn log(&self, node: &NodeEntry) -> Result<Option<Vec<u8>>, String> {
         match self.file.logs() {
-            Some(command) => self.shell.ask(command, &variables(node)).await.map(Some),
+            Some(command) => self.shell.query(command, &variables(node)).await.map(Some),
             None => Ok(None),
         }
     }
@@ -111,14 +103,14 @@ impl Driver for FileDriver {
             variables.push(("TOPIC", topic.to_owned()));
             variables.push(("PARTITION", partition.to_string()));
         }
-        // One that fails knows nothing: the brokers are asked then.
-        let said = self.shell.ask(command, &variables).await.ok()?;
-        let id = String::from_utf8_lossy(&said).trim().parse().ok()?;
+        // If the command fails, the brokers are queried instead.
+        let text = self.shell.query(command, &variables).await.ok()?;
+        let id = String::from_utf8_lossy(&text).trim().parse().ok()?;
         Some(NodeId(id))
     }
 
     fn firewall(&self, nodes: &[NodeEntry], dir: &Path) -> Option<Box<dyn Firewall>> {
-        Some(Box::new(ByCommands {
+        Some(Box::new(CommandFirewall {
             commands: self.file.links()?,
             shell: self.shell.clone(),
             nodes: nodes.to_vec(),
@@ -139,10 +131,10 @@ impl Driver for FileDriver {
     }
 }
 
-/// `ID HOST:PORT` lines.
-fn nodes_of(said: &str) -> Result<Vec<NodeEntry>, String> {
+/// Parses `ID HOST:PORT` lines.
+fn nodes_of(text: &str) -> Result<Vec<NodeEntry>, String> {
     let mut nodes: Vec<NodeEntry> = Vec::new();
-    for line in said.lines().map(str::trim).filter(|line| !line.is_empty()) {
+    for line in text.lines().map(str::trim).filter(|line| !line.is_empty()) {
         let node = line.split_once(char::is_whitespace).and_then(|(id, at)| {
             let (id, address) = (id.parse().ok()?, at.trim().to_owned());
             is_address(&address).then_some(NodeEntry { id, address })
@@ -174,7 +166,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn brokers_and_roles_are_asked_for_where_commands_tell_them() {
+    async fn brokers_and_roles_are_queried_by_commands() {
         let driver = driver(
             "addresses = \"echo 2 h:2; echo; echo '1  h:1'\"\n\
              role-of = 'test $ROLE = leader && echo $PARTITION'",
@@ -188,14 +180,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_no_list_of_brokers_is_told() {
-        for (said, expected) in [
+    async fn what_is_no_list_of_brokers_is_reported() {
+        for (text, expected) in [
             ("echo 1", "not `ID HOST:PORT`"),
             ("echo 1 h:1; echo 1 h:2", "twice"),
             ("true", "no broker"),
             ("echo gone >&2; exit 3", "gone"),
         ] {
-            let driver = driver(&format!("addresses = '{said}'"));
+            let driver = driver(&format!("addresses = '{text}'"));
             let why = driver.nodes().await.expect_err("it is refused");
             assert!(why.contains(expected), "{why}");
         }

@@ -1,7 +1,6 @@
-//! `driver.toml`: the commands by which the processes of somebody else's cluster are worked.
+//! Parses `driver.toml`, which has the commands that control an external cluster's processes.
 //!
-//! Everything that can be wrong with the file is told with its line and column, and a key that
-//! does not exist with the one that was meant.
+//! Every error has a line and a column, and an unknown key gets a suggestion.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -14,21 +13,18 @@ use toml::Spanned;
 
 use checker::suggest::nearest;
 
-/// A command ends within this, where the file does not say otherwise.
+/// The default timeout of a command, in seconds.
 const LIMIT: f64 = 30.0;
 
-/// What can be done by a command.
+/// An operation on a broker's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verb {
-    /// Begins a broker on the data that it had, in the background.
+    /// Starts it in the background, on its existing data.
     Start,
-    /// Ends it in good order.
+    /// Shuts it down gracefully.
     Stop,
-    /// Ends it at once.
     Kill,
-    /// Makes it stand still.
     Pause,
-    /// Lets it go on.
     Resume,
 }
 
@@ -94,48 +90,45 @@ struct Document {
     node: Vec<Entry>,
 }
 
-/// A file that cannot be used, and where in it the reason is.
+/// An error in the file, with its position.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}:{line}:{column}: {why}", path.display())]
 pub struct FileError {
-    /// The file.
     pub path: PathBuf,
     /// Counted from 1.
     pub line: usize,
     /// Counted from 1, in characters.
     pub column: usize,
-    /// What is wrong and what would mend it.
+    /// What is wrong, and how to fix it.
     pub why: String,
 }
 
-/// One broker of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeEntry {
-    /// Its id in Kafka's protocol.
+    /// Its broker id.
     pub id: u32,
-    /// `HOST:PORT`, as clients are told by the brokers.
+    /// Its advertised `HOST:PORT`.
     pub address: String,
 }
 
-/// A `driver.toml` that was read and is consistent in itself.
+/// A parsed and validated `driver.toml`.
 #[derive(Debug)]
 pub struct DriverFile {
-    /// Where it is.
     pub path: PathBuf,
-    /// What is in it, word for word.
+    /// The verbatim contents.
     pub text: String,
     /// How long a command may take.
     pub limit: Duration,
-    /// The brokers; empty: `addresses` tells them.
+    /// Empty if the `addresses` command lists the brokers.
     pub nodes: Vec<NodeEntry>,
-    /// Whether a broker that is started again has what it had.
+    /// Whether a broker's data survives a restart.
     pub keeps_data: bool,
-    /// The environment of every command, beside the harness's own.
+    /// Added to the environment of every command.
     pub variables: Vec<(String, String)>,
     commands: Commands,
 }
 
-/// The commands that work on links; a file has all of them or none.
+/// The commands for network partitions; a file has all of them or none.
 pub(super) struct LinkCommands {
     pub cut: String,
     pub heal: String,
@@ -143,10 +136,7 @@ pub(super) struct LinkCommands {
 }
 
 impl DriverFile {
-    /// Reads a file.
-    ///
-    /// # Errors
-    /// With the place in the file; line 1 where there is no file.
+    /// Reads and parses a file. An unreadable file is reported at line 1.
     pub fn read(path: &Path) -> Result<Self, FileError> {
         let text = harness_base::source::read(path).map_err(|error| FileError {
             path: path.to_owned(),
@@ -157,40 +147,36 @@ impl DriverFile {
         Self::parse(path, text)
     }
 
-    /// Reads the text of a file that is at `path`.
-    ///
-    /// # Errors
-    /// With the place in the text.
+    /// Parses `text`; `path` is used in errors.
     pub fn parse(path: &Path, text: String) -> Result<Self, FileError> {
-        // A shell takes a carriage return for part of a word.
+        // A shell treats a carriage return as part of a word.
         let plain = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
-        let place = Place { path, text: &plain };
+        let locator = Locator { path, text: &plain };
         let document: Document = toml::from_str(&plain).map_err(|error| {
-            let why = meant(error.message());
-            place.error(error.span().unwrap_or(0..0), why)
+            let why = with_suggestion(error.message());
+            locator.error(error.span().unwrap_or(0..0), why)
         })?;
         let commands = document.commands;
-        check_commands(&place, &commands)?;
-        let limit = seconds(&place, document.timeout_seconds)?;
-        let nodes = nodes(&place, document.node)?;
+        check_commands(&locator, &commands)?;
+        let limit = seconds(&locator, document.timeout_seconds)?;
+        let nodes = nodes(&locator, document.node)?;
         let commands = commands.into_inner();
         if nodes.is_empty() && commands.addresses.is_none() {
             let why = "no brokers: add a [[node]] with id and address for each, or a command \
                        `addresses` that prints `ID HOST:PORT` lines";
-            return Err(place.error(0..0, why.to_owned()));
+            return Err(locator.error(0..0, why.to_owned()));
         }
         Ok(Self {
             path: path.to_owned(),
             limit,
             nodes,
             keeps_data: document.keeps_data.unwrap_or(true),
-            variables: variables(&place, document.variables)?,
+            variables: variables(&locator, document.variables)?,
             commands,
             text,
         })
     }
 
-    /// The command of a verb.
     #[must_use]
     pub fn command(&self, verb: Verb) -> Option<&str> {
         let command = match verb {
@@ -209,13 +195,13 @@ impl DriverFile {
         text_of(&self.commands.logs)
     }
 
-    /// The command that prints who has a role.
+    /// The command that prints which broker has a role.
     #[must_use]
     pub fn role_of(&self) -> Option<&str> {
         text_of(&self.commands.role_of)
     }
 
-    /// The command that prints who is where.
+    /// The command that lists the brokers' ids and addresses.
     #[must_use]
     pub fn addresses(&self) -> Option<&str> {
         text_of(&self.commands.addresses)
@@ -246,13 +232,13 @@ fn text_of(command: &Option<Spanned<String>>) -> Option<&str> {
     command.as_ref().map(|command| command.as_ref().as_str())
 }
 
-/// The text of a file, to say where in it something is.
-struct Place<'a> {
+/// Turns byte ranges into errors with a line and a column.
+struct Locator<'a> {
     path: &'a Path,
     text: &'a str,
 }
 
-impl Place<'_> {
+impl Locator<'_> {
     fn error(&self, span: Range<usize>, why: String) -> FileError {
         let before = self.text.get(..span.start).unwrap_or(self.text);
         let line_start = before.rfind('\n').map_or(0, |at| at + 1);
@@ -265,8 +251,8 @@ impl Place<'_> {
     }
 }
 
-/// What can be undone is allowed, and nothing is empty.
-fn check_commands(place: &Place<'_>, commands: &Spanned<Commands>) -> Result<(), FileError> {
+/// Checks that no command is empty, and that every fault can be undone.
+fn check_commands(locator: &Locator<'_>, commands: &Spanned<Commands>) -> Result<(), FileError> {
     let of = commands.as_ref();
     let all = [
         ("start", &of.start),
@@ -286,7 +272,7 @@ fn check_commands(place: &Place<'_>, commands: &Spanned<Commands>) -> Result<(),
             && command.as_ref().trim().is_empty()
         {
             let why = format!("`{name}` is empty; leave it out if there is no such command");
-            return Err(place.error(command.span(), why));
+            return Err(locator.error(command.span(), why));
         }
     }
     for (name, command, undo, undone) in [
@@ -299,18 +285,18 @@ fn check_commands(place: &Place<'_>, commands: &Spanned<Commands>) -> Result<(),
             && !undone
         {
             let why = format!("`{name}` needs `{undo}`: what is done must be undone");
-            return Err(place.error(command.span(), why));
+            return Err(locator.error(command.span(), why));
         }
     }
     if let (Some(cut), None) = (&of.cut, &of.reaches) {
         let why = "`cut` needs `reaches`: a fault counts when it is measured";
-        return Err(place.error(cut.span(), why.to_owned()));
+        return Err(locator.error(cut.span(), why.to_owned()));
     }
     Ok(())
 }
 
 fn variables(
-    place: &Place<'_>,
+    locator: &Locator<'_>,
     table: BTreeMap<String, Spanned<String>>,
 ) -> Result<Vec<(String, String)>, FileError> {
     let checked = table.into_iter().map(|(name, value)| {
@@ -319,12 +305,12 @@ fn variables(
             return Ok((name, value.into_inner()));
         }
         let why = format!("`{name}` is no name that a shell can read; use letters, digits and _");
-        Err(place.error(value.span(), why))
+        Err(locator.error(value.span(), why))
     });
     checked.collect()
 }
 
-fn seconds(place: &Place<'_>, given: Option<Spanned<f64>>) -> Result<Duration, FileError> {
+fn seconds(locator: &Locator<'_>, given: Option<Spanned<f64>>) -> Result<Duration, FileError> {
     let Some(given) = given else {
         return Ok(Duration::from_secs_f64(LIMIT));
     };
@@ -333,28 +319,28 @@ fn seconds(place: &Place<'_>, given: Option<Spanned<f64>>) -> Result<Duration, F
         return Ok(Duration::from_secs_f64(seconds));
     }
     let why = format!("`timeout-seconds` is from 0.1 to 600, not {seconds}");
-    Err(place.error(span, why))
+    Err(locator.error(span, why))
 }
 
-fn nodes(place: &Place<'_>, entries: Vec<Entry>) -> Result<Vec<NodeEntry>, FileError> {
+fn nodes(locator: &Locator<'_>, entries: Vec<Entry>) -> Result<Vec<NodeEntry>, FileError> {
     let mut nodes: Vec<NodeEntry> = Vec::new();
     for Entry { id, address } in entries {
         let (id_span, address_span) = (id.span(), address.span());
         let (id, address) = (id.into_inner(), address.into_inner());
         if i32::try_from(id).is_err() {
-            return Err(place.error(id_span, format!("{id} is no broker id")));
+            return Err(locator.error(id_span, format!("{id} is no broker id")));
         }
         if nodes.iter().any(|node| node.id == id) {
             let why = format!("a second node with id {id}; each broker has its own");
-            return Err(place.error(id_span, why));
+            return Err(locator.error(id_span, why));
         }
         if !is_address(&address) {
             let why = format!("`{address}` is not HOST:PORT");
-            return Err(place.error(address_span, why));
+            return Err(locator.error(address_span, why));
         }
         if nodes.iter().any(|node| node.address == address) {
             let why = format!("a second node at {address}; each broker has its own address");
-            return Err(place.error(address_span, why));
+            return Err(locator.error(address_span, why));
         }
         nodes.push(NodeEntry { id, address });
     }
@@ -362,7 +348,6 @@ fn nodes(place: &Place<'_>, entries: Vec<Entry>) -> Result<Vec<NodeEntry>, FileE
     Ok(nodes)
 }
 
-/// Whether it is `HOST:PORT`.
 pub(super) fn is_address(text: &str) -> bool {
     let parts = text.rsplit_once(':');
     parts.is_some_and(|(host, port)| {
@@ -370,8 +355,8 @@ pub(super) fn is_address(text: &str) -> bool {
     })
 }
 
-/// The reader's message, for a key that does not exist with the one that is nearest.
-fn meant(message: &str) -> String {
+/// Rewrites the parser's message for an unknown key to suggest the nearest known one.
+fn with_suggestion(message: &str) -> String {
     let mut words = message.split('`').skip(1).step_by(2);
     if !message.starts_with("unknown field") {
         return message.to_owned();

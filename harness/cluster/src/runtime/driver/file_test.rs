@@ -1,4 +1,4 @@
-//! What is read of a `driver.toml`, and how each mistake in one is told.
+//! Tests of parsing a `driver.toml`, and of its error messages.
 
 use super::*;
 
@@ -25,7 +25,7 @@ fn parse(text: &str) -> Result<DriverFile, FileError> {
     DriverFile::parse(Path::new("driver.toml"), text.to_owned())
 }
 
-/// The whole file with one part exchanged.
+/// The valid file with one part replaced.
 fn wrong(from: &str, to: &str) -> String {
     assert!(WHOLE.contains(from), "{from}");
     let error = parse(&WHOLE.replacen(from, to, 1)).expect_err("it is refused");
@@ -51,7 +51,7 @@ fn a_whole_file_offers_what_its_commands_can_undo() {
 }
 
 #[test]
-fn a_key_that_does_not_exist_is_told_with_the_one_that_was_meant() {
+fn a_key_that_does_not_exist_is_reported_with_the_one_that_was_meant() {
     assert_eq!(
         wrong("kill = ", "kil = "),
         "driver.toml:6:1: unknown key `kil`; did you mean `kill`?"
@@ -65,7 +65,7 @@ fn a_key_that_does_not_exist_is_told_with_the_one_that_was_meant() {
 }
 
 #[test]
-fn every_mistake_is_told_with_its_place_and_its_mend() {
+fn every_mistake_is_reported_with_its_position_and_its_fix() {
     for (from, to, expected) in [
         (
             "start = \"up $NODE_ID\"\n",

@@ -1,4 +1,4 @@
-//! The links of somebody else's cluster, cut, healed and measured by commands of a `driver.toml`.
+//! Cuts, heals and probes an external cluster's links with the commands of a `driver.toml`.
 
 use std::path::PathBuf;
 
@@ -9,15 +9,15 @@ use super::file::{LinkCommands, NodeEntry};
 use super::shell::{Shell, Variables, variables};
 use crate::runtime::refused;
 
-pub(super) struct ByCommands {
+pub(super) struct CommandFirewall {
     pub commands: LinkCommands,
     pub shell: Shell,
     pub nodes: Vec<NodeEntry>,
-    /// The folder for what commands say.
+    /// The directory for the commands' output.
     pub logs: PathBuf,
 }
 
-impl ByCommands {
+impl CommandFirewall {
     fn variables(&self, node: NodeId) -> Result<Variables, ClusterError> {
         let entry = self.nodes.iter().find(|entry| entry.id == node.0);
         entry.map(variables).ok_or(ClusterError::NoSuchNode(node))
@@ -29,7 +29,7 @@ impl ByCommands {
 }
 
 #[async_trait]
-impl Firewall for ByCommands {
+impl Firewall for CommandFirewall {
     async fn cut(
         &self,
         node: NodeId,
@@ -59,8 +59,8 @@ impl Firewall for ByCommands {
         let mut variables = self.variables(from)?;
         variables.push(("PEER_ID", to.0.to_string()));
         let failed = |why: String| refused("`reaches`", from, why);
-        // Not by its exit code: a command that is broken must not pass for a link that is cut.
-        let output = self.shell.ask(&self.commands.reaches, &variables).await;
+        // The exit code is not used: a broken command must not look like a cut link.
+        let output = self.shell.query(&self.commands.reaches, &variables).await;
         match String::from_utf8_lossy(&output.map_err(failed)?).trim() {
             "yes" => Ok(true),
             "no" => Ok(false),

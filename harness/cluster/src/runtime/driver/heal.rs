@@ -1,5 +1,5 @@
-//! What a killed harness left of a driven cluster, taken back by whoever comes next: the run's
-//! folder says by which commands, the journal says to whom.
+//! Undoes the faults that a killed harness left on an external cluster. The run's folder records
+//! the driver, and the journal records the affected nodes.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use harness_kafka::secure::{Access, Source};
 
 const STORED: &str = "driver.json";
 
-/// Writes down how the processes of this run are worked.
+/// Records the run's driver in its folder.
 pub(super) fn store(dir: &Path, driver: &dyn Driver, access: &Access) -> Result<(), RuntimeError> {
     let path = dir.join(STORED);
     let writing = format!("writing {}", path.display());
@@ -42,11 +42,8 @@ pub(super) async fn heal_run(journal: &Found, healed: &mut Healed) -> Result<(),
     })
 }
 
-/// Brings the nodes of open leases back to where they answer, and ends those that had been
-/// started for the run.
-///
-/// # Errors
-/// Where one cannot be brought back; the journal has to stay then.
+/// Restores the nodes of open leases until they respond, and stops those that were started for the
+/// run. On error, the caller must keep the journal.
 pub async fn heal(dir: &Path, open: &[Lease], healed: &mut Healed) -> Result<(), RuntimeError> {
     let path = dir.join(STORED);
     if open.is_empty() || !path.exists() {
@@ -61,7 +58,7 @@ pub async fn heal(dir: &Path, open: &[Lease], healed: &mut Healed) -> Result<(),
         .iter()
         .flat_map(|lease| lease.nodes.clone())
         .collect();
-    // Links first: a broker that is cut off may never come up.
+    // Links first: an isolated broker may never finish starting.
     if let Some(firewall) = &cluster.firewall {
         let cuts = faults
             .iter()

@@ -1,12 +1,9 @@
-//! The runtime of a cluster that somebody else set up: its processes are worked by commands of
-//! theirs (`--driver FILE`), and what became of them is seen over Kafka's protocol alone.
+//! The runtime for an external cluster. A [`Driver`] controls its processes (`--driver FILE`), and
+//! their state is observed only through the Kafka protocol.
 //!
-//! * [`file`]: `driver.toml`; [`commands`] and [`shell`]: its commands, run
-//! * [`heal`]: what a killed harness left, taken back at the next start
-//!
-//! Nothing is believed because a command ended well: a broker is dead when nobody answers at its
-//! address, paused when connections are accepted and nothing is answered, and well when
-//! ApiVersions is answered. Links are the business of [`firewall`]; disks cannot be read.
+//! A command's success is not trusted. A broker is stopped if its address refuses connections,
+//! paused if it accepts them but does not respond, and running if it responds to ApiVersions.
+//! Partitions go through [`firewall`]; disks cannot be read.
 
 mod cluster;
 mod commands;
@@ -49,48 +46,47 @@ pub(super) const RUNTIME: Definition = Definition {
     )
 };
 
-/// A broker that is well answers ApiVersions within this; one that does not stands still.
-const ANSWER_LIMIT: Duration = Duration::from_millis(1000);
-/// What a command did is seen within this, or it did not do it.
-const SEEN_LIMIT: Duration = Duration::from_secs(10);
-/// A broker that was started answers within this.
-const UP_LIMIT: Duration = Duration::from_secs(60);
+/// A broker that does not respond to ApiVersions within this time counts as paused.
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(1000);
+/// A command's effect must be observed within this time.
+const EFFECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// A started broker must respond within this time.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// The graceful shutdown at the end of a run is waited for this long.
-const SHUTDOWN_LIMIT: Duration = Duration::from_secs(20);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(50);
-/// A broker that does not answer by then may be dead, and its log may say why.
+/// A broker that is silent for this long may have exited, so the end of its log is printed.
 const WARN_AFTER: Duration = Duration::from_secs(5);
-/// Lines of its log that are told then.
 const LAST_LINES: usize = 5;
-/// Of the lease for brokers that were started for a run: no fault has this number.
+/// The id of the lease for brokers that were started for a run; no fault uses it.
 const STARTED: u32 = 0;
 const STARTED_KIND: &str = "started";
 
-/// Who works the processes of a cluster, and knows its brokers.
+/// Lists an external cluster's brokers, and controls their processes.
 #[async_trait]
 pub trait Driver: Send + Sync {
-    /// In words, for the user (`driver.toml`).
+    /// The name shown to the user (`driver.toml`).
     fn name(&self) -> String;
 
-    /// Whether there is a way to do this.
+    /// Whether the operation is supported.
     fn has(&self, verb: Verb) -> bool;
 
     /// Whether a fault can be done and undone.
     fn offers(&self, kind: FaultKind) -> bool;
 
-    /// The brokers, in the order of their ids.
+    /// The brokers, sorted by id.
     async fn nodes(&self) -> Result<Vec<NodeEntry>, String>;
 
-    /// Does something to one of them; what is said on the way goes to a file in `dir`.
+    /// Performs an operation on a broker. Any output goes to a file in `dir`.
     async fn act(&self, node: &NodeEntry, verb: Verb, dir: &Path) -> Result<(), String>;
 
-    /// Everything that one of them has logged; `None`: nobody knows.
+    /// A broker's whole log; `None` if the driver has no access to it.
     async fn log(&self, node: &NodeEntry) -> Result<Option<Vec<u8>>, String>;
 
-    /// Who has a role, where somebody but the brokers knows. `None`: ask the brokers.
+    /// The broker that has a role; `None` to query the brokers instead.
     async fn role_of(&self, role: &str, partition: Option<(&str, u32)>) -> Option<NodeId>;
 
-    /// Who cuts the links between these brokers, if anybody can; `dir` as in [`Driver::act`].
+    /// The firewall between these brokers, if there is one; `dir` as in [`Driver::act`].
     fn firewall(&self, _nodes: &[NodeEntry], _dir: &Path) -> Option<Box<dyn Firewall>> {
         None
     }
@@ -106,44 +102,41 @@ pub trait Driver: Send + Sync {
         true
     }
 
-    /// What the reader of a verdict has to know about what this driver reaches.
+    /// Notes for the verdict on what this driver cannot reach.
     fn notes(&self) -> Vec<String> {
         Vec::new()
     }
 
-    /// What [`heal`] needs to work these processes when this harness is dead.
+    /// What [`heal`] needs to recreate the driver after this harness has died.
     fn stored(&self) -> serde_json::Value;
 }
 
-/// One broker.
 #[derive(Clone, Debug)]
-struct Place {
+struct Broker {
     node: NodeId,
     at: SocketAddrV4,
     entry: NodeEntry,
 }
 
-/// Somebody else's cluster, whose processes can be worked.
+/// An external cluster that a [`Driver`] controls.
 pub struct Driven {
     run_id: String,
     dir: PathBuf,
-    places: Vec<Place>,
+    brokers: Vec<Broker>,
     driver: Arc<dyn Driver>,
     firewall: Option<Box<dyn Firewall>>,
-    /// The TLS that the brokers want, if any.
+    /// The brokers' TLS settings, if any.
     tls: Option<Arc<Connector>>,
     /// Brokers that were down and have been started for this run.
     started: Mutex<Vec<NodeId>>,
-    /// How long a broker may take to respond again after a fault, if not [`UP_LIMIT`].
+    /// How long a broker may take to respond again after a fault, if not [`START_TIMEOUT`].
     start_limit: OnceLock<Duration>,
     /// A broker that was to be paused had already exited.
     found_down: AtomicBool,
 }
 
-/// Takes hold of a cluster: brokers that are down are started, and the journal knows of them.
-///
-/// # Errors
-/// Where a broker does not answer in the end; what was started is stopped again then.
+/// Attaches to a cluster, and starts and journals the brokers that are down. If one never responds,
+/// those that were started are stopped again.
 pub async fn up(
     driver: Arc<dyn Driver>,
     run_id: String,
@@ -153,7 +146,7 @@ pub async fn up(
     up_secured(driver, run_id, dir, journal, &Access::default()).await
 }
 
-/// The same for brokers that may speak TLS.
+/// [`up`] with optional TLS.
 pub async fn up_secured(
     driver: Arc<dyn Driver>,
     run_id: String,
@@ -176,14 +169,14 @@ impl Driven {
         dir: &Path,
         access: &Access,
     ) -> Result<Self, RuntimeError> {
-        let asking = format!("asking {} for the brokers", driver.name());
-        let entries = driver.nodes().await.map_err(RuntimeError::at(asking))?;
+        let what = format!("asking {} for the brokers", driver.name());
+        let entries = driver.nodes().await.map_err(RuntimeError::at(what))?;
         let firewall = driver.firewall(&entries, &dir.join("brokers"));
-        let places = try_join_all(entries.into_iter().map(place)).await?;
+        let brokers = try_join_all(entries.into_iter().map(resolve)).await?;
         Ok(Self {
             run_id,
             dir: dir.to_owned(),
-            places,
+            brokers,
             driver,
             firewall,
             tls: access.connector.clone().filter(|it| it.has_tls()),
@@ -195,9 +188,9 @@ impl Driven {
 
     async fn begin(&self, journal: &Journal) -> Result<(), RuntimeError> {
         let mut down = Vec::new();
-        for place in &self.places {
-            if matches!(self.state(place.node).await?, NodeState::Stopped { .. }) {
-                down.push(place.node);
+        for broker in &self.brokers {
+            if matches!(self.state(broker.node).await?, NodeState::Stopped { .. }) {
+                down.push(broker.node);
             }
         }
         if down.is_empty() {
@@ -224,35 +217,35 @@ impl Driven {
         journal.lease(&lease).map_err(RuntimeError::at(writing))?;
         *lock(&self.started) = down.clone();
         try_join_all(down.iter().map(|node| self.start(*node))).await?;
-        try_join_all(down.iter().map(|node| self.until_well(*node))).await?;
+        try_join_all(down.iter().map(|node| self.until_responding(*node))).await?;
         Ok(())
     }
 
-    fn place(&self, node: NodeId) -> Result<&Place, ClusterError> {
-        let found = self.places.iter().find(|place| place.node == node);
+    fn broker(&self, node: NodeId) -> Result<&Broker, ClusterError> {
+        let found = self.brokers.iter().find(|broker| broker.node == node);
         found.ok_or(ClusterError::NoSuchNode(node))
     }
 
     async fn act(&self, node: NodeId, verb: Verb) -> Result<(), ClusterError> {
-        let place = self.place(node)?;
+        let broker = self.broker(node)?;
         let logs = self.dir.join("brokers");
-        let done = self.driver.act(&place.entry, verb, &logs).await;
+        let done = self.driver.act(&broker.entry, verb, &logs).await;
         done.map_err(|why| command_failed(verb, node, why))
     }
 
-    /// Has a broker end, and waits until nobody answers in its place.
+    /// Kills or stops a broker, and waits until it is observed to be down.
     async fn take_down(&self, node: NodeId, verb: Verb) -> Result<(), ClusterError> {
         let before = self.state(node).await?;
         let done = self.act(node, verb).await;
-        // A command may well complain that there is nobody to be ended.
+        // The command may fail if the broker was already down.
         if !matches!(before, NodeState::Stopped { .. }) {
             done?;
         }
         let gone = |state| matches!(state, NodeState::Stopped { .. });
-        self.until(node, verb, SEEN_LIMIT, gone).await
+        self.until(node, verb, EFFECT_TIMEOUT, gone).await
     }
 
-    /// Waits until what a command was to do is seen.
+    /// Waits until a command's effect is observed.
     async fn until(
         &self,
         node: NodeId,
@@ -267,7 +260,7 @@ impl Driven {
                 return Ok(());
             }
             if Instant::now() >= deadline {
-                let at = self.place(node)?.at;
+                let at = self.broker(node)?.at;
                 let seen = match state {
                     NodeState::Running => "still answers",
                     NodeState::Paused => "still accepts connections, and answers nothing",
@@ -280,26 +273,25 @@ impl Driven {
         }
     }
 
-    /// Waits until a broker answers.
-    async fn until_well(&self, node: NodeId) -> Result<(), ClusterError> {
+    async fn until_responding(&self, node: NodeId) -> Result<(), ClusterError> {
         let began = Instant::now();
         let mut warned = false;
         while self.state(node).await? != NodeState::Running {
-            if began.elapsed() >= UP_LIMIT {
-                let seconds = UP_LIMIT.as_secs();
+            if began.elapsed() >= START_TIMEOUT {
+                let seconds = START_TIMEOUT.as_secs();
                 let why = format!(
                     "it does not answer within {seconds} s; {}",
-                    self.last_words(node).await
+                    self.log_tail(node).await
                 );
                 return Err(command_failed(Verb::Start, node, why));
             }
-            // Whoever sees why it died need not wait for the end.
+            // Show the log early, so that the user need not wait for the timeout.
             if !warned && began.elapsed() >= WARN_AFTER {
                 warned = true;
                 notice!(
                     "broker {} does not answer yet; {}",
                     node.0,
-                    self.last_words(node).await
+                    self.log_tail(node).await
                 );
             }
             sleep(POLL).await;
@@ -307,19 +299,19 @@ impl Driven {
         Ok(())
     }
 
-    /// The end of what a broker has logged, to be told to the user.
-    pub async fn last_words(&self, node: NodeId) -> String {
+    /// The end of a broker's log, as a message for the user.
+    pub async fn log_tail(&self, node: NodeId) -> String {
         let commands = self
             .dir
             .join("brokers")
             .join(format!("{}.commands.log", node.0));
-        let log = match self.place(node) {
-            Ok(place) => self.driver.log(&place.entry).await,
+        let log = match self.broker(node) {
+            Ok(broker) => self.driver.log(&broker.entry).await,
             Err(error) => Err(error.to_string()),
         };
         let log = match log {
             Ok(Some(log)) if !log.trim_ascii().is_empty() => log,
-            // Then what its commands said is all that there is.
+            // Fall back to the output of its commands.
             _ => tokio::fs::read(&commands).await.unwrap_or_default(),
         };
         let text = secrets::hidden(&String::from_utf8_lossy(&log));
@@ -333,17 +325,17 @@ impl Driven {
         }
     }
 
-    /// Brings a broker back to where it answers, whatever was done to it.
+    /// Resumes or starts a broker as needed, and waits until it responds.
     async fn restore(&self, node: NodeId) -> Result<(), ClusterError> {
         match self.state(node).await? {
             NodeState::Running => return Ok(()),
             NodeState::Paused => self.resume(node).await?,
             NodeState::Stopped { .. } => self.start(node).await?,
         }
-        self.until_well(node).await
+        self.until_responding(node).await
     }
 
-    /// Ends brokers that were started for a run.
+    /// Stops brokers that were started for a run.
     async fn end(&self, nodes: &[NodeId]) -> Result<(), RuntimeError> {
         for ended in join_all(nodes.iter().map(|node| self.end_one(*node))).await {
             ended?;
@@ -354,7 +346,7 @@ impl Driven {
     async fn end_one(&self, node: NodeId) -> Result<(), ClusterError> {
         match self.state(node).await? {
             NodeState::Stopped { .. } => return Ok(()),
-            // One that stands still would not hear that it is to end.
+            // A paused broker would not handle the signal.
             NodeState::Paused if self.driver.has(Verb::Resume) => self.resume(node).await?,
             NodeState::Paused | NodeState::Running => {}
         }
@@ -363,9 +355,9 @@ impl Driven {
         }
         self.act(node, Verb::Stop).await?;
         let gone = |state| matches!(state, NodeState::Stopped { .. });
-        match self.until(node, Verb::Stop, SHUTDOWN_LIMIT, gone).await {
+        match self.until(node, Verb::Stop, SHUTDOWN_TIMEOUT, gone).await {
             Err(_) if self.driver.has(Verb::Kill) => {
-                let (id, seconds) = (node.0, SHUTDOWN_LIMIT.as_secs());
+                let (id, seconds) = (node.0, SHUTDOWN_TIMEOUT.as_secs());
                 notice!("warning: broker {id} did not shut down within {seconds} s, and is killed");
                 self.kill(node).await
             }
@@ -373,9 +365,9 @@ impl Driven {
         }
     }
 
-    /// Lets a broker take so long to respond again after a fault, if that is more than usual.
+    /// Raises the time that a broker may take to respond again after a fault.
     pub fn allow_for_a_start(&self, limit: Duration) {
-        self.start_limit.get_or_init(|| limit.max(UP_LIMIT));
+        self.start_limit.get_or_init(|| limit.max(START_TIMEOUT));
     }
 
     /// Whether a fault found that its broker had already exited.
@@ -388,33 +380,33 @@ impl Driven {
         self.driver.notes()
     }
 
-    /// What a probe of a broker says of its process.
-    async fn state_by(&self, place: &Place, probe: &ProbeResult) -> NodeState {
+    /// The state that a probe implies, corrected by the driver.
+    async fn state_by(&self, broker: &Broker, probe: &ProbeResult) -> NodeState {
         match state_of(probe) {
-            NodeState::Paused if self.driver.is_stopped(&place.entry).await => {
+            NodeState::Paused if self.driver.is_stopped(&broker.entry).await => {
                 NodeState::Stopped { code: None }
             }
             state => state,
         }
     }
 
-    /// Who has a role, where the driver knows better than the brokers.
+    /// See [`Driver::role_of`].
     pub async fn role_of(&self, role: &str, partition: Option<(&str, u32)>) -> Option<NodeId> {
         self.driver.role_of(role, partition).await
     }
 
-    /// Stores what the brokers logged in the run's folder; what cannot be had, in words.
+    /// Stores the brokers' logs in the run's folder, and returns a message for each failure.
     pub async fn gather_logs(&self) -> Vec<String> {
         let mut failures = Vec::new();
-        for place in &self.places {
-            let path = data::log_file(&self.dir, place.node);
-            let stored = match self.driver.log(&place.entry).await {
+        for broker in &self.brokers {
+            let path = data::log_file(&self.dir, broker.node);
+            let stored = match self.driver.log(&broker.entry).await {
                 Ok(None) => Ok(()),
                 Ok(Some(text)) => std::fs::write(path, text).map_err(|error| error.to_string()),
                 Err(why) => Err(why),
             };
             if let Err(why) = stored {
-                failures.push(format!("the log of {} cannot be had: {why}", place.node));
+                failures.push(format!("the log of {} cannot be had: {why}", broker.node));
             }
         }
         failures
@@ -422,11 +414,12 @@ impl Driven {
 
     async fn probe(&self, to: Vec<SocketAddrV4>, limit: Duration) -> Vec<ProbeResult> {
         if let Some(tls) = &self.tls {
-            let places = to
+            let brokers = to
                 .iter()
-                .filter_map(|to| self.places.iter().find(|place| place.at == *to));
+                .filter_map(|to| self.brokers.iter().find(|broker| broker.at == *to));
             return join_all(
-                places.map(|place| admission::probe(place.at, &place.entry.address, tls, limit)),
+                brokers
+                    .map(|broker| admission::probe(broker.at, &broker.entry.address, tls, limit)),
             )
             .await;
         }
@@ -435,13 +428,13 @@ impl Driven {
             timeout_ms: u32::try_from(limit.as_millis()).unwrap_or(u32::MAX),
             say: Some(API_VERSIONS.to_owned()),
         });
-        let asked = tokio::task::spawn_blocking(move || work::execute(&order)).await;
-        asked.expect("a probe does not panic").probes
+        let probing = tokio::task::spawn_blocking(move || work::execute(&order)).await;
+        probing.expect("a probe does not panic").probes
     }
 }
 
-/// Which node that is, and where.
-async fn place(entry: NodeEntry) -> Result<Place, RuntimeError> {
+/// Resolves a broker's IPv4 address.
+async fn resolve(entry: NodeEntry) -> Result<Broker, RuntimeError> {
     let looking = format!("looking up {}", entry.address);
     let found = tokio::net::lookup_host(&entry.address)
         .await
@@ -452,7 +445,7 @@ async fn place(entry: NodeEntry) -> Result<Place, RuntimeError> {
     });
     let at = at.ok_or(RuntimeError::failed(looking, "it has no IPv4 address"))?;
     let node = NodeId(entry.id);
-    Ok(Place { node, at, entry })
+    Ok(Broker { node, at, entry })
 }
 
 fn listed(nodes: &[NodeId]) -> String {
@@ -464,14 +457,14 @@ fn command_failed(verb: Verb, node: NodeId, why: String) -> ClusterError {
     refused(format!("`{}`", verb.name()), node, why)
 }
 
-/// What a broker's answer to ApiVersions says of its process.
+/// The process state that an ApiVersions probe implies.
 fn state_of(probe: &ProbeResult) -> NodeState {
     if probe.answer_us.is_some() {
         NodeState::Running
     } else if probe.connect_us.is_some() && probe.is_too_late() {
         NodeState::Paused
     } else {
-        // Also where something in front accepts for it and hangs up: nobody is behind that.
+        // Includes a proxy that accepts and then closes, because its broker is down.
         NodeState::Stopped { code: None }
     }
 }

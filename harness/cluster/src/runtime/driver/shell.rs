@@ -1,9 +1,8 @@
-//! Commands of a `driver.toml`, run by `sh -c` in the folder of the file.
+//! Runs the commands of a `driver.toml` with `sh -c`, in the file's directory.
 //!
-//! A command has a process group of its own: an interrupted harness takes no broker with it that
-//! a command has left in the background, and a command that takes too long is ended with
-//! everything that it began. What an action says goes to a file, not to a pipe: a broker in the
-//! background keeps its standard output for as long as it lives.
+//! Each command has its own process group, so interrupting the harness does not kill brokers in the
+//! background, and a timeout kills the command with all its children. An action's output goes to a
+//! file, because a broker in the background would hold a pipe open.
 
 use std::fs::OpenOptions;
 use std::io::{Read as _, Seek as _, SeekFrom};
@@ -19,13 +18,12 @@ use tokio::time::timeout;
 
 use super::file::NodeEntry;
 
-/// Of what a failed command said, the end tells why.
-const SAID_BYTES: u64 = 400;
+/// How much of the end of a failed command's output is reported.
+const OUTPUT_TAIL_BYTES: u64 = 400;
 
-/// Variables of a command.
 pub type Variables = Vec<(&'static str, String)>;
 
-/// Those of a command that is about one broker.
+/// The environment variables that identify a broker.
 pub fn variables(node: &NodeEntry) -> Variables {
     let (host, port) = node.address.rsplit_once(':').unwrap_or((&node.address, ""));
     vec![
@@ -36,22 +34,18 @@ pub fn variables(node: &NodeEntry) -> Variables {
     ]
 }
 
-/// Where commands are run.
 #[derive(Clone, Debug)]
 pub struct Shell {
     /// Their working directory.
     pub dir: PathBuf,
     /// How long one may take.
     pub limit: Duration,
-    /// Variables that all of them have.
+    /// Environment variables for every command.
     pub common: Vec<(String, String)>,
 }
 
 impl Shell {
-    /// Runs a command for what it does; what it says is appended to `log`.
-    ///
-    /// # Errors
-    /// Why it failed, with the end of what it said.
+    /// Runs a command and appends its output to `log`. The error includes the end of the output.
     pub async fn act(
         &self,
         command: &str,
@@ -66,29 +60,26 @@ impl Shell {
             .open(log)
             .map_err(unwritable)?;
         let before = file.metadata().map_err(unwritable)?.len();
-        let said = file.try_clone().map_err(unwritable)?;
+        let text = file.try_clone().map_err(unwritable)?;
         let mut process = self.command(command, variables);
-        process.stdout(said.try_clone().map_err(unwritable)?);
-        process.stderr(said);
+        process.stdout(text.try_clone().map_err(unwritable)?);
+        process.stderr(text);
         let status = self.ended(spawned(&mut process)?).await?;
         if status.success() {
             return Ok(());
         }
         let length = file.metadata().map_err(unwritable)?.len();
-        let from = before.max(length.saturating_sub(SAID_BYTES));
+        let from = before.max(length.saturating_sub(OUTPUT_TAIL_BYTES));
         file.seek(SeekFrom::Start(from)).map_err(unwritable)?;
         let mut bytes = Vec::new();
-        // Brokers that it began may go on writing: only so much is read.
-        let reading = file.take(SAID_BYTES).read_to_end(&mut bytes);
+        // Brokers that it started may still be writing, so the read is bounded.
+        let reading = file.take(OUTPUT_TAIL_BYTES).read_to_end(&mut bytes);
         reading.map_err(unwritable)?;
         Err(failure(status, &String::from_utf8_lossy(&bytes)))
     }
 
-    /// Runs a command for what it says on standard output.
-    ///
-    /// # Errors
-    /// Why it failed, with the end of what it said on standard error.
-    pub async fn ask(&self, command: &str, variables: &Variables) -> Result<Vec<u8>, String> {
+    /// Runs a command and returns its stdout. The error includes its stderr.
+    pub async fn query(&self, command: &str, variables: &Variables) -> Result<Vec<u8>, String> {
         let mut process = self.command(command, variables);
         process.stdout(Stdio::piped()).stderr(Stdio::piped());
         let child = spawned(&mut process)?;
@@ -96,8 +87,8 @@ impl Shell {
         let output = match timeout(self.limit, child.wait_with_output()).await {
             Ok(output) => output.map_err(|error| format!("it cannot be waited for: {error}"))?,
             Err(_) => {
-                end_group(group);
-                return Err(self.too_late());
+                kill_group(group);
+                return Err(self.timeout_message());
             }
         };
         match output.status.success() {
@@ -125,18 +116,18 @@ impl Shell {
         process
     }
 
-    /// Waits for a command, but not for what it leaves in the background.
+    /// Waits for a command, but not for its background children.
     async fn ended(&self, mut child: Child) -> Result<ExitStatus, String> {
         match timeout(self.limit, child.wait()).await {
             Ok(status) => status.map_err(|error| format!("it cannot be waited for: {error}")),
             Err(_) => {
-                end_group(child.id());
-                Err(self.too_late())
+                kill_group(child.id());
+                Err(self.timeout_message())
             }
         }
     }
 
-    fn too_late(&self) -> String {
+    fn timeout_message(&self) -> String {
         format!(
             "it did not end within {} s and was killed; what is to go on belongs into the \
              background (`&`), what needs longer wants a larger `timeout-seconds`",
@@ -151,20 +142,20 @@ fn spawned(process: &mut Command) -> Result<Child, String> {
         .map_err(|error| format!("sh cannot be run: {error}"))
 }
 
-/// SIGKILL to a command and to everything that it began and that has not left its group.
-fn end_group(group: Option<u32>) {
+/// Sends SIGKILL to a command's process group.
+fn kill_group(group: Option<u32>) {
     let Some(group) = group.and_then(|id| i32::try_from(id).ok()) else {
         return;
     };
-    // It may have ended by itself just now.
+    // It may have just exited.
     let _ = killpg(Pid::from_raw(group), Signal::SIGKILL);
 }
 
-fn failure(status: ExitStatus, said: &str) -> String {
-    let said = secrets::hidden(said.trim());
-    match said.is_empty() {
+fn failure(status: ExitStatus, text: &str) -> String {
+    let text = secrets::hidden(text.trim());
+    match text.is_empty() {
         true => format!("it ended with {status} and said nothing"),
-        false => format!("it ended with {status}: {said}"),
+        false => format!("it ended with {status}: {text}"),
     }
 }
 
@@ -193,8 +184,8 @@ mod tests {
             .await
             .expect("it is done");
         assert!(began.elapsed() < Duration::from_secs(9));
-        let said = std::fs::read_to_string(&log).expect("a log");
-        assert_eq!(said, "up 7\n");
+        let text = std::fs::read_to_string(&log).expect("a log");
+        assert_eq!(text, "up 7\n");
         shell
             .act("kill $(cat pid)", &variables, &log)
             .await
@@ -202,7 +193,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_command_that_fails_tells_why_and_only_what_it_said_itself() {
+    async fn a_command_that_fails_reports_only_its_own_output() {
         let dir = tempfile::tempdir().expect("temp dir");
         let shell = shell(dir.path(), Duration::from_secs(10));
         let log = dir.path().join("log");
@@ -212,9 +203,9 @@ mod tests {
         let why = failed.await.expect_err("it fails");
         assert!(why.ends_with("no such unit"), "{why}");
         assert!(why.contains('4') && !why.contains("earlier"), "{why}");
-        let asked = shell.ask("echo 3 h:1; echo hm >&2", &Vec::new()).await;
+        let asked = shell.query("echo 3 h:1; echo hm >&2", &Vec::new()).await;
         assert_eq!(asked, Ok(b"3 h:1\n".to_vec()));
-        let asked = shell.ask("echo hm >&2; false", &Vec::new()).await;
+        let asked = shell.query("echo hm >&2; false", &Vec::new()).await;
         assert!(asked.expect_err("it fails").ends_with("hm"));
     }
 
@@ -229,7 +220,7 @@ mod tests {
         assert!(why.contains("`&`"), "{why}");
         let pid = std::fs::read_to_string(dir.path().join("pid")).expect("a process");
         let pid: i32 = pid.trim().parse().expect("a number");
-        // It is reaped by whoever adopts it: poll until it is no process that runs.
+        // The process that adopts it reaps it, so poll until it is no longer running.
         let stat = format!("/proc/{pid}/stat");
         let gone = || !std::fs::read_to_string(&stat).is_ok_and(|text| !text.contains(") Z"));
         while !gone() {

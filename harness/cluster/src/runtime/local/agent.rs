@@ -1,4 +1,4 @@
-//! What `nemesis-agent` does inside a pod, done to the links between plain processes.
+//! Executes the nemesis agent's commands on the links between plain processes.
 
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::Mutex;
@@ -14,13 +14,12 @@ use super::probe::{self, Path};
 use super::{LISTENERS, Loopback, address};
 use crate::runtime::lock;
 
-/// Processors and memory taken for faults, by node.
+/// CPU and memory that faults are consuming, by node.
 pub type Taken = Mutex<Vec<(NodeId, Pressed)>>;
 
 impl Loopback {
-    /// Carries out one order at a node.
     pub(super) async fn execute(&self, node: NodeId, command: &AgentCommand) -> AgentReply {
-        let done = self.carry_out(node, command).await;
+        let done = self.dispatch(node, command).await;
         let (rules, held) = self.links.status(node);
         match done {
             Ok(mut reply) => {
@@ -37,7 +36,7 @@ impl Loopback {
         }
     }
 
-    async fn carry_out(&self, node: NodeId, command: &AgentCommand) -> Result<AgentReply, String> {
+    async fn dispatch(&self, node: NodeId, command: &AgentCommand) -> Result<AgentReply, String> {
         let mut reply = AgentReply::default();
         let order = match command {
             AgentCommand::Cut(cut) => (&cut.tag, self.cut(cut)?),
@@ -68,12 +67,12 @@ impl Loopback {
             }
             AgentCommand::Strand(ports) => {
                 let peers = self.ends(&ports.peers)?;
-                let routes = self.links.standing(node, &ports.ports, &peers);
+                let routes = self.links.open_connections(node, &ports.ports, &peers);
                 (&ports.tag, Order::Strand { routes })
             }
             AgentCommand::Heal { tag } => {
                 self.links.heal(node, tag.as_deref());
-                self.give_back(node, tag.as_deref());
+                self.release(node, tag.as_deref());
                 return Ok(reply);
             }
             AgentCommand::Status => return Ok(reply),
@@ -124,7 +123,7 @@ impl Loopback {
         Ok(node.ok_or(format!("nobody has the address {ip}"))?.id)
     }
 
-    /// Who has these addresses.
+    /// Maps addresses to link ends.
     fn ends(&self, addresses: &[Ipv4Addr]) -> Result<Vec<End>, String> {
         let end = |address: &Ipv4Addr| {
             if *address == Ipv4Addr::LOCALHOST {
@@ -135,18 +134,18 @@ impl Loopback {
         addresses.iter().map(end).collect()
     }
 
-    /// How `from` gets to what the nemesis calls by this address, and where that really is.
+    /// The path and the real address by which `from` reaches the advertised address `to`.
     pub(super) fn path(&self, from: End, to: SocketAddrV4) -> Result<(Path, SocketAddr), String> {
         let node = self.node_at(*to.ip())?;
-        let has_door = LISTENERS
+        let is_proxied = LISTENERS
             .iter()
             .any(|l| Ports::REFERENCE.of(*l) == to.port());
-        if !has_door || from == End::Node(node) {
+        if !is_proxied || from == End::Node(node) {
             let behind = SocketAddr::from((address(self.number, 1, node), to.port()));
-            return Ok((Path::Straight, behind));
+            return Ok((Path::Direct, behind));
         }
-        let door = Path::Door(self.tickets.clone(), from);
-        Ok((door, SocketAddr::V4(to)))
+        let proxy = Path::LinkProxy(self.tickets.clone(), from);
+        Ok((proxy, SocketAddr::V4(to)))
     }
 
     async fn probe_all(
@@ -180,8 +179,8 @@ impl Loopback {
         Ok(())
     }
 
-    /// Ends what was taken beside a node.
-    fn give_back(&self, node: NodeId, tag: Option<&str>) {
+    /// Releases the CPU and memory that a node's faults consume.
+    fn release(&self, node: NodeId, tag: Option<&str>) {
         let mut taken = lock(&self.taken);
         let mine = |(at, pressed): &(NodeId, Pressed)| {
             *at == node && tag.is_none_or(|tag| pressed.tag == tag)
@@ -206,7 +205,7 @@ impl Loopback {
     }
 }
 
-/// Where a listener of a node is, as the nemesis calls it.
+/// The address of a listener at `ip`.
 pub fn at(ip: Ipv4Addr, listener: Listener) -> SocketAddrV4 {
     SocketAddrV4::new(ip, Ports::REFERENCE.of(listener))
 }

@@ -1,8 +1,8 @@
-//! Whose a connection is: which broker's process has the socket that it comes from.
+//! Finds which broker opened a connection.
 //!
-//! All brokers and clients have the same address, so the kernel is asked for the socket's inode,
-//! and the process that has it open is its owner. No broker needs to cooperate. Whoever is no
-//! broker of the cluster is a client.
+//! All brokers and clients connect from the same address, so the socket's inode is looked up in the
+//! kernel and matched against the brokers' open files. That needs no help from the broker. Any
+//! other process counts as a client.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,19 +16,18 @@ use super::links::End;
 use crate::runtime::lock;
 use harness_kafka::sockets;
 
-/// The processes that are brokers.
+/// The process id of each broker.
 #[derive(Debug, Default)]
 pub struct Callers {
     brokers: Mutex<BTreeMap<NodeId, u32>>,
 }
 
 impl Callers {
-    /// From now on this process is a node's broker.
-    pub fn is(&self, node: NodeId, pid: u32) {
+    pub fn register(&self, node: NodeId, pid: u32) {
         lock(&self.brokers).insert(node, pid);
     }
 
-    /// Who made the connection that goes from there to here.
+    /// The owner of the connection from `from` to `here`.
     pub async fn of(&self, from: SocketAddr, here: SocketAddr) -> End {
         let Some(socket) = sockets::calling(from, here).await else {
             return End::Clients;
@@ -46,8 +45,8 @@ impl Callers {
     }
 }
 
-/// Whether this system tells whose a connection is.
-pub fn can_be_found() -> io::Result<()> {
+/// Checks that this system reveals the owners of connections.
+pub fn check_support() -> io::Result<()> {
     sockets::can_be_told()?;
     fs::read_dir("/proc/self/fd").map(|_| ())
 }
@@ -76,9 +75,9 @@ mod tests {
         let stream = TcpStream::connect(here).unwrap();
         let from = stream.local_addr().unwrap();
         let callers = Callers::default();
-        callers.is(NodeId(1), std::os::unix::process::parent_id());
+        callers.register(NodeId(1), std::os::unix::process::parent_id());
         assert_eq!(callers.of(from, here).await, End::Clients);
-        callers.is(NodeId(2), std::process::id());
+        callers.register(NodeId(2), std::process::id());
         assert_eq!(callers.of(from, here).await, End::Node(NodeId(2)));
     }
 }

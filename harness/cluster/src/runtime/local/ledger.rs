@@ -1,10 +1,8 @@
-//! Processes written down, so that those of a harness that was killed can be found and ended.
+//! Records broker processes, so that those of a killed harness can be found and killed.
 //!
-//! Beside a run's journal, `<run>.processes` has a line for each broker that was started: its id,
-//! when it began, and in which boot of the machine. An id alone proves nothing, because the kernel
-//! gives it away again; with the time of its beginning it does.
-//!
-//! This is the second line: where the kernel can, it ends the brokers when their harness dies.
+//! `<run>.processes`, next to the journal, has a line per started broker: its pid, start time and
+//! boot id. The pid alone is not enough, because the kernel reuses it. This is a fallback: where it
+//! can, the kernel kills the brokers when the harness dies.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -21,24 +19,23 @@ use crate::runtime::plan::KILL_TIMEOUT;
 const EXTENSION: &str = "processes";
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// One process, told from any other that ever had its id.
+/// Identifies a process, even if its pid is reused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub struct Noted {
-    /// Its id.
+pub struct ProcessId {
     pub pid: u32,
-    /// When it began, in ticks of the kernel's clock since the machine did.
+    /// The start time, in clock ticks since boot.
     pub began: u64,
-    /// Which start of the machine that was.
+    /// The kernel's boot id.
     pub boot: String,
 }
 
-impl Noted {
+impl ProcessId {
     /// The process that has this id now.
     pub fn now(pid: u32) -> Option<Self> {
         let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-        // The name may hold spaces and brackets; what is counted begins after the last bracket,
-        // with the third field. A zombie has ended.
+        // The name may contain spaces and parentheses, so fields are counted from the last
+        // parenthesis, starting at the third. A zombie has exited.
         let (_, fields) = stat.rsplit_once(") ")?;
         let mut fields = fields.split_ascii_whitespace();
         if fields.next()? == "Z" {
@@ -50,21 +47,20 @@ impl Noted {
         Some(Self { pid, began, boot })
     }
 
-    /// Whether it still exists.
     pub fn exists(&self) -> bool {
         Self::now(self.pid).as_ref() == Some(self)
     }
 }
 
-/// The file beside a run's journal.
+/// The ledger's path for a run's journal.
 pub fn beside(journal: &Path) -> PathBuf {
     journal.with_extension(EXTENSION)
 }
 
-/// Writes a process down.
+/// Appends a process to the ledger.
 pub fn note(ledger: &Path, pid: u32) -> io::Result<()> {
-    let Some(noted) = Noted::now(pid) else {
-        // It has ended already.
+    let Some(noted) = ProcessId::now(pid) else {
+        // It has already exited.
         return Ok(());
     };
     let mut line = serde_json::to_vec(&noted)?;
@@ -73,19 +69,18 @@ pub fn note(ledger: &Path, pid: u32) -> io::Result<()> {
     file.write_all(&line)
 }
 
-/// Ends what is written down and still exists, and removes the file. Returns a line for each
-/// process that was ended.
+/// Kills the recorded processes that still exist, and removes the file. Returns a line for each.
 pub fn end_all(ledger: &Path) -> io::Result<Vec<String>> {
     let text = match fs::read_to_string(ledger) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         other => other?,
     };
-    // The last line of a killed owner may be cut short.
+    // A killed harness may have left a partial last line.
     let noted = text
         .lines()
         .filter_map(|line| serde_json::from_str(line).ok());
     let mut ended = Vec::new();
-    for process in noted.filter(Noted::exists) {
+    for process in noted.filter(ProcessId::exists) {
         match kill(Pid::from_raw(process.pid as i32), Signal::SIGKILL) {
             Ok(()) | Err(Errno::ESRCH) => {}
             Err(error) => return Err(error.into()),
@@ -104,6 +99,10 @@ pub fn end_all(ledger: &Path) -> io::Result<Vec<String>> {
     Ok(ended)
 }
 
+#[doc(hidden)]
+#[deprecated = "renamed to `ProcessId`"]
+pub type Noted = ProcessId;
+
 #[cfg(test)]
 mod tests {
     use std::process::Command;
@@ -111,22 +110,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_down_is_ended_and_what_only_has_its_id_is_not() {
+    fn recorded_processes_are_killed_and_reused_pids_are_spared() {
         let dir = tempfile::tempdir().unwrap();
         let ledger = beside(&dir.path().join("run.jsonl"));
         assert_eq!(ledger, dir.path().join("run.processes"));
         let sleeper = || Command::new("sleep").arg("600").spawn().unwrap();
         let (mut ours, mut other) = (sleeper(), sleeper());
         note(&ledger, ours.id()).unwrap();
-        let mut stranger = Noted::now(other.id()).unwrap();
+        let mut stranger = ProcessId::now(other.id()).unwrap();
         assert!(stranger.exists());
-        // As if the id had been another's before.
+        // Simulates a reused pid.
         stranger.began -= 1;
         assert!(!stranger.exists());
         let line = serde_json::to_string(&stranger).unwrap();
         let text = fs::read_to_string(&ledger).unwrap();
         fs::write(&ledger, format!("{text}{line}\n{{\"pid\":1")).unwrap();
-        // Somebody has to take note of its end, or it stays a zombie: which counts as ended.
+        // It stays a zombie until it is reaped, which counts as exited.
         let ended = end_all(&ledger).unwrap();
         assert_eq!(ended, [format!("process {}", ours.id())]);
         assert!(!ours.wait().unwrap().success());

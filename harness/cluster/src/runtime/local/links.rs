@@ -1,9 +1,9 @@
-//! The links between plain processes, as the nemesis has left them: which connection carries what
-//! to whom, what is held, and for how long.
+//! The nemesis's rules for the links between plain processes, which decide what data is held and
+//! for how long.
 //!
-//! A link is a stream of bytes, not of packets: it can be cut, slowed, stopped and reset, each way
-//! and for each port by itself. It cannot lose or reorder anything, because the kernels at both
-//! ends have acknowledged every byte already.
+//! A link carries a byte stream, not packets. It can be cut, slowed, stalled and reset, per
+//! direction and port. It cannot lose or reorder data, because both kernels have already
+//! acknowledged it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -18,20 +18,18 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::runtime::lock;
 
-/// Bytes that are taken from a socket at once, where the link is not slow.
-const PORTION: usize = 32 << 10;
-/// At a rate, so many portions pass in a second.
-const PORTIONS_PER_SECOND: u32 = 20;
-const PORTION_LEAST: usize = 64;
-/// What opening a connection costs on a link with a rate, as a packet would.
-const OPENING: usize = 60;
+/// The read size on a link without a rate limit.
+const CHUNK_BYTES: usize = 32 << 10;
+/// On a rate-limited link, reads are sized to give this many chunks a second.
+const CHUNKS_PER_SECOND: u32 = 20;
+const CHUNK_BYTES_MIN: usize = 64;
+/// The size of a handshake packet, for rate limits.
+const HANDSHAKE_BYTES: usize = 60;
 
-/// Who is at one end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum End {
-    /// Whoever is no broker of this cluster.
+    /// Any process that is not one of this cluster's brokers.
     Clients,
-    /// A broker.
     Node(NodeId),
 }
 
@@ -44,20 +42,16 @@ impl std::fmt::Display for End {
     }
 }
 
-/// A connection: who called whom at which port.
+/// A connection from `caller` to a port of `called`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Route {
-    /// Tells it from all others of this cluster.
+    /// Unique within the cluster.
     pub id: u64,
-    /// Who connected.
     pub caller: End,
-    /// Who listens.
     pub called: NodeId,
-    /// At which port.
     pub port: u16,
 }
 
-/// Which way bytes go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
     /// From the caller.
@@ -67,7 +61,6 @@ pub enum Direction {
 }
 
 impl Direction {
-    /// The other one.
     pub fn other(self) -> Self {
         match self {
             Self::Forward => Self::Backward,
@@ -87,66 +80,55 @@ impl Route {
     }
 }
 
-/// What is done to the links of one node.
+/// A fault on one node's links.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Order {
-    /// What these send does not arrive.
+    /// Holds what the peers in `from` send to the node.
     Cut {
-        /// Senders.
         from: Vec<End>,
-        /// Ports whose connections are left alone.
+        /// Ports that are exempt.
         spare: Vec<u16>,
         /// If not empty: the only ports whose connections are cut.
         only: Vec<u16>,
     },
-    /// What arrives at these ports of the node, and what leaves from them, takes longer.
+    /// Delays traffic to and from these ports of the node.
     Delay {
-        /// Of the node.
         ports: Vec<u16>,
-        /// With whom; empty: everybody.
+        /// Empty means all peers.
         peers: Vec<End>,
-        /// What arrives.
         inbound: Duration,
-        /// What leaves.
         outbound: Duration,
     },
-    /// Every connection with these peers is slow, each way.
+    /// Slows every connection with these peers, in both directions.
     Impair {
-        /// With whom.
         peers: Vec<End>,
-        /// Ports whose connections are left alone.
+        /// Ports that are exempt.
         spare: Vec<u16>,
-        /// How slow.
         manner: Manner,
     },
-    /// Connections of these peers to these ports are reset, and so are new ones.
-    Reset {
-        /// Of the node.
-        ports: Vec<u16>,
-        /// Whose.
-        peers: Vec<End>,
-    },
-    /// Over these connections nothing arrives at the node any more.
+    /// Resets existing and new connections from these peers to these ports of the node.
+    Reset { ports: Vec<u16>, peers: Vec<End> },
+    /// Makes connections half-open: the node receives nothing more on them.
     Strand {
-        /// Those that stood when the fault began, by id.
+        /// The ids of the connections that were open when the fault began.
         routes: BTreeSet<u64>,
     },
 }
 
-/// A rule at one node, and what it has met.
+/// A rule at one node, with its counters.
 struct Rule {
     serial: u64,
     at: NodeId,
     tag: String,
     order: Order,
-    /// By sender, by connection, or one for all: what it does in words, portions, bytes.
-    met: BTreeMap<u64, (String, u64, u64)>,
-    /// When a link with a rate has carried what was put on it: inbound, outbound.
-    free_at: [Option<Instant>; 2],
+    /// (description, chunks, bytes) per sender, per connection, or in total.
+    counts: BTreeMap<u64, (String, u64, u64)>,
+    /// When a rate-limited link becomes idle: inbound, outbound.
+    idle_at: [Option<Instant>; 2],
 }
 
 impl Rule {
-    /// Whether it stops what goes this way; if so, its counter.
+    /// If the rule blocks this direction, the key of its counter.
     fn stops(&self, route: &Route, direction: Direction) -> Option<u64> {
         let (from, to) = route.ends(direction);
         if to != End::Node(self.at) {
@@ -159,15 +141,15 @@ impl Rule {
                 only,
             } => {
                 let hit = only.is_empty() || only.contains(&route.port);
-                let place = senders.iter().position(|sender| *sender == from)?;
-                (hit && !spare.contains(&route.port)).then_some(place as u64)
+                let index = senders.iter().position(|sender| *sender == from)?;
+                (hit && !spare.contains(&route.port)).then_some(index as u64)
             }
             Order::Strand { routes } => routes.contains(&route.id).then_some(route.id),
             _ => None,
         }
     }
 
-    /// Whether it slows what goes this way: how, and is it inbound.
+    /// If the rule slows this direction: how, and whether it is inbound.
     fn slows(&self, route: &Route, direction: Direction) -> Option<(Slowness, bool)> {
         let (from, to) = route.ends(direction);
         let here = End::Node(self.at);
@@ -211,8 +193,8 @@ impl Rule {
     }
 
     fn count(&mut self, counter: u64, bytes: usize) {
-        if let Some((_, portions, sum)) = self.met.get_mut(&counter) {
-            *portions += 1;
+        if let Some((_, chunks, sum)) = self.counts.get_mut(&counter) {
+            *chunks += 1;
             *sum += bytes as u64;
         }
     }
@@ -223,7 +205,6 @@ enum Slowness {
     In(Manner),
 }
 
-/// The counters that a rule begins with.
 fn counters(order: &Order) -> BTreeMap<u64, (String, u64, u64)> {
     let one = |what: String| BTreeMap::from([(0, (what, 0, 0))]);
     match order {
@@ -259,27 +240,26 @@ struct State {
     rules: Vec<Rule>,
     next_serial: u64,
     next_route: u64,
-    /// Connections that stand, with the way to reset them.
-    standing: BTreeMap<u64, (Route, Arc<Notify>)>,
-    /// Portions that wait for their link.
-    waiting: BTreeMap<u64, Portion>,
+    /// Open connections, each with the signal that resets it.
+    connections: BTreeMap<u64, (Route, Arc<Notify>)>,
+    waiting: BTreeMap<u64, Chunk>,
     rng: ChaCha8Rng,
 }
 
 impl State {
-    /// Until when the rules of this moment hold a portion; `None`: it passes.
-    fn verdict(&self, portion: &Portion) -> Option<Until> {
-        let Portion {
+    /// How long the current rules hold a chunk; `None` if it may pass.
+    fn verdict(&self, chunk: &Chunk) -> Option<Until> {
+        let Chunk {
             route,
             direction,
             due,
-        } = portion;
+        } = chunk;
         let (route, direction) = (route, *direction);
         let stops = |rule: &Rule| rule.stops(route, direction).is_some();
         if self.rules.iter().any(stops) {
             return Some(Until::Healed);
         }
-        // What was slow is let go when the link is well again.
+        // Healing releases delayed chunks early.
         let slow = |rule: &Rule| rule.slows(route, direction).is_some();
         let early = Instant::now() < *due;
         (early && self.rules.iter().any(slow)).then_some(Until::At(*due))
@@ -289,19 +269,17 @@ impl State {
 /// All links of a cluster.
 pub struct Links {
     state: Mutex<State>,
-    /// Told at each change of the rules.
+    /// Notified whenever the rules change.
     changed: watch::Sender<()>,
 }
 
-/// Bytes on their way.
 #[derive(Clone, Copy)]
-struct Portion {
+struct Chunk {
     route: Route,
     direction: Direction,
     due: Instant,
 }
 
-/// How long a portion is held.
 enum Until {
     At(Instant),
     /// Until the rules change.
@@ -309,15 +287,14 @@ enum Until {
 }
 
 impl Links {
-    /// Links that carry everything.
     pub fn new() -> Arc<Self> {
         let state = State {
             rules: Vec::new(),
             next_serial: 0,
             next_route: 0,
-            standing: BTreeMap::new(),
+            connections: BTreeMap::new(),
             waiting: BTreeMap::new(),
-            // Jitter alone is drawn from it, and the times of real sockets repeat for no seed.
+            // Used only for jitter. The timing of real sockets is not repeatable with any seed.
             rng: ChaCha8Rng::seed_from_u64(0),
         };
         let (changed, _) = watch::channel(());
@@ -331,7 +308,7 @@ impl Links {
         lock(&self.state)
     }
 
-    /// Does something to the links of a node; the same thing twice is once.
+    /// Adds a rule at a node. Idempotent.
     pub fn execute(&self, at: NodeId, tag: &str, order: Order) {
         let mut state = self.state();
         let same = |rule: &Rule| rule.at == at && rule.tag == tag && rule.order == order;
@@ -343,12 +320,12 @@ impl Links {
             serial: state.next_serial,
             at,
             tag: tag.to_owned(),
-            met: counters(&order),
+            counts: counters(&order),
             order,
-            free_at: [None, None],
+            idle_at: [None, None],
         };
         let mut hit = Vec::new();
-        for (route, reset) in state.standing.values() {
+        for (route, reset) in state.connections.values() {
             if rule.resets(route) {
                 hit.push(reset.clone());
             }
@@ -360,20 +337,20 @@ impl Links {
         self.changed.send_replace(());
     }
 
-    /// Takes back what was done to a node's links for one fault, or for all.
+    /// Removes a node's rules for one fault, or all of them.
     pub fn heal(&self, at: NodeId, tag: Option<&str>) {
         let mine = |rule: &Rule| rule.at == at && tag.is_none_or(|tag| rule.tag == tag);
         self.state().rules.retain(|rule| !mine(rule));
         self.changed.send_replace(());
     }
 
-    /// The rules of a node, and how many portions on their way to it are held by any rule. Those
-    /// that a healing let go are not, though on a busy machine their link has yet to wake.
+    /// A node's rules, and the number of chunks to it that any rule holds. Chunks released by
+    /// healing are not counted, even if their task has not woken yet.
     pub fn status(&self, at: NodeId) -> (Vec<RuleStatus>, u64) {
         let state = self.state();
         let mut rules = Vec::new();
         for rule in state.rules.iter().filter(|rule| rule.at == at) {
-            for (what, packets, bytes) in rule.met.values() {
+            for (what, packets, bytes) in rule.counts.values() {
                 rules.push(RuleStatus {
                     tag: rule.tag.clone(),
                     what: what.clone(),
@@ -382,26 +359,26 @@ impl Links {
                 });
             }
         }
-        let held = |portion: &&Portion| {
-            let (_, to) = portion.route.ends(portion.direction);
-            to == End::Node(at) && state.verdict(portion).is_some()
+        let held = |chunk: &&Chunk| {
+            let (_, to) = chunk.route.ends(chunk.direction);
+            to == End::Node(at) && state.verdict(chunk).is_some()
         };
         let held = state.waiting.values().filter(held).count();
         (rules, held as u64)
     }
 
-    /// The connections that stand at these ports of a node.
-    pub fn standing(&self, at: NodeId, ports: &[u16], peers: &[End]) -> BTreeSet<u64> {
+    /// The ids of the open connections from `peers` to these ports of a node.
+    pub fn open_connections(&self, at: NodeId, ports: &[u16], peers: &[End]) -> BTreeSet<u64> {
         let state = self.state();
         let hit = |(route, _): &&(Route, Arc<Notify>)| {
             route.called == at && ports.contains(&route.port) && peers.contains(&route.caller)
         };
-        let routes = state.standing.values().filter(hit);
+        let routes = state.connections.values().filter(hit);
         routes.map(|(route, _)| route.id).collect()
     }
 
-    /// A new connection; it stands until what is returned is dropped. `None`: it is reset at once.
-    pub fn stand(self: &Arc<Self>, caller: End, called: NodeId, port: u16) -> Option<Standing> {
+    /// Registers a connection until the result is dropped. `None` if a rule resets it at once.
+    pub fn connect(self: &Arc<Self>, caller: End, called: NodeId, port: u16) -> Option<Connection> {
         let mut state = self.state();
         state.next_route += 1;
         let route = Route {
@@ -415,28 +392,30 @@ impl Links {
             return None;
         }
         let reset = Arc::new(Notify::new());
-        state.standing.insert(route.id, (route, reset.clone()));
-        Some(Standing {
+        state.connections.insert(route.id, (route, reset.clone()));
+        Some(Connection {
             links: self.clone(),
             route,
             reset,
         })
     }
 
-    /// How many bytes are to be taken from a socket at once.
-    pub fn portion(&self, route: &Route, direction: Direction) -> usize {
+    /// The number of bytes to read from a socket at once.
+    pub fn chunk(&self, route: &Route, direction: Direction) -> usize {
         let state = self.state();
         let rate = |rule: &Rule| match rule.slows(route, direction) {
             Some((Slowness::In(manner), _)) if manner.bytes_per_second > 0 => {
-                Some((manner.bytes_per_second / PORTIONS_PER_SECOND) as usize)
+                Some((manner.bytes_per_second / CHUNKS_PER_SECOND) as usize)
             }
             _ => None,
         };
         let slowest = state.rules.iter().filter_map(rate).min();
-        slowest.map_or(PORTION, |bytes| bytes.clamp(PORTION_LEAST, PORTION))
+        slowest.map_or(CHUNK_BYTES, |bytes| {
+            bytes.clamp(CHUNK_BYTES_MIN, CHUNK_BYTES)
+        })
     }
 
-    /// When a portion that is here now is due at the other end.
+    /// When a chunk that is sent now arrives.
     pub fn due(&self, route: &Route, direction: Direction, bytes: usize) -> Instant {
         let now = Instant::now();
         let mut state = self.state();
@@ -457,12 +436,12 @@ impl Links {
                         due += Duration::from_micros(rng.random_range(0..=most));
                     }
                     if manner.bytes_per_second > 0 {
-                        let size = bytes.max(OPENING) as f64;
+                        let size = bytes.max(HANDSHAKE_BYTES) as f64;
                         let takes = size / f64::from(manner.bytes_per_second);
-                        let free_at = &mut rule.free_at[usize::from(!inbound)];
-                        let free = free_at.map_or(now, |at| at.max(now));
+                        let idle_at = &mut rule.idle_at[usize::from(!inbound)];
+                        let free = idle_at.map_or(now, |at| at.max(now));
                         let free = free + Duration::from_secs_f64(takes);
-                        *free_at = Some(free);
+                        *idle_at = Some(free);
                         due = due.max(free);
                     }
                 }
@@ -471,9 +450,9 @@ impl Links {
         due
     }
 
-    /// Returns when a portion that is due then has passed the link.
+    /// Waits until a chunk with this arrival time has crossed the link.
     pub async fn pass(&self, route: &Route, direction: Direction, due: Instant, bytes: usize) {
-        let portion = Portion {
+        let chunk = Chunk {
             route: *route,
             direction,
             due,
@@ -482,13 +461,13 @@ impl Links {
         let mut counted = BTreeSet::new();
         let mut waiting: Option<Waiting<'_>> = None;
         loop {
-            // Seen from here on: a change between the verdict and the waiting is not missed.
+            // Mark the rules as seen first, so that a change before the wait is not missed.
             changed.borrow_and_update();
-            let Some(until) = self.judge(&portion, bytes, &mut counted) else {
+            let Some(until) = self.judge(&chunk, bytes, &mut counted) else {
                 return;
             };
             if waiting.is_none() {
-                waiting = Some(Waiting::new(self, portion));
+                waiting = Some(Waiting::new(self, chunk));
             }
             match until {
                 Until::At(at) => {
@@ -497,38 +476,38 @@ impl Links {
                         _ = changed.changed() => {}
                     }
                 }
-                // The sender is ours, so waiting cannot fail.
+                // `self` owns the sender, so this cannot fail.
                 Until::Healed => drop(changed.changed().await),
             }
         }
     }
 
-    /// Counts a portion with each rule that stops it, once, and says until when it is held.
-    fn judge(&self, portion: &Portion, bytes: usize, counted: &mut BTreeSet<u64>) -> Option<Until> {
+    /// Counts a chunk once for each rule that blocks it, and returns how long it is held.
+    fn judge(&self, chunk: &Chunk, bytes: usize, counted: &mut BTreeSet<u64>) -> Option<Until> {
         let mut state = self.state();
         for rule in &mut state.rules {
-            if let Some(counter) = rule.stops(&portion.route, portion.direction)
+            if let Some(counter) = rule.stops(&chunk.route, chunk.direction)
                 && counted.insert(rule.serial)
             {
                 rule.count(counter, bytes);
             }
         }
-        state.verdict(portion)
+        state.verdict(chunk)
     }
 }
 
-/// A portion waits for as long as this lives.
+/// Registers a chunk as held until this is dropped.
 struct Waiting<'a> {
     links: &'a Links,
     number: u64,
 }
 
 impl<'a> Waiting<'a> {
-    fn new(links: &'a Links, portion: Portion) -> Self {
+    fn new(links: &'a Links, chunk: Chunk) -> Self {
         let mut state = links.state();
         state.next_serial += 1;
         let number = state.next_serial;
-        state.waiting.insert(number, portion);
+        state.waiting.insert(number, chunk);
         Self { links, number }
     }
 }
@@ -539,24 +518,23 @@ impl Drop for Waiting<'_> {
     }
 }
 
-/// A connection that stands.
-pub struct Standing {
+/// An open connection.
+pub struct Connection {
     links: Arc<Links>,
-    /// Which.
     pub route: Route,
     reset: Arc<Notify>,
 }
 
-impl Standing {
+impl Connection {
     /// Returns when the connection is to be reset.
     pub async fn reset(&self) {
         self.reset.notified().await;
     }
 }
 
-impl Drop for Standing {
+impl Drop for Connection {
     fn drop(&mut self) {
-        self.links.state().standing.remove(&self.route.id);
+        self.links.state().connections.remove(&self.route.id);
     }
 }
 

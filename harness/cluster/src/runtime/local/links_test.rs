@@ -8,7 +8,7 @@ fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
 
-/// Whether a portion of this size gets through within a second, and after how long.
+/// How long a chunk of this size takes to cross, if less than a second.
 async fn crosses(
     links: &Links,
     route: &Route,
@@ -33,9 +33,9 @@ fn cut(from: End) -> Order {
 #[tokio::test(start_paused = true)]
 async fn a_cut_is_one_way_at_its_receiver_and_for_its_ports() {
     let links = Links::new();
-    let there = links.stand(End::Node(ONE), TWO, PORT).unwrap();
-    let back = links.stand(End::Node(TWO), ONE, PORT).unwrap();
-    // Two no longer hears One: neither who calls it, nor who answers it.
+    let there = links.connect(End::Node(ONE), TWO, PORT).unwrap();
+    let back = links.connect(End::Node(TWO), ONE, PORT).unwrap();
+    // Two receives nothing from One, whichever of them opened the connection.
     links.execute(TWO, "f1", cut(End::Node(ONE)));
     let (forward, backward) = (Direction::Forward, Direction::Backward);
     assert_eq!(crosses(&links, &there.route, forward, 9).await, None);
@@ -43,7 +43,7 @@ async fn a_cut_is_one_way_at_its_receiver_and_for_its_ports() {
     let free = Some(Duration::ZERO);
     assert_eq!(crosses(&links, &there.route, backward, 9).await, free);
     assert_eq!(crosses(&links, &back.route, forward, 9).await, free);
-    let client = links.stand(End::Clients, TWO, PORT).unwrap();
+    let client = links.connect(End::Clients, TWO, PORT).unwrap();
     assert_eq!(crosses(&links, &client.route, forward, 9).await, free);
     let (rules, held) = links.status(TWO);
     assert_eq!((rules[0].packets, rules[0].bytes, held), (2, 18, 0));
@@ -61,11 +61,11 @@ async fn a_cut_is_one_way_at_its_receiver_and_for_its_ports() {
 #[tokio::test(start_paused = true)]
 async fn what_is_held_crosses_at_once_when_the_link_is_healed() {
     let links = Links::new();
-    let standing = links.stand(End::Node(ONE), TWO, PORT).unwrap();
+    let connection = links.connect(End::Node(ONE), TWO, PORT).unwrap();
     links.execute(TWO, "f1", cut(End::Node(ONE)));
     let began = Instant::now();
-    let due = links.due(&standing.route, Direction::Forward, 1);
-    let passing = links.pass(&standing.route, Direction::Forward, due, 1);
+    let due = links.due(&connection.route, Direction::Forward, 1);
+    let passing = links.pass(&connection.route, Direction::Forward, due, 1);
     let healing = async {
         tokio::time::advance(ms(700)).await;
         assert_eq!(links.status(TWO).1, 1, "it is held");
@@ -87,11 +87,11 @@ async fn delays_are_of_one_port_and_each_direction_has_its_own() {
         outbound: ms(50),
     };
     links.execute(TWO, "f1", order.clone());
-    // The same order twice is one.
+    // Adding a rule is idempotent.
     links.execute(TWO, "f1", order);
-    let hit = links.stand(End::Node(ONE), TWO, PORT).unwrap();
-    let other = links.stand(End::Node(ONE), TWO, PORT + 1).unwrap();
-    let away = links.stand(End::Node(TWO), ONE, PORT).unwrap();
+    let hit = links.connect(End::Node(ONE), TWO, PORT).unwrap();
+    let other = links.connect(End::Node(ONE), TWO, PORT + 1).unwrap();
+    let away = links.connect(End::Node(TWO), ONE, PORT).unwrap();
     let time = async |route, direction| crosses(&links, route, direction, 1).await.unwrap();
     assert_eq!(time(&hit.route, Direction::Forward).await, ms(30));
     assert_eq!(time(&hit.route, Direction::Backward).await, ms(50));
@@ -117,9 +117,9 @@ async fn a_rate_is_shared_by_all_connections_of_a_node() {
             manner,
         },
     );
-    let one = links.stand(End::Node(ONE), TWO, PORT).unwrap();
-    let two = links.stand(End::Clients, TWO, PORT).unwrap();
-    let spared = links.stand(End::Clients, TWO, PORT + 1).unwrap();
+    let one = links.connect(End::Node(ONE), TWO, PORT).unwrap();
+    let two = links.connect(End::Clients, TWO, PORT).unwrap();
+    let spared = links.connect(End::Clients, TWO, PORT + 1).unwrap();
     let forward = Direction::Forward;
     let both = tokio::join!(
         crosses(&links, &one.route, forward, 2_000),
@@ -129,19 +129,19 @@ async fn a_rate_is_shared_by_all_connections_of_a_node() {
     );
     let after = |millis| Some(ms(millis));
     assert_eq!(both, (after(200), after(500), after(0), after(100)));
-    assert_eq!(links.portion(&one.route, forward), 500);
-    assert_eq!(links.portion(&spared.route, forward), PORTION);
+    assert_eq!(links.chunk(&one.route, forward), 500);
+    assert_eq!(links.chunk(&spared.route, forward), CHUNK_BYTES);
 }
 
 #[tokio::test(start_paused = true)]
-async fn resets_hit_who_stands_and_who_comes_and_strands_only_who_stands() {
+async fn resets_hit_open_and_new_connections_and_strands_only_open_ones() {
     let links = Links::new();
     let peers = vec![End::Node(ONE)];
-    let old = links.stand(End::Node(ONE), TWO, PORT).unwrap();
-    let routes = links.standing(TWO, &[PORT], &peers);
+    let old = links.connect(End::Node(ONE), TWO, PORT).unwrap();
+    let routes = links.open_connections(TWO, &[PORT], &peers);
     assert_eq!(routes, BTreeSet::from([old.route.id]));
     links.execute(TWO, "f1", Order::Strand { routes });
-    let new = links.stand(End::Node(ONE), TWO, PORT).unwrap();
+    let new = links.connect(End::Node(ONE), TWO, PORT).unwrap();
     assert_eq!(
         crosses(&links, &old.route, Direction::Forward, 1).await,
         None
@@ -160,9 +160,13 @@ async fn resets_hit_who_stands_and_who_comes_and_strands_only_who_stands() {
     links.execute(TWO, "f2", Order::Reset { ports, peers });
     old.reset().await;
     new.reset().await;
-    assert!(links.stand(End::Node(ONE), TWO, PORT).is_none());
-    assert!(links.stand(End::Clients, TWO, PORT).is_some());
+    assert!(links.connect(End::Node(ONE), TWO, PORT).is_none());
+    assert!(links.connect(End::Clients, TWO, PORT).is_some());
     drop((old, new));
     assert_eq!(links.status(TWO).0[0].packets, 3);
-    assert!(links.standing(TWO, &[PORT], &[End::Node(ONE)]).is_empty());
+    assert!(
+        links
+            .open_connections(TWO, &[PORT], &[End::Node(ONE)])
+            .is_empty()
+    );
 }

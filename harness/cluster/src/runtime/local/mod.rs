@@ -1,23 +1,22 @@
-//! The runtime that needs nothing: brokers as plain processes on the loopback, as anybody.
+//! The runtime that needs no privileges: brokers are plain processes on the loopback interface.
 //!
-//! Each broker listens on an address that nobody is told, 127.N.1.ID; what it advertises, and
-//! where its peers and the clients go, is 127.N.0.ID, where this process has a door for each of
-//! its listeners ([`door`]). What crosses a door belongs to a link, from one node (or the clients)
-//! to another, and links can be cut, slowed and reset ([`links`]). Whose a connection is, the
-//! kernel tells ([`caller`]), so a broker needs no other settings than anywhere else.
+//! Each broker listens on 127.N.1.ID but advertises 127.N.0.ID, where this process runs a proxy for
+//! each listener ([`proxy`]). A proxied connection belongs to a link between two nodes, or between
+//! the clients and a node, which can be cut, slowed and reset ([`links`]). The kernel reveals who
+//! opened a connection ([`caller`]), so brokers need no special settings.
 //!
-//! It is less than packets: the kernel accepts at a door whatever the link behind it does, and
-//! acknowledges what is written; nothing is lost or overtaken; whoever knows a broker's own
-//! address goes around. Each fault's fidelity says so (`harness list nemeses`).
+//! This is less faithful than packet filtering. The kernel accepts connections and acknowledges
+//! writes whatever the link's state, nothing is lost or reordered, and a broker's real address
+//! bypasses the faults. `harness list nemeses` shows each fault's fidelity.
 //!
-//! When the harness dies, the kernel ends the brokers; `ledger` finds what is left all the same.
+//! When the harness dies, the kernel kills the brokers; [`ledger`] finds any that survive.
 
 mod agent;
 mod caller;
-mod door;
 pub mod ledger;
 mod links;
 mod probe;
+mod proxy;
 
 use std::io;
 use std::net::Ipv4Addr;
@@ -34,9 +33,9 @@ use tokio::task::AbortHandle;
 
 use self::agent::{Taken, at};
 use self::caller::Callers;
-use self::door::Door;
 use self::links::{End, Links};
 use self::probe::Tickets;
+use self::proxy::LinkProxy;
 use super::plan::{self, Node, Program};
 use super::processes::{Network, ProcessCluster};
 use super::{ClusterSpec, Definition, Healed, Runtime, RuntimeError, RuntimeKind, refused};
@@ -61,13 +60,13 @@ pub(super) const RUNTIME: Definition = Definition {
     )
 };
 
-/// Listeners with a door; the admin listener is asked directly, as it is no part of any fault.
+/// The proxied listeners. No fault affects the admin listener, which only the harness uses.
 const LISTENERS: [Listener; 3] = [
     Listener::Client,
     Listener::Replication,
     Listener::Controller,
 ];
-/// Networks of the loopback that are tried: 127.16.0.0 to 127.250.0.0. Others may use the first.
+/// The values of N to try. Other software may use the lower ones.
 const NETWORKS: std::ops::RangeInclusive<u8> = 16..=250;
 
 /// A cluster of plain processes.
@@ -89,7 +88,7 @@ pub struct Loopback {
     taken: Taken,
 }
 
-/// Whether this system can do it; if not, why.
+/// Checks that this system supports the runtime.
 pub fn allowed() -> Result<(), String> {
     let address = (Ipv4Addr::new(127, *NETWORKS.start(), 0, 1), 0);
     std::net::TcpListener::bind(address).map_err(|error| {
@@ -98,11 +97,11 @@ pub fn allowed() -> Result<(), String> {
              the addresses would have to be set up by hand"
         )
     })?;
-    caller::can_be_found()
+    caller::check_support()
         .map_err(|error| format!("/proc does not tell whose a connection is ({error})"))
 }
 
-/// Ends the processes that a dead run left, and says which.
+/// Kills the processes that a dead run left, and lists them in `healed`.
 pub fn end_processes(journal: &Path, healed: &mut Healed) -> Result<(), RuntimeError> {
     let ledger = ledger::beside(journal);
     let ending = format!("ending the processes of {}", ledger.display());
@@ -138,7 +137,7 @@ pub async fn up(
     ProcessCluster::up(spec, program, &artifacts.agent, nodes, loopback).await
 }
 
-/// 127.N.SIDE.ID: the doors on side 0, the brokers on side 1.
+/// 127.N.SIDE.ID: proxies are on side 0, and brokers on side 1.
 fn address(network: u8, side: u8, id: NodeId) -> Ipv4Addr {
     let id = u8::try_from(id.0).unwrap_or(u8::MAX);
     Ipv4Addr::new(127, network, side, id)
@@ -146,9 +145,9 @@ fn address(network: u8, side: u8, id: NodeId) -> Ipv4Addr {
 
 type Listeners = Vec<(NodeId, Listener, TcpListener)>;
 
-/// Finds a network that nobody uses, and takes it: by listening at all its doors.
+/// Finds an unused network, and reserves it by binding all its proxy ports.
 async fn network(nodes: u32) -> Result<(u8, Listeners), RuntimeError> {
-    // Not everybody begins at the same: two clusters that start at once would meet each time.
+    // Start at an offset, so that clusters that start together rarely collide.
     let count = u32::from(NETWORKS.end() - NETWORKS.start()) + 1;
     let first = std::process::id() % count;
     let mut last = None;
@@ -176,11 +175,11 @@ async fn take(network: u8, nodes: u32) -> io::Result<Listeners> {
     for id in plan::ids(nodes) {
         for listener in LISTENERS {
             let port = Ports::REFERENCE.of(listener);
-            let door = TcpListener::bind((address(network, 0, id), port)).await?;
-            listeners.push((id, listener, door));
+            let proxy = TcpListener::bind((address(network, 0, id), port)).await?;
+            listeners.push((id, listener, proxy));
         }
         for listener in [LISTENERS.as_slice(), &[Listener::Admin]].concat() {
-            // Only to see that it is free: the broker will listen there.
+            // Only checks that the broker's port is free.
             let port = Ports::REFERENCE.of(listener);
             TcpListener::bind((address(network, 1, id), port)).await?;
         }
@@ -197,7 +196,7 @@ impl Network for Loopback {
 
     async fn open(&mut self, _: &[Node]) -> Result<(), RuntimeError> {
         for (node, kind, listener) in self.listeners.drain(..) {
-            let door = Door {
+            let proxy = LinkProxy {
                 node,
                 listener,
                 behind: at(address(self.number, 1, node), kind).into(),
@@ -205,7 +204,8 @@ impl Network for Loopback {
                 callers: self.callers.clone(),
                 tickets: self.tickets.clone(),
             };
-            self.proxies.push(tokio::spawn(door.serve()).abort_handle());
+            self.proxies
+                .push(tokio::spawn(proxy.serve()).abort_handle());
         }
         Ok(())
     }
@@ -222,8 +222,8 @@ impl Network for Loopback {
             arguments.push(format!("--address={behind}"));
             return None;
         }
-        let door = at(node.ip, Listener::Replication);
-        arguments.push(format!("--replication-advertised={door}"));
+        let proxy = at(node.ip, Listener::Replication);
+        arguments.push(format!("--replication-advertised={proxy}"));
         for (flag, listener) in [
             ("--client-listen", Listener::Client),
             ("--replication-listen", Listener::Replication),
@@ -237,7 +237,7 @@ impl Network for Loopback {
     }
 
     fn started(&self, node: NodeId, pid: u32) -> Result<(), ClusterError> {
-        self.callers.is(node, pid);
+        self.callers.register(node, pid);
         let noted = ledger::note(&ledger::beside(&self.journal), pid);
         noted.map_err(|error| refused("writing the broker's process down", node, error))
     }

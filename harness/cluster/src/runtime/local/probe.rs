@@ -1,9 +1,8 @@
-//! Measurements of the links from inside: connections that go through the same doors as those of
-//! brokers and clients, on behalf of a node or of the clients.
+//! Probes of the links, sent through the same proxies as real traffic on behalf of a node or of the
+//! clients.
 //!
-//! That the kernel accepts at a door says nothing, so a measured connection carries a ticket: the
-//! door tells when the connection has crossed the link to the broker and back, and how many bytes
-//! the broker's kernel has taken.
+//! The kernel always accepts a connection to a proxy, so a probe has a ticket. The proxy reports on
+//! it when the handshake has crossed the link, and how many bytes the broker's kernel has accepted.
 
 use std::collections::HashMap;
 use std::io;
@@ -21,37 +20,36 @@ use super::links::End;
 use crate::runtime::lock;
 use crate::runtime::probing::{self, micros};
 
-/// As long as nothing is known of a measured connection it is on its way.
+/// `None` while the handshake is in flight.
 type Opened = Option<Result<(), String>>;
 
-/// What a door tells of a measured connection.
+/// The channel on which a proxy reports a probe's progress.
 #[derive(Debug)]
 pub struct Ticket {
-    /// On whose behalf it is made.
+    /// The end that the probe acts for.
     pub caller: End,
     opened: watch::Sender<Opened>,
     carried: watch::Sender<usize>,
 }
 
 impl Ticket {
-    /// It has crossed the link and come back, or why it never will.
+    /// Reports the outcome of the handshake.
     pub fn opened(&self, how: Result<(), String>) {
         self.opened.send_replace(Some(how));
     }
 
-    /// So many more bytes were taken by the broker's kernel.
+    /// Reports more bytes accepted by the broker's kernel.
     pub fn carried(&self, bytes: usize) {
         self.carried.send_modify(|sum| *sum += bytes);
     }
 }
 
-/// Tickets of connections that no door has seen yet, by the address that they come from.
+/// The tickets that no proxy has claimed yet, by source address.
 #[derive(Debug, Default)]
 pub struct Tickets {
     waiting: Mutex<HashMap<SocketAddr, Ticket>>,
 }
 
-/// A measured connection.
 struct Measured {
     stream: TcpStream,
     opened: watch::Receiver<Opened>,
@@ -59,12 +57,11 @@ struct Measured {
 }
 
 impl Tickets {
-    /// The ticket of the connection that comes from there, if it has one.
     pub fn take(&self, from: SocketAddr) -> Option<Ticket> {
         lock(&self.waiting).remove(&from)
     }
 
-    async fn connect(&self, caller: End, door: SocketAddr) -> io::Result<Measured> {
+    async fn connect(&self, caller: End, proxy: SocketAddr) -> io::Result<Measured> {
         let socket = TcpSocket::new_v4()?;
         socket.bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)))?;
         let here = socket.local_addr()?;
@@ -75,7 +72,7 @@ impl Tickets {
             carried,
         };
         lock(&self.waiting).insert(here, ticket);
-        let connected = socket.connect(door).await;
+        let connected = socket.connect(proxy).await;
         if connected.is_err() {
             self.take(here);
         }
@@ -87,17 +84,17 @@ impl Tickets {
     }
 }
 
-/// How a probe goes: through a door, or to a listener that has none.
+/// How a probe reaches a listener.
 #[derive(Clone)]
 pub enum Path {
-    /// On whose behalf.
-    Door(Arc<Tickets>, End),
-    /// Straight to it: a node and itself, or a listener that no link leads to.
-    Straight,
+    /// Through a proxy, on behalf of this end.
+    LinkProxy(Arc<Tickets>, End),
+    /// Directly: from a node to itself, or to a listener without a proxy.
+    Direct,
 }
 
-/// Connects to `address`, and asks if something is to be said. The result is about `to`, which is
-/// how the nemesis calls that address.
+/// Connects to `address`, and sends the request if there is one. The result names `to`, the address
+/// that the nemesis knows.
 pub async fn probe(
     path: Path,
     address: SocketAddr,
@@ -112,10 +109,10 @@ pub async fn probe(
     probing::measure(to, connect, say, limit).await
 }
 
-/// Sends so many bytes: the beginning of a request that never ends. `answer_us` is the time until
-/// the broker's kernel has them all.
+/// Sends the start of a request that is never completed. `answer_us` is the time until the broker's
+/// kernel has accepted all the bytes.
 pub async fn flood(path: Path, address: SocketAddr, order: &Flood) -> ProbeResult {
-    /// Below what brokers take for hostile.
+    /// Below the request size that brokers reject.
     const ANNOUNCED: u32 = 900 << 10;
     let limit = Duration::from_millis(order.timeout_ms.max(1).into());
     let mut result = probing::empty_result(order.to);
@@ -148,20 +145,20 @@ pub async fn flood(path: Path, address: SocketAddr, order: &Flood) -> ProbeResul
 
 async fn open(path: &Path, address: SocketAddr) -> Result<Measured, String> {
     match path {
-        Path::Door(tickets, caller) => {
+        Path::LinkProxy(tickets, caller) => {
             let connected = tickets.connect(*caller, address).await;
             let mut measured = connected.map_err(|error| ProbeResult::error_name(&error))?;
             let opened = measured.opened.wait_for(Option::is_some).await;
-            // The door let go of the ticket without a word: its connection was reset.
+            // A dropped ticket means that the connection was reset.
             let opened =
                 opened.map_or(Err("reset".to_owned()), |how| how.clone().unwrap_or(Ok(())));
             opened.map(|()| measured)
         }
-        Path::Straight => {
+        Path::Direct => {
             let stream = TcpStream::connect(address).await;
             let stream = stream.map_err(|error| ProbeResult::error_name(&error))?;
             let (_, opened) = watch::channel(Some(Ok(())));
-            // Nobody counts on it.
+            // Without a proxy, bytes are not counted.
             let (_, carried) = watch::channel(usize::MAX);
             Ok(Measured {
                 stream,

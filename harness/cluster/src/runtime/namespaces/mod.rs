@@ -1,13 +1,12 @@
-//! The runtime without Docker: plain processes in network namespaces, as root or as anybody.
+//! The runtime of plain processes in network namespaces, which needs neither Docker nor root.
 //!
-//! The harness runs itself again inside fresh user, network, mount and process namespaces (the
-//! agent's `enter`), where it may do as it likes: a bridge, and for each node a holder with a
-//! network namespace of its own and a veth pair into the bridge. Faults are the same packets
-//! dropped by the same agent as with Docker. When the harness dies, however it dies, the kernel
-//! ends every process inside and with them every namespace, link and rule: nothing can be left
-//! but the data on disk, which the next start removes.
+//! The harness re-executes itself in new user, network, mount and PID namespaces (the agent's
+//! `enter`). There it creates a bridge, and for each node a sidecar with its own network namespace
+//! and a veth pair. The same agent drops the same packets as with Docker. However the harness dies,
+//! the kernel kills every process inside, which removes all namespaces, links and rules. Only the
+//! data on disk is left, and the next start removes it.
 //!
-//! Deliberately absent: limits on CPU and memory, and images; brokers are plain processes.
+//! There are deliberately no images, and no CPU or memory limits.
 
 mod trial;
 
@@ -57,11 +56,11 @@ pub(super) const RUNTIME: Definition = Definition {
     )
 };
 
-/// Set for the process inside.
+/// Set in the re-executed process.
 const INSIDE: &str = "HARNESS_INTERNAL_NAMESPACES";
-/// Why that is so, for the first lines of a run.
+/// Passes on why namespaces were selected, for the run's first lines of output.
 const WHY: &str = "HARNESS_INTERNAL_WHY";
-/// Nobody else is in our network namespace: any network will do.
+/// The network namespace is private, so any subnet will do.
 const NETWORK: Ipv4Addr = Ipv4Addr::new(10, 99, 0, 0);
 const BRIDGE: &str = "cluster";
 
@@ -70,12 +69,12 @@ pub fn inside() -> bool {
     std::env::var_os(INSIDE).is_some()
 }
 
-/// Why namespaces were chosen, as the program outside found.
+/// Why the process outside selected namespaces.
 pub fn why() -> String {
     std::env::var(WHY).unwrap_or_else(|_| "inside namespaces already".to_owned())
 }
 
-/// Becomes this very program again, inside.
+/// Re-executes this program inside new namespaces.
 pub fn enter(agent: &Executable, why: &str) -> Result<Infallible, RuntimeError> {
     let failed = |what: &str| RuntimeError::at::<io::Error>(what.to_owned());
     let program = std::env::current_exe().map_err(failed("finding this program"))?;
@@ -84,7 +83,7 @@ pub fn enter(agent: &Executable, why: &str) -> Result<Infallible, RuntimeError> 
     Err(failed("entering namespaces")(error))
 }
 
-/// The command that runs a program inside.
+/// A command that runs `program` inside new namespaces.
 pub fn reentry<A: AsRef<std::ffi::OsStr>>(
     agent: &Executable,
     program: &Path,
@@ -142,7 +141,7 @@ impl Bridge {
         let mut command = self.agent.command_alone();
         command.args(["hold", "--new-network"]);
         let starting = failed("starting a holder");
-        let (holder, ready) = self
+        let (sidecar, ready) = self
             .spawner
             .talking(command, None)
             .await
@@ -150,7 +149,7 @@ impl Bridge {
         if !ready.contains("\"ok\":true") {
             return Err(failed("starting a holder")(io::Error::other(ready)));
         }
-        let namespace = fs::File::open(format!("/proc/{}/ns/net", holder.pid()));
+        let namespace = fs::File::open(format!("/proc/{}/ns/net", sidecar.pid()));
         let namespace: OwnedFd = namespace.map_err(failed("opening the namespace"))?.into();
 
         Links::open()
@@ -158,7 +157,7 @@ impl Bridge {
             .map_err(failed("making a veth pair"))?;
         let pod = Pod {
             namespace: Arc::new(namespace),
-            sidecar: holder,
+            sidecar,
         };
         let address = format!("--address={}", node.ip);
         let link = ["link", "--name=eth0", &address].map(str::to_owned);
@@ -236,7 +235,7 @@ impl Network for Bridge {
     }
 }
 
-/// The name of a node's link at the bridge.
+/// The name of a node's interface on the bridge.
 fn veth(node: NodeId) -> String {
     format!("node{}", node.0)
 }

@@ -1,5 +1,4 @@
-//! Whether this kernel gives this user a cluster in namespaces: tried in a process that is thrown
-//! away.
+//! Checks, in a throwaway process, whether this user can run a cluster in namespaces.
 
 use std::fs;
 use std::os::unix::process::CommandExt as _;
@@ -8,8 +7,7 @@ use std::process::Command;
 use nemesis::agent::kernel;
 use nix::sched::{CloneFlags, unshare};
 
-/// Whether the namespaces can be made, with links and rules in them; if not, why, and what would
-/// help.
+/// Tries to create namespaces, with links and firewall rules in them. The error includes a remedy.
 pub fn allowed() -> Result<(), String> {
     let mut trial = Command::new("/proc/self/exe");
     // SAFETY: the child makes system calls and takes no lock but that of the C library's allocator,
@@ -18,7 +16,7 @@ pub fn allowed() -> Result<(), String> {
         trial.pre_exec(|| {
             let flags = CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS;
             if unshare(flags).is_err() {
-                // In two steps: some systems give a user namespace without powers inside it.
+                // Two steps, because some systems grant a user namespace without capabilities.
                 unshare(CloneFlags::CLONE_NEWUSER)?;
                 unshare(flags)?;
             }
@@ -41,7 +39,7 @@ pub fn allowed() -> Result<(), String> {
     })
 }
 
-/// What forbids user namespaces here, as far as the kernel tells, and how to allow them.
+/// Advice on the sysctl that forbids user namespaces, if one can be identified.
 fn remedy() -> String {
     let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
     let knobs = [

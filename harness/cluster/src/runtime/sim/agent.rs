@@ -1,4 +1,4 @@
-//! What `nemesis-agent` does inside a container, done to the simulated network.
+//! Executes the nemesis agent's commands on the simulated network.
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::time::Duration;
@@ -11,7 +11,6 @@ use nemesis::agent::{AgentCommand, AgentReply, Probe, ProbeResult, RuleStatus};
 
 use crate::runtime::probing;
 
-/// Carries out one order at the machine `here`.
 pub async fn execute(world: &World, here: Ipv4Addr, command: &AgentCommand) -> AgentReply {
     let mut reply = AgentReply {
         ok: true,
@@ -55,7 +54,6 @@ pub async fn execute(world: &World, here: Ipv4Addr, command: &AgentCommand) -> A
     reply
 }
 
-/// An address as the broker's network takes it.
 #[must_use]
 pub fn endpoint(host: Ipv4Addr, port: u16) -> Endpoint {
     Endpoint {

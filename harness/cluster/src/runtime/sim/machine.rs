@@ -1,4 +1,4 @@
-//! One simulated machine: its disk, and the broker that runs on it, if one does.
+//! One simulated machine: its disk, and its broker if one is running.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -20,30 +20,29 @@ use tokio::sync::{oneshot, watch};
 
 use super::address_of;
 
-/// How long the disk takes for one fdatasync.
+/// The range of an fdatasync's duration.
 const SYNC: (Duration, Duration) = (Duration::from_micros(300), Duration::from_millis(4));
 /// The metadata log is compacted after this many entries, so that it happens in every run.
 const SNAPSHOT_EVERY: u64 = 100;
 
-/// How a broker is ended from outside.
+/// How a broker is crashed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Crash {
-    /// SIGKILL: the kernel lives on, and has every write.
+    /// SIGKILL: the page cache survives, with every write.
     Kill,
-    /// The machine loses power: what was not synced is gone.
+    /// Power loss: unsynced writes are lost.
     PowerLoss,
-    /// The machine loses power, and of what was not synced some blocks are there.
+    /// Power loss in which some unsynced blocks survive.
     TornWrites,
 }
 
-/// A broker that ended by itself.
+/// A broker that exited unexpectedly.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ended {
-    /// Which.
     pub node: NodeId,
-    /// Why, in its own words.
+    /// The broker's error message.
     pub why: String,
-    /// Whether an assertion failed: a defect whatever the history says.
+    /// Whether an assertion failed, which is a defect regardless of the history.
     pub panicked: bool,
 }
 
@@ -52,7 +51,6 @@ struct Running {
     stop: Option<oneshot::Sender<()>>,
 }
 
-/// See the module.
 pub struct Machine {
     world: World,
     node: NodeId,
@@ -62,14 +60,13 @@ pub struct Machine {
     /// The last broker that was started.
     broker: Option<Running>,
     ended: Vec<Ended>,
-    /// What a sync takes at least, in milliseconds.
+    /// Extra latency of each sync.
     sync_ms: Arc<AtomicU64>,
-    /// The next end by itself is one that a fault asked for.
+    /// A fault is expected to make the broker exit.
     may_end: bool,
 }
 
 impl Machine {
-    /// A machine with an empty disk.
     pub fn new(
         world: &World,
         seed: u64,
@@ -102,7 +99,7 @@ impl Machine {
         self.disk.remount()
     }
 
-    /// Where clients are to come.
+    /// Sets the advertised client address.
     pub fn advertise(&mut self, address: SocketAddr) {
         self.config.client_advertised = Endpoint {
             host: address.ip().to_string(),
@@ -120,7 +117,7 @@ impl Machine {
         self.world.power(self.address(), true);
         let mount = self.disk.remount();
         let config = BrokerConfig {
-            // Each life draws its own series.
+            // Each incarnation has its own random sequence.
             seed: self.rng.random(),
             ..self.config.clone()
         };
@@ -149,7 +146,7 @@ impl Machine {
         });
     }
 
-    /// Ends the broker in this way, unless it is gone.
+    /// Crashes the broker, if it is running.
     pub fn crash(&mut self, how: Crash) {
         if how != Crash::Kill {
             self.world.power(self.address(), false);
@@ -165,7 +162,6 @@ impl Machine {
         }
     }
 
-    /// Does something to the disk.
     pub fn disk_order(&mut self, order: DiskOrder) {
         match order {
             DiskOrder::LosePower { torn: false } => self.crash(Crash::PowerLoss),
@@ -185,8 +181,8 @@ impl Machine {
                 }
             }
             DiskOrder::FailReads(fail) => self.disk.fail_reads(fail),
-            DiskOrder::FlipBit => self.rot(|bytes, at| bytes[at] ^= 1),
-            DiskOrder::CutTail => self.rot(|bytes, at| bytes.truncate(at)),
+            DiskOrder::FlipBit => self.corrupt_wal(|bytes, at| bytes[at] ^= 1),
+            DiskOrder::CutTail => self.corrupt_wal(|bytes, at| bytes.truncate(at)),
             DiskOrder::Slow(sync) => {
                 let millis = u64::try_from(sync.as_millis()).unwrap_or(u64::MAX);
                 self.sync_ms.store(millis, Ordering::Relaxed);
@@ -194,8 +190,8 @@ impl Machine {
         }
     }
 
-    /// Changes one of the files that hold records somewhere, behind the broker's back.
-    fn rot(&mut self, change: impl FnOnce(&mut Vec<u8>, usize)) {
+    /// Corrupts a random WAL file at a random offset, without the broker's knowledge.
+    fn corrupt_wal(&mut self, change: impl FnOnce(&mut Vec<u8>, usize)) {
         let mut files = self.disk.files();
         files.retain(|(path, size)| *size > 0 && path.extension().is_some_and(|e| e == "wal"));
         if let Some((path, size)) = files.choose(&mut self.rng) {
@@ -204,18 +200,18 @@ impl Machine {
         }
     }
 
-    /// SIGTERM; the future ends when the broker has.
+    /// SIGTERM. The future completes when the broker has exited.
     pub fn stop(&mut self) -> impl Future<Output = ()> + Send + use<> {
         let ended: Option<watch::Receiver<Fate>> = self.broker.as_mut().map(|running| {
             if let Some(stop) = running.stop.take() {
-                // A broker that is gone needs no telling.
+                // An error means that the broker has already exited.
                 let _ = stop.send(());
             }
             running.process.watch_fate()
         });
         async move {
             if let Some(mut ended) = ended {
-                // An error says that the process is gone.
+                // An error means that the process is gone.
                 let _ = ended.wait_for(|fate| *fate != Fate::Lives).await;
             }
         }
@@ -235,7 +231,6 @@ impl Machine {
         }
     }
 
-    /// What became of the broker.
     pub fn state(&self) -> NodeState {
         let Some(running) = &self.broker else {
             return NodeState::Stopped { code: None };
@@ -254,7 +249,7 @@ impl Machine {
         self.ended = self.ended();
     }
 
-    /// Every end that nobody ordered, so far.
+    /// All unexpected exits so far.
     pub fn ended(&self) -> Vec<Ended> {
         let mut ended = self.ended.clone();
         let fate = self.broker.as_ref().map(|running| running.process.fate());
@@ -318,8 +313,8 @@ fn config_of(node: NodeId, all: &[NodeId], common: &BrokerConfig) -> BrokerConfi
     }
 }
 
-/// The settings of a broker whose clock runs at `rate`, as another clock measures them: a fast
-/// clock's timeouts are over sooner. (The time of day is the world's: `World::set_clock`.)
+/// Scales the timeouts of a broker whose clock runs at `rate`: a fast clock's expire sooner. The
+/// time of day is set separately, by `World::set_clock`.
 fn at_rate(rate: f64, config: BrokerConfig) -> BrokerConfig {
     let scaled = |time: Duration| time.div_f64(rate);
     let (least, most) = config.raft_election_timeout;

@@ -1,8 +1,8 @@
-//! A cluster in this process: whole brokers on simulated machines (`broker::sim`), each with a
-//! disk in memory that can lose, tear and refuse what is written to it.
+//! A cluster inside this process: complete brokers on simulated machines (`broker::sim`), each with
+//! an in-memory disk that can lose, tear and refuse writes.
 //!
-//! It offers the nemesis what the other runtimes offer, so the same schedules, executed by the
-//! same executor with the same measurements, meet the same broker. There is nothing to take down.
+//! It implements [`Cluster`] like the other runtimes, so schedules, executor, measurements and
+//! broker are the same. It needs no teardown.
 
 mod agent;
 mod ambush;
@@ -43,15 +43,14 @@ pub struct SimCluster {
     machines: BTreeMap<NodeId, Mutex<Machine>>,
 }
 
-/// Where a node is.
 #[must_use]
 pub fn address_of(node: NodeId) -> Ipv4Addr {
     Ipv4Addr::new(10, 0, 0, u8::try_from(node.0).unwrap_or(u8::MAX))
 }
 
 impl SimCluster {
-    /// Machines with empty disks, all of them off, one for each of `clock_rates`, which say how
-    /// fast its clock runs. `config` is what all brokers have in common.
+    /// Creates a stopped machine with an empty disk for each of `clock_rates`, the speeds of their
+    /// clocks. `config` is common to all brokers.
     #[must_use]
     pub fn new(world: &World, seed: u64, clock_rates: &[f64], config: &BrokerConfig) -> Arc<Self> {
         let nodes = u32::try_from(clock_rates.len()).expect("few nodes");
@@ -78,38 +77,33 @@ impl SimCluster {
         machines.map(lock)
     }
 
-    /// From its next start on a broker names itself by another address than its own.
-    ///
-    /// # Errors
-    /// No such node.
+    /// Makes a broker advertise another address from its next start.
     pub fn advertise(&self, node: NodeId, address: SocketAddr) -> Result<(), ClusterError> {
         self.machine(node)?.advertise(address);
         Ok(())
     }
 
-    /// Starts every broker that does not run.
+    /// Starts every stopped broker.
     pub fn start_all(&self) {
         self.each().for_each(|mut machine| machine.start());
     }
 
-    /// Ends every broker at once, in this way.
+    /// Crashes all brokers at once.
     pub fn end_all(&self, how: Crash) {
         self.each().for_each(|mut machine| machine.crash(how));
     }
 
-    /// Its network.
     #[must_use]
     pub fn world(&self) -> &World {
         &self.world
     }
 
-    /// All nodes.
     #[must_use]
     pub fn all(&self) -> Vec<NodeId> {
         self.machines.keys().copied().collect()
     }
 
-    /// Ends one broker in this way, unless it is gone.
+    /// Crashes one broker, if it is running.
     pub fn crash(&self, node: NodeId, how: Crash) {
         if let Ok(mut machine) = self.machine(node) {
             machine.crash(how);
@@ -123,30 +117,27 @@ impl SimCluster {
         }
     }
 
-    /// Lets a stopped process go on.
+    /// Resumes a paused broker.
     pub fn go_on(&self, node: NodeId) {
         if let Ok(mut machine) = self.machine(node) {
             machine.resume();
         }
     }
 
-    /// Does something to one disk.
+    /// Applies a fault to one disk.
     pub fn order(&self, node: NodeId, order: DiskOrder) {
         if let Ok(mut machine) = self.machine(node) {
             machine.disk_order(order);
         }
     }
 
-    /// Brokers that ended by themselves so far, with why: nobody told them to.
+    /// All unexpected broker exits so far.
     #[must_use]
     pub fn ended(&self) -> Vec<Ended> {
         self.each().flat_map(|machine| machine.ended()).collect()
     }
 
-    /// The disk of one broker, to be read.
-    ///
-    /// # Errors
-    /// No such node.
+    /// One broker's disk, for reading.
     pub fn disk_of(
         &self,
         node: NodeId,
@@ -209,7 +200,7 @@ impl Cluster for SimCluster {
 
     async fn stop(&self, node: NodeId, grace: Duration) -> Result<(), ClusterError> {
         let stopping = self.machine(node)?.stop();
-        // An error says that it did not end in time: then it is killed.
+        // After a timeout, the broker is killed.
         let _ = tokio::time::timeout(grace, stopping).await;
         self.machine(node)?.crash(Crash::Kill);
         Ok(())
@@ -255,10 +246,10 @@ impl Cluster for SimCluster {
     }
 
     async fn read_clock(&self, node: NodeId) -> Result<ClockReading, ClusterError> {
-        let told = async { broker::clock::unix_millis() };
-        let told = process::on_machine(self.address(node)?, told).await;
+        let reported = async { broker::clock::unix_millis() };
+        let reported = process::on_machine(self.address(node)?, reported).await;
         Ok(ClockReading {
-            ahead_ms: told - broker::clock::unix_millis(),
+            ahead_ms: reported - broker::clock::unix_millis(),
             within_ms: 0,
         })
     }

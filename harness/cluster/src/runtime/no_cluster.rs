@@ -1,5 +1,5 @@
-//! Somebody else's cluster of which only addresses are known: the nemesis has no node to touch, and
-//! the clients are left to it.
+//! Stands in for an external cluster of which only the bootstrap addresses are known, so the
+//! nemesis can fault only clients.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -9,20 +9,20 @@ use nemesis::agent::{AgentCommand, AgentReply};
 use nemesis::{Cluster, ClusterError, Listener, NodeId, NodeState, Ports};
 
 /// A cluster without any node.
-pub struct Untouched;
+pub struct NoCluster;
 
-fn nobody<T>(node: NodeId) -> Result<T, ClusterError> {
+fn no_such_node<T>(node: NodeId) -> Result<T, ClusterError> {
     Err(ClusterError::NoSuchNode(node))
 }
 
 #[async_trait]
-impl Cluster for Untouched {
+impl Cluster for NoCluster {
     fn nodes(&self) -> Vec<NodeId> {
         Vec::new()
     }
 
     fn address(&self, node: NodeId) -> Result<Ipv4Addr, ClusterError> {
-        nobody(node)
+        no_such_node(node)
     }
 
     fn ports(&self) -> Ports {
@@ -38,7 +38,7 @@ impl Cluster for Untouched {
     }
 
     async fn agent(&self, node: NodeId, _: &AgentCommand) -> Result<AgentReply, ClusterError> {
-        nobody(node)
+        no_such_node(node)
     }
 
     async fn reach(
@@ -47,30 +47,30 @@ impl Cluster for Untouched {
         _: Listener,
         _: Duration,
     ) -> Result<Option<Duration>, ClusterError> {
-        nobody(node)
+        no_such_node(node)
     }
 
     async fn kill(&self, node: NodeId) -> Result<(), ClusterError> {
-        nobody(node)
+        no_such_node(node)
     }
 
     async fn stop(&self, node: NodeId, _: Duration) -> Result<(), ClusterError> {
-        nobody(node)
+        no_such_node(node)
     }
 
     async fn start(&self, node: NodeId) -> Result<(), ClusterError> {
-        nobody(node)
+        no_such_node(node)
     }
 
     async fn pause(&self, node: NodeId) -> Result<(), ClusterError> {
-        nobody(node)
+        no_such_node(node)
     }
 
     async fn resume(&self, node: NodeId) -> Result<(), ClusterError> {
-        nobody(node)
+        no_such_node(node)
     }
 
     async fn state(&self, node: NodeId) -> Result<NodeState, ClusterError> {
-        nobody(node)
+        no_such_node(node)
     }
 }

@@ -1,4 +1,4 @@
-//! The containers that own the nodes' addresses, and the way of clients to them.
+//! The sidecar containers that own the nodes' addresses, and the relay for clients.
 
 use std::collections::HashMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -18,13 +18,13 @@ use super::{Containers, ROOT, engine};
 use crate::runtime::RuntimeError;
 use crate::runtime::plan::{self, Node};
 
-/// The relay's port for the first listener behind it.
+/// The relay's first port.
 const RELAYED_FROM: u16 = 10_000;
 
 impl Containers {
-    /// Starts a holder for each node, and the relay where there is to be one.
-    pub(super) async fn holders(&self) -> Result<Vec<Node>, RuntimeError> {
-        let each = plan::ids(self.spec.nodes).map(|id| self.start_holder(id));
+    /// Starts a sidecar for each node, and the relay if one is needed.
+    pub(super) async fn sidecars(&self) -> Result<Vec<Node>, RuntimeError> {
+        let each = plan::ids(self.spec.nodes).map(|id| self.start_sidecar(id));
         let mut nodes = try_join_all(each).await?;
         if self.access == Access::Relayed {
             self.start_relay(&mut nodes).await?;
@@ -32,7 +32,7 @@ impl Containers {
         Ok(nodes)
     }
 
-    async fn start_holder(&self, id: NodeId) -> Result<Node, RuntimeError> {
+    async fn start_sidecar(&self, id: NodeId) -> Result<Node, RuntimeError> {
         let mut node = Node::direct(id, plan::address_in(self.subnet, id.0));
         let ports = match self.access {
             Access::Published => vec![Ports::REFERENCE.client, Ports::REFERENCE.admin],
@@ -61,7 +61,7 @@ impl Containers {
         Ok(())
     }
 
-    /// Starts the agent as a host of the network; where its `ports` are found on this machine.
+    /// Starts an agent container on the network, and returns the published addresses of `ports`.
     async fn start_agent(
         &self,
         host: &str,
@@ -69,7 +69,7 @@ impl Containers {
         command: Vec<String>,
         ports: &[u16],
     ) -> Result<Vec<SocketAddr>, RuntimeError> {
-        let name = format!("{}-{host}{}", self.name, network::HOLDER);
+        let name = format!("{}-{host}{}", self.name, network::SIDECAR_SUFFIX);
         let failed = |why| RuntimeError::failed(format!("starting the container {name}"), why);
         let refused = |error: Error| failed(engine::message(&error));
         let endpoint = EndpointSettings {

@@ -1,5 +1,4 @@
-//! Faults through the executor, which measures; here the measurements are looked at once more,
-//! and told as a table.
+//! Runs faults through the executor, checks its measurements again, and prints them as a table.
 
 use std::fmt::Write;
 use std::sync::{Arc, Mutex};
@@ -31,7 +30,7 @@ impl Observer for Steps {
     }
 }
 
-/// One fault, at once, for so long.
+/// A schedule of one fault that starts at once.
 pub fn schedule(action: &Action, for_ms: u64) -> Schedule {
     Schedule {
         seed: 0,
@@ -64,7 +63,7 @@ pub fn executor(stage: &Stage, observer: Arc<dyn Observer>) -> Executor {
     }
 }
 
-async fn carry_out(stage: &Stage, action: &Action) -> Execution {
+async fn execute(stage: &Stage, action: &Action) -> Execution {
     let (_stop, stopped) = watch::channel(false);
     let executor = executor(stage, Arc::new(Steps::default()));
     executor
@@ -77,7 +76,7 @@ pub async fn every_fault(kind: RuntimeKind) {
     each_in_turn(Stage::up(kind).await, begun, every_action(kind)).await;
 }
 
-/// One fault for each thing that is asked of the kernel.
+/// One fault for each kernel mechanism.
 pub async fn every_mechanism(kind: RuntimeKind) {
     let names = [
         "isolate, clients too",
@@ -105,7 +104,7 @@ pub async fn every_disk_fault(kind: RuntimeKind) {
     each_in_turn(stage, begun, every_disk_action()).await;
 }
 
-/// Waits until every node has written to its disk since now. Of each two lines one is never synced.
+/// Waits until every node has written to its disk again. Every second line is left unsynced.
 async fn something_to_lose(stage: &Stage) {
     let deadline = Instant::now() + Duration::from_secs(10);
     for node in stage.cluster.nodes() {
@@ -113,7 +112,7 @@ async fn something_to_lose(stage: &Stage) {
         loop {
             let report = stage.cluster.disk_report(node).await.unwrap();
             let syncs = report.map_or(0, |disk| disk.syncs);
-            // The first of the two may have been under way.
+            // The first of the two may have been in flight.
             if syncs >= *enough.get_or_insert(syncs + 2) {
                 break;
             }
@@ -131,7 +130,7 @@ async fn each_in_turn(stage: Stage, begun: Instant, actions: Vec<(&'static str, 
     eprintln!("{table}{down} to go down\n");
 }
 
-/// Carries each of them out, looks at what was measured, and tells it.
+/// Executes each fault, and checks and prints its measurements.
 pub async fn table_of(
     stage: &Stage,
     begun: Instant,
@@ -151,12 +150,12 @@ pub async fn table_of(
         if action.kind().is_of_disks() {
             something_to_lose(stage).await;
         }
-        let execution = carry_out(stage, &action).await;
+        let execution = execute(stage, &action).await;
         assert!(execution.error.is_none(), "{name}: {:?}", execution.error);
         let executed = &execution.faults[0];
-        look_at(name, executed);
+        check(name, executed);
         if action.kind().is_of_disks() {
-            look_at_disk(stage, name, executed).await;
+            check_disk(stage, name, executed).await;
         }
         writeln!(table, "{}", row(name, executed)).unwrap();
         rows.push(rows::row(name, executed));
@@ -176,7 +175,7 @@ fn measured<'a>(executed: &'a ExecutedFault, step: &str, what: &str) -> &'a Valu
 
 fn row(name: &str, executed: &ExecutedFault) -> String {
     let took = |from: Option<u64>, to: Option<u64>| ms(to.unwrap() - from.unwrap());
-    let bites = took(executed.asked_ms, executed.effective_ms);
+    let effects = took(executed.asked_ms, executed.effective_ms);
     let held = executed.effective_ms.map(|at| at + executed.fault.for_ms);
     let heals = took(held, executed.verified_ms);
     let effect = |what| measured(executed, "effective", what);
@@ -213,16 +212,16 @@ fn row(name: &str, executed: &ExecutedFault) -> String {
             executed.measured["effective"], executed.measured["verified"]
         ),
     };
-    format!("{name:<28} {bites:>9} {heals:>9}  {detail}")
+    format!("{name:<28} {effects:>9} {heals:>9}  {detail}")
 }
 
-fn look_at(name: &str, executed: &ExecutedFault) {
+fn check(name: &str, executed: &ExecutedFault) {
     assert!(executed.skipped.is_none(), "{name}");
     assert!(executed.measured["effective"].is_object(), "{name}");
     match &executed.fault.action {
         Action::Partition { spares, .. } => {
             let packets = measured(executed, "effective", "dropped-packets");
-            // What clients send is not sent here.
+            // This test sends no client traffic.
             let clients_alone = executed.fault.action.kind() == FaultKind::ClientPartition;
             assert!(clients_alone || packets.as_u64().unwrap() > 0, "{name}");
             if !executed.measured["about"]["only"].is_null() {
@@ -254,13 +253,13 @@ fn look_at(name: &str, executed: &ExecutedFault) {
         Action::Pause { .. } => {
             assert_eq!(measured(executed, "effective", "answers"), false);
         }
-        // The executor's measurements are errors where they do not find the effect.
+        // The executor fails if its measurements do not find the effect.
         _ => assert!(executed.verified_ms.is_some(), "{name}"),
     }
 }
 
-/// What the disk counted, and what the process that writes to it found afterwards.
-async fn look_at_disk(stage: &Stage, name: &str, executed: &ExecutedFault) {
+/// Checks the disk's counters, and what its writer found after restarting.
+async fn check_disk(stage: &Stage, name: &str, executed: &ExecutedFault) {
     let effect = |what| measured(executed, "effective", what);
     let counted = |node: NodeId, what: &str| effect_of(executed, node, what);
     match &executed.fault.action {
@@ -307,8 +306,8 @@ fn effect_of(executed: &ExecutedFault, node: NodeId, what: &str) -> u64 {
     counts[what].as_u64().expect("the disk counts")
 }
 
-/// Waits until the process on a node has said that it found so many lines when it was last
-/// started: synced, and not. Logs of containers come a moment late.
+/// Waits until a node logs the wanted numbers of synced and unsynced lines found at its last start.
+/// Container logs arrive with a delay.
 async fn found(stage: &Stage, node: NodeId, wanted: impl Fn(u64, u64) -> bool) {
     let log = stage.cluster.log_file(node).unwrap();
     let deadline = Instant::now() + Duration::from_secs(10);
@@ -325,7 +324,7 @@ async fn found(stage: &Stage, node: NodeId, wanted: impl Fn(u64, u64) -> bool) {
     }
 }
 
-/// By other means than the executor's: every rule, every process, every client's connection.
+/// Checks every rule, process and client connection, independently of the executor.
 async fn nothing_is_left(stage: &Stage, name: &str) {
     let cluster = &stage.cluster;
     for node in cluster.nodes() {
@@ -359,7 +358,7 @@ pub async fn two_clusters(kind: RuntimeKind) {
     let (first, second) = tokio::join!(Stage::up(kind), Stage::up(kind));
     let ip = |stage: &Stage| stage.cluster.address(NodeId(1)).unwrap();
     assert_ne!(ip(&first), ip(&second));
-    // A cleaner leaves both alone: their harness is this process.
+    // Healing leaves both alone, because their harness is this process.
     let journals = first.dir.join("journal");
     let healed = harness_cluster::runtime::heal(&journals, false)
         .await
@@ -370,7 +369,7 @@ pub async fn two_clusters(kind: RuntimeKind) {
             .iter()
             .any(|line| line.contains(first.cluster.run_id()))
     );
-    // An engine tells of those whose journals are elsewhere, too.
+    // An engine also reports runs whose journals are elsewhere.
     assert!(
         kind != RuntimeKind::Docker
             || healed
@@ -403,7 +402,7 @@ pub async fn data_and_logs(kind: RuntimeKind) {
         .stop(node, Duration::from_millis(200))
         .await
         .unwrap();
-    // Twice is once.
+    // It is idempotent.
     cluster
         .stop(node, Duration::from_millis(200))
         .await

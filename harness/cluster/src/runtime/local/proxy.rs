@@ -1,9 +1,8 @@
-//! The door in front of one listener of a broker: everybody who wants in comes through it, and
-//! what the nemesis does to links is done here.
+//! The TCP proxy in front of one broker listener, which applies the nemesis's link faults.
 //!
-//! The kernel accepts on the door's behalf, cut or not. What a packet of TCP would do is done by
-//! what follows: the opening of the connection crosses the link to the broker and back before any
-//! byte does, and the end of a stream, in good order or not, crosses it after the last byte.
+//! The kernel accepts connections even if the link is cut, so the proxy emulates TCP: a handshake
+//! crosses the link in both directions before any data, and a close or reset crosses it after the
+//! last byte.
 
 use std::io;
 use std::net::SocketAddr;
@@ -21,70 +20,65 @@ use tokio::time::{Instant, sleep};
 use nemesis::NodeId;
 
 use super::caller::Callers;
-use super::links::{Direction, Links, Route, Standing};
+use super::links::{Connection, Direction, Links, Route};
 use super::probe::{Ticket, Tickets};
 
-/// Portions on their way over one link, in one direction; then its sender has to wait.
-const PORTIONS_MAX: usize = 128;
-/// Between two looks whether somebody who waits for a connection is still there.
-const PATIENCE: Duration = Duration::from_millis(50);
-/// After an accept that failed (no descriptors left, as a rule).
-const PAUSE: Duration = Duration::from_millis(100);
+/// Chunks in flight in one direction before the sender blocks.
+const CHUNKS_MAX: usize = 128;
+/// The interval at which a waiting caller is checked for having disconnected.
+const POLL: Duration = Duration::from_millis(50);
+/// The backoff after a failed accept, usually for lack of file descriptors.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
-/// A door.
-pub struct Door {
-    /// Whose.
+pub struct LinkProxy {
     pub node: NodeId,
-    /// Where it is.
     pub listener: TcpListener,
-    /// Where the broker listens.
+    /// The broker's real address.
     pub behind: SocketAddr,
-    /// What the nemesis does.
     pub links: Arc<Links>,
-    /// Who calls.
     pub callers: Arc<Callers>,
-    /// Connections that are measurements.
+    /// Identifies the connections that are probes.
     pub tickets: Arc<Tickets>,
 }
 
-impl Door {
-    /// Lets in who comes, until it is dropped; all connections end with it.
+impl LinkProxy {
+    /// Accepts connections. Dropping the future closes all of them.
     pub async fn serve(self) -> io::Result<()> {
         let here = self.listener.local_addr()?;
-        let door = Arc::new(self);
+        let proxy = Arc::new(self);
         let mut connections = JoinSet::new();
         loop {
             while connections.try_join_next().is_some() {}
-            match door.listener.accept().await {
+            match proxy.listener.accept().await {
                 Ok((stream, from)) => {
-                    let door = door.clone();
-                    connections.spawn(async move { door.admit(stream, from, here).await });
+                    let proxy = proxy.clone();
+                    connections.spawn(async move { proxy.admit(stream, from, here).await });
                 }
                 Err(error) => {
                     tracing::debug!("{here}: {error}");
-                    sleep(PAUSE).await;
+                    sleep(ACCEPT_BACKOFF).await;
                 }
             }
         }
     }
 
     async fn admit(&self, stream: TcpStream, from: SocketAddr, here: SocketAddr) {
-        // An error means that the other end is gone, which shows soon enough.
+        // An error means that the peer has disconnected, which the next read detects.
         let _ = stream.set_nodelay(true);
         let ticket = self.tickets.take(from);
         let caller = match &ticket {
             Some(ticket) => ticket.caller,
             None => self.callers.of(from, here).await,
         };
-        let Some(standing) = self.links.stand(caller, self.node, here.port()) else {
+        let Some(connection) = self.links.connect(caller, self.node, here.port()) else {
             reset(stream);
             refuse(ticket, "refused");
             return;
         };
-        let opening = self.open(&stream, &standing.route);
+        let opening = self.open(&stream, &connection.route);
         let opened = tokio::select! {
             biased;
-            () = standing.reset() => Err("reset"),
+            () = connection.reset() => Err("reset"),
             opened = opening => opened,
         };
         let broker = match opened {
@@ -98,10 +92,10 @@ impl Door {
         if let Some(ticket) = &ticket {
             ticket.opened(Ok(()));
         }
-        carry(&self.links, &standing, stream, broker, ticket.as_ref()).await;
+        forward_both_ways(&self.links, &connection, stream, broker, ticket.as_ref()).await;
     }
 
-    /// There and back over the link, as the packets that open a connection go.
+    /// Emulates the handshake: one round trip over the link.
     async fn open(&self, caller: &TcpStream, route: &Route) -> Result<TcpStream, &'static str> {
         let crossing = async |direction| {
             let due = self.links.due(route, direction, 0);
@@ -111,7 +105,7 @@ impl Door {
             crossing(Direction::Forward).await;
             let broker = TcpStream::connect(self.behind).await;
             let broker = broker.map_err(|_| "refused")?;
-            // As above: a broker that is gone already shows.
+            // A broker that has disconnected is detected by the next read.
             let _ = broker.set_nodelay(true);
             crossing(Direction::Backward).await;
             Ok(broker)
@@ -119,7 +113,7 @@ impl Door {
         tokio::select! {
             biased;
             opened = dial => opened,
-            () = hung_up(caller) => Err("the caller hung up"),
+            () = disconnected(caller) => Err("the caller hung up"),
         }
     }
 }
@@ -136,47 +130,46 @@ fn reset(stream: TcpStream) {
     let _ = SockRef::from(&stream).set_linger(Some(Duration::ZERO));
 }
 
-/// Returns when nobody is there any more who waits for the connection.
-async fn hung_up(caller: &TcpStream) {
+/// Returns when the caller has disconnected.
+async fn disconnected(caller: &TcpStream) {
     loop {
         match caller.ready(Interest::READABLE).await {
-            Ok(ready) if !ready.is_read_closed() => sleep(PATIENCE).await,
+            Ok(ready) if !ready.is_read_closed() => sleep(POLL).await,
             _ => return,
         }
     }
 }
 
-/// What crosses a link after the opening.
-enum What {
+/// What crosses a link after the handshake.
+enum Payload {
     Bytes(Vec<u8>),
-    /// The sender says no more.
+    /// The sender has closed its side.
     End,
-    /// The connection is no more.
     Reset,
 }
 
-struct Portion {
+struct Chunk {
     due: Instant,
-    what: What,
+    payload: Payload,
 }
 
-/// Both ends are to be told at once.
+/// Both ends must be reset at once.
 struct Broken;
 
-/// Carries bytes both ways until both ends have said their last, or the connection is reset.
-async fn carry(
+/// Forwards bytes in both directions until both ends have closed, or the connection is reset.
+async fn forward_both_ways(
     links: &Links,
-    standing: &Standing,
+    connection: &Connection,
     caller: TcpStream,
     broker: TcpStream,
     ticket: Option<&Ticket>,
 ) {
-    let route = &standing.route;
+    let route = &connection.route;
     let (mut from_caller, mut to_caller) = caller.into_split();
     let (mut from_broker, mut to_broker) = broker.into_split();
-    let (forth, forth_end) = mpsc::channel(PORTIONS_MAX);
-    let (back, back_end) = mpsc::channel(PORTIONS_MAX);
-    let way = |direction| Way {
+    let (forth, forth_end) = mpsc::channel(CHUNKS_MAX);
+    let (back, back_end) = mpsc::channel(CHUNKS_MAX);
+    let way = |direction| Pipe {
         links,
         route,
         direction,
@@ -192,7 +185,7 @@ async fn carry(
     };
     let ended = tokio::select! {
         biased;
-        () = standing.reset() => Err(Broken),
+        () = connection.reset() => Err(Broken),
         ended = both => ended.map(|_| ()),
     };
     if ended.is_err() {
@@ -201,85 +194,85 @@ async fn carry(
             // An error means that it is closed already.
             let _ = SockRef::from(stream).set_linger(Some(Duration::ZERO));
         }
-        // Without a word of good bye.
+        // Dropping the halves would send a FIN.
         to_caller.forget();
         to_broker.forget();
     }
 }
 
 /// One direction of one connection.
-struct Way<'a> {
+struct Pipe<'a> {
     links: &'a Links,
     route: &'a Route,
     direction: Direction,
 }
 
-impl Way<'_> {
-    /// Takes from the sender what it sends.
+impl Pipe<'_> {
+    /// Reads from the sender into the link.
     async fn take(
         &self,
         sender: &mut OwnedReadHalf,
-        link: mpsc::Sender<Portion>,
+        link: mpsc::Sender<Chunk>,
     ) -> Result<(), Broken> {
         loop {
-            let mut bytes = vec![0; self.links.portion(self.route, self.direction)];
-            let what = match sender.read(&mut bytes).await {
-                Ok(0) => What::End,
+            let mut bytes = vec![0; self.links.chunk(self.route, self.direction)];
+            let payload = match sender.read(&mut bytes).await {
+                Ok(0) => Payload::End,
                 Ok(got) => {
                     bytes.truncate(got);
                     bytes.shrink_to_fit();
-                    What::Bytes(bytes)
+                    Payload::Bytes(bytes)
                 }
-                Err(_) => What::Reset,
+                Err(_) => Payload::Reset,
             };
-            let (size, last) = match &what {
-                What::Bytes(bytes) => (bytes.len(), false),
+            let (size, last) = match &payload {
+                Payload::Bytes(bytes) => (bytes.len(), false),
                 _ => (0, true),
             };
             let due = self.links.due(self.route, self.direction, size);
-            if link.send(Portion { due, what }).await.is_err() || last {
+            if link.send(Chunk { due, payload }).await.is_err() || last {
                 return Ok(());
             }
         }
     }
 
-    /// Gives the receiver what has crossed the link. A receiver that is gone says so over the
-    /// link `back`, as its kernel would.
+    /// Writes what has crossed the link to the receiver. If the receiver has disconnected, a reset
+    /// is sent over `back`, as its kernel would do.
     async fn put(
         &self,
         receiver: &mut OwnedWriteHalf,
-        mut link: mpsc::Receiver<Portion>,
-        back: mpsc::Sender<Portion>,
+        mut link: mpsc::Receiver<Chunk>,
+        back: mpsc::Sender<Chunk>,
         ticket: Option<&Ticket>,
     ) -> Result<(), Broken> {
         let mut back = Some(back);
         let mut gone = false;
-        while let Some(Portion { due, what }) = link.recv().await {
-            let size = match &what {
-                What::Bytes(bytes) => bytes.len(),
+        while let Some(Chunk { due, payload }) = link.recv().await {
+            let size = match &payload {
+                Payload::Bytes(bytes) => bytes.len(),
                 _ => 0,
             };
             let (route, direction) = (self.route, self.direction);
             self.links.pass(route, direction, due, size).await;
-            match what {
-                What::Bytes(bytes) if !gone => {
+            match payload {
+                Payload::Bytes(bytes) if !gone => {
                     gone = receiver.write_all(&bytes).await.is_err();
                     if gone && let Some(back) = &back {
                         let due = self.links.due(route, direction.other(), 0);
-                        let what = What::Reset;
-                        // Nobody to be told any more: then it is known.
-                        let _ = back.send(Portion { due, what }).await;
+                        let payload = Payload::Reset;
+                        // An error means that the other direction has already ended.
+                        let _ = back.send(Chunk { due, payload }).await;
                     } else if let Some(ticket) = ticket {
                         ticket.carried(size);
                     }
                 }
-                What::Bytes(_) => {}
-                What::End => {
+                Payload::Bytes(_) => {}
+                Payload::End => {
                     // An error means that the receiver is gone.
                     let _ = receiver.shutdown().await;
                     back = None;
                 }
-                What::Reset => return Err(Broken),
+                Payload::Reset => return Err(Broken),
             }
         }
         Ok(())
