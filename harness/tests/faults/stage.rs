@@ -1,18 +1,19 @@
-//! Where a test plays: finds out whether it can, goes inside namespaces if it must, and brings a
-//! cluster up for it.
+//! The test fixture: probes for a runtime, enters namespaces if needed, and starts a cluster.
 
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use harness::artifacts::{Artifacts, Executable, Role};
-use harness::kafka::{Brokers, CreateTopic};
-use harness::runtime::{
-    self, ClusterSpec, Program, Runtime, RuntimeChoice, RuntimeKind, namespaces,
+use harness_cluster::artifacts::{Artifacts, Executable, Role};
+use harness_cluster::runtime::{
+    self, ClusterSpec, Program, Runtime, RuntimeChoice, RuntimeKind, disks, namespaces,
 };
+use harness_kafka::kafka::{Brokers, CreateTopic};
+use nemesis::agent::disk::DiskSpec;
 use nemesis::journal::Owner;
 use nemesis::{
     Action, Impairment, Journal, Leadership, Listener, NodeId, NodeState, Roles, Shape, Skew,
@@ -23,7 +24,7 @@ use tokio::time::Instant;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Where {
     Docker,
-    /// Clients come through published ports, as where containers cannot be reached.
+    /// Clients use published ports, as when containers are not directly reachable.
     DockerPublished,
     Namespaces,
     NamespacesAsNobody,
@@ -41,7 +42,7 @@ impl Where {
 }
 
 /// For a cluster to come up on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Asks the runtime for published ports.
 const PUBLISH: &str = "HARNESS_DOCKER_PUBLISH";
@@ -49,7 +50,7 @@ const PUBLISH: &str = "HARNESS_DOCKER_PUBLISH";
 /// The user without any privilege, on any Linux.
 const NOBODY: u32 = 65_534;
 
-/// Runs a test where it belongs, or says aloud why not.
+/// Runs a test in its runtime, or reports a skip.
 pub fn on<T: Future<Output = ()>>(place: Where, test: &str, body: impl FnOnce(RuntimeKind) -> T) {
     let kind = place.kind();
     if !available(kind, test) {
@@ -61,7 +62,7 @@ pub fn on<T: Future<Output = ()>>(place: Where, test: &str, body: impl FnOnce(Ru
     }
     if place == Where::DockerPublished && std::env::var_os(PUBLISH).is_none() {
         let exe = std::env::current_exe().expect("a test knows its file");
-        let mut command = std::process::Command::new(exe);
+        let mut command = Command::new(exe);
         command
             .args(["--exact", test, "--nocapture"])
             .env(PUBLISH, "1");
@@ -80,22 +81,57 @@ pub fn block_on<T>(future: impl Future<Output = T>) -> T {
     runtime.expect("tokio starts").block_on(future)
 }
 
-/// Whether a runtime works here. Skipping is told; `REQUIRE_DOCKER=1` forbids it for Docker.
+/// Whether a runtime works here. If not, reports a skip, or fails with `REQUIRE_<RUNTIME>=1`.
 pub fn available(kind: RuntimeKind, test: &str) -> bool {
     let found = block_on(runtime::select(RuntimeChoice::Only(kind)));
     let Err(why) = found else { return true };
-    let required = std::env::var("REQUIRE_DOCKER").is_ok_and(|value| value == "1");
-    assert!(kind != RuntimeKind::Docker || !required, "{why}");
-    skipped(test, &why.to_string());
+    crate::skipped::unless_required(kind.name(), &format!("{test}: {why}"));
     false
 }
 
-/// Whether what takes long for little is wanted, too: `ALL_FAULTS=1`, as in the nightly job.
+/// Whether this runtime can mount a FUSE disk. If not, reports a skip, or fails with
+/// `REQUIRE_FUSE=1`.
+pub fn fuse_available(kind: RuntimeKind, test: &str) -> bool {
+    let result = disks::possible_on(kind.platform()).and_then(|()| try_mount(kind));
+    let skip = |why| crate::skipped::unless_required("fuse", &format!("{test}: {why}"));
+    result.map_err(skip).is_ok()
+}
+
+/// Mounts a disk as the runtime would: opening `/dev/fuse` does not prove the right to mount.
+fn try_mount(kind: RuntimeKind) -> Result<(), String> {
+    let dir = tempfile::tempdir().unwrap();
+    let spec = DiskSpec {
+        at: dir.path().join("at"),
+        backing: dir.path().join("backing"),
+        ordered: false,
+        seed: 0,
+    };
+    std::fs::create_dir(&spec.at).unwrap();
+    std::fs::create_dir(&spec.backing).unwrap();
+    let agent = agent().agent;
+    let mut command = match kind == RuntimeKind::Namespaces && !namespaces::inside() {
+        true => namespaces::reentry(&agent, agent.path(), [Role::Agent.word()]),
+        false => agent.command_alone(),
+    };
+    // Its standard input is empty, so the disk unmounts at once.
+    succeeds(command.args(spec.arguments()))
+}
+
+fn succeeds(command: &mut Command) -> Result<(), String> {
+    let output = command.output().expect("the agent runs");
+    let text = [output.stdout, output.stderr].concat();
+    match output.status.success() {
+        true => Ok(()),
+        false => Err(String::from_utf8_lossy(&text).trim().to_owned()),
+    }
+}
+
+/// Whether to run the slow, low-yield cases too: `ALL_FAULTS=1`, as in the nightly job.
 pub fn all_faults() -> bool {
     std::env::var("ALL_FAULTS").is_ok_and(|value| value == "1")
 }
 
-/// Those of these names; all of them with [`all_faults`].
+/// The faults with these names, or all of them with [`all_faults`].
 pub fn sample(mut all: Vec<(&'static str, Action)>, names: &[&str]) -> Vec<(&'static str, Action)> {
     let known = [every_action(RuntimeKind::Docker), every_disk_action()].concat();
     assert!(
@@ -107,12 +143,11 @@ pub fn sample(mut all: Vec<(&'static str, Action)>, names: &[&str]) -> Vec<(&'st
     all
 }
 
-/// Says aloud that a test is skipped.
 pub fn skipped(test: &str, why: &str) {
     crate::skipped::tell(&format!("{test}: {why}"));
 }
 
-/// Where the harness lies, for a test that runs itself again where ours cannot be read.
+/// The harness's path, for a test that re-executes itself as a user who cannot read the original.
 pub const HARNESS: &str = "TEST_HARNESS";
 
 /// The harness, which every node runs.
@@ -122,16 +157,15 @@ pub fn harness() -> Executable {
     Executable::open(&path).expect("the harness can be read")
 }
 
-/// The agent, in the place of the broker, too.
+/// The agent, which also stands in for the broker.
 pub fn agent() -> Artifacts {
     Artifacts::of_agent_alone(&harness())
 }
 
-/// Copies a file that is to be run. Another process does it: while this one had the copy open for
-/// writing, a child that another test forks just then would have it open, too, and nobody could run
-/// it ("text file busy").
+/// Copies an executable in a separate process. If this process held the copy open for writing, a
+/// child forked by another test would inherit it, and `exec` would fail with "text file busy".
 pub fn copy_program(from: &Path, to: &Path) {
-    let copied = std::process::Command::new("cp").arg(from).arg(to).status();
+    let copied = Command::new("cp").arg(from).arg(to).status();
     assert!(
         copied.expect("cp runs").success(),
         "{} is copied",
@@ -139,14 +173,14 @@ pub fn copy_program(from: &Path, to: &Path) {
     );
 }
 
-/// This very test, inside.
+/// Re-executes this test inside namespaces.
 fn again_inside(place: Where, test: &str) {
     let harness = harness();
     let exe = std::env::current_exe().expect("a test knows its file");
     let arguments = ["--exact", test, "--nocapture"];
     let is_root = nix::unistd::geteuid().is_root();
     let status = if place == Where::NamespacesAsNobody && is_root {
-        // What root owns need not be readable for others: the files are put where they are.
+        // Root's files may be unreadable for other users, so copy them to a shared directory.
         let shared = tempfile::tempdir().unwrap();
         let open = std::fs::Permissions::from_mode(0o777);
         std::fs::set_permissions(shared.path(), open).unwrap();
@@ -159,14 +193,18 @@ fn again_inside(place: Where, test: &str) {
         let exe = copy(&exe, "test");
         let harness = copy(harness.path(), "harness");
         let agent = Executable::open(&harness).expect("it was copied");
-        let mut command = namespaces::reentry(&agent.playing(Role::Agent), &exe, arguments);
-        command.env(HARNESS, &harness);
-        // Supplementary groups go when root sets a user.
-        command.uid(NOBODY).gid(NOBODY);
-        command
-            .current_dir(shared.path())
-            .env("TMPDIR", shared.path());
-        command.status()
+        let as_nobody = |program: &Path, arguments: &[&str]| {
+            let mut command = namespaces::reentry(&agent.playing(Role::Agent), program, arguments);
+            // Setting the user as root also drops the supplementary groups.
+            command.env(HARNESS, &harness).uid(NOBODY).gid(NOBODY);
+            command.current_dir(&shared).env("TMPDIR", shared.path());
+            command
+        };
+        // Root passed the probe, but AppArmor on Ubuntu 24.04 restricts only ordinary users.
+        if let Err(why) = succeeds(&mut as_nobody(Path::new("true"), &[])) {
+            return crate::skipped::unless_required("namespaces", &format!("{test}: {why}"));
+        }
+        as_nobody(&exe, &arguments).status()
     } else {
         namespaces::reentry(&harness.playing(Role::Agent), &exe, arguments).status()
     };
@@ -176,7 +214,7 @@ fn again_inside(place: Where, test: &str) {
     );
 }
 
-/// A cluster with everything around it.
+/// A cluster with its journal and directory.
 pub struct Stage {
     pub cluster: Arc<dyn Runtime>,
     pub journal: Arc<Journal>,
@@ -190,7 +228,7 @@ impl Stage {
         Self::up_with(kind, false).await
     }
 
-    /// The same, on disks that do as they are told.
+    /// [`Stage::up`], optionally on FUSE disks.
     pub async fn up_with(kind: RuntimeKind, disks: bool) -> Self {
         let owned = tempfile::tempdir().unwrap();
         let run = format!("test-{}", uuid::Uuid::new_v4().simple());
@@ -199,7 +237,7 @@ impl Stage {
         stage
     }
 
-    /// Three nodes of that program, with somebody between them and their clients.
+    /// Three nodes of this program, behind Kafka proxies.
     pub async fn of(kind: RuntimeKind, program: Program, artifacts: &Artifacts) -> Self {
         let owned = tempfile::tempdir().unwrap();
         let run = format!("test-{}", uuid::Uuid::new_v4().simple());
@@ -213,7 +251,7 @@ impl Stage {
     pub async fn up_in(kind: RuntimeKind, dir: &Path, run: &str, disks: bool) -> Self {
         let what = (Program::Echo, disks, false);
         let stage = Self::made(kind, dir, run, what, &agent()).await;
-        // Before that a node neither listens nor hears SIGTERM.
+        // Until then a node neither listens nor handles SIGTERM.
         for node in stage.cluster.nodes() {
             started(stage.cluster.as_ref(), node, 1).await;
         }
@@ -233,7 +271,7 @@ impl Stage {
             min_insync_replicas: Some(2),
             settings: &[],
         };
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + START_TIMEOUT;
         // A broker that joins later would lead no partition, and faults aimed at it hit nothing.
         let all = cluster.nodes().len();
         loop {
@@ -250,7 +288,7 @@ impl Stage {
         }
     }
 
-    /// `what`: the program, whether disks are ours, and whether somebody is before the brokers.
+    /// `what`: the program, whether to use FUSE disks, and whether to use Kafka proxies.
     pub async fn made(
         kind: RuntimeKind,
         dir: &Path,
@@ -273,7 +311,7 @@ impl Stage {
             program,
             image: None,
             disks,
-            // Of the others none loads a library.
+            // The other programs do not load libfaketime.
             clocks: program == Program::Kafka,
             broker_args: Vec::new(),
             odd: None,
@@ -297,14 +335,14 @@ impl Stage {
     }
 }
 
-/// Waits until a node's log tells of so many starts.
+/// Waits until a node's log shows `count` starts.
 pub async fn started(cluster: &dyn Runtime, node: NodeId, count: usize) {
     let log = cluster.log_file(node).unwrap();
     let starts = || {
         let text = std::fs::read_to_string(&log).unwrap_or_default();
         text.matches("echo on ports").count()
     };
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + START_TIMEOUT;
     while starts() < count && Instant::now() < deadline {
         tokio::time::sleep(Duration::from_millis(10)).await; // a poll's pause
     }

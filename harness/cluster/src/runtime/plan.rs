@@ -1,34 +1,38 @@
-//! What every runtime starts: which node has which address, and its process's arguments.
+//! The parts of a cluster that runtimes share: addresses, broker arguments, disks and Kafka
+//! proxies.
 
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
-use std::path::Path;
 use std::time::Duration;
 
-use nemesis::{ClusterError, DiskOrder, Listener, NodeId, Ports};
+use nemesis::{Cluster, ClusterError, DiskOrder, DiskReport, Listener, NodeId, Ports};
 
 use super::disks::Disk;
 pub use super::node::Node;
-use super::{ClusterSpec, RuntimeError, kafka};
+use super::{ClusterSpec, RuntimeError, data, kafka, refused};
 use crate::artifacts::{Artifacts, Executable};
+use harness_kafka::wire::Fronts;
 
-/// ApiVersions, version 0, of a client whose name is empty: any Kafka broker answers it.
+/// An ApiVersions v0 request with an empty client id, to which any Kafka broker responds.
 pub const API_VERSIONS: &str = "\0\0\0\x0a\0\x12\0\0\0\0\0\x01\0\0";
 
-/// The process that plays the broker.
+/// A process exits within this time of SIGKILL, unless its disk hangs.
+pub const KILL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The program that runs as the broker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Program {
-    /// The reference broker.
     #[default]
     Broker,
     /// Apache Kafka; its settings are lines of properties.
     Kafka,
-    /// The agent's `echo`: for tests of runtimes and faults, in which no broker is wanted.
+    /// The agent's `echo`, for tests of runtimes and faults that need no broker.
     Echo,
 }
 
 impl Program {
-    /// Something that it answers when it is alive.
-    pub fn question(self) -> (Listener, String) {
+    /// A liveness request, and the listener to send it to.
+    pub fn liveness_request(self) -> (Listener, String) {
         match self {
             Self::Broker => (
                 Listener::Admin,
@@ -39,28 +43,27 @@ impl Program {
         }
     }
 
-    /// How long it may take from its start to its first answer, on a busy machine.
+    /// The longest time from start to first response on a busy machine.
     pub fn comes_up_within(self) -> Duration {
         match self {
             Self::Broker | Self::Echo => Duration::from_secs(15),
-            // A virtual machine that has to warm up: three at once need a minute on two busy cores.
+            // Three JVMs that start at once need a minute on two busy cores.
             Self::Kafka => Duration::from_secs(120),
         }
     }
 
-    /// What plays it outside of containers.
+    /// The binary to run outside containers.
     pub(super) fn executable(self, artifacts: &Artifacts) -> Result<Executable, RuntimeError> {
         match self {
             Self::Broker => Ok(artifacts.broker.clone()),
             Self::Echo => Ok(artifacts.agent.clone()),
-            Self::Kafka => Err(RuntimeError::Failed {
-                what: "starting Apache Kafka as plain processes".to_owned(),
-                why: "it runs in containers only (--runtime docker)".to_owned(),
-            }),
+            Self::Kafka => Err(RuntimeError::failed(
+                "starting Apache Kafka as plain processes",
+                "it runs in containers only (--runtime docker)",
+            )),
         }
     }
 
-    /// Its arguments on one node.
     pub fn arguments(
         self,
         nodes: &[Node],
@@ -113,42 +116,94 @@ impl Program {
             }
         }
     }
-}
 
-/// The disk of a node, mounted in `place`.
-pub async fn disk(
-    spec: &ClusterSpec,
-    agent: &Executable,
-    place: &Path,
-    node: NodeId,
-) -> Result<Disk, RuntimeError> {
-    // Kafka does not sync the directory above a new partition's: it relies on what ext4 and XFS
-    // do. Our broker is held to what POSIX promises.
-    let ordered = spec.program == Program::Kafka;
-    let seed = u64::from(crc32c::crc32c(spec.run_id.as_bytes()));
-    let disk = Disk::mount(agent, place, node, (ordered, seed)).await;
-    disk.map_err(|why| RuntimeError::Failed {
-        what: format!("a disk for {node} that faults can be done to (FUSE)"),
-        why: format!("{why}; every other kind of fault works without one"),
-    })
-}
-
-/// The answer to a fault of disks in a run that has none of ours.
-pub fn no_disk(node: NodeId, order: DiskOrder) -> ClusterError {
-    ClusterError::Refused {
-        what: format!("{order:?}"),
-        node,
-        why: "this run began without disks that faults can be done to".to_owned(),
+    #[doc(hidden)]
+    #[deprecated = "renamed to `liveness_request`"]
+    pub fn question(self) -> (Listener, String) {
+        self.liveness_request()
     }
 }
 
-/// The node of that number.
+/// The fault-injecting disks of a cluster: one per node, or none if the run has no disk faults.
+#[derive(Default)]
+pub struct Disks(pub BTreeMap<NodeId, Disk>);
+
+impl Disks {
+    /// If this fails, the disks mounted so far still need [`Disks::unmount`].
+    pub async fn mount(
+        &mut self,
+        spec: &ClusterSpec,
+        agent: &Executable,
+    ) -> Result<(), RuntimeError> {
+        if !spec.disks {
+            return Ok(());
+        }
+        let dir = data::make(&spec.dir)?;
+        // Kafka does not sync a new partition's parent directory: it relies on the ordering of
+        // ext4 and XFS. The reference broker gets only what POSIX guarantees.
+        let ordered = spec.program == Program::Kafka;
+        let seed = u64::from(crc32c::crc32c(spec.run_id.as_bytes()));
+        for node in ids(spec.nodes) {
+            let what = format!("a disk for {node} that faults can be done to (FUSE)");
+            let disk = Disk::mount(agent, &dir, node, (ordered, seed)).await;
+            let disk =
+                disk.map_err(|why| format!("{why}; every other kind of fault works without one"));
+            self.0.insert(node, disk.map_err(RuntimeError::at(what))?);
+        }
+        Ok(())
+    }
+
+    pub async fn apply(
+        &self,
+        cluster: &dyn Cluster,
+        node: NodeId,
+        order: DiskOrder,
+    ) -> Result<(), ClusterError> {
+        let why = "this run began without disks that faults can be done to";
+        match self.0.get(&node) {
+            Some(disk) => disk.obey(cluster, order).await,
+            None => Err(refused(format!("{order:?}"), node, why)),
+        }
+    }
+
+    pub async fn report(&self, node: NodeId) -> Result<Option<DiskReport>, ClusterError> {
+        match self.0.get(&node) {
+            Some(disk) => Ok(Some(disk.report().await?)),
+            None => Ok(None),
+        }
+    }
+
+    pub async fn power_on(&self, cluster: &dyn Cluster, node: NodeId) -> Result<(), ClusterError> {
+        match self.0.get(&node) {
+            Some(disk) => disk.power_on(cluster).await,
+            None => Ok(()),
+        }
+    }
+
+    pub async fn unmount(&self) -> Result<(), RuntimeError> {
+        for (node, disk) in &self.0 {
+            let unmounting = format!("unmounting the disk of {node}");
+            disk.down().await.map_err(RuntimeError::at(unmounting))?;
+        }
+        Ok(())
+    }
+}
+
+/// If the run needs Kafka proxies, opens one per node and makes it the node's client address.
+pub fn open_kafka_proxies(spec: &ClusterSpec, nodes: &mut [Node]) -> Result<Fronts, RuntimeError> {
+    let mut proxies = Fronts::of(spec.odd.clone()).secured(spec.connector.clone());
+    for node in nodes.iter_mut().filter(|_| spec.wire) {
+        let opened = proxies.open(node.id, node.client);
+        node.client = opened.map_err(RuntimeError::at("opening a front for clients"))?;
+    }
+    Ok(proxies)
+}
+
 pub fn find(nodes: &[Node], id: NodeId) -> Result<&Node, ClusterError> {
     let found = nodes.iter().find(|node| node.id == id);
     found.ok_or(ClusterError::NoSuchNode(id))
 }
 
-/// Numbers of the nodes of a cluster of this size.
 pub fn ids(count: u32) -> impl Iterator<Item = NodeId> {
     (1..=count).map(NodeId)
 }
@@ -160,7 +215,7 @@ pub fn address_in(network: Ipv4Addr, number: u32) -> Ipv4Addr {
     Ipv4Addr::new(a, b, c, u8::try_from(host).unwrap_or(u8::MAX))
 }
 
-/// As many nodes as have addresses in a network of our size.
+/// The number of node addresses in a /24 network.
 pub const NODES_MAX: u32 = 240;
 
 #[cfg(test)]
@@ -168,7 +223,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_broker_is_told_everybodys_controller_and_its_own_addresses() {
+    fn a_broker_is_given_every_controller_and_its_own_addresses() {
         let network = Ipv4Addr::new(10, 1, 2, 0);
         let node = |id: NodeId| Node::direct(id, address_in(network, id.0));
         let nodes: Vec<Node> = ids(3).map(node).collect();
@@ -183,7 +238,7 @@ mod tests {
         ] {
             assert!(arguments.iter().any(|a| a == expected), "no {expected}");
         }
-        // The broker's own reader takes them, all of them.
+        // The broker's own parser accepts all of them.
         let mut command = vec!["broker".to_owned()];
         command.extend(arguments);
         let parsed = broker::config::cli::parse(command, []).expect("they parse");

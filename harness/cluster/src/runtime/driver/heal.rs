@@ -1,10 +1,10 @@
-//! What a killed harness left of a driven cluster, taken back by whoever comes next: the run's
-//! folder says by which commands, the journal says to whom.
+//! Undoes the faults that a killed harness left on an external cluster. The run's folder records
+//! the driver, and the journal records the affected nodes.
 
 use std::path::Path;
 use std::sync::Arc;
 
-use nemesis::journal::Lease;
+use nemesis::journal::{Found, Lease};
 use nemesis::{FaultKind, NodeId};
 use serde_json::Value as Json;
 
@@ -15,7 +15,7 @@ use harness_kafka::secure::{Access, Source};
 
 const STORED: &str = "driver.json";
 
-/// Writes down how the processes of this run are worked.
+/// Records the run's driver in its folder.
 pub(super) fn store(dir: &Path, driver: &dyn Driver, access: &Access) -> Result<(), RuntimeError> {
     let path = dir.join(STORED);
     let writing = format!("writing {}", path.display());
@@ -27,11 +27,23 @@ pub(super) fn store(dir: &Path, driver: &dyn Driver, access: &Access) -> Result<
     std::fs::write(&path, format!("{stored:#}\n")).map_err(RuntimeError::at(writing))
 }
 
-/// Brings the nodes of open leases back to where they answer, and ends those that had been
-/// started for the run.
-///
-/// # Errors
-/// Where one cannot be brought back; the journal has to stay then.
+/// Calls [`heal`] for a dead run. The error explains how to recover by hand.
+pub(super) async fn heal_run(journal: &Found, healed: &mut Healed) -> Result<(), RuntimeError> {
+    let Some(owner) = &journal.owner else {
+        return Ok(());
+    };
+    let result = heal(&owner.dir, &journal.open, healed).await;
+    let path = journal.path.display();
+    result.map_err(|error| {
+        RuntimeError::failed(
+            "healing what a killed run left on somebody else's cluster",
+            format!("{error}; where it is mended by hand, remove {path}"),
+        )
+    })
+}
+
+/// Restores the nodes of open leases until they respond, and stops those that were started for the
+/// run. On error, the caller must keep the journal.
 pub async fn heal(dir: &Path, open: &[Lease], healed: &mut Healed) -> Result<(), RuntimeError> {
     let path = dir.join(STORED);
     if open.is_empty() || !path.exists() {
@@ -46,7 +58,7 @@ pub async fn heal(dir: &Path, open: &[Lease], healed: &mut Healed) -> Result<(),
         .iter()
         .flat_map(|lease| lease.nodes.clone())
         .collect();
-    // Links first: a broker that is cut off may never come up.
+    // Links first: an isolated broker may never finish starting.
     if let Some(firewall) = &cluster.firewall {
         let cuts = faults
             .iter()

@@ -1,7 +1,7 @@
-//! What `nemesis-agent` does inside a pod, done to the links between plain processes.
+//! Executes the nemesis agent's commands on the links between plain processes.
 
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -11,15 +11,15 @@ use nemesis::{Listener, NodeId, Ports};
 
 use super::links::{End, Order};
 use super::probe::{self, Path};
-use super::{LISTENERS, Local};
+use super::{LISTENERS, Loopback, address};
+use crate::runtime::lock;
 
-/// Processors and memory taken for faults, by node.
+/// CPU and memory that faults are consuming, by node.
 pub type Taken = Mutex<Vec<(NodeId, Pressed)>>;
 
-impl Local {
-    /// Carries out one order at a node.
+impl Loopback {
     pub(super) async fn execute(&self, node: NodeId, command: &AgentCommand) -> AgentReply {
-        let done = self.carry_out(node, command).await;
+        let done = self.dispatch(node, command).await;
         let (rules, held) = self.links.status(node);
         match done {
             Ok(mut reply) => {
@@ -36,7 +36,7 @@ impl Local {
         }
     }
 
-    async fn carry_out(&self, node: NodeId, command: &AgentCommand) -> Result<AgentReply, String> {
+    async fn dispatch(&self, node: NodeId, command: &AgentCommand) -> Result<AgentReply, String> {
         let mut reply = AgentReply::default();
         let order = match command {
             AgentCommand::Cut(cut) => (&cut.tag, self.cut(cut)?),
@@ -67,12 +67,12 @@ impl Local {
             }
             AgentCommand::Strand(ports) => {
                 let peers = self.ends(&ports.peers)?;
-                let routes = self.links.standing(node, &ports.ports, &peers);
+                let routes = self.links.open_connections(node, &ports.ports, &peers);
                 (&ports.tag, Order::Strand { routes })
             }
             AgentCommand::Heal { tag } => {
                 self.links.heal(node, tag.as_deref());
-                self.give_back(node, tag.as_deref());
+                self.release(node, tag.as_deref());
                 return Ok(reply);
             }
             AgentCommand::Status => return Ok(reply),
@@ -118,32 +118,34 @@ impl Local {
         })
     }
 
-    /// Who has these addresses.
+    fn node_at(&self, ip: Ipv4Addr) -> Result<NodeId, String> {
+        let node = self.nodes.iter().find(|node| node.ip == ip);
+        Ok(node.ok_or(format!("nobody has the address {ip}"))?.id)
+    }
+
+    /// Maps addresses to link ends.
     fn ends(&self, addresses: &[Ipv4Addr]) -> Result<Vec<End>, String> {
         let end = |address: &Ipv4Addr| {
             if *address == Ipv4Addr::LOCALHOST {
                 return Ok(End::Clients);
             }
-            let seat = self.seats.values().find(|seat| seat.node.ip == *address);
-            let node = seat.map(|seat| End::Node(seat.node.id));
-            node.ok_or_else(|| format!("nobody has the address {address}"))
+            self.node_at(*address).map(End::Node)
         };
         addresses.iter().map(end).collect()
     }
 
-    /// How `from` gets to what the nemesis calls by this address, and where that really is.
+    /// The path and the real address by which `from` reaches the advertised address `to`.
     pub(super) fn path(&self, from: End, to: SocketAddrV4) -> Result<(Path, SocketAddr), String> {
-        let seat = self.seats.values().find(|seat| seat.node.ip == *to.ip());
-        let seat = seat.ok_or_else(|| format!("nobody has the address {}", to.ip()))?;
-        let has_door = LISTENERS
+        let node = self.node_at(*to.ip())?;
+        let is_proxied = LISTENERS
             .iter()
             .any(|l| Ports::REFERENCE.of(*l) == to.port());
-        if !has_door || from == End::Node(seat.node.id) {
-            let behind = SocketAddr::from((seat.behind, to.port()));
-            return Ok((Path::Straight, behind));
+        if !is_proxied || from == End::Node(node) {
+            let behind = SocketAddr::from((address(self.number, 1, node), to.port()));
+            return Ok((Path::Direct, behind));
         }
-        let door = Path::Door(self.tickets.clone(), from);
-        Ok((door, SocketAddr::V4(to)))
+        let proxy = Path::LinkProxy(self.tickets.clone(), from);
+        Ok((proxy, SocketAddr::V4(to)))
     }
 
     async fn probe_all(
@@ -167,7 +169,7 @@ impl Local {
     }
 
     fn press(&self, node: NodeId, order: &Press) -> Result<(), String> {
-        let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut taken = lock(&self.taken);
         let same = |(at, pressed): &(NodeId, Pressed)| *at == node && pressed.tag == order.tag;
         if taken.iter().any(same) {
             return Ok(());
@@ -177,9 +179,9 @@ impl Local {
         Ok(())
     }
 
-    /// Ends what was taken beside a node.
-    fn give_back(&self, node: NodeId, tag: Option<&str>) {
-        let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
+    /// Releases the CPU and memory that a node's faults consume.
+    fn release(&self, node: NodeId, tag: Option<&str>) {
+        let mut taken = lock(&self.taken);
         let mine = |(at, pressed): &(NodeId, Pressed)| {
             *at == node && tag.is_none_or(|tag| pressed.tag == tag)
         };
@@ -193,7 +195,7 @@ impl Local {
             stretch: stretch.map_err(|error| error.to_string())?,
             ..Strain::default()
         };
-        let taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
+        let taken = lock(&self.taken);
         for (_, pressed) in taken.iter().filter(|(at, _)| *at == node) {
             let (threads, mib) = pressed.taken();
             strain.threads += threads;
@@ -203,7 +205,7 @@ impl Local {
     }
 }
 
-/// Where a listener of a node is, as the nemesis calls it.
+/// The address of a listener at `ip`.
 pub fn at(ip: Ipv4Addr, listener: Listener) -> SocketAddrV4 {
     SocketAddrV4::new(ip, Ports::REFERENCE.of(listener))
 }

@@ -1,14 +1,13 @@
-//! Measurements of the links from inside: connections that go through the same doors as those of
-//! brokers and clients, on behalf of a node or of the clients.
+//! Probes of the links, sent through the same proxies as real traffic on behalf of a node or of the
+//! clients.
 //!
-//! That the kernel accepts at a door says nothing, so a measured connection carries a ticket: the
-//! door tells when the connection has crossed the link to the broker and back, and how many bytes
-//! the broker's kernel has taken.
+//! The kernel always accepts a connection to a proxy, so a probe has a ticket. The proxy reports on
+//! it when the handshake has crossed the link, and how many bytes the broker's kernel has accepted.
 
 use std::collections::HashMap;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use nemesis::agent::{Flood, ProbeResult};
@@ -18,39 +17,39 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use super::links::End;
-use crate::runtime::probing::{ask, micros};
+use crate::runtime::lock;
+use crate::runtime::probing::{self, micros};
 
-/// As long as nothing is known of a measured connection it is on its way.
+/// `None` while the handshake is in flight.
 type Opened = Option<Result<(), String>>;
 
-/// What a door tells of a measured connection.
+/// The channel on which a proxy reports a probe's progress.
 #[derive(Debug)]
 pub struct Ticket {
-    /// On whose behalf it is made.
+    /// The end that the probe acts for.
     pub caller: End,
     opened: watch::Sender<Opened>,
     carried: watch::Sender<usize>,
 }
 
 impl Ticket {
-    /// It has crossed the link and come back, or why it never will.
+    /// Reports the outcome of the handshake.
     pub fn opened(&self, how: Result<(), String>) {
         self.opened.send_replace(Some(how));
     }
 
-    /// So many more bytes were taken by the broker's kernel.
+    /// Reports more bytes accepted by the broker's kernel.
     pub fn carried(&self, bytes: usize) {
         self.carried.send_modify(|sum| *sum += bytes);
     }
 }
 
-/// Tickets of connections that no door has seen yet, by the address that they come from.
+/// The tickets that no proxy has claimed yet, by source address.
 #[derive(Debug, Default)]
 pub struct Tickets {
     waiting: Mutex<HashMap<SocketAddr, Ticket>>,
 }
 
-/// A measured connection.
 struct Measured {
     stream: TcpStream,
     opened: watch::Receiver<Opened>,
@@ -58,16 +57,11 @@ struct Measured {
 }
 
 impl Tickets {
-    /// The ticket of the connection that comes from there, if it has one.
     pub fn take(&self, from: SocketAddr) -> Option<Ticket> {
-        self.waiting().remove(&from)
+        lock(&self.waiting).remove(&from)
     }
 
-    fn waiting(&self) -> MutexGuard<'_, HashMap<SocketAddr, Ticket>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    async fn connect(&self, caller: End, door: SocketAddr) -> io::Result<Measured> {
+    async fn connect(&self, caller: End, proxy: SocketAddr) -> io::Result<Measured> {
         let socket = TcpSocket::new_v4()?;
         socket.bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)))?;
         let here = socket.local_addr()?;
@@ -77,8 +71,8 @@ impl Tickets {
             opened,
             carried,
         };
-        self.waiting().insert(here, ticket);
-        let connected = socket.connect(door).await;
+        lock(&self.waiting).insert(here, ticket);
+        let connected = socket.connect(proxy).await;
         if connected.is_err() {
             self.take(here);
         }
@@ -90,17 +84,17 @@ impl Tickets {
     }
 }
 
-/// How a probe goes: through a door, or to a listener that has none.
+/// How a probe reaches a listener.
 #[derive(Clone)]
 pub enum Path {
-    /// On whose behalf.
-    Door(Arc<Tickets>, End),
-    /// Straight to it: a node and itself, or a listener that no link leads to.
-    Straight,
+    /// Through a proxy, on behalf of this end.
+    LinkProxy(Arc<Tickets>, End),
+    /// Directly: from a node to itself, or to a listener without a proxy.
+    Direct,
 }
 
-/// Connects to `address`, and asks if something is to be said. The result is about `to`, which is
-/// how the nemesis calls that address.
+/// Connects to `address`, and sends the request if there is one. The result names `to`, the address
+/// that the nemesis knows.
 pub async fn probe(
     path: Path,
     address: SocketAddr,
@@ -108,43 +102,20 @@ pub async fn probe(
     limit: Duration,
     say: Option<&str>,
 ) -> ProbeResult {
-    let mut result = ProbeResult {
-        to,
-        connect_us: None,
-        answer_us: None,
-        error: None,
+    let connect = async {
+        let opened = timeout(limit, open(&path, address)).await;
+        Ok(opened.map_err(|_| TIMEOUT.to_owned())??.stream)
     };
-    let began = Instant::now();
-    let mut stream = match timeout(limit, open(&path, address)).await {
-        Ok(Ok(opened)) => opened.stream,
-        Ok(Err(why)) => {
-            result.error = Some(why);
-            return result;
-        }
-        Err(_) => {
-            result.error = Some(TIMEOUT.to_owned());
-            return result;
-        }
-    };
-    result.connect_us = Some(micros(began));
-    if let Some(say) = say {
-        ask(&mut stream, say, limit, &mut result).await;
-    }
-    result
+    probing::measure(to, connect, say, limit).await
 }
 
-/// Sends so many bytes: the beginning of a request that never ends. `answer_us` is the time until
-/// the broker's kernel has them all.
+/// Sends the start of a request that is never completed. `answer_us` is the time until the broker's
+/// kernel has accepted all the bytes.
 pub async fn flood(path: Path, address: SocketAddr, order: &Flood) -> ProbeResult {
-    /// Below what brokers take for hostile.
+    /// Below the request size that brokers reject.
     const ANNOUNCED: u32 = 900 << 10;
     let limit = Duration::from_millis(order.timeout_ms.max(1).into());
-    let mut result = ProbeResult {
-        to: order.to,
-        connect_us: None,
-        answer_us: None,
-        error: None,
-    };
+    let mut result = probing::empty_result(order.to);
     let began = Instant::now();
     let sending = async {
         let mut opened = open(&path, address).await?;
@@ -174,20 +145,20 @@ pub async fn flood(path: Path, address: SocketAddr, order: &Flood) -> ProbeResul
 
 async fn open(path: &Path, address: SocketAddr) -> Result<Measured, String> {
     match path {
-        Path::Door(tickets, caller) => {
+        Path::LinkProxy(tickets, caller) => {
             let connected = tickets.connect(*caller, address).await;
             let mut measured = connected.map_err(|error| ProbeResult::error_name(&error))?;
             let opened = measured.opened.wait_for(Option::is_some).await;
-            // The door let go of the ticket without a word: its connection was reset.
+            // A dropped ticket means that the connection was reset.
             let opened =
                 opened.map_or(Err("reset".to_owned()), |how| how.clone().unwrap_or(Ok(())));
             opened.map(|()| measured)
         }
-        Path::Straight => {
+        Path::Direct => {
             let stream = TcpStream::connect(address).await;
             let stream = stream.map_err(|error| ProbeResult::error_name(&error))?;
             let (_, opened) = watch::channel(Some(Ok(())));
-            // Nobody counts on it.
+            // Without a proxy, bytes are not counted.
             let (_, carried) = watch::channel(usize::MAX);
             Ok(Measured {
                 stream,

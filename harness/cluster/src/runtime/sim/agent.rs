@@ -1,4 +1,4 @@
-//! What `nemesis-agent` does inside a container, done to the simulated network.
+//! Executes the nemesis agent's commands on the simulated network.
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::time::Duration;
@@ -8,11 +8,9 @@ use broker::net;
 use broker::sim::{Cut, Delay, World, process};
 use futures_util::future::join_all;
 use nemesis::agent::{AgentCommand, AgentReply, Probe, ProbeResult, RuleStatus};
-use tokio::time::Instant;
 
-use crate::runtime::probing::{ask, micros};
+use crate::runtime::probing;
 
-/// Carries out one order at the machine `here`.
 pub async fn execute(world: &World, here: Ipv4Addr, command: &AgentCommand) -> AgentReply {
     let mut reply = AgentReply {
         ok: true,
@@ -56,7 +54,6 @@ pub async fn execute(world: &World, here: Ipv4Addr, command: &AgentCommand) -> A
     reply
 }
 
-/// An address as the broker's network takes it.
 #[must_use]
 pub fn endpoint(host: Ipv4Addr, port: u16) -> Endpoint {
     Endpoint {
@@ -75,23 +72,9 @@ async fn probes(here: Ipv4Addr, probe: &Probe) -> Vec<ProbeResult> {
 }
 
 async fn one(to: SocketAddrV4, within: Duration, say: Option<&str>) -> ProbeResult {
-    let mut result = ProbeResult {
-        to,
-        connect_us: None,
-        answer_us: None,
-        error: None,
+    let connect = async {
+        let stream = net::connect(&endpoint(*to.ip(), to.port()), within).await;
+        stream.map_err(|error| ProbeResult::error_name(&error))
     };
-    let began = Instant::now();
-    let mut stream = match net::connect(&endpoint(*to.ip(), to.port()), within).await {
-        Ok(stream) => stream,
-        Err(error) => {
-            result.error = Some(ProbeResult::error_name(&error));
-            return result;
-        }
-    };
-    result.connect_us = Some(micros(began));
-    if let Some(say) = say {
-        ask(&mut stream, say, within, &mut result).await;
-    }
-    result
+    probing::measure(to, connect, say, within).await
 }

@@ -1,8 +1,8 @@
-//! A cluster in this process: whole brokers on simulated machines (`broker::sim`), each with a
-//! disk in memory that can lose, tear and refuse what is written to it.
+//! A cluster inside this process: complete brokers on simulated machines (`broker::sim`), each with
+//! an in-memory disk that can lose, tear and refuse writes.
 //!
-//! It offers the nemesis what the other runtimes offer, so the same schedules, executed by the
-//! same executor with the same measurements, meet the same broker. There is nothing to take down.
+//! It implements [`Cluster`] like the other runtimes, so schedules, executor, measurements and
+//! broker are the same. It needs no teardown.
 
 mod agent;
 mod ambush;
@@ -10,7 +10,7 @@ mod machine;
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -20,16 +20,22 @@ use broker::sim::{World, process};
 use broker::storage::Storage as _;
 use nemesis::agent::{AgentCommand, AgentReply};
 use nemesis::{
-    ClockReading, Cluster, ClusterError, DiskOrder, DiskReport, Listener, NodeId, NodeState, Ports,
-    Skew,
+    ClockReading, Cluster, ClusterError, DiskOrder, DiskReport, Listener, NodeId, NodeState,
+    Platform, Ports, Skew,
 };
+
+use super::plan::API_VERSIONS;
+use super::{Definition, lock, refused};
 
 pub use ambush::Ambush;
 use machine::Machine;
 pub use machine::{Crash, Ended};
 
-/// ApiVersions, version 0, of a client without a name: what any broker answers at once.
-const QUESTION: &str = "\0\0\0\u{a}\0\u{12}\0\0\0\0\0\u{1}\0\0";
+pub(super) const RUNTIME: Definition = Definition::new(
+    "sim",
+    "Whole brokers in this process, in simulated time, exactly repeatable; see --seeds",
+    Platform::Sim,
+);
 
 /// The brokers of one simulation.
 pub struct SimCluster {
@@ -37,15 +43,14 @@ pub struct SimCluster {
     machines: BTreeMap<NodeId, Mutex<Machine>>,
 }
 
-/// Where a node is.
 #[must_use]
 pub fn address_of(node: NodeId) -> Ipv4Addr {
     Ipv4Addr::new(10, 0, 0, u8::try_from(node.0).unwrap_or(u8::MAX))
 }
 
 impl SimCluster {
-    /// Machines with empty disks, all of them off, one for each of `clock_rates`, which say how
-    /// fast its clock runs. `config` is what all brokers have in common.
+    /// Creates a stopped machine with an empty disk for each of `clock_rates`, the speeds of their
+    /// clocks. `config` is common to all brokers.
     #[must_use]
     pub fn new(world: &World, seed: u64, clock_rates: &[f64], config: &BrokerConfig) -> Arc<Self> {
         let nodes = u32::try_from(clock_rates.len()).expect("few nodes");
@@ -64,46 +69,41 @@ impl SimCluster {
     fn machine(&self, node: NodeId) -> Result<MutexGuard<'_, Machine>, ClusterError> {
         let machine = self.machines.get(&node);
         let machine = machine.ok_or(ClusterError::NoSuchNode(node))?;
-        Ok(machine.lock().unwrap_or_else(PoisonError::into_inner))
+        Ok(lock(machine))
     }
 
     fn each(&self) -> impl Iterator<Item = MutexGuard<'_, Machine>> {
         let machines = self.machines.values();
-        machines.map(|machine| machine.lock().unwrap_or_else(PoisonError::into_inner))
+        machines.map(lock)
     }
 
-    /// From its next start on a broker names itself by another address than its own.
-    ///
-    /// # Errors
-    /// No such node.
+    /// Makes a broker advertise another address from its next start.
     pub fn advertise(&self, node: NodeId, address: SocketAddr) -> Result<(), ClusterError> {
         self.machine(node)?.advertise(address);
         Ok(())
     }
 
-    /// Starts every broker that does not run.
+    /// Starts every stopped broker.
     pub fn start_all(&self) {
         self.each().for_each(|mut machine| machine.start());
     }
 
-    /// Ends every broker at once, in this way.
+    /// Crashes all brokers at once.
     pub fn end_all(&self, how: Crash) {
         self.each().for_each(|mut machine| machine.crash(how));
     }
 
-    /// Its network.
     #[must_use]
     pub fn world(&self) -> &World {
         &self.world
     }
 
-    /// All nodes.
     #[must_use]
     pub fn all(&self) -> Vec<NodeId> {
         self.machines.keys().copied().collect()
     }
 
-    /// Ends one broker in this way, unless it is gone.
+    /// Crashes one broker, if it is running.
     pub fn crash(&self, node: NodeId, how: Crash) {
         if let Ok(mut machine) = self.machine(node) {
             machine.crash(how);
@@ -117,30 +117,27 @@ impl SimCluster {
         }
     }
 
-    /// Lets a stopped process go on.
+    /// Resumes a paused broker.
     pub fn go_on(&self, node: NodeId) {
         if let Ok(mut machine) = self.machine(node) {
             machine.resume();
         }
     }
 
-    /// Does something to one disk.
+    /// Applies a fault to one disk.
     pub fn order(&self, node: NodeId, order: DiskOrder) {
         if let Ok(mut machine) = self.machine(node) {
             machine.disk_order(order);
         }
     }
 
-    /// Brokers that ended by themselves so far, with why: nobody told them to.
+    /// All unexpected broker exits so far.
     #[must_use]
     pub fn ended(&self) -> Vec<Ended> {
         self.each().flat_map(|machine| machine.ended()).collect()
     }
 
-    /// The disk of one broker, to be read.
-    ///
-    /// # Errors
-    /// No such node.
+    /// One broker's disk, for reading.
     pub fn disk_of(
         &self,
         node: NodeId,
@@ -166,7 +163,7 @@ impl Cluster for SimCluster {
     }
 
     fn question(&self) -> (Listener, String) {
-        (Listener::Client, QUESTION.to_owned())
+        (Listener::Client, API_VERSIONS.to_owned())
     }
 
     fn client_addresses(&self) -> Vec<Ipv4Addr> {
@@ -203,7 +200,7 @@ impl Cluster for SimCluster {
 
     async fn stop(&self, node: NodeId, grace: Duration) -> Result<(), ClusterError> {
         let stopping = self.machine(node)?.stop();
-        // An error says that it did not end in time: then it is killed.
+        // After a timeout, the broker is killed.
         let _ = tokio::time::timeout(grace, stopping).await;
         self.machine(node)?.crash(Crash::Kill);
         Ok(())
@@ -231,13 +228,9 @@ impl Cluster for SimCluster {
 
     async fn disk_report(&self, node: NodeId) -> Result<Option<DiskReport>, ClusterError> {
         let disk = self.machine(node)?.disk();
-        let refused = |error: std::io::Error| ClusterError::Refused {
-            what: "room".to_owned(),
-            node,
-            why: error.to_string(),
-        };
+        let failed = |error: std::io::Error| refused("room", node, error);
         Ok(Some(DiskReport {
-            room: disk.free_space("/data".as_ref()).map_err(refused)?,
+            room: disk.free_space("/data".as_ref()).map_err(failed)?,
             sync_will_fail: disk.will_fail_datasync(),
             failed_reads: disk.failed_reads(),
             ..DiskReport::default()
@@ -253,10 +246,10 @@ impl Cluster for SimCluster {
     }
 
     async fn read_clock(&self, node: NodeId) -> Result<ClockReading, ClusterError> {
-        let told = async { broker::clock::unix_millis() };
-        let told = process::on_machine(self.address(node)?, told).await;
+        let reported = async { broker::clock::unix_millis() };
+        let reported = process::on_machine(self.address(node)?, reported).await;
         Ok(ClockReading {
-            ahead_ms: told - broker::clock::unix_millis(),
+            ahead_ms: reported - broker::clock::unix_millis(),
             within_ms: 0,
         })
     }
