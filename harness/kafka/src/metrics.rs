@@ -1,75 +1,52 @@
-//! Reads a broker's `/metrics`: one HTTP request, and the Prometheus text as a map.
+//! Scrapes a broker's `/metrics`, and parses the Prometheus text into a map.
 
 use std::collections::BTreeMap;
+use std::error::Error;
+use std::io;
 use std::time::Duration;
 
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use http_body_util::{BodyExt as _, Limited};
+use hyper::{Request, StatusCode, client::conn::http1, header};
+use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 
-/// More than that is not read: a broker with 500 partitions needs a tenth of it.
-const BODY_BYTES_MAX: u64 = 8 << 20;
+/// A longer body is an error. A broker with 500 partitions needs a tenth of this.
+const BODY_BYTES_MAX: usize = 8 << 20;
 
-/// Fetches a path from an admin listener and returns the body of a 200 answer.
-///
-/// # Errors
-/// Where there is no such answer within `within`.
-pub async fn get(address: &str, path: &str, within: Duration) -> std::io::Result<String> {
+/// Fetches a path from an admin listener. Fails unless a 200 response is complete in time.
+pub async fn get(address: &str, path: &str, within: Duration) -> io::Result<String> {
     let fetch = async {
-        let mut stream = TcpStream::connect(address).await?;
-        let request =
-            format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
-        stream.write_all(request.as_bytes()).await?;
-        let mut answer = Vec::new();
-        stream.take(BODY_BYTES_MAX).read_to_end(&mut answer).await?;
-        let answer = String::from_utf8_lossy(&answer).into_owned();
-        body_of(&answer)
+        let body = body_of(TcpStream::connect(address).await?, address, path).await;
+        body.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
     };
-    tokio::time::timeout(within, fetch)
-        .await
-        .map_err(|_| std::io::Error::from(std::io::ErrorKind::TimedOut))?
+    let fetched = tokio::time::timeout(within, fetch).await;
+    fetched.map_err(|_| io::ErrorKind::TimedOut)?
 }
 
-fn body_of(answer: &str) -> std::io::Result<String> {
-    let bad = |why: &str| std::io::Error::new(std::io::ErrorKind::InvalidData, why.to_owned());
-    let (head, body) = answer
-        .split_once("\r\n\r\n")
-        .ok_or_else(|| bad("not an HTTP answer"))?;
-    let status = head.split(' ').nth(1).unwrap_or_default();
-    if status != "200" {
-        return Err(bad(&format!("status {status}")));
+async fn body_of(
+    stream: TcpStream,
+    host: &str,
+    path: &str,
+) -> Result<String, Box<dyn Error + Send + Sync>> {
+    let request = Request::get(path).header(header::HOST, host);
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+    // The task ends when the sender and the response are dropped; its errors surface in them.
+    tokio::spawn(connection);
+    let response = sender.send_request(request.body(String::new())?).await?;
+    if response.status() != StatusCode::OK {
+        return Err(format!("status {}", response.status().as_u16()).into());
     }
-    if head
-        .to_ascii_lowercase()
-        .contains("transfer-encoding: chunked")
-    {
-        return Ok(unchunked(body));
-    }
-    Ok(body.to_owned())
-}
-
-fn unchunked(mut body: &str) -> String {
-    let mut whole = String::new();
-    while let Some((size, rest)) = body.split_once("\r\n") {
-        let size = usize::from_str_radix(size.trim(), 16).unwrap_or(0);
-        let Some(chunk) = rest.get(..size).filter(|chunk| !chunk.is_empty()) else {
-            break;
-        };
-        whole.push_str(chunk);
-        body = rest.get(size + 2..).unwrap_or_default();
-    }
-    whole
+    let body = Limited::new(response, BODY_BYTES_MAX).collect().await?;
+    Ok(String::from_utf8_lossy(&body.to_bytes()).into_owned())
 }
 
 /// Fetches `/metrics` as a map of sample name (labels included) to value.
-///
-/// # Errors
-/// As [`get`].
-pub async fn scrape(address: &str, within: Duration) -> std::io::Result<BTreeMap<String, f64>> {
+pub async fn scrape(address: &str, within: Duration) -> io::Result<BTreeMap<String, f64>> {
     let text = get(address, "/metrics", within).await?;
     Ok(parse(&text))
 }
 
-/// Samples of the Prometheus text format; histograms' buckets are left out, their sums kept.
+/// Parses the Prometheus text format. Skips histogram buckets, but keeps their sums.
 fn parse(text: &str) -> BTreeMap<String, f64> {
     text.lines()
         .filter(|line| !line.starts_with('#') && !line.contains("_bucket{"))
@@ -83,10 +60,12 @@ fn parse(text: &str) -> BTreeMap<String, f64> {
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
     use super::*;
 
     #[test]
-    fn samples_are_read_and_the_rest_is_passed_over() {
+    fn samples_are_parsed_and_other_lines_skipped() {
         let text = "# HELP hw x\nhw{topic=\"t\",partition=\"0\"} 17\nfsync_bucket{le=\"1\"} 4\n\
             fsync_sum 0.25\nodd NaN\n";
         let samples = parse(text);
@@ -95,14 +74,34 @@ mod tests {
         assert_eq!(samples["fsync_sum"], 0.25);
     }
 
-    #[test]
-    fn answers_are_read_chunked_or_not() {
-        let plain = "HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\na 1";
-        assert_eq!(body_of(plain).expect("ok"), "a 1");
-        let chunked = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n\
-            2\r\na \r\n1\r\n1\r\n0\r\n\r\n";
-        assert_eq!(body_of(chunked).expect("ok"), "a 1");
-        assert!(body_of("HTTP/1.1 503 Busy\r\n\r\nno").is_err());
-        assert!(body_of("rubbish").is_err());
+    /// Fetches from a loopback listener that sends `response` and waits for the client to close.
+    async fn get_from(response: &str, within: Duration) -> io::Result<String> {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
+        let address = listener.local_addr()?.to_string();
+        let serve = async {
+            let (mut stream, _) = listener.accept().await?;
+            let mut request = vec![stream.read_u8().await?];
+            stream.write_all(response.as_bytes()).await?;
+            stream.read_to_end(&mut request).await
+        };
+        tokio::join!(get(&address, "/metrics", within), serve).0
+    }
+
+    #[tokio::test]
+    async fn only_a_complete_and_bounded_200_response_is_returned() {
+        let (within, ok) = (Duration::from_secs(30), "HTTP/1.1 200 OK\r\n");
+        let plain = format!("{ok}Content-Length: 3\r\n\r\na 1");
+        let chunked =
+            format!("{ok}Transfer-Encoding: chunked\r\n\r\n2\r\na \r\n1\r\n1\r\n0\r\n\r\n");
+        for response in [&plain, &chunked] {
+            assert_eq!(get_from(response, within).await.expect("ok"), "a 1");
+        }
+        let huge = format!("{ok}\r\n{}", "x".repeat(BODY_BYTES_MAX + 1));
+        for response in ["HTTP/1.1 503 Busy\r\n\r\nno", "rubbish", &huge] {
+            let error = get_from(response, within).await.expect_err("refused");
+            assert_eq!(error.kind(), io::ErrorKind::InvalidData);
+        }
+        let stalled = get_from(&plain[..plain.len() - 1], Duration::from_millis(200)).await;
+        assert_eq!(stalled.expect_err("late").kind(), io::ErrorKind::TimedOut);
     }
 }
