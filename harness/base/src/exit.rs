@@ -5,7 +5,7 @@
 
 use checker::verdict::Conclusion;
 
-/// Why a process ended.
+/// The exit status of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Exit {
@@ -15,9 +15,9 @@ pub enum Exit {
     Invalid = 1,
     /// A bound was hit, or there was too little data to tell.
     Unknown = 2,
-    /// What the run was to exercise did not happen.
+    /// The run did not exercise what it was meant to.
     Vacuous = 3,
-    /// Nothing was lost, but progress stopped, or a broker ended by itself.
+    /// Nothing was lost, but progress stopped, or a broker exited unexpectedly.
     Stalled = 4,
     /// The cluster never came up, or a fault could not be healed.
     Infrastructure = 5,
@@ -68,7 +68,6 @@ impl Exit {
     }
 }
 
-/// The exit of a verdict.
 #[must_use]
 pub fn exit_of(conclusion: Conclusion) -> Exit {
     match conclusion {

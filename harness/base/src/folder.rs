@@ -1,4 +1,4 @@
-//! The folder of a run: everything that is known of it, and nothing that is not stored.
+//! The folder that stores everything about one run.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -14,10 +14,7 @@ pub struct Folder {
 }
 
 impl Folder {
-    /// Creates `out/<UTC time>-<seed>`; a second run in the same second gets a number behind it.
-    ///
-    /// # Errors
-    /// Where the folder cannot be created.
+    /// Creates `out/<UTC time>-<seed>`; a second run in the same second gets a numeric suffix.
     pub fn create(out: &Path, seed: u64) -> io::Result<Self> {
         std::fs::create_dir_all(out)?;
         let parent = out.canonicalize()?;
@@ -55,29 +52,24 @@ impl Folder {
         own.map(|entry| entry.path()).collect()
     }
 
-    /// Where it is.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// A file in it.
     #[must_use]
     pub fn file(&self, name: &str) -> PathBuf {
         self.path.join(name)
     }
 
-    /// The run's name: that of its folder.
+    /// The run's name, which is its folder's.
     #[must_use]
     pub fn name(&self) -> String {
         let name = self.path.file_name().unwrap_or_default();
         name.to_string_lossy().into_owned()
     }
 
-    /// Writes a file as indented JSON, whole or not at all.
-    ///
-    /// # Errors
-    /// Where it cannot be written.
+    /// Writes a file atomically, as indented JSON.
     pub fn write_json(&self, name: &str, value: &Json) -> io::Result<()> {
         let half = self.file(&format!(".{name}.half"));
         let mut text = serde_json::to_string_pretty(value)?;
@@ -86,18 +78,15 @@ impl Folder {
         std::fs::rename(&half, self.file(name))
     }
 
-    /// Points `latest` at this run.
-    ///
-    /// # Errors
-    /// Where the link cannot be made.
+    /// Points the symlink `latest` at this run.
     pub fn make_latest(&self) -> io::Result<()> {
-        // Named after the run: shards in containers on one volume have the same process number.
+        // Named after the run: shards in containers that share a volume have the same pid.
         let half = self.parent.join(format!(".latest-{}", self.name()));
         std::os::unix::fs::symlink(self.name(), &half)?;
         std::fs::rename(&half, self.parent.join("latest"))
     }
 
-    /// The path as the user would type it: relative to where they are, if it is below.
+    /// A file's path for display: relative to the working directory, if it is below it.
     #[must_use]
     pub fn shown(&self, file: &str) -> String {
         let path = self.file(file);

@@ -1,14 +1,14 @@
-//! How this program is called, for commands that are told to users and have to work as they stand.
+//! How this program was invoked, so that printed commands can be pasted and run.
 
 use std::env;
 use std::ffi::OsString;
 
-/// Set for a harness that was started by itself, whose own first word says nothing.
+/// Passes the name on to a harness that re-executed itself, whose `argv[0]` is meaningless.
 pub const CALLED: &str = "HARNESS_INTERNAL_CALLED";
 /// Set by cargo for what it runs.
 const CARGO: &str = "CARGO";
 
-/// The words before the first flag.
+/// The part of the command line that names the program, such as `cargo run -p harness --`.
 #[must_use]
 pub fn called() -> String {
     let text = |word: OsString| word.into_string().ok();

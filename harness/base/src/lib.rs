@@ -1,5 +1,10 @@
-//! What every layer of the harness uses: seeds, payloads, the history recorder, exit codes, child
-//! processes.
+//! What every layer of the harness uses.
+//!
+//! * [`history`]: events, the recorder and the online checker; [`folder`]: a run's files
+//! * [`seed`]: all randomness; [`payload`]: the contents of a message
+//! * [`output`], [`mod@notice`], [`exit`], [`invocation`], [`source`]: printing, progress, exit
+//!   codes, the program's name, and errors in TOML files
+//! * [`process`], [`signals`], [`threads`]: child processes and blocking work
 
 #[macro_use]
 pub mod output;

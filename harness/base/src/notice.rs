@@ -20,7 +20,7 @@ thread_local! {
     static OF_THREAD: RefCell<Option<Sink>> = const { RefCell::new(None) };
 }
 
-/// Whose notices are redirected.
+/// The threads whose notices are redirected.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub enum Scope {

@@ -1,5 +1,5 @@
-//! Standard output and standard error that may be gone: a closed terminal or a full disk behind a
-//! redirection must not stop a run in the middle of a fault, with its cluster left behind.
+//! Printing that never panics: a closed terminal, or a full disk behind a redirection, must not
+//! abort a run in the middle of a fault and leave its cluster behind.
 
 use std::fmt;
 use std::io::Write;
@@ -8,7 +8,7 @@ use std::sync::{Mutex, PoisonError};
 
 use checker::report::text::{visible, without_runner_commands};
 
-/// A line to standard error, for people; lost where nobody can be told.
+/// Prints a line for the user to standard error, ignoring write errors.
 #[macro_export]
 macro_rules! to_stderr {
     ($($text:tt)*) => {
@@ -16,8 +16,8 @@ macro_rules! to_stderr {
     };
 }
 
-/// A line to standard output: a result. Where it cannot be written, that is said on standard error,
-/// and the exit code still tells the verdict.
+/// Prints a line of results to standard output. A write error is reported on standard error, and
+/// the exit code still carries the verdict.
 #[macro_export]
 macro_rules! to_stdout {
     ($($text:tt)*) => {{
@@ -27,7 +27,7 @@ macro_rules! to_stdout {
     }};
 }
 
-/// As [`to_stdout`], without a line's end.
+/// Like [`to_stdout`], without the newline.
 #[macro_export]
 macro_rules! to_stdout_raw {
     ($($text:tt)*) => {{
@@ -39,10 +39,10 @@ macro_rules! to_stdout_raw {
 #[doc(hidden)]
 pub use {check_stdout as told, write_stderr as said};
 
-/// Who gets the lines instead of standard error, while somebody has the whole terminal.
+/// Receives the lines instead of standard error while a full-screen view owns the terminal.
 static DIVERTED: Mutex<Option<Sender<String>>> = Mutex::new(None);
 
-/// Writes a line to standard error, or to whoever has the terminal.
+/// Writes a line to standard error, or to the receiver from [`divert`].
 pub fn write_stderr(line: fmt::Arguments<'_>) {
     write_printable(&for_the_log(line.to_string()));
 }
@@ -53,7 +53,7 @@ fn write_printable(text: &str) {
         .as_ref()
         .is_some_and(|to| text.lines().all(|line| to.send(line.to_owned()).is_ok()));
     if !taken {
-        // Lost where nobody can be told.
+        // There is nowhere to report a failure.
         let _ = writeln!(std::io::stderr(), "{text}");
     }
 }
@@ -64,8 +64,8 @@ pub fn on_github() -> bool {
     std::env::var_os("GITHUB_ACTIONS").is_some_and(|value| value == "true")
 }
 
-/// Text as it may be printed. Ours quotes brokers and drivers, and terminals obey control
-/// characters, as GitHub's runner obeys commands in a step's output.
+/// Makes text safe to print. It may quote brokers and drivers; terminals interpret control
+/// characters, and GitHub's runner executes commands in a step's output.
 #[must_use]
 pub fn for_the_log(text: String) -> String {
     // JSON has escaped what matters, and must keep its meaning.
@@ -75,7 +75,7 @@ pub fn for_the_log(text: String) -> String {
     without_runner_commands(&visible(&text.replace("\r\n", "\n")))
 }
 
-/// From now on lines come out of the receiver.
+/// Diverts lines for standard error to the returned receiver.
 #[must_use]
 pub fn divert() -> Receiver<String> {
     let (to, lines) = channel();
@@ -83,19 +83,19 @@ pub fn divert() -> Receiver<String> {
     lines
 }
 
-/// From now on lines go to standard error again.
+/// Undoes [`divert`].
 pub fn undivert() {
     *DIVERTED.lock().unwrap_or_else(PoisonError::into_inner) = None;
 }
 
-/// Standard error for who writes bytes: each write is taken for whole lines.
+/// Standard error as a [`Write`]. Each write is treated as complete lines.
 #[derive(Clone, Copy, Debug)]
 pub struct Lines;
 
 impl Write for Lines {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
         let text = String::from_utf8_lossy(bytes);
-        // Its escape characters are its own colours: `tracing` escapes those of messages.
+        // Any escape characters are `tracing`'s colours: it escapes those in messages.
         write_printable(&without_runner_commands(text.trim_end_matches('\n')));
         Ok(bytes.len())
     }
@@ -105,7 +105,7 @@ impl Write for Lines {
     }
 }
 
-/// What came of writing to standard output. A reader that has gone away (`| head`) is no error.
+/// Reports a failed write to standard output, except for a closed pipe (`| head`).
 pub fn check_stdout(result: std::io::Result<()>) {
     if let Err(error) = result
         && error.kind() != std::io::ErrorKind::BrokenPipe

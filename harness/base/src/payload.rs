@@ -1,22 +1,22 @@
-//! What is inside a message: a value that is unique in its partition, who it belongs to, and a
-//! checksum over all of it.
+//! The payload of a message: a value that is unique in its partition, the run and partition that it
+//! belongs to, and a checksum.
 //!
-//! Layout, big-endian: magic (4), CRC-32C of everything behind it (4), run (8), value (8),
-//! partition (4), length (4), filler. The filler is a function of the value, so it costs no
-//! memory to check, and it does not compress. A record that was cut, flipped, mixed with another,
-//! or delivered for another partition or run never decodes.
+//! Layout, big-endian: magic (4), CRC-32C of everything after it (4), run (8), value (8), partition
+//! (4), length (4), filler. The filler is derived from the value, so checking it takes no memory,
+//! and it is incompressible. A record never decodes if it was truncated, bit-flipped, mixed with
+//! another, or delivered for another partition or run.
 
 use std::fmt;
 
 const MAGIC: [u8; 4] = *b"KVH1";
-/// Bytes in front of the filler: the smallest possible message.
+/// The size of the header, and so of the smallest message.
 pub const MIN_BYTES: usize = 32;
 const CHECKED_FROM: usize = 8;
 
-/// What one message says it is.
+/// Identifies a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// The run that sent it: a topic name that was used before cannot confuse two runs.
+    /// The run that sent it, so that a reused topic name cannot confuse two runs.
     pub run: u64,
     /// The partition that it was sent to.
     pub partition: i32,
@@ -27,20 +27,20 @@ pub struct Identity {
 /// Why a payload is not a message of this run and partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Corrupt {
-    /// Shorter than a header, or not the length that it states.
+    /// Shorter than a header, or not the length that the header states.
     Length {
         /// Bytes stated by the payload, if it has a header.
         stated: Option<usize>,
         /// Bytes received.
         got: usize,
     },
-    /// It does not begin like our messages.
+    /// The magic bytes are wrong.
     Magic,
     /// The checksum does not match.
     Checksum,
-    /// It is whole, but it was sent in another run.
+    /// Intact, but sent in another run.
     Run(u64),
-    /// It is whole, but it was sent to another partition.
+    /// Intact, but sent to another partition.
     Partition {
         /// The partition that it was sent to.
         sent_to: i32,
@@ -82,7 +82,7 @@ pub fn encode(into: &mut Vec<u8>, identity: Identity, bytes: usize) {
     into.extend_from_slice(&(bytes as u32).to_be_bytes());
     let mut state = (identity.value as u64) ^ identity.run ^ 0x9E37_79B9_7F4A_7C15;
     while into.len() < bytes {
-        // xorshift64*: only to be incompressible, never a source of decisions.
+        // xorshift64*: only makes the filler incompressible, and decides nothing.
         state ^= state >> 12;
         state ^= state << 25;
         state ^= state >> 27;
@@ -94,10 +94,7 @@ pub fn encode(into: &mut Vec<u8>, identity: Identity, bytes: usize) {
     into[4..8].copy_from_slice(&crc.to_be_bytes());
 }
 
-/// The value of a payload that was delivered for `partition` in `run`.
-///
-/// # Errors
-/// [`Corrupt`] where the payload is not exactly what was sent to that partition in that run.
+/// Returns the value of a payload, if it is exactly what was sent to `partition` in `run`.
 pub fn decode(payload: &[u8], run: u64, partition: i32) -> Result<i64, Corrupt> {
     if payload.len() < MIN_BYTES {
         return Err(Corrupt::Length {

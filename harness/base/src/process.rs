@@ -1,8 +1,8 @@
-//! Starts processes, in network namespaces where that is asked for, and knows when they ended.
+//! Spawns child processes, optionally in a network namespace, and tracks their exit.
 //!
-//! All of them are started by one thread that lives as long as the cluster: the kernel ties
-//! "die with your parent" to the thread that forked, and a worker of tokio may end early. Each
-//! process is waited for by a thread of its own, so that none stays a zombie.
+//! One thread that lives as long as the cluster spawns them all: the kernel ties the parent-death
+//! signal to the forking thread, and a tokio worker may exit early. Each child has a thread that
+//! reaps it, so that none stays a zombie.
 
 use std::io::{self, Read};
 use std::os::fd::OwnedFd;
@@ -16,29 +16,28 @@ use nix::sys::prctl;
 use nix::sys::signal::Signal;
 use tokio::sync::{oneshot, watch};
 
-/// A process that was started here.
+/// A child process.
 #[derive(Clone, Debug)]
 pub struct Process {
     pid: u32,
-    /// Its exit code once it ended (128 + n for a signal n; `None` inside if that is unknown).
+    /// The exit code once it has exited: 128 + n for signal n, and an inner `None` if unknown.
     ended: watch::Receiver<Option<Option<i32>>>,
 }
 
 impl Process {
-    /// Its id.
     pub fn pid(&self) -> u32 {
         self.pid
     }
 
-    /// `None` while it exists; then its exit code, if known.
+    /// `None` while it runs; then its exit code, if known.
     pub fn ended(&self) -> Option<Option<i32>> {
         *self.ended.borrow()
     }
 
-    /// Returns when it ended.
+    /// Waits for it to exit.
     pub async fn wait(&self) {
         let mut ended = self.ended.clone();
-        // An error means that its waiter is gone, which only happens after it told.
+        // An error means that the reaper is gone, which happens only after it sent the code.
         let _ = ended.wait_for(Option::is_some).await;
     }
 
@@ -63,7 +62,7 @@ struct Job {
     answer: oneshot::Sender<io::Result<Child>>,
 }
 
-/// The thread that starts processes; it ends when this is dropped, and they with it.
+/// The thread that spawns processes. Dropping this ends the thread, which kills its children.
 pub struct Spawner {
     jobs: mpsc::Sender<Job>,
 }
@@ -98,7 +97,7 @@ impl Spawner {
         self.ask(command, namespace)?.await.map_err(|_| gone())?
     }
 
-    /// Starts a process that is spoken to, and answers. Blocks: it is for threads, not for tasks.
+    /// Spawns a process with piped standard input and output. Blocks, so it is not for tasks.
     pub fn spoken_to(
         &self,
         mut command: Command,
@@ -113,7 +112,7 @@ impl Spawner {
         Ok((Process::watch(child), input, output))
     }
 
-    /// Starts a process whose output goes where the command says.
+    /// Spawns a process whose output goes where `command` directs it.
     pub async fn silent(
         &self,
         mut command: Command,
@@ -123,8 +122,7 @@ impl Spawner {
         self.child(command, namespace).await.map(Process::watch)
     }
 
-    /// Starts a process and waits for the first line that it says on standard output (all that
-    /// it said, if it ends without one).
+    /// Spawns a process and waits for its first line of output (all of it, if it exits first).
     pub async fn talking(
         &self,
         mut command: Command,
@@ -160,7 +158,7 @@ fn first_line(mut output: impl Read) -> io::Result<String> {
 }
 
 fn spawn(mut command: Command, namespace: Option<Arc<OwnedFd>>) -> io::Result<Child> {
-    // A terminal's Ctrl-C is for the harness, which takes its time; brokers get no signal of it.
+    // Ctrl-C must reach only the harness, which then shuts the brokers down gracefully.
     command.process_group(0);
     // SAFETY: between fork and exec only system calls are made: no lock, no allocation.
     unsafe {

@@ -1,16 +1,16 @@
-//! All randomness of a run comes from one seed: each use has a stream of its own, so that one
-//! use more or less never changes what another draws.
+//! All randomness of a run derives from one seed. Each purpose has its own stream, so that adding
+//! or removing one never changes what another draws.
 
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng as _;
 
-/// What a stream of random numbers is for.
+/// The purpose of a random stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u64)]
 pub enum Use {
     /// Batches of one producer; numbered by the producer.
     Batches = 1 << 32,
-    /// The number that tells this run's messages from another's.
+    /// The id that distinguishes this run's messages from another's.
     Identity = 2 << 32,
     /// The simulated world: network, disks, brokers.
     World = 3 << 32,
@@ -18,13 +18,13 @@ pub enum Use {
     Aborts = 5 << 32,
     /// Which partition is hot.
     Hot = 4 << 32,
-    /// When odd brokers are odd, and how much.
+    /// When and how strongly the proxy applies oddities.
     Odd = 6 << 32,
-    /// When a simulated member leaves its group or stands still; numbered by the member.
+    /// When a simulated member leaves its group or pauses; numbered by the member.
     Whims = 7 << 32,
 }
 
-/// The generator for one use, and one number among those of that use.
+/// The generator for stream `number` of a purpose.
 #[must_use]
 pub fn stream(seed: u64, purpose: Use, number: u32) -> ChaCha8Rng {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
@@ -32,7 +32,7 @@ pub fn stream(seed: u64, purpose: Use, number: u32) -> ChaCha8Rng {
     rng
 }
 
-/// A seed for a run whose user gave none: from the clock, short enough to be typed.
+/// A seed from the clock, short enough to type, for a run that was given none.
 #[must_use]
 pub fn fresh() -> u64 {
     let now = std::time::SystemTime::now()

@@ -13,10 +13,10 @@ use crate::process::Process;
 const STOP_WITHIN: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(2);
 
-/// SIGSTOP to a process, and waits until it stands still.
+/// Sends SIGSTOP, and waits until the process has stopped.
 pub async fn freeze(process: &Process) -> io::Result<()> {
     send(process, Signal::SIGSTOP)?;
-    // A process stops when each of its threads comes by.
+    // A process has stopped only once each of its threads has been scheduled.
     let deadline = Instant::now() + STOP_WITHIN;
     while state_of(process) == NodeState::Running && Instant::now() < deadline {
         sleep(POLL).await;
@@ -24,7 +24,7 @@ pub async fn freeze(process: &Process) -> io::Result<()> {
     Ok(())
 }
 
-/// What became of a process, as the kernel says now.
+/// The current state of a process, according to the kernel.
 pub fn state_of(process: &Process) -> NodeState {
     if let Some(code) = process.ended() {
         return NodeState::Stopped { code };
@@ -36,7 +36,7 @@ pub fn state_of(process: &Process) -> NodeState {
     }
 }
 
-/// A signal to a process; to one that ended it is nothing.
+/// Sends a signal, unless the process has exited.
 pub fn send(process: &Process, signal: Signal) -> io::Result<()> {
     if process.ended().is_none() {
         kill(Pid::from_raw(process.pid() as i32), signal)?;
@@ -44,7 +44,6 @@ pub fn send(process: &Process, signal: Signal) -> io::Result<()> {
     Ok(())
 }
 
-/// The state that the kernel gives a process: `R`, `S`, `T`, ...
 fn state_letter(pid: u32) -> Option<char> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     // The name may hold spaces and brackets; the state comes after the last bracket.

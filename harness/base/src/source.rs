@@ -1,5 +1,4 @@
-//! TOML written by people: what is wrong with it is told with file, line, column and the line
-//! itself.
+//! Hand-written TOML files, and errors that quote the file, line and column.
 
 use std::ops::Range;
 use std::path::Path;
@@ -30,25 +29,22 @@ pub fn read(path: &Path) -> io::Result<String> {
     text.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, why))
 }
 
-/// A file's text, under the name by which messages call it.
+/// A file's text, and its name for error messages.
 #[derive(Clone, Copy, Debug)]
 pub struct Text<'a> {
-    /// The name.
     pub name: &'a str,
-    /// All of it.
     pub text: &'a str,
 }
 
-/// What is wrong, and where. Shown as `FILE:LINE:COLUMN: what`, with the line below.
+/// An error in a file. Displayed as `FILE:LINE:COLUMN: what`, followed by the line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mistake {
-    /// The file.
     pub file: String,
     /// Counted from 1.
     pub line: usize,
     /// In characters, counted from 1.
     pub column: usize,
-    /// In words, with the mend.
+    /// The problem, and how to fix it.
     pub what: String,
     shown: String,
     width: usize,
@@ -69,10 +65,7 @@ impl fmt::Display for Mistake {
 impl std::error::Error for Mistake {}
 
 impl<'a> Text<'a> {
-    /// Reads it as TOML.
-    ///
-    /// # Errors
-    /// Where it is none.
+    /// Parses the text as TOML.
     pub fn parse(&self) -> Result<DeTable<'a>, Mistake> {
         match DeTable::parse(self.text) {
             Ok(table) => Ok(table.into_inner()),
@@ -83,7 +76,7 @@ impl<'a> Text<'a> {
         }
     }
 
-    /// A mistake at those bytes.
+    /// An error at a byte range.
     #[must_use]
     pub fn mistake(&self, at: Range<usize>, what: impl Into<String>) -> Mistake {
         let start = at.start.min(self.text.len());
@@ -99,20 +92,20 @@ impl<'a> Text<'a> {
             line: before.matches('\n').count() + 1,
             column,
             what: what.into(),
-            // As wide as it is counted.
+            // A tab counts as one column.
             shown: shown.replace('\t', " "),
             width: marked.map_or(1, |text| text.chars().count().max(1)),
         }
     }
 
-    /// The line of those bytes, counted from 1.
+    /// The line on which a byte range starts, counted from 1.
     #[must_use]
     pub fn line(&self, at: &Range<usize>) -> usize {
         let before = self.text.get(..at.start).unwrap_or_default();
         before.matches('\n').count() + 1
     }
 
-    /// A name that is not among `known`.
+    /// An error for a name that is not among `known`, with a suggestion.
     #[must_use]
     pub fn unknown<'n>(
         &self,
@@ -130,12 +123,12 @@ impl<'a> Text<'a> {
     }
 }
 
-/// A scalar as a word of a command line; none for arrays, tables and dates.
+/// A scalar as a command-line argument; `None` for arrays, tables and dates.
 #[must_use]
 pub fn word(value: &Spanned<DeValue<'_>>) -> Option<String> {
     match value.get_ref() {
         DeValue::String(text) => Some(text.to_string()),
-        // As written, without the underscores: the number is read by who takes the word.
+        // Kept as written, minus underscores: the flag's own parser reads the number.
         DeValue::Integer(number) if number.radix() == 10 => Some(number.as_str().replace('_', "")),
         DeValue::Integer(number) => {
             let digits = number.as_str();
@@ -148,7 +141,7 @@ pub fn word(value: &Spanned<DeValue<'_>>) -> Option<String> {
     }
 }
 
-/// What sort of value it is, in words.
+/// The type of a value, for error messages.
 #[must_use]
 pub fn sort(value: &Spanned<DeValue<'_>>) -> &'static str {
     match value.get_ref() {

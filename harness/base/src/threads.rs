@@ -1,12 +1,10 @@
-//! Blocking work (librdkafka, the checker) beside asynchronous work: on a thread of its own.
+//! Runs blocking work (librdkafka, the checker) on its own thread, next to asynchronous work.
 
 use anyhow::Context as _;
 use tokio::sync::oneshot;
 
-/// Runs `work` on a new thread and waits for its result without blocking the runtime.
-///
-/// # Panics
-/// Where `work` panics, or the operating system gives no thread: both are ours to mend.
+/// Runs `work` on a new thread and waits for its result without blocking the runtime. Panics if
+/// `work` panics or no thread can be spawned.
 pub async fn on_thread<T: Send + 'static>(
     name: &str,
     work: impl FnOnce() -> T + Send + 'static,
@@ -15,7 +13,7 @@ pub async fn on_thread<T: Send + 'static>(
     std::thread::Builder::new()
         .name(name.to_owned())
         .spawn(move || {
-            // Nobody waits any more only where the whole run is being torn down.
+            // The receiver is gone only while the whole run is being torn down.
             let _ = done.send(work());
         })
         .expect("the system gives a thread");

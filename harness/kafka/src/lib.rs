@@ -1,5 +1,8 @@
-//! The Kafka protocol for the harness: a small client, a fault-injecting proxy, and access to
-//! secured clusters.
+//! The Kafka protocol for the harness.
+//!
+//! * [`kafka`]: a small client for requests to one specific broker; [`metrics`]: its `/metrics`
+//! * [`wire`]: a proxy that injects faults into single requests and responses
+//! * [`secure`]: TLS, SASL, secrets, and cleaning up on external clusters
 
 #[macro_use]
 extern crate harness_base;

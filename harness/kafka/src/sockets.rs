@@ -1,4 +1,4 @@
-//! What the kernel knows of the calling end of a connection over the loopback.
+//! Looks up the peer socket of a loopback connection in the kernel.
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read as _};
@@ -10,21 +10,20 @@ use tokio::sync::Mutex;
 
 /// Connections over IPv4, and those of programs that speak IPv4 through IPv6 sockets.
 const TABLES: [&str; 2] = ["/proc/self/net/tcp", "/proc/self/net/tcp6"];
-/// A table changes while it is read, and then a line may be left out.
+/// A table may change while it is read, and then a line may be skipped.
 const TRIES: usize = 3;
 const ESTABLISHED: u8 = 1;
 
-/// Whether the kernel can be asked about one socket; some are built without that.
+/// Whether the kernel supports sock_diag; some are built without it.
 static KERNEL_ANSWERS: LazyLock<bool> = LazyLock::new(|| {
     TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).is_ok_and(|listener| {
         let nobody = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0);
         matches!(listener.local_addr(), Ok(SocketAddr::V4(at)) if asked(at, nobody).is_some())
     })
 });
-/// The table is read by one at a time: it grows with every client that gives up and comes again.
+/// Serializes reads of the table, which grows with every client that times out and reconnects.
 static READING: Mutex<()> = Mutex::const_new(());
 
-/// One socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Known {
     state: u8,
@@ -34,13 +33,13 @@ pub struct Known {
 }
 
 impl Known {
-    /// Whose it is, while it is open: a socket that was closed is listed as root's.
+    /// The owner's uid, while the socket is open: a closed socket is listed as root's.
     pub fn user(self) -> Option<u32> {
         (self.state == ESTABLISHED).then_some(self.user)
     }
 }
 
-/// Whether this system tells.
+/// Fails if this system has no table of sockets.
 pub fn can_be_told() -> io::Result<()> {
     let table = TABLES[0];
     let opened = File::open(table).map(drop);
@@ -63,7 +62,7 @@ pub async fn calling(from: SocketAddr, here: SocketAddr) -> Option<Known> {
     reading.await.ok().flatten()
 }
 
-/// One socket, by sock_diag(7). The kernel has answered when the write returns.
+/// Looks up one socket by sock_diag(7). The response is ready when the write returns.
 fn asked(local: SocketAddrV4, remote: SocketAddrV4) -> Option<Known> {
     const BY_FAMILY: [u8; 2] = 20_u16.to_ne_bytes();
     // An `nlmsghdr`, then an `inet_diag_req_v2` for any state and without a cookie.
@@ -96,7 +95,7 @@ fn asked(local: SocketAddrV4, remote: SocketAddrV4) -> Option<Known> {
     })
 }
 
-/// One socket, out of the tables of all.
+/// Looks up one socket in the tables under `/proc`.
 fn listed(local: SocketAddrV4, remote: SocketAddrV4) -> Option<Known> {
     let [local, remote] = [local, remote].map(|at| {
         let ip = u32::from_ne_bytes(at.ip().octets());
@@ -109,7 +108,7 @@ fn listed(local: SocketAddrV4, remote: SocketAddrV4) -> Option<Known> {
 
 /// `sl local remote state queues timer retransmits uid timeout inode ...`
 fn in_line(line: &str, local: &str, remote: &str) -> Option<Known> {
-    // The end of a true IPv6 address may look like any of IPv4.
+    // The tail of a real IPv6 address may look like any IPv4 address.
     let mapped = format!("{:024X}", u32::from_ne_bytes([0, 0, 0xFF, 0xFF]));
     let is = |field: &str, end| field.strip_prefix(&mapped).unwrap_or(field) == end;
     let mut fields = line.split_ascii_whitespace().skip(1);

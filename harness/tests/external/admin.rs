@@ -1,5 +1,4 @@
-//! What librdkafka's admin client asks of one broker: topics with settings of their own, and the
-//! deletion of records.
+//! librdkafka's admin client against one broker: topics with their own configs, and DeleteRecords.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -8,8 +8,8 @@ use serde_json::Value as Json;
 
 use crate::skipped;
 
-/// A death that is held for longer than Kafka needs to notice it (a session of 2 s) and to elect,
-/// however fast or slow the machine; it begins when much has been acknowledged.
+/// A kill that lasts longer than Kafka needs to detect it (a session of 2 s) and elect a leader, on
+/// any machine. It begins after many acknowledgements.
 const DEATH: &str = r#"
 [[fault]]
 at-ms = 6_000
@@ -18,7 +18,7 @@ kind = "kill"
 target = { role = "leader", partition = 0 }
 "#;
 
-/// Whether tests are to be run that start Apache Kafka.
+/// Whether to run the tests that start Apache Kafka.
 pub fn is_wanted() -> bool {
     let wanted = std::env::var("REQUIRE_KAFKA").is_ok_and(|value| value == "1");
     if !wanted {
@@ -53,7 +53,7 @@ fn apache_kafka_survives_the_death_of_a_node_and_the_history_says_whose_it_is() 
     assert_eq!(run["config"]["durability"], "replicated");
     assert_eq!(run["config"]["topic-config"]["retention.ms"], "600000");
     let command = run["command"].as_str().expect("a command");
-    // A schedule of one's own is repeated from what the run stored.
+    // A custom schedule is replayed from what the run stored.
     assert!(command.contains("harness -- replay "), "{command}");
 }
 

@@ -1,5 +1,5 @@
-//! The harness and what others made: librdkafka's mock and admin client, Apache Kafka, and clusters
-//! behind TLS and passwords.
+//! The harness against third-party software: librdkafka's mock and admin client, Apache Kafka, and
+//! clusters with TLS and SASL.
 
 mod admin;
 mod kafka;

@@ -1,5 +1,5 @@
-//! A whole run against a cluster that is not ours: librdkafka's mock, in this process. It needs
-//! no runtime, and shows that clients, recorder, drain, checker and report work together.
+//! A whole run against an external cluster: librdkafka's mock, in this process. It needs no
+//! runtime, and shows that clients, recorder, drain, checker and report work together.
 
 use std::ffi::OsString;
 use std::path::Path;

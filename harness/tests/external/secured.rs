@@ -1,4 +1,4 @@
-//! The reference broker behind TLS and SASL: started by the harness, and as somebody else's.
+//! The reference broker with TLS and SASL: started by the harness, and as an external cluster.
 
 use std::process::{Child, Stdio};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::watched::{SHORT, Watched, assert_says, own_address, until};
 
 const WITHIN: Duration = Duration::from_secs(30);
 
-/// As Kafka's tools take it.
+/// In the format of Kafka's tools.
 pub const CLIENT: &str = r#"security.protocol=SASL_SSL
 sasl.mechanism=SCRAM-SHA-512
 sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required \
@@ -22,7 +22,7 @@ ssl.keystore.type=PEM
 ssl.keystore.location=client.pem
 "#;
 
-/// Writes the files of one broker and its clients; gives its address and its arguments.
+/// Writes the files of one broker and its clients; returns its address and arguments.
 fn prepare(user: &mut Watched) -> (String, String) {
     let host = own_address();
     user.certify(&host);
@@ -89,7 +89,7 @@ fn ask<T>(
     })
 }
 
-/// Somebody else's, though it has the prefix.
+/// Not the harness's topic, although it has the prefix.
 const FOREIGN: &str = "harness-orders";
 
 pub fn make_foreign_topic(user: &Watched, address: &str) -> bool {
@@ -137,7 +137,7 @@ fn names(user: &Watched, address: &str) -> Vec<String> {
     .unwrap()
 }
 
-/// A dry run makes nothing, and what a killed run has made is removed, and nothing else.
+/// A dry run creates nothing, and exactly what a killed run created is deleted.
 pub fn assert_nothing_stays(user: &mut Watched, address: &str) {
     let line = format!(
         "--bootstrap {address} --client-config-file client.properties --members 1 --rate 100 --batch 10"
@@ -160,7 +160,7 @@ pub fn assert_nothing_stays(user: &mut Watched, address: &str) {
     );
     drop(harness);
     user.assert_tight();
-    // Without an engine: clusters that the user has kept in one are not this test's to remove.
+    // Without a container engine, so that clusters that the user has kept are not removed.
     let no_engine = format!("unix://{}", user.path("absent").display());
     let healing = user
         .command("heal")
@@ -175,7 +175,7 @@ pub fn assert_nothing_stays(user: &mut Watched, address: &str) {
     user.assert_tight();
 }
 
-/// Each mistake ends the run at once, with a line that names it.
+/// Each misconfiguration ends the run at once, with a line that names it.
 pub fn assert_refusals_are_told(user: &mut Watched, address: &str) {
     for (right, wrong, expected) in [
         (

@@ -8,7 +8,7 @@ use crate::kafka::is_wanted;
 use crate::secured::{CLIENT, assert_nothing_stays, assert_refusals_are_told, make_foreign_topic};
 use crate::watched::{SHORT, Watched, assert_says, until};
 
-/// One broker with every mechanism, which wants client certificates, and a login every 3 s.
+/// One broker with every mechanism. It requires client certificates, and a login every 3 s.
 const SERVER: &str = r#"process.roles=broker,controller
 node.id=1
 controller.quorum.voters=1@localhost:9094
@@ -54,7 +54,7 @@ impl Drop for Container {
     }
 }
 
-/// As compose would start it; gives its address.
+/// Starts the broker as compose would, and returns its address.
 fn start(user: &mut Watched) -> (String, Container) {
     let free = std::net::TcpListener::bind("127.0.0.1:0")
         .unwrap()

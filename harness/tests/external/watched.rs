@@ -1,5 +1,5 @@
-//! The harness under watch: known secrets are searched for in what it prints, in every file that it
-//! leaves, and in the list of processes while it runs.
+//! Runs the harness and searches for known secrets in its output, in every file that it leaves, and
+//! in the process list while it runs.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -12,17 +12,17 @@ use harness_security::{Authority, secrets};
 /// A run that is over in seconds.
 pub const SHORT: &str = "--messages 400 --batch 50 --time 2 --size 100..3000 --producers 1 --trickles 1 --consumers 1 --partitions 2";
 
-/// Waits for something.
+/// Polls until a condition holds.
 pub fn until(what: &str, mut is_so: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(600);
     while !is_so() {
         assert!(Instant::now() < deadline, "never: {what}");
-        // A poll's pause.
+        // The polling interval.
         std::thread::sleep(Duration::from_millis(100));
     }
 }
 
-/// An address of the loopback that no other test has.
+/// A loopback address that no other test uses.
 pub fn own_address() -> String {
     let [a, b, ..] = *uuid::Uuid::new_v4().as_bytes();
     format!("127.9.{a}.{}", b % 250 + 1)
@@ -89,7 +89,7 @@ impl Watched {
         command
     }
 
-    /// Runs the harness, which is to end with that code; gives what it said.
+    /// Runs the harness, asserts its exit code, and returns its output.
     #[track_caller]
     pub fn run(&mut self, line: &str, code: i32) -> String {
         self.watch(self.command(line).spawn().unwrap(), code)
@@ -107,7 +107,7 @@ impl Watched {
         said
     }
 
-    /// Notes what `ps` would show, and learns the secrets that `--secure` has made.
+    /// Records what `ps` would show, and collects the secrets that `--secure` has generated.
     pub fn look(&mut self) {
         let processes = fs::read_dir("/proc").unwrap().flatten();
         let lines = processes.flat_map(|process| fs::read(process.path().join("cmdline")));
@@ -126,7 +126,7 @@ impl Watched {
         }
     }
 
-    /// Where a secret is.
+    /// The places in which a secret appears.
     pub fn leaks(&self) -> BTreeSet<String> {
         let leaks = |bytes: &[u8]| {
             self.secrets
@@ -198,7 +198,7 @@ fn a_planted_secret_is_found_and_one_that_is_known_by_its_name_is_not() {
     let mut user = Watched::new();
     let series = format!("{line} --seeds 2 --broker-config ssl.key.password={{password}}");
     let harness = user.command(&series).spawn().unwrap();
-    // Nothing can hide what was typed before the program has begun.
+    // Nothing can hide the arguments before the program has started.
     until("it has begun", || !user.read("said").is_empty());
     assert_says(&user.watch(harness, 0), "ssl.key.password=[hidden]");
     assert_says(

@@ -1,8 +1,8 @@
-//! Looks at the cluster from outside while clients and nemesis are at work: every broker is
-//! asked for the ends of the partitions that it believes to lead, and for its metrics.
+//! Samples the cluster while the clients and the nemesis run: every broker's offsets for the
+//! partitions that it believes it leads, and its metrics.
 //!
-//! Each question is one `list-offsets` operation of the process `sampler`, one at a time. A broker
-//! that did not answer is left alone for a moment, so that it does not hold up the others.
+//! Each query is one `list-offsets` operation of the process `sampler`, one at a time. A broker
+//! that did not respond is skipped for a while, so that it does not delay the others.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -22,38 +22,32 @@ use harness_kafka::metrics;
 
 /// Between two rounds.
 const EVERY: Duration = Duration::from_millis(200);
-/// A broker answers within this time, or is left alone for [`LEFT_ALONE`].
+/// A broker that does not respond within this time is skipped for [`BACKOFF`].
 const WITHIN: Duration = Duration::from_millis(500);
 const LEFT_ALONE: Duration = Duration::from_millis(1000);
 const METRICS_EVERY: Duration = Duration::from_millis(1000);
 
-/// Asks brokers for the ends of one topic's partitions.
+/// Samples the offsets of one topic's partitions.
 #[derive(Clone)]
 pub struct Sampler {
-    /// Whom.
     pub brokers: Arc<Brokers>,
-    /// Where the answers are recorded.
     pub recorder: Recorder,
-    /// About which topic.
     pub topic: Arc<str>,
-    /// How many partitions it has.
     pub partitions: i32,
-    /// Where the newest answers are noted, for whoever looks on.
+    /// The newest samples, for progress displays.
     pub ends: Ends,
 }
 
-/// What a leader told last.
+/// The high watermark that a leader last reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct End {
-    /// The leader.
     pub leader: i32,
-    /// Its epoch; -1 where it did not say.
+    /// The leader epoch, or -1 if it was not reported.
     pub epoch: i32,
-    /// The high watermark.
     pub high_watermark: i64,
 }
 
-/// The newest answer for each partition.
+/// The newest sample of each partition.
 pub type Ends = Arc<Mutex<BTreeMap<i32, End>>>;
 
 impl Sampler {
@@ -75,7 +69,7 @@ impl Sampler {
                         left_alone.insert(id, Instant::now() + LEFT_ALONE);
                     }
                 }
-                // An error means that nobody can tell us to stop any more: that is a stop, too.
+                // An error means that the sender is gone, which is also a reason to stop.
                 let next = tokio::time::timeout_at(round + EVERY, stop.wait_for(|stop| *stop));
                 if next.await.is_ok() {
                     return;
@@ -84,7 +78,7 @@ impl Sampler {
         })
     }
 
-    /// One question to one broker, as one operation; nothing where it did not answer.
+    /// Queries one broker, as one recorded operation; `None` if it did not respond.
     pub async fn ask(&self, id: i32, within: Duration) -> Option<BTreeMap<i32, PartitionOffsets>> {
         let event = |kind, value| Event::new(Process::Sampler, kind, "list-offsets", value);
         let asked = json!({"asked": id});
@@ -117,7 +111,7 @@ impl Sampler {
         }
     }
 
-    /// A deposed leader does not speak for its partition any more.
+    /// Updates the newest samples, ignoring those of deposed leaders.
     fn note(&self, leader: i32, offsets: &BTreeMap<i32, PartitionOffsets>) {
         let mut ends = self.ends.lock().unwrap_or_else(PoisonError::into_inner);
         for (partition, answer) in offsets {
@@ -153,7 +147,7 @@ impl Sampler {
             if let Some(epoch) = answer.epoch {
                 entry.insert("epoch".to_owned(), json!(epoch));
             }
-            // Only a broker that believes to lead a partition answers for it.
+            // Only a broker that believes it leads a partition returns offsets for it.
             entry.insert("leader".to_owned(), json!(id));
             entry.insert("asked".to_owned(), json!(id));
             value.insert(format!("{}-{partition}", self.topic), Json::Object(entry));
@@ -161,9 +155,9 @@ impl Sampler {
         Json::Object(value)
     }
 
-    /// Asks every broker where each partition begins and ends: the highest end that any with the
-    /// highest epoch names. Asks again until it knows all, or `within` is over; of what is not
-    /// known then, a reader finds out.
+    /// Queries every broker for each partition's log start offset and high watermark, and takes the
+    /// highest watermark of the highest epoch. Retries until all are known or `within` has elapsed;
+    /// a consumer then has to discover the rest.
     pub async fn ranges(&self, within: Duration) -> Ranges {
         let deadline = Instant::now() + within;
         loop {
@@ -182,7 +176,7 @@ impl Sampler {
         }
     }
 
-    /// By partition: epoch, log start and end, of the newest answer.
+    /// By partition, the epoch, log start offset and high watermark of the newest response.
     async fn ends(&self) -> BTreeMap<i32, (i32, i64, i64)> {
         let mut best: BTreeMap<i32, (i32, i64, i64)> = BTreeMap::new();
         for id in self.brokers.ids() {
@@ -234,7 +228,7 @@ pub fn spawn_metrics(
             for (broker, metrics) in futures_util::future::join_all(asked).await {
                 if let Some(metrics) = metrics {
                     let line = json!({"time": at, "broker": broker, "metrics": metrics});
-                    // Metrics are a help for the reader of the report, never evidence.
+                    // Metrics only illustrate the report, and are never evidence.
                     let _ = writeln!(file, "{line}");
                 }
             }

@@ -1,8 +1,8 @@
-//! Alarms while a run goes on: each event is looked at as it is recorded, and what no later event
-//! can excuse is said at once. The verdict does not rest on it: that is made of the whole history.
+//! The online checker: checks each event as it is recorded, and at once reports anomalies that no
+//! later event can excuse. The verdict does not depend on it, but on the whole history.
 //!
-//! A watch never holds up the recording. One that falls behind by [`BEHIND_MAX`] gives up and says
-//! so; one whose window of messages was too small for something says that, too.
+//! It never blocks recording. It reports when it gives up, [`BACKLOG_BYTES_MAX`] behind, and when
+//! its window of messages was too small for a check.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,14 +14,14 @@ use checker::Options;
 use checker::online::{Alarm, Session};
 use tokio::sync::watch;
 
-/// Messages that are remembered, of all partitions together.
+/// Messages retained, over all partitions.
 const MESSAGES_MAX: usize = 2_000_000;
-/// Bytes of events that wait to be looked at.
+/// Bytes of events waiting to be checked.
 const BEHIND_MAX: usize = 64 << 20;
-/// Alarms that are told one by one.
+/// Alarms that are printed individually.
 const TOLD_MAX: usize = 10;
 
-/// Looks at events.
+/// Checks events while the run is in progress.
 pub struct Sentry {
     session: Session,
     told: BTreeSet<(&'static str, String)>,
@@ -31,7 +31,7 @@ pub struct Sentry {
 }
 
 impl Sentry {
-    /// By a profile, for a topic of so many partitions.
+    /// Checks against the profile in `options`, for a topic with `partitions` partitions.
     #[must_use]
     pub fn new(options: Options, partitions: usize) -> Self {
         let window = (MESSAGES_MAX / partitions.max(1)).max(1000);
@@ -44,7 +44,7 @@ impl Sentry {
         }
     }
 
-    /// Looks at whole lines of the history, in order.
+    /// Checks complete lines of the history, in order.
     pub fn look_at(&mut self, lines: &[u8]) {
         for line in lines.split(|&byte| byte == b'\n') {
             let fed = match std::str::from_utf8(line) {
@@ -65,7 +65,7 @@ impl Sentry {
         }
     }
 
-    /// One line for each kind and partition, and not too many.
+    /// Prints one line per anomaly kind and partition, up to [`PRINTED_MAX`].
     fn tell(&mut self, alarm: &Alarm) {
         let Alarm { key, value, op, .. } = alarm;
         let name = alarm.kind.name();
@@ -96,10 +96,10 @@ impl Sentry {
     }
 }
 
-/// Hears of the first violation.
+/// Receives the first violation.
 pub type Violation = watch::Receiver<Option<String>>;
 
-/// A sentry on a thread of its own, fed by the recorder's.
+/// Runs an [`OnlineChecker`] on its own thread, fed by the recorder's thread.
 pub(super) struct Post {
     lines: Option<Sender<Vec<u8>>>,
     waiting: Arc<AtomicUsize>,
@@ -123,7 +123,7 @@ impl Post {
         Ok((post, raised))
     }
 
-    /// Hands lines over, and does not wait.
+    /// Queues lines without blocking.
     pub fn hand_over(&mut self, lines: &[u8]) {
         let Some(sender) = &self.lines else { return };
         let behind = self.waiting.fetch_add(lines.len(), Ordering::Relaxed);
@@ -138,7 +138,7 @@ impl Drop for Post {
     fn drop(&mut self) {
         self.lines = None;
         if let Some(thread) = self.thread.take() {
-            // A watch that panicked has told nothing wrong; the verdict will.
+            // A panic here raises no false alarm, and the verdict still finds any anomaly.
             let _ = thread.join();
         }
     }

@@ -7,60 +7,56 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 
-/// Who did it: a logical client that does one thing at a time.
+/// A logical client, which has one operation in flight at a time (Jepsen's process).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Process {
     /// A producer or consumer; after an `info` its number is never used again.
     Client(u64),
-    /// The one who injects faults.
+    /// Injects faults.
     Nemesis,
-    /// The one who looks at offsets from outside.
+    /// Samples offsets from outside the workload.
     Sampler,
 }
 
-/// Where in an operation's life the event stands.
+/// Jepsen's `type`: the invocation of an operation, or one of its three completions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Kind {
-    /// It begins.
+    /// The operation begins.
     Invoke,
-    /// It happened.
+    /// It took effect.
     Ok,
-    /// It certainly did not happen.
+    /// It definitely did not take effect.
     Fail,
-    /// It may have happened, then or later.
+    /// Indeterminate: it may have taken effect, or may do so later.
     Info,
 }
 
-/// One message of a batch, as far as its producer knows.
+/// One message of a batch, as its producer sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sent {
-    /// Partition that it was sent to.
     pub partition: i32,
-    /// Its value.
     pub value: i64,
     /// Offset that was acknowledged.
     pub offset: Option<i64>,
 }
 
-/// One record that a consumer was given.
+/// One record that a poll returned.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Polled {
-    /// Partition that it was read from.
     pub partition: i32,
-    /// Its offset.
     pub offset: i64,
-    /// Its value, or what is wrong with it.
+    /// The value, or why the payload is corrupt.
     pub value: Result<i64, String>,
 }
 
-/// What an operation is about.
+/// The `value` of an event.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
     /// A batch to send: `["send", key, v]`.
     Sending(Arc<str>, Vec<Sent>),
-    /// A batch that was sent, as far as it went: `["send", key, [offset, v]]`.
+    /// A completed send, with the offsets that are known: `["send", key, [offset, v]]`.
     Sent(Arc<str>, Vec<Sent>),
-    /// A poll that begins: `[["poll"]]`.
+    /// The invocation of a poll: `[["poll"]]`.
     Polling,
     /// What a poll returned: `[["poll", {key: [[offset, v], ..]}]]`.
     Polled(Arc<str>, Vec<Polled>),
@@ -70,25 +66,22 @@ pub enum Value {
     Text(String),
 }
 
-/// One line of a history, but for index and time, which the recorder gives it.
+/// One line of a history, except for index and time, which the recorder assigns.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Event {
-    /// Who.
     pub process: Process,
-    /// Where in the operation's life.
     pub kind: Kind,
-    /// Which operation.
+    /// The name of the operation.
     pub f: &'static str,
-    /// About what.
     pub value: Value,
-    /// Why it did not go well.
+    /// Why the operation failed or is indeterminate.
     pub error: Option<Json>,
-    /// Fields beside `value`.
+    /// Extra top-level fields.
     pub beside: Map<String, Json>,
 }
 
 impl Event {
-    /// An event with neither an error nor further fields.
+    /// An event without an error or extra fields.
     #[must_use]
     pub fn new(process: Process, kind: Kind, f: &'static str, value: Value) -> Self {
         Self {
@@ -101,14 +94,14 @@ impl Event {
         }
     }
 
-    /// The same event with an error, where there is one.
+    /// Sets or clears the error.
     #[must_use]
     pub fn with_error(mut self, error: Option<Json>) -> Self {
         self.error = error;
         self
     }
 
-    /// How much memory it holds, roughly, in bytes: what bounds the recorder's queue.
+    /// Approximate size in memory, in bytes, by which the recorder bounds its queue.
     #[must_use]
     pub fn weight(&self) -> usize {
         let value = match &self.value {
@@ -123,7 +116,7 @@ impl Event {
 
     /// Appends the event as one line.
     pub fn write_line(&self, index: u64, time_ns: u64, into: &mut Vec<u8>) {
-        // Writing to a vector cannot fail, so the results below are of no interest.
+        // Writing to a vector cannot fail, so the results are ignored.
         let _ = write!(into, r#"{{"index":{index},"time":{time_ns},"process":"#);
         let _ = match self.process {
             Process::Client(id) => write!(into, "{id}"),
@@ -163,7 +156,7 @@ impl Value {
     }
 }
 
-/// Topic names are ours: letters, digits, dots and hyphens, which need no escape.
+/// The harness's topic names need no escaping: letters, digits, dots and hyphens.
 fn write_sends(into: &mut Vec<u8>, topic: &str, batch: &[Sent], completed: bool) {
     into.push(b'[');
     for (i, sent) in batch.iter().enumerate() {

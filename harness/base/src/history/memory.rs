@@ -1,4 +1,4 @@
-//! A history in memory, by tokio's clock: what a simulation records.
+//! An in-memory history, timed by tokio's clock, for simulations.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -13,7 +13,7 @@ struct Lines {
     sentry: Option<Sentry>,
 }
 
-/// The lines so far; clones are one history.
+/// The lines recorded so far; clones share them.
 #[derive(Clone)]
 pub struct Memory {
     started: Instant,
@@ -36,7 +36,7 @@ impl Memory {
         self.lines.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Writes a line; its index.
+    /// Appends an event and returns its index.
     pub(super) fn record(&self, event: &Event) -> u64 {
         let time = u64::try_from(self.elapsed().as_nanos()).unwrap_or(u64::MAX);
         let lines = &mut *self.lines();
@@ -50,19 +50,18 @@ impl Memory {
         index
     }
 
-    /// Since the run began.
     pub(super) fn elapsed(&self) -> Duration {
         self.started.elapsed()
     }
 
-    /// The first violation that the sentry saw.
+    /// The first violation that the online checker found.
     #[must_use]
     pub fn violation(&self) -> Option<String> {
         let lines = self.lines();
         lines.sentry.as_ref()?.violation().map(str::to_owned)
     }
 
-    /// Takes the lines out.
+    /// Removes and returns the lines.
     #[must_use]
     pub fn take(&self) -> Vec<u8> {
         std::mem::take(&mut self.lines().text)

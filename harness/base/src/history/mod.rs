@@ -1,7 +1,7 @@
-//! The history of a run: its events, and the recorder that writes them down as they happen.
+//! The history of a run: its events, and the recorder that writes them as they happen.
 //!
-//! The format is Jepsen's, one JSON object a line; it is fixed, because checkers and collections
-//! of histories depend on it. Reading histories is the checker's business, not this module's.
+//! The format is Jepsen's, one JSON object per line. It is stable, because checkers and stored
+//! histories depend on it. Only the checker reads histories.
 
 mod alarm;
 mod event;

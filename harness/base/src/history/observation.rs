@@ -38,7 +38,6 @@ impl Recorder {
         self.record(by_sampler(Kind::Ok, "phase", json!(phase)));
     }
 
-    /// Records an observation.
     pub fn observe(&self, kind: &str, message: impl Display) {
         self.observe_with(kind, message, json!({}));
     }
@@ -48,7 +47,7 @@ impl Recorder {
         self.record(observation(kind, &message, details));
     }
 
-    /// Records that something had not recovered when its time was up.
+    /// Records that something had not recovered by its deadline.
     pub fn not_recovered(&self, missing: &str) {
         self.record(by_sampler(
             Kind::Fail,

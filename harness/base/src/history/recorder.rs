@@ -1,11 +1,10 @@
-//! Writes the history as it happens: one thread, one order, one file.
+//! Writes the history to a file as it happens, from one thread and in one total order.
 //!
-//! Time and place in the order are taken together under one short lock, so that the file is in
-//! real-time order; turning events into JSON and writing them is the thread's work, never a
-//! client's. What was recorded is in the file within [`FLUSH_EVERY`], and at once after
-//! [`Recorder::flush`]: the history of a harness that was killed is whole up to its last moment.
-//! The queue is bounded: a client waits for room, but never longer than [`ROOM_WITHIN`], after
-//! which the recording has failed and says so; nothing is dropped in silence.
+//! An event gets its timestamp and index under one short lock, so the file is in real-time order.
+//! The writer thread, never a client, serializes and writes it. Events reach the file within
+//! [`FLUSH_EVERY`], or at once on [`Recorder::flush`], so a killed harness leaves a complete
+//! history. The queue is bounded: a client blocks for at most [`ROOM_WITHIN`], after which
+//! recording fails with an error. No event is dropped silently.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -19,16 +18,16 @@ use std::time::{Duration, Instant};
 use super::alarm::{Post, Sentry, Violation};
 use super::{Event, Memory};
 
-/// No event stays out of the file for longer.
+/// The longest time that an event stays buffered.
 pub const FLUSH_EVERY: Duration = Duration::from_millis(50);
-/// A client waits for room in the queue this long at most.
+/// The longest time that a client blocks on a full queue.
 pub const ROOM_WITHIN: Duration = Duration::from_secs(10);
 /// Memory that queued events may hold, in bytes (a batch of 5,000 is some 120 kB).
 const QUEUE_BYTES_MAX: usize = 256 << 20;
-/// The writer hands over to the file when this much is buffered.
+/// The writer flushes when this much is buffered.
 const WRITE_BYTES: usize = 1 << 20;
 
-/// The history could not be written: what it holds so far can still be checked.
+/// The history could not be written. What was written so far can still be checked.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("the history {path} cannot be written: {why}; free some room there and run again")]
 pub struct HistoryError {
@@ -52,14 +51,14 @@ struct Shared {
     path: PathBuf,
     started: Instant,
     queue: Mutex<Queue>,
-    /// There is something to write.
+    /// Signalled when there is something to write.
     work: Condvar,
-    /// Something was written.
+    /// Signalled after each write.
     progress: Condvar,
     failed: AtomicBool,
 }
 
-/// Where clients record what they do; cheap to clone.
+/// The handle through which clients record events; cheap to clone.
 #[derive(Clone)]
 pub struct Recorder {
     sink: Sink,
@@ -69,7 +68,7 @@ pub struct Recorder {
 enum Sink {
     /// A file, written by a thread.
     File(Arc<Shared>),
-    /// Memory, written at once: one thread and a clock that is not the system's.
+    /// Memory, written synchronously: a simulation has one thread and a virtual clock.
     Memory(Memory),
 }
 
@@ -79,18 +78,12 @@ pub struct RecorderThread {
     thread: Option<JoinHandle<()>>,
 }
 
-/// Creates the file and starts to write to it.
-///
-/// # Errors
-/// Where the file cannot be created.
+/// Creates the file and starts the writer thread.
 pub fn start(path: &Path) -> Result<(Recorder, RecorderThread), HistoryError> {
     begin(path, None)
 }
 
-/// The same; a sentry looks at each event on a thread of its own.
-///
-/// # Errors
-/// Where the file cannot be created.
+/// Like [`start`], and has `checker` check each event on a separate thread.
 pub fn start_watched(
     path: &Path,
     sentry: Sentry,
@@ -142,8 +135,8 @@ fn begin(path: &Path, post: Option<Post>) -> Result<(Recorder, RecorderThread), 
     ))
 }
 
-/// A history in memory, for a simulation: it is over in seconds, and its clock is tokio's. A
-/// sentry looks at each event before the recording goes on.
+/// An in-memory history on tokio's clock, for a simulation, which ends within seconds. The online
+/// checker sees each event synchronously.
 #[must_use]
 pub fn in_memory(sentry: Option<Sentry>) -> (Recorder, Memory) {
     let memory = Memory::new(sentry);
@@ -152,9 +145,9 @@ pub fn in_memory(sentry: Option<Sentry>) -> (Recorder, Memory) {
 }
 
 impl Recorder {
-    /// Records an event at this moment, and returns its index.
+    /// Records an event with the current time, and returns its index.
     ///
-    /// After a failure nothing is recorded any more; [`Recorder::failure`] tells it.
+    /// After a failure nothing more is recorded; see [`Recorder::failure`].
     pub fn record(&self, event: Event) -> u64 {
         match &self.sink {
             Sink::File(shared) => shared.record(event, Instant::now),
@@ -179,10 +172,7 @@ impl Recorder {
         }
     }
 
-    /// Waits until everything recorded so far is in the file.
-    ///
-    /// # Errors
-    /// Where the file cannot be written.
+    /// Blocks until everything recorded so far is in the file.
     pub fn flush(&self) -> Result<(), HistoryError> {
         match &self.sink {
             Sink::File(shared) => shared.flush(),
@@ -190,7 +180,7 @@ impl Recorder {
         }
     }
 
-    /// Why the history cannot be written, if that is so.
+    /// The error that stopped the recording, if any.
     #[must_use]
     pub fn failure(&self) -> Option<HistoryError> {
         match &self.sink {
@@ -203,10 +193,7 @@ impl Recorder {
 }
 
 impl RecorderThread {
-    /// Writes what is left, and returns the number of events in the file.
-    ///
-    /// # Errors
-    /// Where the file could not be written.
+    /// Writes the remaining events, and returns the number of events in the file.
     pub fn finish(mut self) -> Result<u64, HistoryError> {
         self.close();
         let queue = self.shared.lock();
@@ -217,7 +204,7 @@ impl RecorderThread {
         self.shared.lock().closed = true;
         self.shared.work.notify_one();
         if let Some(thread) = self.thread.take() {
-            // A panic of the writer has already been told as a failure of the history.
+            // A panic of the writer has already been reported as a failure of the history.
             let _ = thread.join();
         }
     }
@@ -324,7 +311,7 @@ fn write_until_closed(shared: &Shared, mut file: File, mut post: Option<Post>) {
     }
 }
 
-/// The next events to write, whether they must be in the file at once, and whether these are all.
+/// Returns the next events, whether to flush them at once, and whether the queue is closed.
 fn take_work(shared: &Shared, unflushed_since: Option<Instant>) -> (Vec<(u64, Event)>, bool, bool) {
     let mut queue = shared.lock();
     while queue.events.is_empty() && !queue.flush && !queue.closed {
@@ -341,7 +328,7 @@ fn take_work(shared: &Shared, unflushed_since: Option<Instant>) -> (Vec<(u64, Ev
             .unwrap_or_else(PoisonError::into_inner)
             .0;
     }
-    // Bounded pieces, so that room in the queue appears while a long backlog is written.
+    // Small batches free up the queue while a long backlog is written.
     let take = queue.events.len().min(256);
     let batch: Vec<_> = queue.events.drain(..take).collect();
     let weight: usize = batch.iter().map(|(_, event)| event.weight()).sum();

@@ -61,7 +61,7 @@ fn what_is_recorded_is_in_the_file_soon_without_any_flush() {
     for n in 0..10 {
         recorder.record(note(1, n));
     }
-    // A harness that is killed now flushes nothing any more: the file alone must hold it.
+    // A harness that is killed now cannot flush, so the event must reach the file anyway.
     let deadline = Instant::now() + Duration::from_secs(5);
     loop {
         let whole = std::fs::read_to_string(&path).expect("readable");

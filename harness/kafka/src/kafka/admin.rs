@@ -1,4 +1,4 @@
-//! What a broker says about the cluster, and creation and removal of topics.
+//! Metadata requests, and creating and deleting topics and groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,29 +17,27 @@ const METADATA_VERSION_MAX: i16 = 12;
 /// Before this version a request cannot forbid a broker to create the topics that it names.
 const METADATA_WITHOUT_CREATION: i16 = 4;
 const CREATE_TOPICS_VERSION_MAX: i16 = 7;
-/// The last version in which topics are told by a list of names.
+/// The last version that takes a plain list of topic names.
 const DELETE_TOPICS_VERSION_MAX: i16 = 5;
 const DELETE_GROUPS_VERSION_MAX: i16 = 2;
 
 /// A broker as another broker advertises it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerView {
-    /// Its id.
     pub id: i32,
-    /// Where clients are told to connect to, `host:port`.
+    /// The advertised `host:port`.
     pub address: String,
 }
 
 /// A partition as one broker sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionView {
-    /// Who leads, if anybody.
+    /// The leader, if there is one.
     pub leader: Option<i32>,
-    /// In which leader epoch (-1: the broker did not say).
+    /// The leader epoch, or -1 if the broker did not report it.
     pub epoch: i32,
-    /// All replicas.
     pub replicas: Vec<i32>,
-    /// Those in sync.
+    /// The in-sync replicas.
     pub isr: Vec<i32>,
 }
 
@@ -48,18 +46,16 @@ pub struct PartitionView {
 pub struct ClusterView {
     /// Brokers that are not fenced.
     pub brokers: Vec<BrokerView>,
-    /// Who the controller is, if known.
+    /// The controller, if known.
     pub controller: Option<i32>,
-    /// Identity of the topic that was asked about, where the broker tells it.
+    /// The id of the requested topic, if the broker reports it.
     pub topic_id: Option<uuid::Uuid>,
-    /// The partitions of the topic that was asked about; empty where it is unknown.
+    /// The partitions of the requested topic; empty if it is unknown.
     pub partitions: BTreeMap<i32, PartitionView>,
 }
 
-/// Asks one broker how it sees the cluster, and `topic` if one is named.
-///
-/// # Errors
-/// Where the broker does not answer; an unknown topic is no error, but has no partitions.
+/// Requests one broker's Metadata, including `topic` if given. An unknown topic is not an error,
+/// but has no partitions.
 pub async fn describe_cluster(
     conn: &mut Conn,
     topic: Option<&str>,
@@ -68,8 +64,8 @@ pub async fn describe_cluster(
     metadata(conn, topic, false, within).await.map(view_of)
 }
 
-/// As [`describe_cluster`], with those of the topic's first `partitions` that the broker says do
-/// not exist. Any other error, such as a missing leader or authorization, says no such thing.
+/// Like [`describe_cluster`], and also returns those of the first `partitions` that the broker
+/// reports as nonexistent. Other errors, such as a missing leader or authorization, do not count.
 pub(super) async fn describe_topic(
     conn: &mut Conn,
     topic: &str,
@@ -90,10 +86,7 @@ pub(super) async fn describe_topic(
     Ok((view_of(response), unknown))
 }
 
-/// As [`describe_cluster`], and has the broker make the topic if it makes topics by itself.
-///
-/// # Errors
-/// Where the broker does not answer.
+/// Like [`describe_cluster`], but lets the broker auto-create the topic.
 pub async fn touch_topic(
     conn: &mut Conn,
     topic: &str,
@@ -168,22 +161,17 @@ fn view_of(answer: MetadataResponse) -> ClusterView {
 /// A topic to create.
 #[derive(Clone, Debug)]
 pub struct CreateTopic<'a> {
-    /// Its name.
     pub name: &'a str,
-    /// How many partitions.
     pub partitions: i32,
-    /// How many replicas of each.
     pub replication_factor: i16,
     /// `min.insync.replicas`, or the brokers' default.
     pub min_insync_replicas: Option<i32>,
-    /// Further settings.
+    /// Further topic configs.
     pub settings: &'a [(String, String)],
 }
 
-/// Creates a topic, through a broker that forwards to the controller if need be.
-///
-/// # Errors
-/// Where the broker does not answer or refuses (`TOPIC_ALREADY_EXISTS` among the reasons).
+/// Creates a topic through a broker, which forwards to the controller if necessary.
+/// `TOPIC_ALREADY_EXISTS` is an error.
 pub async fn create_topic(
     conn: &mut Conn,
     topic: &CreateTopic<'_>,
@@ -229,12 +217,8 @@ pub async fn create_topic(
     }
 }
 
-/// Removes topics, through a broker that forwards to the controller if need be. One that is not
-/// there any more is no error.
-///
-/// # Errors
-/// Where the broker does not answer, refuses, or does not offer it
-/// ([`RequestError::Unsupported`]).
+/// Deletes topics through a broker, which forwards to the controller if necessary. An unknown topic
+/// is not an error; a missing API is [`RequestError::Unsupported`].
 pub async fn delete_topics(
     conn: &mut Conn,
     topics: &[String],
@@ -249,10 +233,7 @@ pub async fn delete_topics(
     .await
 }
 
-/// Removes one topic.
-///
-/// # Errors
-/// Unless the broker says that it did: one that does not know the topic may be behind.
+/// Deletes one topic. An unknown topic is an error: the broker's metadata may be stale.
 pub async fn delete_topic(
     conn: &mut Conn,
     topic: &str,
@@ -290,7 +271,7 @@ async fn delete(
     }
 }
 
-/// Asks one broker to remove groups, and takes those off the list that are gone.
+/// Asks one broker to delete groups, and removes those that are gone from `groups`.
 pub(super) async fn delete_groups(
     conn: &mut Conn,
     groups: &mut Vec<String>,

@@ -1,33 +1,32 @@
-//! Record batches as they lie in requests and answers: their heads, read by hand, as what they hold
-//! is not wanted.
+//! Record batches in requests and responses. Only headers are needed, and are parsed by hand.
 
 use bytes::{Bytes, BytesMut};
 
 /// Bytes before the records.
 const HEAD_BYTES: usize = 61;
-/// Bytes that the length of a batch does not count: first offset, and the length itself.
+/// Bytes that the batch length excludes: the base offset, and the length itself.
 const UNCOUNTED: usize = 12;
-/// The checksum, and what it covers.
+/// The position of the checksum, which covers everything after it.
 const CHECKSUM: std::ops::Range<usize> = 17..21;
-/// Of the only format that is written nowadays.
+/// The only message format still in use.
 const MAGIC: u8 = 2;
 
-/// One batch, whole.
+/// One complete record batch.
 pub struct Batch(Bytes);
 
-/// Who wrote a batch, and as its how manieth record: the same when it is sent again.
+/// The producer and base sequence of a batch, which a retry repeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Sequence {
     /// The producer's id, or -1.
     pub producer: i64,
-    /// Its epoch.
+    /// The producer epoch.
     pub epoch: i16,
-    /// The number of its first record.
+    /// The sequence number of the first record.
     pub first: i32,
 }
 
 impl Batch {
-    /// Takes one off the front; `None` where there is none, or only a piece of one.
+    /// Splits off the first batch; `None` if there is none, or it is incomplete.
     #[must_use]
     pub fn take(records: &mut Bytes) -> Option<Self> {
         let length = i32::from_be_bytes(*records.get(8..)?.first_chunk()?);
@@ -46,13 +45,12 @@ impl Batch {
         i64::from_be_bytes(self.at(0)).saturating_add(i32::from_be_bytes(self.at(23)).into())
     }
 
-    /// The epoch of the leader that took it.
+    /// The epoch of the leader that appended it.
     #[must_use]
     pub fn leader_epoch(&self) -> i32 {
         i32::from_be_bytes(self.at(12))
     }
 
-    /// See [`Sequence`].
     #[must_use]
     pub fn sequence(&self) -> Sequence {
         Sequence {
@@ -62,13 +60,13 @@ impl Batch {
         }
     }
 
-    /// As it came.
+    /// The raw bytes.
     #[must_use]
     pub fn bytes(&self) -> &Bytes {
         &self.0
     }
 
-    /// The same without its records, as compaction leaves it: its offsets are passed over.
+    /// The batch without its records, as compaction leaves it: consumers skip its offsets.
     #[must_use]
     pub fn emptied(&self) -> Bytes {
         let mut head = BytesMut::from(&self.0[..HEAD_BYTES]);

@@ -1,9 +1,8 @@
-//! What time a broker takes it to be.
+//! Reads a broker's clock.
 //!
-//! Kafka's protocol has no such question. But where a topic's `message.timestamp.type` is
-//! `LogAppendTime` the leader dates each record by its own clock, and its answer says how. So there
-//! is a topic with one partition on each broker, and whoever wants to know the time of one writes
-//! a record there.
+//! Kafka has no API for that. But with `message.timestamp.type=LogAppendTime` the leader timestamps
+//! each record by its own clock, and returns the time in the Produce response. So a topic has one
+//! partition on each broker, and producing a record there reads that broker's clock.
 
 use std::time::Duration;
 
@@ -20,14 +19,10 @@ use super::{Conn, RequestError, name_of};
 const TOPIC: &str = "harness-clocks";
 const CREATE_VERSION_MAX: i16 = 7;
 const PRODUCE_VERSION_MAX: i16 = 9;
-/// The leader's own word is enough.
+/// The leader's acknowledgement is enough.
 const ACKS: i16 = 1;
 
-/// Makes the topic, where it is not there yet: partition N is on broker N alone, as `brokers` has
-/// them.
-///
-/// # Errors
-/// Where the broker does not answer or refuses.
+/// Creates the topic unless it exists. The only replica of partition N is `brokers[N]`.
 pub async fn create_clocks(
     conn: &mut Conn,
     brokers: &[i32],
@@ -66,11 +61,8 @@ pub async fn create_clocks(
     }
 }
 
-/// Asks `broker`, at the other end of `conn`, for the time in milliseconds since 1970.
-///
-/// # Errors
-/// Where it does not answer, or refuses; it does so while it does not know of the topic
-/// ([`create_clocks`]).
+/// Returns the Unix time in milliseconds of `broker`, to which `conn` is connected. Fails until the
+/// broker knows the topic from [`create_clocks`].
 pub async fn time_of_day(
     conn: &mut Conn,
     brokers: &[i32],

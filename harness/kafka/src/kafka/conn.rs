@@ -1,4 +1,4 @@
-//! One connection to one broker: a request, its answer, under a deadline.
+//! A connection to one broker: requests and responses, each under a timeout.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,84 +14,72 @@ use kafka_protocol::protocol::{
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
-/// An answer that says it is longer is not read: nothing that we ask for comes near.
+/// Longer responses are rejected; no legitimate one comes close.
 const FRAME_BYTES_MAX: usize = 64 << 20;
 const CLIENT_ID: &str = "harness";
 const API_VERSIONS: i16 = 18;
 
-/// Why a request to a broker has no answer.
+/// Why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RequestError {
     /// The broker cannot be reached.
     #[error("broker {address} cannot be reached: {why}; is it running?")]
     Unreachable {
-        /// Where.
         address: String,
-        /// The operating system's word.
+        /// The operating system's error.
         why: String,
     },
-    /// TLS or SASL: one side does not accept the other.
+    /// TLS or SASL authentication failed, on either side.
     #[error("broker {address}: {why}")]
     Denied {
-        /// Who.
         address: String,
-        /// Why, and the mend.
+        /// The reason, and how to fix it.
         why: String,
     },
-    /// No answer in time.
+    /// No response in time.
     #[error("broker {address} did not answer {what} within {within:?}")]
     Timeout {
-        /// Who.
         address: String,
-        /// The question.
+        /// The name of the request.
         what: &'static str,
-        /// The time that was given.
         within: Duration,
     },
-    /// The connection ended or is out of step.
+    /// The connection was closed or is out of sync.
     #[error("the connection to broker {address} broke: {why}")]
     Broken {
-        /// Who.
         address: String,
-        /// How.
         why: String,
     },
-    /// Something that the Kafka protocol does not allow.
+    /// A violation of the Kafka protocol.
     #[error("broker {address} broke the protocol: {why}")]
     Protocol {
-        /// Who.
         address: String,
-        /// How.
         why: String,
     },
-    /// An answer that cannot be read: one that ends too early, for instance.
+    /// The response cannot be decoded, for example because it is truncated.
     #[error("broker {address} gave an answer that cannot be read: {why}")]
     Malformed {
-        /// Who.
         address: String,
-        /// What is wrong with it.
         why: String,
     },
-    /// The broker does not speak any version of this API that we do.
+    /// The broker and this client share no version of the API.
     #[error("broker {address} does not offer API {key} in a version up to {wanted}")]
     Unsupported {
-        /// Who.
         address: String,
-        /// Number of the API.
+        /// The API key.
         key: i16,
         /// The newest version that we would use.
         wanted: i16,
     },
-    /// The broker answered with an error.
+    /// The response has an error code.
     #[error("broker {address} answered {what} with {code}{}", explain(message))]
     Refused {
-        /// Who.
         address: String,
-        /// The question.
+        /// The name of the request.
         what: &'static str,
         /// Kafka's name of the error.
         code: String,
-        /// The broker's own words, may be empty.
+        /// The broker's error message; may be empty.
         message: String,
     },
 }
@@ -152,23 +140,17 @@ pub struct Conn {
     correlation: i32,
     client_id: StrBytes,
     offered: BTreeMap<i16, VersionRange>,
-    /// Set by a failure in the middle of a request: the next answer may be to an old question.
+    /// Set after a failure in mid-request: the next response may belong to an earlier request.
     broken: bool,
 }
 
 impl Conn {
-    /// Connects and learns which versions the broker offers.
-    ///
-    /// # Errors
-    /// Where there is no broker, or it does not answer within `within`.
+    /// Connects, and requests the broker's API versions.
     pub async fn open(address: &str, within: Duration) -> Result<Conn, RequestError> {
         Self::secured(address, None, within).await
     }
 
-    /// The same with TLS and SASL, where there is a connector.
-    ///
-    /// # Errors
-    /// Also where one side does not accept the other ([`RequestError::Denied`]).
+    /// Like [`Conn::open`], with TLS and SASL if there is a connector.
     pub async fn secured(
         address: &str,
         connector: Option<&Connector>,
@@ -200,7 +182,7 @@ impl Conn {
             offered: BTreeMap::new(),
             broken: false,
         };
-        // Before a login Apache Kafka hangs up on who asks twice.
+        // Apache Kafka disconnects on a second ApiVersions request before authentication.
         let answer = match offered {
             Some(answer) => answer,
             None => {
@@ -230,10 +212,7 @@ impl Conn {
         !self.broken && !self.session.as_ref().is_some_and(Session::is_due)
     }
 
-    /// The newest version of `R` that both sides speak, at most `up_to`.
-    ///
-    /// # Errors
-    /// Where there is none.
+    /// The newest version of `R` that both sides support, at most `up_to`.
     pub fn version_of<R: Request>(&self, up_to: i16) -> Result<i16, RequestError> {
         let ours = VersionRange {
             min: R::VERSIONS.min,
@@ -251,11 +230,8 @@ impl Conn {
             })
     }
 
-    /// Asks, and waits for the answer.
-    ///
-    /// # Errors
-    /// Where there is no answer in time, or none that can be understood; after a failure the
-    /// connection is not [`Conn::usable`] any more.
+    /// Sends a request and waits for the response. After an error the connection is no longer
+    /// [`Conn::usable`].
     pub async fn ask<R: Request>(
         &mut self,
         what: &'static str,
@@ -274,10 +250,7 @@ impl Conn {
         self.client_id = StrBytes::from_string(id);
     }
 
-    /// Sends a request that has no answer.
-    ///
-    /// # Errors
-    /// Where it cannot be sent.
+    /// Sends a request that gets no response (Produce with `acks=0`).
     pub async fn tell<R: Request>(
         &mut self,
         what: &'static str,
@@ -303,8 +276,8 @@ impl Conn {
         }
     }
 
-    /// Asks several questions at once, on this one connection, and waits for all answers, which
-    /// must come in their order. After the first that does not come there are none.
+    /// Pipelines requests and waits for their responses, which must arrive in order. The result
+    /// ends at the first error.
     pub async fn ask_all<R: Request>(
         &mut self,
         what: &'static str,
@@ -420,7 +393,7 @@ impl Conn {
         version: i16,
         correlation: i32,
     ) -> Result<R::Response, RequestError> {
-        // ApiVersions answers always have the oldest header, so that any client can read them.
+        // ApiVersions responses always have header version 0, so that any client can read them.
         let header_version = if R::KEY == API_VERSIONS {
             0
         } else {
@@ -435,7 +408,7 @@ impl Conn {
         let response = R::Response::decode(&mut answer, version)
             .map_err(|e| self.malformed(format!("body: {e}")))?;
         if answer.has_remaining() {
-            // Some brokers send a byte too many; whoever is tested must not be refused for it.
+            // Some brokers send a trailing byte, which must not keep them from being tested.
             let (left, address) = (answer.remaining(), &self.address);
             tracing::debug!(
                 "broker {address}: {left} bytes behind an answer to API {}",

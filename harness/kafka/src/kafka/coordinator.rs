@@ -1,4 +1,4 @@
-//! Which broker coordinates a group, or the transactions of a producer (FindCoordinator).
+//! FindCoordinator: which broker coordinates a group, or a producer's transactions.
 
 use std::time::Duration;
 
@@ -7,23 +7,19 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::{BrokerView, Conn, RequestError, name_of};
 
-/// From 4 on several can be asked about at once.
+/// Later versions are batched.
 const VERSION_MAX: i16 = 3;
 
-/// Whose coordinator.
+/// What to find the coordinator of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Coordinated<'a> {
-    /// The group of that name.
+    /// A group id.
     Group(&'a str),
-    /// The producer with that transactional id.
+    /// A transactional id.
     Transactions(&'a str),
 }
 
-/// Asks one broker; `None` while nobody is in office.
-///
-/// # Errors
-/// Where the broker does not answer, refuses, or does not know the question
-/// ([`RequestError::Unsupported`]).
+/// Queries one broker for the coordinator's id; `None` while there is no coordinator.
 pub async fn find_coordinator(
     conn: &mut Conn,
     whose: Coordinated<'_>,
@@ -32,7 +28,7 @@ pub async fn find_coordinator(
     Ok(locate(conn, whose, within).await?.map(|broker| broker.id))
 }
 
-/// The same with its address.
+/// Like [`find_coordinator`], with the address.
 pub(super) async fn locate(
     conn: &mut Conn,
     whose: Coordinated<'_>,

@@ -1,4 +1,4 @@
-//! Kafka's error codes by the names that everybody knows them under.
+//! The names of Kafka's error codes.
 
 use kafka_protocol::ResponseError;
 

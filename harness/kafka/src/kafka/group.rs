@@ -1,5 +1,5 @@
-//! The way to a group's coordinator, and the offsets that it keeps. No request is sent twice, so an
-//! error speaks for the one try that there was.
+//! A client of a group's coordinator, which commits and fetches offsets. It never retries, so an
+//! error describes the only attempt.
 
 use std::time::Duration;
 
@@ -16,45 +16,45 @@ use super::coordinator::{Coordinated, locate};
 use super::errors::name_of;
 
 const COMMIT_VERSION_MAX: i16 = 9;
-/// From 8 on several groups are asked about at once.
+/// Later versions are batched.
 const FETCH_VERSION_MAX: i16 = 7;
 
-/// Why a coordinator did not do something.
+/// Why a request to a coordinator failed.
 #[derive(Debug, thiserror::Error)]
 pub enum GroupError {
     /// Nothing was sent.
     #[error("no broker names a coordinator")]
     NoCoordinator,
-    /// There is no answer.
+    /// There was no response.
     #[error(transparent)]
     Request(#[from] RequestError),
-    /// The answer is an error.
+    /// The response has an error code.
     #[error("the coordinator answered {}", name_of(.0.code()))]
     Refused(ResponseError),
-    /// The answer lacks something.
+    /// The response is incomplete.
     #[error("the coordinator's answer lacks {0}")]
     Lacks(&'static str),
 }
 
 impl GroupError {
-    /// Whether the broker knows no such request, so that asking again is of no use.
+    /// Whether the broker lacks the API, so that retrying is pointless.
     #[must_use]
     pub fn is_unsupported(&self) -> bool {
         matches!(self, Self::Request(RequestError::Unsupported { .. }))
     }
 }
 
-/// In whose name something is asked.
+/// The member and generation on whose behalf a request is sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Membership {
-    /// The id that the coordinator gave.
+    /// The member id that the coordinator assigned.
     pub member: StrBytes,
     /// The generation that it joined.
     pub generation: i32,
 }
 
 impl Membership {
-    /// Of somebody who is no member.
+    /// For a client that is not a member.
     #[must_use]
     pub fn none() -> Self {
         Self {
@@ -64,20 +64,20 @@ impl Membership {
     }
 }
 
-/// The coordinator of a group that reads one topic; it is looked for anew when it fails.
+/// The coordinator of a group that consumes one topic. It is rediscovered after a failure.
 pub struct Coordinator {
     bootstrap: Vec<String>,
-    /// Whom to ask for it next: each in turn.
+    /// Round-robin index of the bootstrap server to query next.
     turn: usize,
     conn: Option<Conn>,
     pub(super) group: GroupId,
     pub(super) topic: TopicName,
-    /// For an answer that waits for no other member.
+    /// The timeout of requests that do not wait for other members.
     pub(super) within: Duration,
 }
 
 impl Coordinator {
-    /// Nobody is asked yet.
+    /// Connects on first use.
     #[must_use]
     pub fn new(bootstrap: &str, group: &str, topic: &str, within: Duration) -> Self {
         Self {
@@ -97,7 +97,7 @@ impl Coordinator {
         let address = &self.bootstrap[self.turn % self.bootstrap.len()];
         self.turn += 1;
         let mut conn = Conn::open(address, self.within).await?;
-        // A broker without groups may say for ever that there is no coordinator yet.
+        // A broker without groups may report COORDINATOR_NOT_AVAILABLE forever.
         conn.version_of::<OffsetFetchRequest>(FETCH_VERSION_MAX)?;
         match locate(&mut conn, Coordinated::Group(&self.group), self.within).await? {
             Some(found) if found.address == *address => Ok(conn),
@@ -123,7 +123,7 @@ impl Coordinator {
         Ok(answer)
     }
 
-    /// An answer's error code as a result.
+    /// Turns an error code into a result, and forgets a coordinator that has moved.
     pub(super) fn accepted(&mut self, code: i16) -> Result<(), GroupError> {
         let Some(error) = ResponseError::try_from_code(code) else {
             return Ok(());
@@ -137,10 +137,7 @@ impl Coordinator {
         Err(GroupError::Refused(error))
     }
 
-    /// Commits the next offsets to read, by partition.
-    ///
-    /// # Errors
-    /// Unless all of them are committed.
+    /// Commits the next offset to read for each partition. Fails unless all are committed.
     pub async fn commit(
         &mut self,
         who: &Membership,
@@ -170,10 +167,7 @@ impl Coordinator {
             .try_for_each(|partition| self.accepted(partition.error_code))
     }
 
-    /// What is committed for each of these partitions, if anything is.
-    ///
-    /// # Errors
-    /// Unless it is told of all of them.
+    /// Fetches the committed offset, if any, of each partition. Fails unless all are reported.
     pub async fn committed(
         &mut self,
         partitions: &[i32],
@@ -187,7 +181,7 @@ impl Coordinator {
         let answer = self
             .ask("OffsetFetch", &request, FETCH_VERSION_MAX, self.within)
             .await?;
-        // Apache Kafka reports no offsets for a group that it does not know; others say so.
+        // For an unknown group Apache Kafka reports no offsets; other brokers return this error.
         let unknown = ResponseError::GroupIdNotFound.code();
         if answer.error_code == unknown {
             return Ok(partitions.iter().map(|&one| (one, None)).collect());

@@ -1,4 +1,4 @@
-//! Joining a group, staying in it and leaving it, by the classic protocol.
+//! Group membership by the classic protocol: JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
 
 use std::time::Duration;
 
@@ -18,33 +18,29 @@ use super::group::{Coordinator, GroupError, Membership};
 const JOIN_VERSION_MAX: i16 = 7;
 const SYNC_VERSION_MAX: i16 = 4;
 const HEARTBEAT_VERSION_MAX: i16 = 4;
-/// From 3 on several members leave at once.
+/// Later versions are batched.
 const LEAVE_VERSION_MAX: i16 = 2;
-/// Of subscriptions and assignments.
+/// The version of the consumer protocol's subscriptions and assignments.
 const EMBEDDED_VERSION: i16 = 0;
 
-/// What a rebalance gave to one member.
+/// The partitions that a rebalance assigned to one member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Share {
-    /// Its partitions.
     pub partitions: Vec<i32>,
-    /// Among how many members the leader divided them.
+    /// The size of the group.
     pub members: usize,
 }
 
 impl Coordinator {
-    /// Begins a rebalance or takes part in one, to its end. `who` becomes what the coordinator
-    /// says. `session` is also how long others wait for this member to join again.
-    ///
-    /// # Errors
-    /// Where it has no share in the end; it joins again then.
+    /// Triggers or joins a rebalance, and waits for the assignment. Updates `who` from the
+    /// response. `session` is also the rebalance timeout. After an error the caller has to rejoin.
     pub async fn join(
         &mut self,
         who: &mut Membership,
         partitions: i32,
         session: Duration,
     ) -> Result<Share, GroupError> {
-        // With a subscription as before, a follower would be told the generation that it had.
+        // With an unchanged subscription, a follower would just get its old generation back.
         let subscription = ConsumerProtocolSubscription::default()
             .with_topics(vec![self.topic.0.clone()])
             .with_user_data(Some(who.generation.to_be_bytes().to_vec().into()));
@@ -87,8 +83,8 @@ impl Coordinator {
         share(synced.assignment).ok_or(GroupError::Lacks("an assignment that can be read"))
     }
 
-    /// The leader's work; nobody else is told of members. Partitions move on with each generation,
-    /// so that every rebalance hands offsets from one member to another.
+    /// The assignor; only the leader receives the member list. Partitions rotate with each
+    /// generation, so that every rebalance hands offsets from one member to another.
     fn divide(
         &self,
         joined: &JoinGroupResponse,
@@ -115,10 +111,7 @@ impl Coordinator {
         shares.collect()
     }
 
-    /// Says that the member is alive.
-    ///
-    /// # Errors
-    /// Where it is to join again, or was not heard.
+    /// Sends a heartbeat. Fails if the member has to rejoin, or there is no response.
     pub async fn heartbeat(&mut self, who: &Membership) -> Result<(), GroupError> {
         let request = HeartbeatRequest::default()
             .with_group_id(self.group.clone())
@@ -130,10 +123,7 @@ impl Coordinator {
         self.accepted(answer.error_code)
     }
 
-    /// Leaves the group.
-    ///
-    /// # Errors
-    /// Where that was not heard; its session ends by itself then.
+    /// Leaves the group. If that fails, the member's session will expire.
     pub async fn leave(&mut self, who: &Membership) -> Result<(), GroupError> {
         let request = LeaveGroupRequest::default()
             .with_group_id(self.group.clone())
@@ -145,7 +135,7 @@ impl Coordinator {
     }
 }
 
-/// A message of the consumers' protocol, behind its version.
+/// Encodes a message of the consumer protocol, prefixed by its version.
 fn embedded(message: &impl Encodable) -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.put_i16(EMBEDDED_VERSION);
@@ -156,7 +146,7 @@ fn embedded(message: &impl Encodable) -> Bytes {
 }
 
 fn share(mut bytes: Bytes) -> Option<Share> {
-    // What a coordinator gives to whom the leader gave nothing.
+    // The coordinator returns this for a member to which the leader assigned nothing.
     if bytes.is_empty() {
         return Some(Share::default());
     }

@@ -1,10 +1,9 @@
-//! A small Kafka client of our own, for questions that librdkafka does not ask: what one certain
-//! broker says about a partition, whoever it believes leads it.
+//! A small Kafka client for requests that librdkafka cannot send: those to one specific broker,
+//! whether or not it leads the partition.
 //!
-//! It never fetches, and produces only to learn the time by a broker's clock: the clients of the
-//! workload are librdkafka's. One request at a time on a connection, every request under a timeout,
-//! and a connection that timed out is given up, because its next answer would belong to an older
-//! question.
+//! It never fetches, and produces only to read a broker's clock; the workload uses librdkafka. A
+//! connection has one request in flight, and every request has a timeout. A connection that timed
+//! out is discarded, because its next response would belong to an earlier request.
 
 mod admin;
 mod batch;

@@ -1,4 +1,4 @@
-//! What one broker says about the ends of the partitions that it believes to lead.
+//! ListOffsets: one broker's offsets for the partitions that it believes it leads.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,10 +17,10 @@ const EARLIEST: i64 = -2;
 const READ_UNCOMMITTED: i8 = 0;
 const READ_COMMITTED: i8 = 1;
 
-/// One partition's ends in the eyes of one broker; what it refused to say is absent.
+/// One broker's offsets for a partition; `None` where it returned an error.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionOffsets {
-    /// The oldest offset.
+    /// The log start offset.
     pub log_start: Option<i64>,
     /// The last stable offset (the end for a read_committed consumer).
     pub lso: Option<i64>,
@@ -28,15 +28,13 @@ pub struct PartitionOffsets {
     pub high_watermark: Option<i64>,
     /// Leader epoch that came with the high watermark.
     pub epoch: Option<i32>,
-    /// Kafka's name of the last refusal.
+    /// The name of the last error code.
     pub refused: Option<String>,
 }
 
-/// Asks one broker for log start, last stable offset and high watermark, in this order, so that
-/// on a correct broker each is at most the next.
-///
-/// # Errors
-/// Where the broker does not answer at all. A refusal for single partitions is part of the result.
+/// Queries one broker for log start offset, last stable offset and high watermark, in this order,
+/// so that on a correct broker each is at most the next. Errors of single partitions are part of
+/// the result.
 pub async fn list_offsets(
     conn: &mut Conn,
     topic: &str,
@@ -99,11 +97,7 @@ pub(super) async fn list_offsets_in_epoch(
     Ok(all)
 }
 
-/// Asks a partition's leader for the first offset of a time (ms since 1970) or later, or for one
-/// of its ends ([`Sought`]); `None` where there is none.
-///
-/// # Errors
-/// Where the broker does not answer, or refuses.
+/// Queries a partition's leader for one offset; `None` if there is no such offset.
 pub async fn offset_at(
     conn: &mut Conn,
     topic: &str,
@@ -136,14 +130,14 @@ pub async fn offset_at(
     }
 }
 
-/// Which offset is sought.
+/// The offset to look up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sought {
-    /// The first that there is.
+    /// The log start offset.
     Earliest,
-    /// The end.
+    /// The last stable offset, or the high watermark of a broker that has none.
     Latest,
-    /// The first record of this time (ms since 1970) or later.
+    /// The first record with this timestamp (Unix ms) or a later one.
     Time(i64),
 }
 

@@ -1,4 +1,4 @@
-//! One connection to each broker, opened when needed, and opened anew after a failure.
+//! A pool of one connection per broker, opened on demand and reopened after a failure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,21 +19,21 @@ use super::{
     list_offsets, quorum, quorum_leader, touch_topic,
 };
 
-/// Each step of TLS and SASL has at least this long.
+/// The minimum timeout of each step of TLS and SASL.
 const LOGIN_STEP: Duration = Duration::from_secs(4);
 
-/// The brokers of a cluster by id, each asked on its own connection.
+/// The brokers of a cluster by id, each with its own connection.
 pub struct Brokers {
     slots: BTreeMap<i32, Slot>,
     connector: Option<Arc<Connector>>,
-    /// Held by who asks in the name of a process of the history, which does one thing at a time.
+    /// Held during a recorded query: a process of the history has one operation at a time.
     pub turn: Mutex<()>,
 }
 
 struct Slot {
     address: String,
     conn: Mutex<Option<Conn>>,
-    /// At most one.
+    /// At most one login in progress.
     login: Mutex<JoinSet<Result<Conn, RequestError>>>,
     /// Its ListOffsets responses have no leader epoch.
     omits_epochs: AtomicBool,
@@ -60,32 +60,24 @@ impl Brokers {
         }
     }
 
-    /// The same with TLS and SASL, where there is a connector.
+    /// Uses TLS and SASL, if there is a connector.
     #[must_use]
     pub fn secured(self, connector: Option<Arc<Connector>>) -> Self {
         Self { connector, ..self }
     }
 
-    /// A further connection to one of them.
-    ///
-    /// # Errors
-    /// As [`Conn::secured`].
+    /// Opens a connection outside the pool.
     pub async fn open(&self, address: &str, within: Duration) -> Result<Conn, RequestError> {
         Conn::secured(address, self.connector.as_deref(), within).await
     }
 
-    /// Learns the brokers of a cluster from any of its `bootstrap` addresses.
-    ///
-    /// # Errors
-    /// The last failure, where none of them answers.
+    /// Discovers the brokers from any `bootstrap` address. If none responds, returns the last
+    /// error.
     pub async fn discover(bootstrap: &str, within: Duration) -> Result<Self, RequestError> {
         Self::discover_secured(bootstrap, None, within).await
     }
 
-    /// The same with TLS and SASL, where there is a connector.
-    ///
-    /// # Errors
-    /// The last failure, where none of them answers.
+    /// Like [`Brokers::discover`], with TLS and SASL if there is a connector.
     pub async fn discover_secured(
         bootstrap: &str,
         connector: Option<Arc<Connector>>,
@@ -129,10 +121,7 @@ impl Brokers {
             .map(|(id, slot)| (*id, slot.address.as_str()))
     }
 
-    /// How one broker sees the cluster.
-    ///
-    /// # Errors
-    /// Where it does not answer.
+    /// One broker's metadata.
     pub async fn view(
         &self,
         id: i32,
@@ -145,7 +134,7 @@ impl Brokers {
         describe_cluster(conn, topic, within).await
     }
 
-    /// How every broker sees the cluster; those that do not answer are absent.
+    /// The metadata of every broker that responds.
     pub async fn views(&self, topic: Option<&str>, within: Duration) -> BTreeMap<i32, ClusterView> {
         let asked = self.slots.keys().map(|id| async move {
             let view = self.view(*id, topic, within).await;
@@ -155,8 +144,8 @@ impl Brokers {
         answers.into_iter().flatten().collect()
     }
 
-    /// As [`Brokers::views`] for a topic of so many partitions, with those partitions that every
-    /// broker says do not exist.
+    /// Like [`Brokers::views`], and also returns those of the topic's first `partitions` that every
+    /// broker reports as nonexistent.
     pub async fn topic_views(
         &self,
         topic: &str,
@@ -182,11 +171,8 @@ impl Brokers {
         (views, unknown)
     }
 
-    /// Who leads the metadata quorum, by the newest answer of all brokers; `None` while none of
-    /// those that answer knows of a leader.
-    ///
-    /// # Errors
-    /// Where the brokers do not offer DescribeQuorum: ask [`Brokers::views`] then.
+    /// The leader of the metadata quorum with the highest epoch; `None` while no responding broker
+    /// knows one. If DescribeQuorum is unsupported, use [`Brokers::views`] instead.
     pub async fn quorum_leader(
         &self,
         within: Duration,
@@ -199,8 +185,7 @@ impl Brokers {
         quorum::newest_leader(futures_util::future::join_all(asked).await)
     }
 
-    /// Who coordinates a group or a producer's transactions, as most brokers say; `None` while
-    /// nobody does, or nobody knows the question.
+    /// The coordinator that most brokers name; `None` if there is none, or the API is unsupported.
     pub async fn coordinator(&self, whose: Coordinated<'_>, within: Duration) -> Option<i32> {
         let asked = self.slots.values().map(|slot| async move {
             let mut guard = slot.conn.lock().await;
@@ -211,10 +196,7 @@ impl Brokers {
         most(answers.into_iter().flatten().collect())
     }
 
-    /// What one broker says of the ends of a topic's partitions.
-    ///
-    /// # Errors
-    /// Where it does not answer.
+    /// One broker's offsets for the partitions of a topic.
     pub async fn offsets(
         &self,
         id: i32,
@@ -254,10 +236,7 @@ impl Brokers {
         BTreeMap::new()
     }
 
-    /// Creates a topic through the first broker that does it.
-    ///
-    /// # Errors
-    /// The last failure, where none does.
+    /// Creates a topic through the first broker that succeeds, or returns the last error.
     pub async fn create_topic(
         &self,
         topic: &CreateTopic<'_>,
@@ -271,12 +250,13 @@ impl Brokers {
                 Err(error) => Err(error),
             };
             match result {
-                // A first try whose answer was lost may have created it: the name is ours alone.
+                // An attempt whose response was lost may have created it: only this run uses the
+                // name.
                 Err(RequestError::Refused { ref code, .. }) if code == "TOPIC_ALREADY_EXISTS" => {
                     return Ok(());
                 }
                 Ok(()) => return Ok(()),
-                // It must not hide the reason that the controller gave.
+                // This must not hide the controller's own error.
                 Err(error) if error.code() == "NOT_CONTROLLER" => last = last.or(Some(error)),
                 Err(error) => last = Some(error),
             }
@@ -284,10 +264,7 @@ impl Brokers {
         Err(last.unwrap_or_else(|| self.unknown(-1)))
     }
 
-    /// Removes topics through the first broker that does it.
-    ///
-    /// # Errors
-    /// The last failure, where none does.
+    /// Deletes topics through the first broker that succeeds, or returns the last error.
     pub async fn delete_topics(
         &self,
         topics: &[String],
@@ -308,10 +285,8 @@ impl Brokers {
         Err(last.unwrap_or_else(|| self.unknown(-1)))
     }
 
-    /// Removes groups. Each broker is asked for all, and does it for those that it coordinates.
-    ///
-    /// # Errors
-    /// Why one of them is still there (`NON_EMPTY_GROUP` among the reasons).
+    /// Deletes groups. Each broker gets the whole list, and deletes those that it coordinates. The
+    /// error says why a group remains, such as `NON_EMPTY_GROUP`.
     pub async fn delete_groups(
         &self,
         groups: &[String],
@@ -337,7 +312,7 @@ impl Brokers {
         }
     }
 
-    /// Asks a broker about a topic in the way that makes it, where brokers do that.
+    /// Requests a topic's metadata, so that brokers with auto-creation create it.
     pub async fn touch_topic(&self, topic: &str, within: Duration) {
         for slot in self.slots.values() {
             let mut guard = slot.conn.lock().await;
@@ -378,15 +353,15 @@ impl Brokers {
 }
 
 impl Slot {
-    /// A login that takes longer than `within` goes on for whoever asks next. To begin anew each
-    /// time would never end with a slow broker, and make it slower.
+    /// A login that outlasts `within` continues in the background for the next caller. Restarting
+    /// it each time would never finish on a slow broker, and would slow it down further.
     async fn logged_in(
         &self,
         connector: &Arc<Connector>,
         within: Duration,
     ) -> Result<Conn, RequestError> {
         let mut login = self.login.lock().await;
-        // A failure that nobody waited for is no news of the broker as it is now.
+        // A failure that no caller waited for is stale, and is ignored.
         if let Some(Ok(Ok(conn))) = login.try_join_next()
             && conn.usable()
         {
@@ -411,7 +386,7 @@ impl Slot {
     }
 }
 
-/// What most say: who is cut off may still name whom it knew last.
+/// The most common vote. A partitioned broker may still name the node that it knew last.
 #[must_use]
 pub fn most(mut votes: Vec<i32>) -> Option<i32> {
     votes.sort_unstable();
@@ -419,7 +394,7 @@ pub fn most(mut votes: Vec<i32>) -> Option<i32> {
     same.max_by_key(|same| same.len()).map(|same| same[0])
 }
 
-/// The view of each partition with the highest leader epoch among all answers.
+/// For each partition, the view with the highest leader epoch.
 #[must_use]
 pub fn newest(views: &BTreeMap<i32, ClusterView>) -> BTreeMap<i32, PartitionView> {
     let mut newest: BTreeMap<i32, PartitionView> = BTreeMap::new();

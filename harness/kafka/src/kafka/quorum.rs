@@ -1,7 +1,7 @@
-//! Who leads the metadata quorum, by the protocol's own question (DescribeQuorum, KIP-595).
+//! Finds the leader of the metadata quorum with DescribeQuorum (KIP-595).
 //!
-//! The controller that Metadata names is no evidence in KRaft: a broker of Apache Kafka names a
-//! live broker drawn at random there, since any of them forwards what is for the controller.
+//! Under KRaft the controller id in Metadata proves nothing: Apache Kafka names a random live
+//! broker there, since every broker forwards requests to the controller.
 
 use std::time::Duration;
 
@@ -12,23 +12,18 @@ use kafka_protocol::protocol::StrBytes;
 use super::{Conn, RequestError, name_of};
 
 const DESCRIBE_QUORUM_VERSION_MAX: i16 = 2;
-/// The log of the metadata, as a topic.
+/// The topic of the metadata log.
 const METADATA: &str = "__cluster_metadata";
 
-/// The leader of the metadata quorum, as one broker heard of it.
+/// The leader of the metadata quorum, according to one broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct QuorumLeader {
-    /// Since which epoch of the quorum; the highest is the newest.
+    /// The quorum's leader epoch; the highest is the newest.
     pub epoch: i32,
-    /// Who.
     pub id: i32,
 }
 
-/// Asks a broker who leads the metadata quorum; `None` while nobody does.
-///
-/// # Errors
-/// Where the broker does not answer, refuses, or does not know the question
-/// ([`RequestError::Unsupported`]).
+/// Queries a broker for the leader of the metadata quorum; `None` while there is none.
 pub async fn quorum_leader(
     conn: &mut Conn,
     within: Duration,
@@ -67,12 +62,8 @@ fn leader_of(answer: &DescribeQuorumResponse) -> Result<Option<QuorumLeader>, i1
         .max())
 }
 
-/// The newest of what brokers answered. `Err`: nobody names a leader, and somebody does not know
-/// the question or may not be asked it; one that is silent or knows of no leader does not outweigh
-/// that.
-///
-/// # Errors
-/// Where Metadata has to be asked instead.
+/// The newest leader among the responses. Fails if none names a leader and some broker does not
+/// support or permit the request, even if others time out or know no leader.
 pub(super) fn newest_leader(
     answers: impl IntoIterator<Item = Result<Option<QuorumLeader>, RequestError>>,
 ) -> Result<Option<QuorumLeader>, QuestionUnknown> {
@@ -89,8 +80,8 @@ pub(super) fn newest_leader(
     Ok(newest)
 }
 
-/// Whether a broker will never answer the question, however often it is asked. Those that are cut
-/// off do not count, whatever they are, nor does one whose quorum has no leader just now.
+/// Whether the broker will never serve the request. Unreachable brokers do not count, nor does one
+/// whose quorum currently has no leader.
 fn is_no_answer(error: &RequestError) -> bool {
     match error {
         RequestError::Unsupported { .. } => true,
@@ -150,7 +141,7 @@ mod tests {
         let answers = [Err(unreachable()), Err(unsupported())];
         assert_eq!(newest_leader(answers), Err(QuestionUnknown));
         assert_eq!(newest_leader([Err(unreachable())]), Ok(None));
-        // Nor does one that offers the question and never has an answer.
+        // Nor does one that supports the request and never knows a leader.
         assert_eq!(
             newest_leader([Ok(None), Err(unsupported())]),
             Err(QuestionUnknown)

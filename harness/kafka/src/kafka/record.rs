@@ -1,4 +1,4 @@
-//! The smallest thing that can be produced.
+//! The smallest batch that can be produced.
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::indexmap::IndexMap;

@@ -1,4 +1,4 @@
-//! Settings of a topic: changing them, and what a broker reports.
+//! Alters and describes topic configs.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,13 +14,10 @@ use super::errors::name_of;
 
 const ALTER_VERSION_MAX: i16 = 1;
 const DESCRIBE_VERSION_MAX: i16 = 4;
-/// The type of resource.
+/// The resource type.
 const TOPIC: i8 = 2;
 
-/// Gives a setting of a topic a value.
-///
-/// # Errors
-/// Where the broker does not say that it did.
+/// Sets one config of a topic. Fails unless the broker confirms it.
 pub async fn alter_setting(
     conn: &mut Conn,
     topic: &str,
@@ -58,10 +55,7 @@ pub async fn alter_setting(
     }
 }
 
-/// The value of a setting of a topic, if this broker tells one.
-///
-/// # Errors
-/// Where the broker does not answer.
+/// The value of one config of a topic, if this broker reports it.
 pub async fn setting_of(
     conn: &mut Conn,
     topic: &str,

@@ -1,4 +1,4 @@
-//! From `--client-config-file` and `--client-config` to what clients need.
+//! Turns `--client-config-file` and `--client-config` into the settings that clients need.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,18 +11,18 @@ use super::tuning::{self, Use};
 const FLAG: &str = "--client-config";
 const LOGIN_WITHIN_MS: &str = "15000";
 
-/// Where the clients' settings are. It holds no secret, and is stored for whoever heals.
+/// Where the client settings come from. It holds no secret, and is stored for `harness heal`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Source {
     /// The working directory.
     pub dir: PathBuf,
     /// A `client.properties`.
     pub file: Option<PathBuf>,
-    /// Settings that win over the file's.
+    /// Settings that override the file's.
     pub settings: Vec<(String, String)>,
 }
 
-/// How clients get into a cluster; by default in plain text, as nobody.
+/// How clients connect to a cluster; by default in plaintext, without authentication.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(into = "Source", try_from = "Source")]
 pub struct Access {
@@ -37,11 +37,8 @@ pub struct Access {
 }
 
 impl Source {
-    /// Reads the file, and those that it names.
-    ///
-    /// # Errors
-    /// The first setting that is wrong. A file serves other tools, too, and may have settings
-    /// without effect; a flag may not.
+    /// Reads the file and those that it refers to, and fails on the first invalid setting. The file
+    /// may serve other tools too, so it may have unused settings; a flag may not.
     pub fn read(self) -> Result<Access, SettingError> {
         let mut properties = Properties::within(&self.dir);
         if let Some(file) = &self.file {
@@ -59,7 +56,7 @@ impl Source {
         let connector = Connector::take(&mut properties)?.map(Arc::new);
         let (mut tuning, mut unused) = (Vec::new(), Vec::new());
         let mut rest: Vec<_> = properties.rest().collect();
-        // A flag wins also where the file has another name for the same.
+        // A flag also overrides a synonym in the file.
         rest.sort_by_key(|set| set.place == FLAG);
         for set in rest {
             match tuning::use_of(&set)? {
@@ -92,11 +89,11 @@ impl TryFrom<Source> for Access {
 }
 
 impl Access {
-    /// What librdkafka is told beyond the harness's usual settings.
+    /// The settings that librdkafka gets in addition to the harness's defaults.
     #[must_use]
     pub fn for_librdkafka(&self) -> Vec<(String, String)> {
-        // TLS and the login are within what a client takes for one request. Who gives up on a slow
-        // broker and begins anew makes it slower, until nobody gets in.
+        // To librdkafka, TLS and the login are part of one request. Clients that time out and
+        // reconnect slow a slow broker further, until none gets in.
         let limits = [
             "socket.connection.setup.timeout.ms",
             "api.version.request.timeout.ms",
@@ -108,7 +105,7 @@ impl Access {
             .collect()
     }
 
-    /// Says what was made of the settings, if there are any.
+    /// Reports the security protocol and the unused settings, if any.
     pub fn tell(&self) {
         if let Some(connector) = &self.connector {
             notice!("clients: {connector}");

@@ -1,5 +1,5 @@
-//! Whether brokers let our clients in. It is asked before anything is done: clients that are turned
-//! away look like a cluster that does not answer.
+//! Checks before a run that brokers accept the clients: rejected clients would look like an
+//! unresponsive cluster.
 
 use std::net::SocketAddrV4;
 use std::time::Duration;
@@ -14,10 +14,8 @@ use crate::kafka::{Conn, RequestError, describe_cluster};
 
 const WITHIN: Duration = Duration::from_secs(5);
 
-/// Tries each address. A broker that is down or silent refuses nobody.
-///
-/// # Errors
-/// The first refusal, in one line with its mend.
+/// Tries each address, and returns the first rejection, in one line with its fix. A broker that is
+/// down or times out does not count as rejecting.
 pub async fn check(addresses: &[&str], connector: Option<&Connector>) -> Result<(), RequestError> {
     try_join_all(
         addresses
@@ -30,7 +28,7 @@ pub async fn check(addresses: &[&str], connector: Option<&Connector>) -> Result<
 
 async fn one(address: &str, connector: Option<&Connector>) -> Result<(), RequestError> {
     let open = || Conn::secured(address, connector, WITHIN);
-    // A broker that is spoken to in the wrong way hangs up without a word.
+    // A broker disconnects silently if the client uses the wrong security protocol.
     let why = match open().await {
         Err(denied @ RequestError::Denied { .. }) => return Err(denied),
         Err(RequestError::Broken { .. }) if connector.is_some_and(Connector::has_tls) => {
@@ -49,7 +47,7 @@ async fn one(address: &str, connector: Option<&Connector>) -> Result<(), Request
     why.map_or(Ok(()), |why| Err(RequestError::Denied { address, why }))
 }
 
-/// What a broker offers to who names no mechanism.
+/// The SASL mechanisms that a broker lists in response to an empty handshake.
 async fn mechanisms(conn: Option<Conn>) -> Option<String> {
     let request = SaslHandshakeRequest::default();
     let answer = conn?.ask("SaslHandshake", &request, 1, WITHIN).await.ok()?;
@@ -57,7 +55,7 @@ async fn mechanisms(conn: Option<Conn>) -> Option<String> {
     (!offered.is_empty()).then(|| offered.join(", "))
 }
 
-/// What the agent's probe tells of a plain port, of one with TLS; `to` is where `address` is.
+/// The agent's probe, for a TLS port. `to` is `address`, resolved.
 pub async fn probe(
     to: SocketAddrV4,
     address: &str,
@@ -68,7 +66,7 @@ pub async fn probe(
     let opened = Conn::secured(address, Some(&connector.without_login()), limit).await;
     let took = u64::try_from(began.elapsed().as_micros()).ok();
     let (connect_us, answer_us, error) = match opened {
-        // Who refuses us is alive, and must not be started a second time.
+        // A broker that rejects us is alive, and must not be started a second time.
         Ok(_) | Err(RequestError::Denied { .. }) => (took, took, None),
         Err(RequestError::Unreachable { why, .. }) => (None, None, Some(why)),
         Err(RequestError::Timeout { .. }) => (took, None, Some("timeout".to_owned())),

@@ -1,6 +1,6 @@
-//! What a run makes on somebody else's cluster. Each name is written down before it is used, in a
-//! file beside the journals of faults that is locked while the harness lives. Only names in such a
-//! file are ever removed, and only those that begin with the run's stem.
+//! Tracks the topics and groups that a run creates on an external cluster. Each name is logged
+//! before use, in a file next to the fault journals that is locked while the harness runs. Only
+//! names in such a file are ever deleted, and only those that begin with the run's stem.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -18,7 +18,7 @@ use crate::kafka::{Brokers, Coordinated, RequestError};
 const EXTENSION: &str = "claim";
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 const REMOVED_WITHIN: Duration = Duration::from_secs(10);
-/// Members that were killed are in their group until their sessions end.
+/// Killed members stay in their group until their sessions expire.
 const EMPTY_WITHIN: Duration = Duration::from_secs(30);
 const AGAIN: Duration = Duration::from_millis(250);
 /// Random hexadecimal digits of a stem.
@@ -32,16 +32,14 @@ struct Head {
     client: Source,
 }
 
-/// Each further line, and all of them together.
+/// Each further line of the file, or their union.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Names {
-    /// Of topics.
     pub topics: Vec<String>,
-    /// Of groups.
     pub groups: Vec<String>,
 }
 
-/// The names of one run.
+/// The topics and groups of one run.
 #[derive(Debug)]
 pub struct Claim {
     head: Head,
@@ -49,19 +47,19 @@ pub struct Claim {
     file: File,
 }
 
-/// What the names of a run will begin with, for people.
+/// The prefix of a run's names, for display.
 #[must_use]
 pub fn pattern(prefix: &str) -> String {
     format!("{prefix}<{DIGITS} random digits>-")
 }
 
-/// Removes what harnesses that are gone have claimed; says what was removed, and what is left.
+/// Deletes what dead harnesses have claimed. Returns what was deleted, and what is left.
 pub async fn heal(dir: &Path) -> (Vec<String>, Vec<String>) {
     let (mut removed, mut left) = (Vec::new(), Vec::new());
     for claim in Claim::abandoned(dir) {
         match claim.heal().await {
             Ok(what) => removed.push(what),
-            // No later try will tell of one that was given up.
+            // The claim was given up, so no later attempt will report it.
             Err(why) if !claim.path.exists() => notice!("{why:#}"),
             Err(why) => left.push(format!("{why:#}")),
         }
@@ -70,10 +68,7 @@ pub async fn heal(dir: &Path) -> (Vec<String>, Vec<String>) {
 }
 
 impl Claim {
-    /// Begins one in the folder of the journals.
-    ///
-    /// # Errors
-    /// Where it cannot be written.
+    /// Creates a claim in the journal folder.
     pub fn open(dir: &Path, prefix: &str, bootstrap: &str, client: Source) -> io::Result<Self> {
         let name = format!("{prefix}{}", &secrets::random()[..DIGITS]);
         let path = dir.join(format!("{name}.{EXTENSION}"));
@@ -89,7 +84,7 @@ impl Claim {
         claim.append(&claim.head).map(|()| claim)
     }
 
-    /// Those of harnesses that are gone.
+    /// The claims of dead harnesses.
     #[must_use]
     pub fn abandoned(dir: &Path) -> Vec<Self> {
         let take = |path: PathBuf| {
@@ -105,22 +100,19 @@ impl Claim {
         entries.filter_map(|entry| take(entry.path())).collect()
     }
 
-    /// What all its names begin with.
+    /// The prefix of all its names.
     #[must_use]
     pub fn stem(&self) -> &str {
         &self.head.stem
     }
 
-    /// Where the cluster is.
+    /// The cluster's bootstrap servers.
     #[must_use]
     pub fn bootstrap(&self) -> &str {
         &self.head.bootstrap
     }
 
-    /// Writes down what is about to be made.
-    ///
-    /// # Errors
-    /// Where it cannot be written; nothing may be made then.
+    /// Logs names durably. They may be created only if this succeeds.
     pub fn add(&self, names: &Names) -> anyhow::Result<()> {
         self.append(names)
             .with_context(|| format!("{} cannot be written", self.path.display()))
@@ -134,7 +126,7 @@ impl Claim {
     fn names(&self) -> io::Result<Names> {
         let mut all = Names::default();
         let text = fs::read_to_string(&self.path)?;
-        // What a line names that was cut short was never made.
+        // The names on a truncated line were never created.
         for names in text.lines().skip(1).flat_map(serde_json::from_str::<Names>) {
             let ours = |name: &String| name.starts_with(self.stem());
             all.topics.extend(names.topics.into_iter().filter(ours));
@@ -143,19 +135,14 @@ impl Claim {
         Ok(all)
     }
 
-    /// Leaves everything to the user.
-    ///
-    /// # Errors
-    /// Where the file stays.
+    /// Deletes the file, and leaves the topics and groups to the user.
     pub fn give_up(&self) -> anyhow::Result<()> {
         fs::remove_file(&self.path)
             .with_context(|| format!("{} cannot be removed", self.path.display()))
     }
 
-    /// Removes topics and groups, and then the file; says what.
-    ///
-    /// # Errors
-    /// What is left, why, and who removes it.
+    /// Deletes the topics and groups, then the file, and describes them. The error says what is
+    /// left, why, and how to delete it.
     pub async fn remove(&self, brokers: &Brokers) -> anyhow::Result<String> {
         let Names { topics, groups } = self.names()?;
         let of_topics = match topics.is_empty() {
@@ -172,7 +159,7 @@ impl Claim {
         }
     }
 
-    /// The same with the settings that the run's clients had, which are read again.
+    /// Like [`Claim::remove`], after reading the run's client settings again.
     async fn heal(&self) -> anyhow::Result<String> {
         let connector = self
             .head
@@ -184,7 +171,7 @@ impl Claim {
         let all =
             Brokers::discover_secured(self.bootstrap(), connector.clone(), ANSWER_WITHIN).await;
         let all = all.map_err(|why| self.left(&why))?;
-        // A fault of the killed run may still hold.
+        // A fault of the killed run may still be in effect.
         let views = all.views(None, ANSWER_WITHIN).await;
         let well = all.addresses().filter(|(id, _)| views.contains_key(id));
         self.remove(&Brokers::new(well.map(|(id, at)| (id, at.to_owned()))).secured(connector))
@@ -221,7 +208,7 @@ async fn remove_groups(brokers: &Brokers, groups: &[String]) -> Result<(), Reque
     loop {
         match brokers.delete_groups(groups, REMOVED_WITHIN).await {
             Err(error) if PASSING.contains(&error.code()) && Instant::now() < deadline => {
-                // A cluster that nobody has ever asked for a coordinator has none.
+                // A cluster has no coordinator until the first FindCoordinator request.
                 brokers
                     .coordinator(Coordinated::Group(&groups[0]), ANSWER_WITHIN)
                     .await;

@@ -1,5 +1,5 @@
-//! Secrets that come as `KEY=VALUE` of brokers or topics: stored as `KEY=[hidden]`, taken from the
-//! environment by whoever repeats the run, and wiped where others could read them.
+//! Secrets in `KEY=VALUE` settings of brokers or topics. They are stored as `KEY=[hidden]`, read
+//! from the environment on a replay, and wiped wherever other users could read them.
 
 use std::fs::{self, OpenOptions};
 use std::io;
@@ -8,7 +8,7 @@ use std::path::Path;
 
 use harness_security::secrets::{self, HIDDEN};
 
-/// What the variables begin with that hold hidden values.
+/// The prefix of environment variables that hold hidden values.
 pub const VARIABLES: &str = "HARNESS_SECRET_";
 
 /// The variable for a setting: `HARNESS_SECRET_SSL_KEY_PASSWORD`.
@@ -18,7 +18,7 @@ pub fn variable(key: &str) -> String {
     format!("{VARIABLES}{}", name.to_ascii_uppercase())
 }
 
-/// A value as it may be shown.
+/// Redacts a value if its key is secret.
 #[must_use]
 pub fn value<'a>(key: &str, value: &'a str) -> &'a str {
     if secrets::remember_setting(key, value) {
@@ -28,7 +28,7 @@ pub fn value<'a>(key: &str, value: &'a str) -> &'a str {
     }
 }
 
-/// A word of a command line as it may be shown: `KEY=VALUE` and `--flag=KEY=VALUE` lose a secret.
+/// Redacts a secret in an argument of the form `KEY=VALUE` or `--flag=KEY=VALUE`.
 #[must_use]
 pub fn word(text: &str) -> String {
     match text.split_once('=') {
@@ -38,10 +38,7 @@ pub fn word(text: &str) -> String {
     }
 }
 
-/// Gives hidden values back to their settings.
-///
-/// # Errors
-/// Which variable is missing.
+/// Restores hidden values from the environment. The error names the missing variable.
 pub fn recover(settings: &mut [(String, String)]) -> Result<(), String> {
     for (key, value) in settings.iter_mut().filter(|(_, value)| value == HIDDEN) {
         let variable = variable(key);
@@ -52,8 +49,8 @@ pub fn recover(settings: &mut [(String, String)]) -> Result<(), String> {
     Ok(())
 }
 
-/// Puts stars over secrets in this process's command line, which every user can read. Whoever
-/// starts itself again by that line has to do so before.
+/// Overwrites secrets in this process's command line, which every user can read. A process that
+/// re-executes its command line must do so first.
 pub fn wipe_command_line() {
     if let Err(error) = overwrite_arguments() {
         notice!(
@@ -80,7 +77,7 @@ fn overwrite_arguments() -> io::Result<()> {
     if !wiped {
         return Ok(());
     }
-    // Fields 48 and 49 say where the arguments lie; the third follows the name in brackets.
+    // Fields 48 and 49 delimit the arguments; field 3 follows the name in parentheses.
     let stat = fs::read_to_string("/proc/self/stat")?;
     let fields = stat.rsplit(") ").next().unwrap_or_default().split(' ');
     let ends: Vec<u64> = fields.skip(45).take(2).flat_map(str::parse).collect();
@@ -95,7 +92,7 @@ fn overwrite_arguments() -> io::Result<()> {
     }
 }
 
-/// Puts stars over secrets in what brokers and a driver's commands wrote into a run's folder.
+/// Overwrites secrets in what brokers and driver commands logged in a run's folder.
 pub fn wipe_logs(run: &Path) {
     let wipe = |path: &Path| {
         let mut bytes = fs::read(path)?;

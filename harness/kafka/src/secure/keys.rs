@@ -1,4 +1,4 @@
-//! `--secure`: an authority, a certificate and a password for one cluster of our own.
+//! `--secure`: a CA, a certificate and a password for a cluster that the harness starts.
 
 use std::io;
 
@@ -6,12 +6,12 @@ use harness_security::{Authority, Connector, Issued, Properties, secrets};
 
 use super::private::PrivateDir;
 
-/// In every broker's certificate, which is made before any has an address.
+/// The name in every broker's certificate, which is issued before any broker has an address.
 const NAME: &str = "broker.harness.test";
 const USER: &str = "harness";
 const MECHANISM: &str = "SCRAM-SHA-512";
 
-/// What brokers and clients of one run know.
+/// The credentials of one run's brokers and clients.
 pub struct Keys {
     authority: String,
     broker: Issued,
@@ -19,10 +19,7 @@ pub struct Keys {
 }
 
 impl Keys {
-    /// New ones, which no seed tells.
-    ///
-    /// # Errors
-    /// Where the system has no random numbers.
+    /// Generates credentials from the system's randomness, never from the seed.
     pub fn new() -> anyhow::Result<Self> {
         let authority = Authority::new()?;
         Ok(Self {
@@ -32,10 +29,7 @@ impl Keys {
         })
     }
 
-    /// The clients' side.
-    ///
-    /// # Panics
-    /// Never: the settings are ours.
+    /// The connector for clients.
     #[must_use]
     pub fn connector(&self) -> Connector {
         let mut properties = Properties::default();
@@ -54,10 +48,7 @@ impl Keys {
             .expecting(NAME)
     }
 
-    /// Writes the files of the reference broker, and gives its flags.
-    ///
-    /// # Errors
-    /// Where they cannot be written.
+    /// Writes the reference broker's files, and returns its flags.
     pub fn for_reference(&self, dir: &PrivateDir) -> io::Result<Vec<String>> {
         let certificate = dir.write("certificate.pem", &self.broker.certificate)?;
         let key = dir.write("key.pem", &self.broker.key)?;
@@ -70,10 +61,7 @@ impl Keys {
         ])
     }
 
-    /// Writes the files of Apache Kafka, and gives the arguments of `targets/kafka/start.sh`.
-    ///
-    /// # Errors
-    /// Where they cannot be written.
+    /// Writes Apache Kafka's files, and returns the arguments of `targets/kafka/start.sh`.
     pub fn for_kafka(&self, dir: &PrivateDir) -> io::Result<Vec<String>> {
         let Issued { key, certificate } = &self.broker;
         let store = dir.write("key.pem", &format!("{key}{certificate}"))?;

@@ -1,10 +1,10 @@
-//! Clusters behind TLS and passwords, and manners on somebody else's (docs/secured-clusters.md).
-//! TLS and SASL themselves are in the crate `harness-security`.
+//! Clusters with TLS and SASL, and cleaning up on external ones (docs/secured-clusters.md). TLS and
+//! SASL themselves are in the crate `harness-security`.
 //!
-//! * [`Access`]: what the clients' settings come to; [`admission`]: whether brokers let them in
-//! * [`Keys`]: what a cluster of our own is secured with; [`private`]: where those files lie
-//! * [`concealed`]: secrets among flags, in the list of processes, in brokers' logs
-//! * [`claim`]: what is made on somebody else's cluster, until it is removed
+//! * [`Access`]: the resolved client settings; [`admission`]: whether brokers accept them
+//! * [`Keys`]: credentials for a cluster that the harness starts; [`private`]: their files
+//! * [`concealed`]: secrets in flags, in the process list and in broker logs
+//! * [`claim`]: topics and groups to delete from an external cluster
 
 mod access;
 pub mod admission;

@@ -1,5 +1,5 @@
-//! Files that brokers read and no other user may. They are not in the run's folder, which people
-//! hand on.
+//! Files that brokers read and other users must not. They are outside the run's folder, which gets
+//! shared.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -10,7 +10,7 @@ use harness_security::secrets;
 
 const PREFIX: &str = "harness-private-";
 
-/// A directory that is locked while its harness lives, and removed when this is dropped.
+/// A directory that is locked while its harness runs, and removed on drop.
 #[derive(Debug)]
 pub struct PrivateDir {
     path: PathBuf,
@@ -18,10 +18,7 @@ pub struct PrivateDir {
 }
 
 impl PrivateDir {
-    /// An empty one among the temporary files.
-    ///
-    /// # Errors
-    /// Where none can be made.
+    /// Creates an empty one in the temporary directory.
     pub fn new() -> io::Result<Self> {
         let name = format!("{PREFIX}{}", &secrets::random()[..16]);
         let path = std::env::temp_dir().canonicalize()?.join(name);
@@ -31,16 +28,12 @@ impl PrivateDir {
         Ok(Self { path, _lock: lock })
     }
 
-    /// Where it is.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Writes a file, and gives its path.
-    ///
-    /// # Errors
-    /// Where it cannot be written.
+    /// Writes a file, and returns its path.
     pub fn write(&self, name: &str, text: &str) -> io::Result<String> {
         let path = self.path.join(name);
         fs::write(&path, text).map(|()| path.display().to_string())
@@ -49,12 +42,12 @@ impl PrivateDir {
 
 impl Drop for PrivateDir {
     fn drop(&mut self) {
-        // What stays is removed at the next start.
+        // Leftovers are removed at the next start.
         let _ = fs::remove_dir_all(&self.path);
     }
 }
 
-/// Removes those of this user's harnesses that were killed.
+/// Removes the directories of this user's killed harnesses.
 pub fn remove_abandoned() {
     let remove = |entry: fs::DirEntry| {
         let (about, path) = (entry.metadata().ok()?, entry.path());

@@ -1,12 +1,11 @@
-//! Which further settings of a user reach librdkafka: those of sizes, times and codecs. What a
-//! client promises (acks, retries, isolation, commits) the history states, and the verdict rests
-//! on it.
+//! The user settings that may reach librdkafka: sizes, timeouts and codecs. A client's guarantees
+//! (acks, retries, isolation, commits) are stated in the history, and the verdict relies on them.
 
 use checker::suggest::nearest;
 use harness_security::{Property, SettingError};
 use rdkafka::ClientConfig;
 
-/// The name that is given to librdkafka, then others for the same, its own or Java's.
+/// The name passed to librdkafka, then its synonyms in librdkafka or Java.
 const FREE: &[&[&str]] = &[
     &["api.version.request.timeout.ms"],
     &["batch.num.messages"],
@@ -41,15 +40,15 @@ const FLAGS: [(&str, &str); 7] = [
     ("transactional.id", "--transactions"),
 ];
 
-/// What becomes of a setting.
+/// How a setting is used.
 pub enum Use {
-    /// librdkafka gets it by this name.
+    /// Passed to librdkafka under this name.
     As(&'static str),
-    /// Nothing, and why.
+    /// Unused, for this reason.
     None(String),
 }
 
-/// An error where librdkafka does not take the value.
+/// Fails if librdkafka rejects the value.
 pub fn use_of(set: &Property) -> Result<Use, SettingError> {
     let key = set.key.as_str();
     if let Some(names) = FREE.iter().find(|names| names.contains(&key)) {

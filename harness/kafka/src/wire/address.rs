@@ -1,5 +1,5 @@
-//! Somebody else's brokers name themselves in their answers; clients that go there go around us.
-//! So each broker that is named gets a front, and the front's address stands in its place.
+//! Rewrites broker addresses in the responses of an external cluster, or clients would bypass the
+//! proxy. Each broker that a response names gets a proxy, whose address replaces the broker's.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -23,8 +23,8 @@ use super::odd::Odd;
 use super::pump::Renaming;
 use super::shapes::{Shaped, decode, encode};
 
-/// Answers that name brokers, with the versions that are understood. Others are not offered to
-/// clients, so that no answer goes by in which a broker's address stands.
+/// APIs whose responses name brokers, with the versions that can be decoded. Other versions are not
+/// advertised to clients, so that no broker address slips through.
 const NAMING: [(ApiKey, VersionRange); 5] = [
     (ApiKey::Produce, ProduceResponse::VERSIONS),
     (ApiKey::Fetch, FetchResponse::VERSIONS),
@@ -32,29 +32,26 @@ const NAMING: [(ApiKey, VersionRange); 5] = [
     (ApiKey::FindCoordinator, FindCoordinatorResponse::VERSIONS),
     (ApiKey::DescribeCluster, DescribeClusterResponse::VERSIONS),
 ];
-/// Answers that name brokers and are not understood: share groups'.
+/// The APIs of share groups, whose responses name brokers and cannot be decoded.
 const UNOFFERED: [i16; 2] = [78, 79];
-/// More brokers than anybody has: somebody makes them up.
+/// More than any real cluster has: such broker ids are bogus.
 const FRONTS_MAX: usize = 1_000;
 
-/// A broker as an answer names it.
+/// A broker's id, host and port in a response.
 type Named<'a> = (BrokerId, &'a mut StrBytes, &'a mut i32);
 
-/// The fronts of somebody else's cluster, by broker.
+/// The proxies of an external cluster, by broker id.
 pub struct Addresses {
     fronts: Mutex<BTreeMap<i32, Front>>,
     me: Weak<Addresses>,
-    /// Fronts of the addresses that clients begin with.
+    /// The proxies of the bootstrap addresses.
     first: Mutex<Vec<Front>>,
     connector: Option<Arc<Connector>>,
 }
 
 impl Front {
-    /// Opens one in front of a broker's listener, on the loopback. Where the broker names itself,
-    /// `addresses` put in its place where clients are to come. What it answers may be made odd.
-    ///
-    /// # Errors
-    /// Where no port is left.
+    /// Opens a loopback proxy for a broker's listener. `addresses` rewrites the broker addresses in
+    /// responses, and `odd` applies oddities to them.
     pub fn open(
         behind: (String, u16),
         addresses: Weak<Addresses>,
@@ -79,12 +76,11 @@ impl Renaming for Addresses {
 }
 
 impl Addresses {
-    /// No fronts yet.
     pub fn new() -> Arc<Self> {
         Self::secured(None)
     }
 
-    /// The same for brokers that want TLS or SASL, which the fronts speak for the clients.
+    /// For brokers that require TLS or SASL, which the proxies handle for the clients.
     pub fn secured(connector: Option<Arc<Connector>>) -> Arc<Self> {
         Arc::new_cyclic(|me| Self {
             connector,
@@ -94,11 +90,7 @@ impl Addresses {
         })
     }
 
-    /// Opens fronts for the addresses of `bootstrap.servers`, and says where they are, in the same
-    /// form.
-    ///
-    /// # Errors
-    /// Where an address has no port, or no port is left here.
+    /// Opens a proxy for each address in `bootstrap.servers`, and returns theirs in the same form.
     pub async fn begin(&self, bootstrap: &str) -> std::io::Result<String> {
         let mut ours = Vec::new();
         for address in bootstrap
@@ -118,10 +110,8 @@ impl Addresses {
         Ok(ours.join(","))
     }
 
-    /// See [`nemesis::Cluster::wire`]; nodes have the numbers of their brokers.
-    ///
-    /// # Errors
-    /// Where no answer has named that broker yet.
+    /// See [`nemesis::Cluster::wire`]; node ids are broker ids. Fails until a response has named
+    /// that broker.
     pub async fn obey(
         &self,
         node: NodeId,
@@ -133,7 +123,7 @@ impl Addresses {
         Ok(front.wire.obey(order))
     }
 
-    /// Where clients are to come in place of that broker.
+    /// The address of that broker's proxy, which is opened on first use.
     async fn front_of(&self, id: i32, host: &str, port: i32) -> Option<SocketAddr> {
         let behind = (host.to_owned(), u16::try_from(port).ok()?);
         let mut fronts = self.fronts.lock().await;
@@ -150,7 +140,7 @@ impl Addresses {
         Some(address)
     }
 
-    /// An answer with our addresses in place of the brokers'.
+    /// Replaces broker addresses in a response with those of their proxies.
     pub async fn ours(&self, head: Head, answer: Bytes) -> Bytes {
         let changed = match head.api() {
             Some(ApiKey::ApiVersions) => offered(head, &answer),
@@ -168,13 +158,13 @@ impl Addresses {
         changed.unwrap_or(answer)
     }
 
-    /// `None`: nobody is named, or nothing is understood.
+    /// `None` if the response names no broker, or cannot be decoded.
     async fn renamed<M: Naming>(&self, head: Head, answer: &Bytes) -> Option<Bytes> {
         let at = head.answer_head().filter(|at| *at <= answer.len())?;
         let mut message: M = decode(head.version, &answer.slice(at..))?;
         let mut some = false;
         for (id, host, port) in message.named() {
-            // Whoever is not there has no address.
+            // An absent broker has no address.
             if host.is_empty() || id.0 < 0 {
                 continue;
             }
@@ -187,9 +177,8 @@ impl Addresses {
     }
 }
 
-/// A message in which brokers are named.
+/// A response that contains broker addresses.
 trait Naming: Shaped {
-    /// All of them.
     fn named(&mut self) -> Vec<Named<'_>>;
 }
 
@@ -217,7 +206,7 @@ impl Naming for FindCoordinatorResponse {
         let mut all: Vec<Named<'_>> = several
             .map(|c| (c.node_id, &mut c.host, &mut c.port))
             .collect();
-        // Up to version 3 there is one.
+        // Up to version 3 there is a single coordinator.
         all.push((self.node_id, &mut self.host, &mut self.port));
         all
     }
@@ -241,11 +230,11 @@ impl Naming for FetchResponse {
     }
 }
 
-/// What is offered to clients: of APIs whose answers name brokers, the versions that we know.
+/// Caps the advertised versions of APIs whose responses name brokers at those that can be decoded.
 fn offered(head: Head, answer: &Bytes) -> Option<Bytes> {
     let at = head.answer_head().filter(|at| *at <= answer.len())?;
     let body = answer.slice(at..);
-    // A version that the broker does not know is answered in the oldest form.
+    // A broker responds to an unknown version with version 0.
     let asked: Option<ApiVersionsResponse> = decode(head.version, &body);
     let (version, mut message) = match asked {
         Some(message) => (head.version, message),

@@ -1,4 +1,5 @@
-//! Answers that are not the broker's: errors by partition, in its stead or after it.
+//! Synthetic responses: per-partition errors, returned instead of the broker's response or after
+//! it.
 
 use bytes::Bytes;
 use kafka_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
@@ -12,7 +13,6 @@ const NOT_LEADER_OR_FOLLOWER: i16 = 6;
 const REQUEST_TIMED_OUT: i16 = 7;
 const NOT_ENOUGH_REPLICAS_AFTER_APPEND: i16 = 20;
 
-/// Kafka's number of an error.
 fn code(lie: Lie) -> i16 {
     match lie {
         Lie::NotLeader => NOT_LEADER_OR_FOLLOWER,
@@ -21,21 +21,21 @@ fn code(lie: Lie) -> i16 {
     }
 }
 
-/// The head of the answer to a request.
+/// The response header for a request.
 fn head_of(head: Head) -> Option<Vec<u8>> {
     let mut bytes = head.correlation.to_be_bytes().to_vec();
-    // What is behind the correlation id is an empty list of tagged fields.
+    // An empty list of tagged fields may follow the correlation id.
     bytes.resize(head.answer_head()?, 0);
     Some(bytes)
 }
 
-/// Whether a request to store records asks for an answer, and is understood.
+/// Whether a Produce request gets a response: true unless it decodes with `acks=0`.
 pub fn wants_answer(head: Head, frame: &Bytes) -> bool {
-    // Transactional id, then acks: read by hand, as records are not to be decoded for it.
+    // Transactional id, then acks: parsed by hand, to avoid decoding the records.
     let acks = || {
         let body = frame.get(head.body_at(frame)?..)?;
         let skip = if head.version >= 9 {
-            // A length of up to 32 KiB, plus one, in at most three bytes of seven bits.
+            // A varint of at most three bytes: a length of up to 32 KiB, plus one.
             let mut length = 0_usize;
             let mut at = 0;
             loop {
@@ -56,16 +56,16 @@ pub fn wants_answer(head: Head, frame: &Bytes) -> bool {
     acks() != Some(0)
 }
 
-/// A request to store records without those partitions that are lied about.
+/// A Produce request, split into partitions that get an injected error and the rest.
 pub struct Split {
-    /// The request that is left for the broker, if anything is.
+    /// The request that is left for the broker, if any.
     pub rest: Option<Bytes>,
-    /// What is answered in its stead: the whole answer, or what is added to the broker's.
+    /// The synthetic part: the whole response, or what is added to the broker's.
     pub instead: ProduceResponse,
 }
 
-/// Takes from a request what concerns `partition` (none: all of it), and answers that with a lie.
-/// `None`: nothing in it does, or it cannot be understood.
+/// Removes `partition` (`None`: all) from a request, and responds to it with an error. Returns
+/// `None` if the request lacks the partition or cannot be decoded.
 pub fn split(head: Head, frame: &Bytes, partition: Option<u32>, lie: Lie) -> Option<Split> {
     let at = head.body_at(frame)?;
     let mut request: ProduceRequest = decode(head.version, &frame.slice(at..))?;
@@ -109,12 +109,12 @@ pub fn split(head: Head, frame: &Bytes, partition: Option<u32>, lie: Lie) -> Opt
     Some(Split { rest, instead })
 }
 
-/// The answer to a request of which nothing reached the broker.
+/// Encodes the response to a request that never reached the broker.
 pub fn whole(head: Head, instead: &ProduceResponse) -> Option<Bytes> {
     encode(head.version, &head_of(head)?, instead)
 }
 
-/// The broker's answer with what was answered in its stead.
+/// Merges the synthetic part into the broker's response.
 pub fn joined(head: Head, answer: &Bytes, instead: ProduceResponse) -> Option<Bytes> {
     let at = head.answer_head()?;
     let mut response: ProduceResponse =
@@ -131,8 +131,8 @@ pub fn joined(head: Head, answer: &Bytes, instead: ProduceResponse) -> Option<By
     encode(head.version, &answer[..at], &response)
 }
 
-/// The broker's answer with a lie about `partition` (none: about each). `None`: nothing in it
-/// is about that, or it cannot be understood.
+/// Injects an error for `partition` (`None`: all) into the broker's response. Returns `None` if the
+/// response lacks the partition or cannot be decoded.
 pub fn falsified(head: Head, answer: &Bytes, partition: Option<u32>, lie: Lie) -> Option<Bytes> {
     let at = head.answer_head()?;
     let body = answer.slice(at.min(answer.len())..);
@@ -166,7 +166,7 @@ pub fn falsified(head: Head, answer: &Bytes, partition: Option<u32>, lie: Lie) -
     }
 }
 
-/// An old answer as the answer to this request.
+/// Replays an old response body as the response to this request.
 pub fn repeated(head: Head, body: &Bytes) -> Option<Bytes> {
     let mut bytes = head_of(head)?;
     bytes.extend_from_slice(body);

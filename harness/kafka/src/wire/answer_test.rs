@@ -12,7 +12,7 @@ fn name(name: &'static str) -> TopicName {
     TopicName(StrBytes::from_static_str(name))
 }
 
-/// A request to store records in these partitions of a topic.
+/// A Produce request for these partitions of a topic.
 fn request(version: i16, acks: i16, partitions: &[i32]) -> (Head, Bytes) {
     let data = partitions.iter().map(|index| {
         PartitionProduceData::default()
@@ -168,7 +168,7 @@ proptest! {
         repeated(head, &frame);
     }
 
-    /// Bytes of a true request, some of them changed.
+    /// A valid request with some bytes changed.
     #[test]
     fn no_damage_makes_anything_here_panic(
         version in 3_i16..=13, at in any::<prop::sample::Index>(), byte: u8,

@@ -1,7 +1,7 @@
-//! Frames as they come off a connection, and the heads of requests.
+//! Reads frames from a connection, and parses request headers.
 //!
-//! What is read is not to be trusted: a frame has a bound, and room is made for what has come, not
-//! for what is announced.
+//! The input is untrusted: frames are bounded, and buffers grow with the bytes received, not with
+//! the announced length.
 
 use std::io;
 
@@ -10,26 +10,24 @@ use kafka_protocol::messages::ApiKey;
 use nemesis::Client;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
-/// No broker takes a longer request (`socket.request.max.bytes`), and no client a longer answer.
+/// No broker accepts a longer request (`socket.request.max.bytes`), nor any client such a response.
 pub const FRAME_BYTES_MAX: usize = 100 << 20;
-/// Room that is made at once.
+/// Buffer space reserved at a time.
 const ROOM: usize = 64 << 10;
 
-/// Frames off one end of a connection.
+/// Reads frames from one end of a connection.
 pub struct Frames<R> {
     from: R,
     buffer: BytesMut,
 }
 
 impl<R: AsyncRead + Unpin> Frames<R> {
-    /// Of that end.
     pub fn of(from: R) -> Self {
         let buffer = BytesMut::new();
         Self { from, buffer }
     }
 
-    /// The next frame without its length; `None`: the other end has said its last. Nothing is lost
-    /// when this is dropped before it returns.
+    /// The next frame without its length prefix; `None` at end of stream. Cancel safe.
     pub async fn next(&mut self) -> io::Result<Option<Bytes>> {
         loop {
             if let Some(frame) = split(&mut self.buffer)? {
@@ -45,7 +43,7 @@ impl<R: AsyncRead + Unpin> Frames<R> {
         }
     }
 
-    /// Returns when the other end has hung up; what it says until then is kept for [`Self::next`].
+    /// Returns when the peer disconnects. Bytes received meanwhile are kept for [`Self::next`].
     pub async fn hung_up(&mut self) {
         while self.buffer.len() < ROOM {
             if !matches!(self.from.read_buf(&mut self.buffer).await, Ok(1..)) {
@@ -56,7 +54,7 @@ impl<R: AsyncRead + Unpin> Frames<R> {
     }
 }
 
-/// Takes a whole frame off the front of a buffer, if there is one.
+/// Splits the first frame off a buffer, if it is complete.
 fn split(buffer: &mut BytesMut) -> io::Result<Option<Bytes>> {
     let Some(length) = buffer.first_chunk::<4>() else {
         return Ok(None);
@@ -73,14 +71,14 @@ fn split(buffer: &mut BytesMut) -> io::Result<Option<Bytes>> {
     Ok(Some(buffer.split_to(length).freeze()))
 }
 
-/// Appends a frame with its length before it.
+/// Appends a frame with its length prefix.
 pub fn push(bytes: &mut Vec<u8>, frame: &[u8]) {
     let length = u32::try_from(frame.len()).expect("frames are bounded");
     bytes.extend_from_slice(&length.to_be_bytes());
     bytes.extend_from_slice(frame);
 }
 
-/// A frame with its length before it.
+/// A frame with its length prefix.
 #[cfg(test)]
 pub fn framed(frame: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::new();
@@ -88,19 +86,16 @@ pub fn framed(frame: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// What every request begins with.
+/// The fixed part of a request header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Head {
-    /// The number of the API.
     pub key: i16,
-    /// Its version.
     pub version: i16,
-    /// What the answer will begin with.
+    /// The correlation id, with which the response begins.
     pub correlation: i32,
 }
 
 impl Head {
-    /// Of a request.
     pub fn of(frame: &[u8]) -> Option<Self> {
         let bytes = frame.first_chunk::<8>()?;
         Some(Self {
@@ -115,7 +110,7 @@ impl Head {
         ApiKey::try_from(self.key).ok()
     }
 
-    /// Which client of the workload asks, by the name that it gives itself.
+    /// The workload client that sent the request, by its `client.id`.
     pub fn client(self, frame: &[u8]) -> Option<Client> {
         let length = frame.get(8..10)?;
         let length = i16::from_be_bytes([length[0], length[1]]);
@@ -123,7 +118,7 @@ impl Head {
         std::str::from_utf8(name).ok()?.parse().ok()
     }
 
-    /// Where the body of the request begins; `None` where that cannot be told.
+    /// The offset of the request body; `None` if the header cannot be parsed.
     pub fn body_at(self, frame: &[u8]) -> Option<usize> {
         let client_id = frame.get(8..10)?;
         let length = i16::from_be_bytes([client_id[0], client_id[1]]);
@@ -138,10 +133,10 @@ impl Head {
         }
     }
 
-    /// How many bytes the head of the answer has; those of heads with tagged fields have none.
+    /// The length of the response header, assuming that it has no tagged fields.
     pub fn answer_head(self) -> Option<usize> {
         let api = self.api()?;
-        // ApiVersions answers always have the oldest head, so that any client can read them.
+        // ApiVersions responses always have header version 0, so that any client can read them.
         let version = match api {
             ApiKey::ApiVersions => 0,
             api => api.response_header_version(self.version),

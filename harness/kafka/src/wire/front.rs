@@ -1,4 +1,4 @@
-//! Where clients come to in place of a broker's own listener.
+//! The proxy's listeners, to which clients connect instead of to the brokers.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -23,21 +23,21 @@ use super::pump::{Pump, Renaming, reset};
 use super::upstream::Upstream;
 use super::{Wire, owner};
 
-/// After an accept that failed (no descriptors left, as a rule).
+/// Backoff after a failed accept (usually for lack of file descriptors).
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// The place of one broker; closed when dropped, with all its connections.
+/// The proxy for one broker. Dropping it closes the listener and all its connections.
 pub struct Front {
-    /// Where clients come to.
+    /// The address that clients connect to.
     pub address: SocketAddr,
-    /// What is done to what goes through.
+    /// The faults applied to its traffic.
     pub wire: Arc<Wire>,
     behind: Arc<Mutex<(String, u16)>>,
     serving: AbortHandle,
 }
 
 impl Front {
-    /// Opens one in front of a broker's listener, on the loopback.
+    /// Opens a loopback proxy for a broker's listener.
     pub(super) fn with(behind: (String, u16), between: Between) -> io::Result<Self> {
         if between.connector.is_some() {
             owner::can_be_told()?;
@@ -55,7 +55,7 @@ impl Front {
         })
     }
 
-    /// Opens one that gives the broker behind it a gross defect. The broker has to advertise it.
+    /// Opens a proxy that gives the broker a gross defect. The broker has to advertise the proxy.
     pub fn failing(behind: SocketAddr, gross: Gross) -> io::Result<Self> {
         let between = Between {
             gross: Some(Arc::new(gross)),
@@ -64,7 +64,7 @@ impl Front {
         Self::with((behind.ip().to_string(), behind.port()), between)
     }
 
-    /// The broker has another address now.
+    /// Changes the broker's address, for new connections.
     pub fn moves_to(&self, behind: (String, u16)) {
         *self.behind.lock().unwrap_or_else(PoisonError::into_inner) = behind;
     }
@@ -76,7 +76,7 @@ impl Drop for Front {
     }
 }
 
-/// A port of this machine, or of the one on which simulated clients are.
+/// Binds a loopback port, or a port on the simulated clients' host.
 fn listen() -> io::Result<TcpListener> {
     if let Some(world) = world::current() {
         return SimListener::bind(&world, 0).map(TcpListener::Simulated);
@@ -86,7 +86,7 @@ fn listen() -> io::Result<TcpListener> {
     tokio::net::TcpListener::from_std(listener).map(TcpListener::Kernel)
 }
 
-/// What stands between clients and a broker.
+/// What all connections of one proxy share.
 #[derive(Clone, Default)]
 pub(super) struct Between {
     pub wire: Arc<Wire>,
@@ -128,13 +128,13 @@ impl Between {
         (from, here): (SocketAddr, SocketAddr),
         behind: Endpoint,
     ) {
-        // An error means that the client is gone already, which shows.
+        // An error means that the client is already gone, which the next read shows.
         let _ = net::tune(&client);
         let (from_client, to_client) = client.into_split();
         let mut requests = Frames::of(from_client);
         let connector = self.connector.as_deref();
         let opening = async {
-            // Whoever gets through acts with the user's credentials.
+            // Any client that gets through acts with the user's credentials.
             if connector.is_some() && !owner::is_this_user(from, here).await {
                 tracing::debug!("{here}: turned away {from}, which is gone or of another user");
                 return None;
@@ -143,7 +143,7 @@ impl Between {
         };
         let broker = tokio::select! {
             biased;
-            // Logins for clients that have given up would keep a busy broker from all others.
+            // Logins for clients that have given up would starve the others on a busy broker.
             () = requests.hung_up(), if connector.is_some() => None,
             broker = opening => broker,
         };
@@ -158,16 +158,16 @@ impl Between {
     }
 }
 
-/// A front for each broker of a cluster of ours.
+/// A proxy for each broker of a cluster that the harness started.
 pub struct Fronts {
     fronts: BTreeMap<NodeId, (Front, SocketAddr)>,
-    /// How the brokers are odd, if they are.
+    /// The oddities to apply, if any.
     odd: Option<Arc<Odd>>,
     connector: Option<Arc<Connector>>,
 }
 
 impl Fronts {
-    /// None yet, in front of brokers that are odd in this way.
+    /// An empty set, whose proxies will apply `odd`.
     #[must_use]
     pub fn of(odd: Option<Arc<Odd>>) -> Self {
         let fronts = BTreeMap::new();
@@ -178,19 +178,16 @@ impl Fronts {
         }
     }
 
-    /// The same in front of brokers that want TLS or SASL, which the fronts speak for the clients.
+    /// For brokers that require TLS or SASL, which the proxies handle for the clients.
     #[must_use]
     pub fn secured(self, connector: Option<Arc<Connector>>) -> Self {
         Self { connector, ..self }
     }
 
-    /// Opens one in front of the client listener of a node, and says where it is.
-    ///
-    /// # Errors
-    /// Where no port is left.
+    /// Opens a proxy for a node's client listener, and returns its address.
     pub fn open(&mut self, node: NodeId, behind: SocketAddr) -> io::Result<SocketAddr> {
         let host = behind.ip().to_string();
-        // The broker advertises the front itself: nothing is to be put in its place.
+        // The broker advertises the proxy itself, so no address needs rewriting.
         let between = Between {
             odd: self.odd.clone(),
             connector: self.connector.clone(),
@@ -202,16 +199,13 @@ impl Fronts {
         Ok(address)
     }
 
-    /// The address behind the front of a node, if it has one.
+    /// The broker's own address, if the node has a proxy.
     #[must_use]
     pub fn behind(&self, node: NodeId) -> Option<SocketAddr> {
         self.fronts.get(&node).map(|(_, behind)| *behind)
     }
 
-    /// See [`nemesis::Cluster::wire`].
-    ///
-    /// # Errors
-    /// Where the cluster was brought up without fronts.
+    /// See [`nemesis::Cluster::wire`]. Fails if the cluster was started without proxies.
     pub fn obey(&self, node: NodeId, order: &WireOrder) -> Result<Vec<WireStatus>, ClusterError> {
         match self.fronts.get(&node) {
             Some((front, _)) => Ok(front.wire.obey(order)),
@@ -223,7 +217,6 @@ impl Fronts {
         }
     }
 
-    /// Closes all.
     pub fn close(&mut self) {
         self.fronts.clear();
     }

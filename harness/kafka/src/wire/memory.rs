@@ -1,5 +1,4 @@
-//! Metadata as brokers told it: the last answer to each question, and the one before that said
-//! something else.
+//! Caches Metadata responses: for each request the latest, and the last one that differed from it.
 
 use std::collections::BTreeMap;
 
@@ -7,36 +6,35 @@ use bytes::Bytes;
 
 use super::frame::Head;
 
-/// Questions that are remembered: clients ask the same few again and again.
+/// Distinct requests that are cached; clients repeat the same few.
 const QUESTIONS_MAX: usize = 64;
-/// Bytes of a question, and of an answer, that is remembered.
+/// Larger requests and responses are not cached.
 const QUESTION_BYTES_MAX: usize = 16 << 10;
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
-/// A question: its version, and what it says.
+/// The version and body of a request.
 pub type Question = (i16, Bytes);
 
-/// What was told.
 struct Told {
     latest: Bytes,
-    /// The last one that was different.
+    /// The last response that differed from `latest`.
     before: Option<Bytes>,
 }
 
-/// What one broker told.
+/// The Metadata responses of one broker.
 #[derive(Default)]
 pub struct Memory {
     told: BTreeMap<Question, Told>,
 }
 
 impl Memory {
-    /// The question that a request asks; `None` where it is too long to be remembered.
+    /// The cache key of a request; `None` if the request is too long.
     pub fn question(head: Head, frame: &Bytes) -> Option<Question> {
         let body = frame.slice(head.body_at(frame)?..);
         (body.len() <= QUESTION_BYTES_MAX).then(|| (head.version, Bytes::copy_from_slice(&body)))
     }
 
-    /// An answer was given.
+    /// Caches a response.
     pub fn learn(&mut self, question: Question, answer: Bytes) {
         let full = self.told.len() >= QUESTIONS_MAX && !self.told.contains_key(&question);
         if full || answer.len() > ANSWER_BYTES_MAX {
@@ -56,7 +54,7 @@ impl Memory {
         }
     }
 
-    /// What this request was answered before: with something else than the last time, if ever.
+    /// A stale response to this request: the last that differed from the latest, else the latest.
     pub fn before(&self, head: Head, frame: &Bytes) -> Option<Bytes> {
         let told = self.told.get(&Self::question(head, frame)?)?;
         Some(told.before.clone().unwrap_or_else(|| told.latest.clone()))
@@ -70,7 +68,7 @@ mod tests {
     #[test]
     fn what_is_told_again_is_what_was_different() {
         let mut memory = Memory::default();
-        // Metadata v1 of a client without a name, about all topics.
+        // Metadata v1 for all topics, without a client id.
         let ask = |correlation: i32| {
             let mut frame = vec![0, 3, 0, 1];
             frame.extend_from_slice(&correlation.to_be_bytes());
@@ -88,7 +86,7 @@ mod tests {
             ("two", "one"),
         ] {
             memory.learn(question(), Bytes::from(answer));
-            // Whatever the number of the question.
+            // The correlation id is not part of the key.
             let (head, frame) = ask(7);
             assert_eq!(memory.before(head, &frame).unwrap(), expected);
         }

@@ -1,16 +1,15 @@
-//! A proxy that understands Kafka's protocol, between clients and brokers: for faults that bytes
-//! do not have. An answer is lost after the broker acted; a request reaches it twice, or late;
-//! somebody else answers; what was true before is told again.
+//! A Kafka-aware proxy between clients and brokers, for faults that cannot be injected into bytes:
+//! a response lost after the broker acted, a duplicated or delayed request, an injected error,
+//! stale metadata.
 //!
-//! * [`frame`], [`shapes`]: reading what is not to be trusted
-//! * [`answer`]: answers that are not the broker's
-//! * [`memory`]: metadata as it was before
-//! * [`front`], [`pump`]: where clients come to, and what goes through
-//! * [`upstream`]: TLS and SASL, spoken for the clients; [`owner`]: for whose clients
-//! * [`odd`]: brokers that answer as others may; `gross`: brokers that fail grossly
-//! * [`address`]: somebody else's brokers name themselves; clients have to come here
+//! * [`proxy`], [`pump`]: the listeners, and forwarding on one connection
+//! * [`frame`], [`shapes`]: parsing untrusted input
+//! * [`response`]: synthetic responses; [`metadata_cache`]: stale metadata
+//! * [`upstream`]: TLS and SASL on behalf of clients; [`owner`]: which clients may use that
+//! * [`odd`]: unusual but safe broker behaviour; [`gross`]: brokers that fail grossly
+//! * [`address`]: keeps the clients of an external cluster from bypassing the proxy
 //!
-//! What nobody has asked to be hurt passes as it came, byte by byte, but for addresses.
+//! Traffic that no fault targets is forwarded byte for byte, except for broker addresses.
 
 mod address;
 mod answer;
@@ -42,51 +41,51 @@ pub use front::{Front, Fronts};
 use frame::Head;
 use memory::Memory;
 
-/// A fault that holds.
+/// A fault in effect.
 struct Active {
     tag: String,
     fault: WireFault,
     seen: u64,
     hit: u64,
-    /// Who is cut off, where it is one client.
+    /// The isolated client, for a fault that targets one.
     client: Option<Client>,
 }
 
 struct State {
     active: Vec<Active>,
-    /// Clients of the workload that have asked something here.
+    /// Workload clients that have sent a request through this proxy.
     callers: BTreeSet<Client>,
     rng: ChaCha8Rng,
 }
 
-/// What the nemesis has done to the wire of one broker.
+/// The faults that the nemesis has applied to one broker's proxy.
 pub struct Wire {
     state: Mutex<State>,
     memory: Mutex<Memory>,
-    /// Told when a fault begins or ends.
+    /// Notified when a fault begins or ends.
     changed: watch::Sender<()>,
 }
 
-/// What is to become of one request and its answer.
+/// What to do with one request and its response.
 #[derive(Debug, PartialEq)]
 enum Fate {
-    /// Nothing.
+    /// Forward both.
     Pass,
-    /// Its answer is lost, and then the connection.
+    /// Drop the response, and then the connection.
     Lost { tag: String, linger: Duration },
-    /// Its answer is held.
+    /// Delay the response.
     Held { tag: String, delay: Duration },
-    /// It is sent twice, with so many others between.
+    /// Send the request twice, with `behind` others in between.
     Twice { tag: String, behind: u32 },
-    /// It is cut off, and sent later.
+    /// Disconnect the client, and send the request later.
     Late { tag: String, delay: Duration },
-    /// Somebody else answers for this partition, or for all.
+    /// Inject an error for this partition, or for all.
     Lied {
         tag: String,
         partition: Option<u32>,
         lie: Lie,
     },
-    /// It is answered with what was so before.
+    /// Respond with stale metadata.
     Stale { tag: String, body: Bytes },
 }
 
@@ -95,7 +94,7 @@ impl Default for Wire {
         let state = State {
             active: Vec::new(),
             callers: BTreeSet::new(),
-            // Which requests are hit depends on when they come, which repeats for no seed.
+            // Which requests are hit depends on timing, which no seed reproduces.
             rng: ChaCha8Rng::seed_from_u64(0),
         };
         let (changed, _) = watch::channel(());
@@ -120,7 +119,7 @@ impl Wire {
         self.memory.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Does as ordered, twice as once, and reports what holds.
+    /// Executes an order idempotently, and returns the faults in effect.
     pub fn obey(&self, order: &WireOrder) -> Vec<WireStatus> {
         let mut state = self.state();
         match order {
@@ -152,7 +151,7 @@ impl Wire {
         state.active.iter().map(status).collect()
     }
 
-    /// Something was done to a request or an answer.
+    /// Counts a request or response that the fault affected.
     fn hit(&self, tag: &str) {
         let mut state = self.state();
         if let Some(active) = state.active.iter_mut().find(|active| active.tag == tag) {
@@ -160,12 +159,12 @@ impl Wire {
         }
     }
 
-    /// A client of the workload has come.
+    /// Registers a workload client.
     fn meets(&self, client: Client) {
         self.state().callers.insert(client);
     }
 
-    /// The fault that cuts this client off just now. Whatever anybody says or hears counts as seen.
+    /// The fault that currently isolates this client. Every frame of any client counts as seen.
     fn cuts_off(&self, caller: Option<Client>) -> Option<String> {
         let mut state = self.state();
         let State {
@@ -185,7 +184,7 @@ impl Wire {
         None
     }
 
-    /// Whether that fault still holds.
+    /// Whether that fault is still in effect.
     fn holds(&self, tag: &str) -> bool {
         self.state().active.iter().any(|active| active.tag == tag)
     }
@@ -194,7 +193,7 @@ impl Wire {
         self.changed.subscribe()
     }
 
-    /// Decides about a request that has just come.
+    /// Decides what to do with a new request.
     fn fate(&self, head: Head, frame: &Bytes) -> Fate {
         let Some(api) = head.api() else {
             return Fate::Pass;
@@ -239,14 +238,14 @@ impl Wire {
                     Some(body) => Fate::Stale { tag, body },
                     None => Fate::Pass,
                 },
-                // Its frames are held before anybody asks for their fate.
+                // That client's frames are held back before they get here.
                 WireFault::OneClient { .. } => Fate::Pass,
             };
         }
         Fate::Pass
     }
 
-    /// Whether metadata that comes now is to be remembered: not while old ones are told.
+    /// Whether to cache Metadata responses: not while stale ones are being served.
     fn learns(&self) -> bool {
         let state = self.state();
         let stale = |active: &Active| active.fault == WireFault::StaleMetadata;
@@ -254,7 +253,7 @@ impl Wire {
     }
 }
 
-/// Of a hundred requests of this API, how many a fault is to hit; `None`: it is not about them.
+/// The percentage of this API's requests that a fault hits; `None` if it targets another API.
 fn share(fault: WireFault, api: ApiKey) -> Option<u32> {
     let of = |request: Request| match request {
         Request::Produce => ApiKey::Produce,

@@ -1,12 +1,12 @@
-//! Whose a connection over the loopback is. Any user of the machine can connect there, and a front
-//! that logs in for its clients is only for the one who could read the credentials anyway.
+//! Checks who owns a loopback connection. Any local user can connect, and a proxy that logs in for
+//! its clients must serve only the user who could read the credentials anyway.
 
 use std::io;
 use std::net::SocketAddr;
 
 use crate::sockets::{self, Known};
 
-/// Whether this system tells.
+/// Fails if this system does not reveal the owners of sockets.
 pub fn can_be_told() -> io::Result<()> {
     sockets::can_be_told().map_err(|error| {
         io::Error::other(format!(
@@ -15,7 +15,7 @@ pub fn can_be_told() -> io::Result<()> {
     })
 }
 
-/// Whether the socket at `from` that is connected to `here` is of the user of this process.
+/// Whether the socket at `from` that is connected to `here` belongs to this process's user.
 pub async fn is_this_user(from: SocketAddr, here: SocketAddr) -> bool {
     let owner = sockets::calling(from, here).await.and_then(Known::user);
     owner == Some(nix::unistd::geteuid().as_raw())

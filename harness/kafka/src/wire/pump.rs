@@ -1,5 +1,4 @@
-//! One connection of a client, and the one to the broker behind it: requests one way, answers the
-//! other, in their order.
+//! Forwards requests and responses, in order, between one client connection and its broker.
 
 use std::future::pending;
 use std::sync::OnceLock;
@@ -23,36 +22,35 @@ use super::odd::{Asked, Odd, Telling};
 use super::upstream::{Answers, ToBroker, Upstream};
 use super::{Fate, Wire, answer};
 
-/// Requests without an answer on one connection; then its client has to wait.
+/// Requests in flight on one connection before the client has to wait.
 const EXPECTED_MAX: usize = 1_024;
-/// A second copy waits no longer than this for others to go before it.
+/// The longest time that a duplicate waits for other requests to overtake it.
 const COPY_LATEST: Duration = Duration::from_millis(300);
-/// A broker that gets a late request is listened to for so long.
+/// How long the connection stays open for the response to a delayed request.
 const LATE_ANSWER: Duration = Duration::from_secs(3);
 
 /// Longer than any fault.
 const FOREVER: Duration = Duration::from_secs(86_400);
 
-/// Who puts other addresses in place of the brokers' own.
+/// Rewrites the broker addresses in responses.
 #[async_trait]
 pub trait Renaming: Send + Sync {
-    /// The answer as the client is to get it.
     async fn rename(&self, head: Head, answer: Bytes) -> Bytes;
 }
 
-/// What comes next from the broker, or in its stead.
+/// The next response that is due, from the broker or from the proxy.
 enum Expected {
-    /// The answer to this request, and what is done with it.
+    /// The response to this request, and what to do with it.
     Answer(Head, Then),
-    /// An answer that nobody waits for.
+    /// A response to discard.
     Surplus,
-    /// The answer to a request of the proxy's own.
+    /// The response to a request of the proxy's own.
     Ours(oneshot::Sender<Bytes>),
-    /// This is handed on, and the broker was not asked.
+    /// A synthetic response; the request was not forwarded.
     Instead(Bytes),
 }
 
-/// The same, with what is to be known of the question where brokers are odd.
+/// An expected response, with what the oddities need to know of its request.
 type Due = (Expected, Option<Asked>);
 
 enum Then {
@@ -68,15 +66,15 @@ enum Then {
 
 /// How a connection ends.
 enum Ending {
-    /// One side has said its last.
+    /// One side has closed it.
     Closed,
-    /// It is to be reset.
+    /// The proxy resets it.
     Reset,
-    /// It is to be reset, and this request is to reach the broker later.
+    /// The proxy resets it, and sends this request to the broker later.
     Late(Bytes, String, Duration),
 }
 
-/// The second copy of a request, which waits for others to go before it.
+/// The duplicate of a request, waiting for other requests to overtake it.
 struct Copy {
     tag: String,
     left: u32,
@@ -89,7 +87,7 @@ impl Copy {
     fn of(frame: &Bytes, tag: &str, behind: u32, answered: bool) -> Self {
         Self {
             tag: tag.to_owned(),
-            // Itself goes before it, too.
+            // The original counts, too.
             left: behind + 1,
             latest: Instant::now() + COPY_LATEST,
             frame: frame.clone(),
@@ -98,18 +96,17 @@ impl Copy {
     }
 }
 
-/// Carries one connection.
+/// Forwards one connection.
 pub struct Pump<'a> {
     wire: &'a Wire,
     addresses: Option<&'a dyn Renaming>,
     odd: Option<&'a Odd>,
     gross: Option<&'a Gross>,
-    /// Whose it is, if it is a client's of the workload.
+    /// The workload client on this connection, known after its first request.
     caller: OnceLock<Client>,
 }
 
 impl<'a> Pump<'a> {
-    /// Of whom is known when it has asked something.
     pub fn new(wire: &'a Wire, addresses: Option<&'a dyn Renaming>, odd: Option<&'a Odd>) -> Self {
         Self {
             wire,
@@ -120,12 +117,12 @@ impl<'a> Pump<'a> {
         }
     }
 
-    /// The same for a broker with a gross defect.
+    /// Applies a gross defect, if there is one.
     pub(super) fn failing(self, gross: Option<&'a Gross>) -> Self {
         Self { gross, ..self }
     }
 
-    /// Until it ends.
+    /// Runs until the connection ends.
     pub async fn run(
         &self,
         mut requests: Frames<OwnedReadHalf>,
@@ -145,7 +142,7 @@ impl<'a> Pump<'a> {
             tokio::select! {
                 ending = &mut down => ending,
                 ending = &mut up => match ending {
-                    // What it asked is still answered.
+                    // Responses to the requests in flight are still forwarded.
                     Ending::Closed => down.await,
                     other => other,
                 },
@@ -154,7 +151,7 @@ impl<'a> Pump<'a> {
         if matches!(ending, Ending::Closed) {
             return;
         }
-        // Both halves go at once: then the client is told.
+        // The client sees the reset only once both halves are dropped.
         reset(to_client);
         drop(requests);
         if let Ending::Late(frame, tag, delay) = ending {
@@ -164,7 +161,7 @@ impl<'a> Pump<'a> {
         }
     }
 
-    /// Requests, from the client to the broker.
+    /// Forwards requests to the broker.
     async fn up(
         &self,
         requests: &mut Frames<OwnedReadHalf>,
@@ -233,7 +230,7 @@ impl<'a> Pump<'a> {
             if is_produce {
                 copies.iter_mut().for_each(|copy| copy.left -= 1);
                 for copy in copies.extract_if(.., |copy| copy.left == 0) {
-                    // In one piece with the request before it: the broker has them together.
+                    // In one write with the preceding request, so that both arrive together.
                     if copy.answered && expect.send((Expected::Surplus, None)).await.is_err() {
                         return Ending::Closed;
                     }
@@ -242,7 +239,7 @@ impl<'a> Pump<'a> {
                 }
             }
             if broker.send(&bytes).await.is_err() {
-                // Why, the broker's side tells.
+                // The response side finds out why.
                 return Ending::Closed;
             }
         }
@@ -263,7 +260,7 @@ impl<'a> Pump<'a> {
         broker.send(&bytes).await.is_ok()
     }
 
-    /// What is expected of a request, and what of it goes to the broker.
+    /// Returns the response to expect, and the part of the request to forward.
     fn plan(&self, head: Head, frame: Bytes, fate: Fate) -> (Option<Expected>, Option<Bytes>) {
         let answer = |then| Some(Expected::Answer(head, then));
         if let Some(gross) = self.gross {
@@ -321,7 +318,7 @@ impl<'a> Pump<'a> {
         }
     }
 
-    /// Answers, from the broker to the client.
+    /// Forwards responses to the client.
     async fn down(
         &self,
         answers: &mut Answers,
@@ -329,8 +326,8 @@ impl<'a> Pump<'a> {
         expected: &mut mpsc::Receiver<Due>,
     ) -> Ending {
         loop {
-            // What is expected is so before the broker is asked: whatever else comes, or does not,
-            // is the end.
+            // An expectation is queued before its request is sent, so any other frame, or end of
+            // stream, ends the connection.
             let next = tokio::select! {
                 biased;
                 next = expected.recv() => next,
@@ -346,7 +343,7 @@ impl<'a> Pump<'a> {
                 },
                 Some((Expected::Ours(asker), _)) => match answers.next().await {
                     Ok(Some(answer)) => {
-                        // Who asked is gone only with the connection.
+                        // The receiver is dropped only with the connection.
                         let _ = asker.send(answer);
                         continue;
                     }
@@ -362,7 +359,7 @@ impl<'a> Pump<'a> {
                     if let Then::Lose(tag, linger) = then {
                         self.wire.hit(&tag);
                         let losing = lose_all(answers, expected);
-                        // Until the time is over, or the broker has closed.
+                        // Until `linger` has elapsed, or the broker has closed.
                         let _ = timeout(linger, losing).await;
                         return Ending::Reset;
                     }
@@ -376,8 +373,8 @@ impl<'a> Pump<'a> {
                     }
                 }
             };
-            // Even a sleep of no time lasts until the timer's next millisecond. In a simulation
-            // that costs nothing, and is part of what a seed stands for.
+            // Even a zero sleep lasts until the timer's next millisecond. In a simulation that
+            // costs nothing, and the history of a seed depends on it.
             if !telling.late.is_zero() || broker::sim::world::current().is_some() {
                 sleep(telling.late).await;
             }
@@ -388,7 +385,7 @@ impl<'a> Pump<'a> {
         }
     }
 
-    /// What the client is told in place of what the broker said.
+    /// Applies `then` to the broker's response.
     async fn treated(&self, head: Head, answer: Bytes, then: Then) -> Bytes {
         match then {
             Then::Pass | Then::Lose(..) => answer,
@@ -428,14 +425,14 @@ impl<'a> Pump<'a> {
         }
     }
 
-    /// Returns when nothing stands between this client alone and the broker.
+    /// Waits while a fault isolates this client from the broker.
     async fn while_cut_off(&self) {
         while let Some(tag) = self.wire.cuts_off(self.caller.get().copied()) {
             self.while_it_holds(&tag, FOREVER).await;
         }
     }
 
-    /// Returns after that time, or when the fault holds no more.
+    /// Waits for `time`, or until the fault ends.
     async fn while_it_holds(&self, tag: &str, time: Duration) {
         let until = Instant::now() + time;
         let mut changes = self.wire.changes();
@@ -451,7 +448,7 @@ impl<'a> Pump<'a> {
         }
     }
 
-    /// A request reaches the broker after its client has lost the connection.
+    /// Sends a request to the broker after its client has been disconnected.
     async fn late(
         &self,
         late: Late,
@@ -466,7 +463,7 @@ impl<'a> Pump<'a> {
             return;
         }
         self.wire.hit(&late.tag);
-        // A broker whose client is gone may not do what it was asked: so somebody listens.
+        // A broker may drop the requests of a closed connection, so read until it responds.
         let mut left = 1;
         while let Ok((expected, _)) = expected.try_recv() {
             left += usize::from(!matches!(expected, Expected::Instead(_)));
@@ -476,13 +473,13 @@ impl<'a> Pump<'a> {
                 left -= 1;
             }
         };
-        // Whether it answered is nobody's concern.
+        // The response itself does not matter.
         let _ = timeout(LATE_ANSWER, listening).await;
     }
 }
 
-/// Between two requests of the client, which notices nothing. Why it failed is told by the login of
-/// the client's next connection.
+/// Re-authenticates between two requests, unnoticed by the client. The login for the client's next
+/// connection reports the reason of a failure.
 async fn log_in_again(
     session: &mut Session,
     broker: &mut ToBroker,
@@ -502,14 +499,14 @@ async fn log_in_again(
     Some(())
 }
 
-/// A request that is under way for long.
+/// A delayed request.
 struct Late {
     frame: Bytes,
     tag: String,
     delay: Duration,
 }
 
-/// Gives the client an answer, as often and as far as it is to be told; returns how the connection
+/// Writes a response to the client, repeated or truncated as specified. Returns how the connection
 /// ends, if it does.
 async fn hand_on(telling: Telling, client: &mut OwnedWriteHalf) -> Option<Ending> {
     let length = u32::try_from(telling.answer.len().min(FRAME_BYTES_MAX)).unwrap_or(u32::MAX);
@@ -524,7 +521,7 @@ async fn hand_on(telling: Telling, client: &mut OwnedWriteHalf) -> Option<Ending
     telling.cut_at.map(|_| Ending::Reset)
 }
 
-/// Takes every answer, and hands none on, until the broker closes.
+/// Discards every response until the broker closes the connection.
 async fn lose_all(answers: &mut Answers, expected: &mut mpsc::Receiver<Due>) {
     loop {
         tokio::select! {
@@ -535,7 +532,7 @@ async fn lose_all(answers: &mut Answers, expected: &mut mpsc::Receiver<Due>) {
             }
             next = expected.recv() => {
                 if next.is_none() {
-                    // The client asks no more; what it asked is still done.
+                    // The client sends no more, but its earlier requests are still executed.
                     while matches!(answers.next().await, Ok(Some(_))) {}
                     return;
                 }
@@ -551,7 +548,7 @@ async fn until(time: Option<Instant>) {
     }
 }
 
-/// Ends a connection, which the other end is told by a reset.
+/// Closes a connection with a TCP reset.
 pub fn reset(half: OwnedWriteHalf) {
     match half {
         OwnedWriteHalf::Kernel(half) => {
@@ -559,7 +556,7 @@ pub fn reset(half: OwnedWriteHalf) {
             let _ = socket2::SockRef::from(half.as_ref()).set_linger(Some(Duration::ZERO));
             half.forget();
         }
-        // Its reader finds an end; who writes, a reset.
+        // The peer sees end of stream on a read, and a reset on a write.
         OwnedWriteHalf::Simulated(half) => drop(half),
     }
 }

@@ -1,5 +1,5 @@
-//! The shapes of the messages that are decoded here, walked before they are: a length that reaches
-//! beyond its message must not make room for itself (see [`broker::wire::shape`]).
+//! The shapes of the messages that the proxy decodes. They are validated first, so that a length
+//! beyond the end of its message causes no allocation (see [`broker::wire::shape`]).
 
 use broker::wire::shape::{
     Field::{Blob, Fixed, Struct, Structs, Text, Values},
@@ -19,9 +19,8 @@ const ENDPOINTS: &[Row] = &[always(INT32), always(Text), always(INT32), always(T
 /// Node, epoch.
 const LEADER: &[Row] = &[always(INT32), always(INT32)];
 
-/// A message that can be decoded here.
+/// A message that the proxy can decode.
 pub trait Shaped: Message + Decodable + Encodable {
-    /// Its shape.
     const SHAPE: Shape;
 }
 
@@ -225,7 +224,7 @@ impl Shaped for kafka_protocol::messages::ApiVersionsResponse {
     };
 }
 
-/// Decodes the body of a message; `None` where it is none, or of a version that we do not know.
+/// Decodes the body of a message; `None` if it is malformed or its version is unknown.
 pub fn decode<M: Shaped>(version: i16, body: &Bytes) -> Option<M> {
     let known = (M::VERSIONS.min..=M::VERSIONS.max).contains(&version);
     if !known || walk(&M::SHAPE, version, body).is_err() {
@@ -234,7 +233,7 @@ pub fn decode<M: Shaped>(version: i16, body: &Bytes) -> Option<M> {
     M::decode(&mut body.clone(), version).ok()
 }
 
-/// A head and the message behind it; `None` where the version cannot say what the message does.
+/// Encodes a message after `head`; `None` if the version cannot represent it.
 pub fn encode<M: Encodable>(version: i16, head: &[u8], message: &M) -> Option<Bytes> {
     let mut frame = BytesMut::from(head);
     message.encode(&mut frame, version).ok()?;
@@ -251,7 +250,7 @@ mod tests {
 
     use super::*;
 
-    /// What an empty message of each version is encoded to has the shape that it is said to have.
+    /// In every version, the encoding of a default message matches the declared shape.
     fn shape_is_true<M: Shaped + Default + PartialEq + std::fmt::Debug>() {
         for version in M::VERSIONS.min..=M::VERSIONS.max {
             let Some(body) = encode(version, &[], &M::default()) else {

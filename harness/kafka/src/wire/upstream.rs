@@ -1,8 +1,8 @@
 //! The proxy's connection to a broker.
 //!
-//! A client's first request is ApiVersions, and it waits for the answer. So nothing that changes a
-//! log is sent before the login is over, and a login that fails is to the client a connection that
-//! failed: no outcome is more certain, or less, than without the proxy.
+//! A client's first request is ApiVersions, and it waits for the response. So no write is sent
+//! before the login completes, and a failed login looks like a failed connection to the client: the
+//! proxy makes no outcome more or less certain.
 
 use std::io;
 use std::time::Duration;
@@ -14,24 +14,23 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 
 use super::frame::Frames;
 
-/// For the connection, and each step of securing it; the client has lost its patience by then.
+/// For connecting, and for each step of TLS and SASL; the client has timed out by then.
 const CONNECT_WITHIN: Duration = Duration::from_secs(60);
 
-/// What the broker says.
+/// The broker's responses.
 pub type Answers = Frames<Box<dyn AsyncRead + Unpin + Send>>;
 
-/// Where requests go.
 pub struct ToBroker(Box<dyn AsyncWrite + Unpin + Send>);
 
 impl ToBroker {
-    /// Returns when the kernel has all of it: TLS keeps back what is not flushed.
+    /// Writes and flushes, because TLS buffers what is not flushed.
     pub async fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.0.write_all(bytes).await?;
         self.0.flush().await
     }
 }
 
-/// A connection on which the broker takes requests.
+/// A connection that is ready for requests.
 pub struct Upstream {
     pub answers: Answers,
     pub to_broker: ToBroker,
@@ -39,7 +38,7 @@ pub struct Upstream {
 }
 
 impl Upstream {
-    /// `None` where there is none to be had; the connector remembers a refusal.
+    /// `None` if connecting fails; the connector records a rejection.
     pub async fn open(broker: &Endpoint, connector: Option<&Connector>) -> Option<Self> {
         let stream = net::connect(broker, CONNECT_WITHIN).await.ok()?;
         let Some(connector) = connector else {

@@ -14,8 +14,8 @@ use super::*;
 const LIMIT: Duration = Duration::from_secs(10);
 const VERSION: i16 = 7;
 
-/// A broker that takes note of every request and answers each with its correlation id and how many
-/// requests came before it.
+/// A broker that records every request, and responds with its correlation id and the number of
+/// earlier requests.
 #[derive(Clone, Default)]
 struct FakeBroker {
     got: Arc<Mutex<Vec<Bytes>>>,
@@ -53,7 +53,7 @@ impl FakeBroker {
         got.len() as u32 - 1
     }
 
-    /// Correlation ids of what came, once there are so many.
+    /// Waits for `count` requests, and returns their correlation ids.
     async fn seen(&self, count: usize) -> Vec<i32> {
         let ids = || -> Vec<i32> {
             let got = self.got.lock().unwrap();
@@ -115,7 +115,7 @@ fn hits(front: &Front) -> u64 {
     front.wire.obey(&WireOrder::Status)[0].hit
 }
 
-/// The next answer: its correlation id, and the rest.
+/// The next response: its correlation id, and the rest.
 async fn answer(stream: &mut TcpStream) -> std::io::Result<(i32, Vec<u8>)> {
     let reading = async {
         let mut bytes = vec![0; stream.read_u32().await? as usize];
@@ -187,7 +187,7 @@ async fn a_copy_comes_after_others_and_none_is_forgotten() {
         .map(|id| seen.iter().position(|s| *s == id).unwrap())
         .collect();
     assert!(first.is_sorted(), "{seen:?}");
-    // Not each directly behind the one that it is a copy of.
+    // Not every duplicate directly follows its original.
     assert!(seen.chunks(2).any(|pair| pair[0] != pair[1]), "{seen:?}");
     seen.sort_unstable();
     let twice: Vec<i32> = (1..=20).flat_map(|id| [id, id]).collect();
@@ -287,7 +287,7 @@ async fn somebody_else_answers_and_the_broker_is_not_asked() {
     client.write_all(&produce(2)).await.unwrap();
     let (id, rest) = answer(&mut client).await.unwrap();
     assert_eq!(id, 2);
-    // One topic of one letter, one partition, its number, and the error.
+    // One topic with a one-letter name, one partition, its index, and the error.
     assert_eq!(rest[..17], *b"\0\0\0\x01\0\x01t\0\0\0\x01\0\0\0\0\0\x06");
     assert_eq!(broker.seen(1).await, [1]);
     assert_eq!(hits(&front), 1);
@@ -305,7 +305,7 @@ async fn metadata_are_told_as_they_were_before() {
     begin(&front, WireFault::StaleMetadata);
     for id in 10..13 {
         client.write_all(&metadata(id)).await.unwrap();
-        // The last but one: the last that was different.
+        // The last response that differed from the latest.
         assert_eq!(answer(&mut client).await.unwrap(), (id, vec![0, 0, 0, 1]));
     }
     assert_eq!((broker.seen(3).await.len(), hits(&front)), (3, 3));
@@ -326,7 +326,7 @@ async fn a_client_is_told_when_there_is_no_broker() {
     assert!(answer(&mut client).await.is_err());
 }
 
-/// Metadata v1 about all topics, asked by a client of that name.
+/// Metadata v1 for all topics, with that client id.
 fn asked_by(name: &str, correlation: u8) -> Vec<u8> {
     let length = u8::try_from(name.len()).unwrap();
     let head = [0, 3, 0, 1, 0, 0, 0, correlation, 0, length];

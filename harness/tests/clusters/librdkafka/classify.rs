@@ -1,5 +1,5 @@
-//! The same refusals for librdkafka's producer and for ours, from librdkafka's mock cluster: both
-//! have to come to the same outcome, but where a difference is named, with its reason.
+//! Gives librdkafka's producer and ours the same errors, from librdkafka's mock cluster. Both must
+//! reach the same outcome, except for the listed differences.
 
 use std::time::Duration;
 
@@ -12,15 +12,15 @@ use rdkafka::types::{RDKafkaApiKey, RDKafkaErrorCode as Code, RDKafkaRespErr};
 use super::testing::{ask_all, errors, one_each, send, settings};
 
 const TOPIC: &str = "t";
-/// The mock broker closes the connection, with the request in it.
+/// The mock broker closes the connection with the request in flight.
 const DISCONNECT: RDKafkaRespErr = RDKafkaRespErr::RD_KAFKA_RESP_ERR__TRANSPORT;
-/// More than fit into the time that a message has.
+/// More attempts than fit into the delivery timeout.
 const FOR_EVER: usize = 400;
 const DELIVERY_TIMEOUT: Duration = Duration::from_millis(1500);
-/// A busy machine may answer the last try too late, which leaves it open: then it is asked again.
+/// On a busy machine the last attempt may time out, which is indeterminate; the case is then rerun.
 const TRIES: usize = 4;
 
-/// Where our client does something else, and why that is no harm.
+/// Where our client differs, and why that is harmless.
 const DIFFERENCES: &[(Code, &str)] = &[(
     Code::UnknownProducerId,
     "librdkafka goes on with the next epoch of its id (KIP-360) and sends the message again; ours \
@@ -29,13 +29,13 @@ const DIFFERENCES: &[(Code, &str)] = &[(
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Repeated {
-    /// The error once; then the broker takes it.
+    /// The error once; then the broker accepts the batch.
     Once,
-    /// The error whenever it is asked.
+    /// The error on every attempt.
     ForEver,
 }
 
-/// What comes of one message that is answered with an error.
+/// The outcome of one message that gets an error response.
 fn outcome(library: Library, error: RDKafkaRespErr, repeated: Repeated) -> Kind {
     let cluster = MockCluster::new(1).expect("mock cluster");
     cluster.create_topic(TOPIC, 1, 1).expect("topic");
@@ -51,7 +51,7 @@ fn outcome(library: Library, error: RDKafkaRespErr, repeated: Repeated) -> Kind 
     send(&settings, TOPIC, &one_each(0..1)).kind
 }
 
-/// What proves that nothing happened is a failure, and nothing else is one.
+/// Only an error that proves that nothing happened is a `fail`.
 fn expected(code: Code) -> Kind {
     match code {
         Code::DuplicateSequenceNumber => Kind::Ok,
@@ -60,7 +60,7 @@ fn expected(code: Code) -> Kind {
     }
 }
 
-/// What it comes to for librdkafka, and for us.
+/// The outcomes of librdkafka's producer and of ours.
 fn both(error: RDKafkaRespErr, repeated: Repeated) -> [Kind; 2] {
     let ask =
         || [Library::Librdkafka, Library::Own].map(|library| outcome(library, error, repeated));

@@ -58,7 +58,7 @@ fn waits(milliseconds: u64) -> Waits {
     }
 }
 
-/// Drains have threads of their own, which are waited for.
+/// Drains run on their own threads, which this waits for.
 fn block_on<T>(work: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().build();
     runtime.expect("a runtime").block_on(work)
@@ -114,7 +114,7 @@ fn everything_acknowledged_is_polled_drained_and_recorded() {
     check_history(&events(&path), acknowledged);
 }
 
-/// Ends as our own Kafka client is told them by the mock's brokers.
+/// The offsets that the mock's brokers report to our own Kafka client.
 fn ends_in(
     cluster: &MockCluster<'_, rdkafka::producer::DefaultProducerContext>,
     clients: &Clients,
@@ -194,7 +194,7 @@ fn an_end_that_nobody_serves_leaves_the_drain_short() {
         &clients,
         &mut Plan::new(&spec(), 0)
     )));
-    // One record is there, and two are claimed to be.
+    // One record exists, and two are claimed.
     let ranges = Ranges::from([(0, (0, 1)), (1, (0, 2))]);
     let drained = block_on(drain(&clients, &ranges, 1, waits(2_000)));
     assert_eq!(drained.short, BTreeMap::from([(1, 1)]));
@@ -224,7 +224,7 @@ fn what_is_there_is_read_whatever_brokers_say_of_start_and_end() {
         &clients,
         &mut Plan::new(&spec(), 0)
     )));
-    // Each holds one record: before the named start, behind the named end, and as it is said.
+    // Each holds one record: below the reported start, past the reported end, and as reported.
     let ranges = Ranges::from([(0, (1, 1)), (1, (0, 0)), (2, (0, 1))]);
     let drained = block_on(drain(&clients, &ranges, 1, waits(20_000)));
     assert_eq!(

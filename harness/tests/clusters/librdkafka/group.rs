@@ -1,4 +1,4 @@
-//! What the answers to a commit prove.
+//! What the responses to an offset commit prove.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::testing::{ask_all, errors, settings};
 
 const TOPIC: &str = "t";
 
-/// What a commit comes to that is answered so, one try after the other.
+/// The outcome of a commit whose attempts get these errors, in order.
 fn answered(errors: &[RDKafkaRespErr]) -> Result<(), NotCommitted> {
     let cluster = MockCluster::new(1).expect("mock cluster");
     cluster.create_topic(TOPIC, 1, 1).expect("topic");

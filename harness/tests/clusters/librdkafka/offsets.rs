@@ -1,4 +1,4 @@
-//! Offsets that librdkafka makes up are not believed.
+//! Offsets that librdkafka synthesizes are not trusted.
 
 use std::time::Duration;
 
@@ -47,7 +47,7 @@ fn what_was_stored_before_has_no_offset() {
     let duplicate = RDKafkaRespErr::RD_KAFKA_RESP_ERR_DUPLICATE_SEQUENCE_NUMBER;
     cluster.request_errors(RDKafkaApiKey::Produce, &[duplicate]);
     assert_eq!(given(&send(&mut producer, 50)), [None; 50]);
-    // The next ones are the broker's again.
+    // The following offsets come from the broker again.
     let next = given(&send(&mut producer, 50));
     assert_eq!(next, (50..100).map(Some).collect::<Vec<_>>());
 }

@@ -71,7 +71,7 @@ fn an_answer_that_never_comes_leaves_the_fate_open() {
     let mut producer = BatchProducer::new(&settings).expect("producer");
     let warm = producer.send_batch(TOPIC, RUN, &batch(1, 1), &|| false);
     assert_eq!(warm.kind, Kind::Ok);
-    // The request leaves, and its answer is slower than the client's patience.
+    // The request is sent, and the client times out before the response.
     cluster
         .broker_round_trip_time(1, Duration::from_secs(30))
         .expect("slow broker");

@@ -1,6 +1,6 @@
-//! Each code that is said to prove something, as librdkafka reports it; and what looks like one and
-//! proves nothing. What brokers say to Produce is in `classify.rs`, for both clients; what
-//! they say to OffsetCommit in `group.rs`.
+//! Each error code that proves a failure, as librdkafka reports it, and similar ones that prove
+//! nothing. Produce errors are in `classify.rs`, for both clients; OffsetCommit errors in
+//! `group.rs`.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ fn cluster(brokers: i32, partitions: i32) -> MockCluster<'static, DefaultProduce
     cluster
 }
 
-/// The log of librdkafka has no codes, only sentences.
+/// librdkafka's log has no error codes, only their descriptions.
 #[test]
 fn no_other_code_has_the_sentence_of_one_that_proves_something() {
     let all = -200..=200;
@@ -40,7 +40,7 @@ fn no_other_code_has_the_sentence_of_one_that_proves_something() {
     }
 }
 
-/// What a batch comes to that goes to such brokers, one after the other.
+/// The outcome of a batch that is sent to these brokers in turn.
 fn scripted(says: &[Says]) -> BatchOutcome {
     let brokers = Scripted::start(says);
     let settings = settings(&brokers.bootstrap, WITHIN);
@@ -108,13 +108,13 @@ fn what_is_taken_back_before_it_left_was_not_stored() {
     assert_eq!(outcome.fates, [Fate::NotPersisted(Code::PurgeQueue); 3]);
 }
 
-/// Of so many partitions each has one request. Five wait for their answers, as many as a connection
-/// takes; one waits for the connection, and the messages of the others wait for that one.
+/// One request per partition. Five are in flight, the limit of a connection; one is queued for the
+/// connection, and the messages of the others wait for that one.
 const REQUESTS: std::ops::Range<i32> = 0..8;
 const UNANSWERED: usize = 5;
 
-/// How many of them certainly are not stored where broker 1 leads, and is slower than anybody's
-/// patience; `then` happens before the client hears of it.
+/// Counts the messages that definitely are not stored, with broker 1 as a leader that is slower
+/// than every timeout. `then` runs before the client gets a response.
 fn waiting(within: Duration, then: impl Fn(&MockCluster<'_, DefaultProducerContext>)) -> usize {
     let cluster = cluster(3, REQUESTS.end);
     let lead = |broker| {
@@ -148,7 +148,7 @@ fn what_waits_for_its_connection_has_not_left() {
 
 #[test]
 fn what_is_called_back_from_a_connection_has_not_left() {
-    // The next leader takes no connection, so that nothing leaves for it, either.
+    // The next leader accepts no connection, so nothing is sent to it either.
     let waited = waiting(Duration::from_millis(3500), |cluster| {
         cluster.broker_down(2).expect("broker 2 is there");
         for partition in REQUESTS {
@@ -156,12 +156,11 @@ fn what_is_called_back_from_a_connection_has_not_left() {
             led.expect("broker 2 is there");
         }
     });
-    // More where the client hears of the next leader before it sends anything.
+    // More, if the client learns of the next leader before it sends anything.
     assert!(waited >= REQUESTS.len() - UNANSWERED, "{waited}");
 }
 
-/// What a transaction of one message to that partition comes to, where the cluster answers the
-/// commit so.
+/// The outcome of a transaction of one message to `partition`, whose commit gets these errors.
 fn transaction(partition: i32, answers: &[RDKafkaRespErr]) -> (Kind, bool, Option<String>) {
     let cluster = cluster(1, 1);
     let settings = settings(&cluster.bootstrap_servers(), WITHIN);

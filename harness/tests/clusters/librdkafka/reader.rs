@@ -1,4 +1,4 @@
-//! The reader against librdkafka's own mock cluster.
+//! The consumer against librdkafka's own mock cluster.
 
 use std::time::{Duration, Instant};
 
@@ -39,7 +39,7 @@ fn produce(settings: &ClientSettings, run: u64, messages: i64) {
     assert_eq!(outcome.kind, Kind::Ok, "{:?}", outcome.errors);
 }
 
-/// Polls until `enough` is content with everything received so far.
+/// Polls until `enough` holds for everything received so far.
 fn poll_until(reader: &mut LogReader, enough: impl Fn(&Received) -> bool) -> Received {
     let deadline = Instant::now() + Duration::from_secs(20);
     let mut all = Received::default();
@@ -158,7 +158,7 @@ async fn codec_in_log(bootstrap: &str) -> u8 {
     partition.records.as_ref().expect("a batch")[22] & 0b111
 }
 
-/// A topic may compress what producers send as it is.
+/// A topic may compress what producers send uncompressed.
 #[test]
 fn a_reader_gets_on_with_every_codec() {
     const MESSAGES: i64 = 500;

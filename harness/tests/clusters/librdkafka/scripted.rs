@@ -1,6 +1,5 @@
-//! Brokers that do as a test says, where librdkafka's mock cluster does not: an answer that cannot
-//! be read, an error that nobody knows, and a broker that metadata ceases to name while a request
-//! is under way to it.
+//! Scripted brokers, for what librdkafka's mock cluster cannot do: a malformed response, an unknown
+//! error code, and a broker that disappears from metadata with a request in flight.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -25,34 +24,34 @@ use tokio::runtime::Runtime;
 /// The only topic, of one partition.
 pub const TOPIC: &str = "t";
 
-/// What a broker says to a request to store records, which it has then, or to one for records.
+/// How a broker responds to Produce, after storing the records, or to Fetch.
 #[derive(Clone, Copy, Debug)]
 pub enum Says {
     /// An error code, and a base offset.
     Code(i16, i64),
-    /// The beginning of a good answer.
+    /// A truncated successful response.
     Half,
-    /// Nothing.
+    /// No response.
     Nothing,
 }
 
-/// One broker after the other leads; the others are not named.
+/// Brokers that lead in turn; metadata lists only the current leader.
 pub struct Scripted {
     /// `bootstrap.servers`: the first.
     pub bootstrap: String,
     cluster: Arc<Cluster>,
-    /// Ends them when it is dropped.
+    /// Stops the brokers on drop.
     _runtime: Runtime,
 }
 
 struct Cluster {
     brokers: Vec<(u16, Says)>,
-    /// Requests to store records so far: so many brokers have led before.
+    /// Produce requests so far, which is also the number of earlier leaders.
     produced: AtomicUsize,
 }
 
 impl Scripted {
-    /// Starts a broker for each, which leads until it is asked to store something.
+    /// Starts a broker for each script. It leads until it gets a Produce request.
     pub fn start(brokers: &[Says]) -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
@@ -85,7 +84,7 @@ impl Scripted {
         }
     }
 
-    /// How many requests to store records came to any of them.
+    /// The number of Produce requests to all brokers.
     pub fn produced(&self) -> usize {
         self.cluster.produced.load(Ordering::Acquire)
     }

@@ -1,5 +1,5 @@
-//! What tests of the clients have in common: settings, a producer of either library, a broker that
-//! never speaks, and every error that a broker can answer with, for many clusters at once.
+//! Helpers for the client tests: settings, a producer of either library, a broker that never
+//! responds, and running every error code on many clusters at once.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::sync::Mutex;
@@ -12,10 +12,10 @@ use harness::clients::{
 };
 use rdkafka::types::RDKafkaRespErr;
 
-/// Clusters that are asked at once: they wait most of the time.
+/// Clusters that run concurrently; they are mostly idle.
 const AT_A_TIME: usize = 24;
 
-/// An idempotent producer's, or any reader's.
+/// Settings for an idempotent producer or any consumer.
 pub fn settings(bootstrap: &str, delivery_timeout: Duration) -> ClientSettings {
     ClientSettings {
         bootstrap: bootstrap.to_owned(),
@@ -39,7 +39,7 @@ pub fn one_each(partitions: std::ops::Range<i32>) -> Vec<Outgoing> {
     each.collect()
 }
 
-/// What a new producer of the library that is set makes of the batch.
+/// Sends the batch with a new producer of the configured library.
 pub fn send(settings: &ClientSettings, topic: &str, batch: &[Outgoing]) -> BatchOutcome {
     match settings.library {
         Library::Librdkafka => {
@@ -57,7 +57,7 @@ pub fn send(settings: &ClientSettings, topic: &str, batch: &[Outgoing]) -> Batch
     }
 }
 
-/// A broker that lets everybody connect and answers nothing, so that nothing can leave a client.
+/// A broker that accepts connections and never responds, so that no message leaves a client.
 pub struct Silent(TcpListener);
 
 impl Silent {
@@ -84,7 +84,7 @@ pub fn errors() -> Vec<RDKafkaRespErr> {
     known
 }
 
-/// Asks each question, many at once; the answers are in no order.
+/// Runs each case, many at once; the results are unordered.
 pub fn ask_all<Q: Sync, A: Send>(questions: &[Q], answer: impl Fn(&Q) -> A + Sync) -> Vec<A> {
     let next = AtomicUsize::new(0);
     let answers = Mutex::new(Vec::new());

@@ -1,5 +1,5 @@
-//! Reads a topic as a member of a group, through librdkafka's consumer: which partitions it has is
-//! the group's to say, and each coming and going is told.
+//! Consumes a topic as a member of a group, through librdkafka, and reports every assignment and
+//! revocation.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -19,31 +19,30 @@ use super::reader::{ReadProblem, Received};
 use super::sent::SentLog;
 use super::{Asked, ClientSettings};
 
-/// Records of one poll, at most.
+/// The most records that one poll returns.
 const BATCH: usize = 1000;
 /// librdkafka's name of the request.
 const COMMIT: &str = "OffsetCommit";
 
-/// Partitions that came or went at once.
+/// Partitions that one rebalance assigned or revoked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Moved {
-    /// They came; else they went.
+    /// True if assigned, false if revoked.
     pub assigned: bool,
-    /// Which.
     pub partitions: Vec<i32>,
 }
 
-/// A commit that did not go well.
+/// An offset commit that failed or is indeterminate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NotCommitted {
-    /// librdkafka's number of the last error.
+    /// librdkafka's code of the last error.
     code: i32,
-    /// It certainly did not happen.
+    /// The commit definitely did not take effect.
     pub refused: bool,
 }
 
 impl NotCommitted {
-    /// Nobody knows whether it happened.
+    /// An indeterminate commit.
     #[must_use]
     pub fn open(code: Code) -> Self {
         Self {
@@ -52,7 +51,7 @@ impl NotCommitted {
         }
     }
 
-    /// Of a commit that was sent so many times.
+    /// A commit that failed with `code` after `tries` attempts.
     pub(super) fn after(tries: usize, code: Code) -> Self {
         Self {
             code: code as i32,
@@ -60,20 +59,20 @@ impl NotCommitted {
         }
     }
 
-    /// The last error that was told.
+    /// The last error.
     #[must_use]
     pub fn code(self) -> Code {
         code_of(self.code)
     }
 }
 
-/// Hears of rebalances, on the thread that polls.
+/// Collects rebalance callbacks, on the polling thread.
 struct Rebalances {
     moved: Mutex<Vec<Moved>>,
 }
 
 impl ClientContext for Rebalances {
-    /// Of what was written before the log had a queue of its own.
+    /// Gets the lines that are logged before the log has its own queue.
     fn log(&self, level: RDKafkaLogLevel, _: &str, message: &str) {
         tracing::debug!(?level, "librdkafka: {message}");
     }
@@ -88,7 +87,7 @@ impl ConsumerContext for Rebalances {
         let (assigned, list) = match rebalance {
             Rebalance::Assign(list) => (true, list),
             Rebalance::Revoke(list) => (false, list),
-            // It comes as an error of a poll, too.
+            // A poll reports this error, too.
             Rebalance::Error(_) => return,
         };
         let partitions = list.elements().iter().map(|one| one.partition()).collect();
@@ -102,9 +101,9 @@ impl ConsumerContext for Rebalances {
 
 /// A member of a group. It is used by one thread at a time.
 pub struct GroupReader {
-    /// Dropped before the client whose log it is.
+    /// Must be dropped before the consumer.
     log: SentLog,
-    /// The same.
+    /// Likewise.
     events: Queue,
     consumer: Member<Rebalances>,
     topic: String,
@@ -112,10 +111,7 @@ pub struct GroupReader {
 }
 
 impl GroupReader {
-    /// Makes a consumer of that group; it does not subscribe yet.
-    ///
-    /// # Errors
-    /// Where librdkafka refuses the configuration.
+    /// Creates a consumer in `group`, without subscribing.
     pub fn new(settings: &ClientSettings, group: &str, topic: &str, run: u64) -> KafkaResult<Self> {
         let rebalances = Rebalances {
             moved: Mutex::new(Vec::new()),
@@ -133,24 +129,17 @@ impl GroupReader {
     }
 
     /// Joins the group.
-    ///
-    /// # Errors
-    /// Where librdkafka refuses.
     pub fn subscribe(&self) -> KafkaResult<()> {
         self.consumer.subscribe(&[&self.topic])
     }
 
-    /// Commits the next offsets to read, and waits for the answer. librdkafka sends them again
-    /// where an answer is lost, and tells the last one: only what was sent once can be refused for
-    /// certain.
-    ///
-    /// # Errors
-    /// Where there was no answer, or not a good one.
+    /// Commits the next offsets to read, synchronously. librdkafka retries after a lost response
+    /// and reports only the last, so only a commit that was sent once can definitely fail.
     pub fn commit(&self, next: &[(i32, i64)]) -> Result<(), NotCommitted> {
         let mut list = TopicPartitionList::new();
         for (partition, offset) in next {
             let added = list.add_partition_offset(&self.topic, *partition, Offset::Offset(*offset));
-            // Nothing has left yet, but then no member reads at such an offset.
+            // Nothing was sent, but no member ever reads at such an offset anyway.
             added.map_err(|_| NotCommitted::open(Code::InvalidArgument))?;
         }
         self.log.count(COMMIT);
@@ -158,10 +147,10 @@ impl GroupReader {
         committed.map_err(|code| NotCommitted::after(self.log.count(COMMIT), code))
     }
 
-    /// Returns as soon as something was delivered, at the latest after `within`; and which
-    /// partitions came or went meanwhile.
+    /// Returns as soon as something is delivered, at the latest after `within`, with the changes of
+    /// assignment in the meantime.
     pub fn poll(&self, within: Duration) -> (Received, Vec<Moved>) {
-        // Nobody else reads the log, and it grows.
+        // Drains the log, which would otherwise grow without bound.
         self.log.count(COMMIT);
         let mut received = Received::default();
         let deadline = Instant::now() + within;
@@ -178,7 +167,7 @@ impl GroupReader {
                 RD_KAFKA_EVENT_ERROR => note(&event, &mut received),
                 RD_KAFKA_EVENT_REBALANCE => {
                     self.rebalance(&event);
-                    // It is told at once.
+                    // A rebalance is reported at once.
                     break;
                 }
                 _ => {}
@@ -197,12 +186,12 @@ impl GroupReader {
         (received, std::mem::take(&mut *moved))
     }
 
-    /// Follows the group, which the `rdkafka` crate knows how to.
+    /// Applies a rebalance through the `rdkafka` crate.
     fn rebalance(&self, event: &Event) {
         let asked = match event.error() {
             Code::AssignPartitions => RDKafkaRespErr::RD_KAFKA_RESP_ERR__ASSIGN_PARTITIONS,
             Code::RevokePartitions => RDKafkaRespErr::RD_KAFKA_RESP_ERR__REVOKE_PARTITIONS,
-            // There is nothing else.
+            // A rebalance event has no other code.
             _ => return,
         };
         let mut list = TopicPartitionList::new();
@@ -217,7 +206,7 @@ impl GroupReader {
 fn note(event: &Event, received: &mut Received) {
     let code = event.error();
     tracing::debug!("librdkafka: {code:?}: {}", event.reason());
-    // Where an end is this interface does not say.
+    // This interface does not report the offset of a partition's end.
     if code != Code::PartitionEOF {
         received.problems.push(ReadProblem::of(None, code));
     }

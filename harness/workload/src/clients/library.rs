@@ -1,9 +1,8 @@
-//! The client library that a run's clients are made of: librdkafka everywhere but in a
-//! simulation, where it is our own. The workload is the same code over either, and wherever
-//! librdkafka's clients live: in this process, or each in its own.
+//! One interface over the client libraries: our own in a simulation, librdkafka everywhere else, in
+//! this process or in subprocesses. The workload is the same code for all of them.
 //!
-//! librdkafka's calls block their thread, so a future over them is ready when it is first polled
-//! ([`finished`]); work that is to go on beside other work has a thread of its own ([`beside`]).
+//! librdkafka's calls block their thread, so a future over them is ready at its first poll
+//! ([`expect_ready`]), and concurrent work needs its own thread ([`run_concurrently`]).
 
 use std::time::Duration;
 
@@ -21,21 +20,15 @@ use harness_kafka::kafka::Membership;
 
 /// A producer of either library; see [`BatchProducer`].
 pub enum Producer {
-    /// librdkafka's.
     Librdkafka(Box<BatchProducer>),
-    /// Ours.
     Own(Box<OwnProducer>),
-    /// librdkafka's, in a process of its own.
     Apart(Box<Apart>),
 }
 
 const NO_TRANSACTIONS: &str = "our own client has no transactions";
 
 impl Producer {
-    /// A new producer.
-    ///
-    /// # Errors
-    /// Where librdkafka refuses the configuration; why.
+    /// Fails if librdkafka rejects the configuration.
     pub fn new(settings: &ClientSettings) -> Result<Self, String> {
         match (settings.library, &settings.who.place) {
             (Library::Own, _) => Ok(Self::Own(Box::new(OwnProducer::new(settings)))),
@@ -50,10 +43,7 @@ impl Producer {
         }
     }
 
-    /// A producer of transactions; see [`BatchProducer::transactional`].
-    ///
-    /// # Errors
-    /// Where librdkafka refuses the configuration, or no coordinator answers in time; why.
+    /// See [`BatchProducer::transactional`].
     pub fn transactional(settings: &ClientSettings, id: &str) -> Result<Self, String> {
         if let Some(place) = &settings.who.place {
             let producer = Apart::producer(place, settings, Some(id))?;
@@ -64,16 +54,13 @@ impl Producer {
         Ok(Self::Librdkafka(Box::new(producer)))
     }
 
-    /// Whether its process was killed while it did something.
+    /// Whether its process was killed during an operation.
     #[must_use]
     pub fn is_gone(&self) -> bool {
         matches!(self, Self::Apart(producer) if producer.is_gone())
     }
 
     /// See [`BatchProducer::begin`].
-    ///
-    /// # Errors
-    /// Why not.
     pub fn begin(&mut self) -> Result<(), String> {
         match self {
             Self::Librdkafka(producer) => producer.begin().map_err(|error| error.to_string()),
@@ -92,9 +79,6 @@ impl Producer {
     }
 
     /// See [`BatchProducer::abort`].
-    ///
-    /// # Errors
-    /// Why nobody says that it is.
     pub fn abort(&mut self) -> Result<(), String> {
         match self {
             Self::Librdkafka(producer) => producer.abort().map_err(|error| error.to_string()),
@@ -103,7 +87,7 @@ impl Producer {
         }
     }
 
-    /// Sends the messages in order, and returns when the fate of each is known.
+    /// Sends the messages in order, and returns when each has an outcome.
     pub async fn send_batch(
         &mut self,
         topic: &str,
@@ -127,21 +111,15 @@ impl Producer {
     }
 }
 
-/// A reader of either library; see [`LogReader`].
+/// A consumer of either library; see [`LogReader`].
 pub enum Reader {
-    /// librdkafka's.
     Librdkafka(Box<LogReader>),
-    /// Ours.
     Own(Box<OwnReader>),
-    /// librdkafka's, in a process of its own.
     Apart(Box<Apart>),
 }
 
 impl Reader {
-    /// Starts to read each partition at its offset.
-    ///
-    /// # Errors
-    /// Where librdkafka refuses the configuration or a partition; why.
+    /// Starts to consume each partition at its offset.
     pub fn start(
         settings: &ClientSettings,
         topic: &str,
@@ -184,19 +162,16 @@ impl Reader {
 
 /// A member of a group; see [`GroupReader`].
 pub enum Member {
-    /// In this process.
+    /// librdkafka's, in this process.
     Here(Box<GroupReader>),
     /// Ours.
     Own(Box<OwnMember>),
-    /// In a process of its own.
+    /// librdkafka's, in a subprocess.
     Apart(Box<Apart>),
 }
 
 impl Member {
-    /// Asks to join the group.
-    ///
-    /// # Errors
-    /// Where librdkafka refuses; why.
+    /// Subscribes as a member of `group`.
     pub fn join(
         settings: &ClientSettings,
         group: &str,
@@ -230,9 +205,6 @@ impl Member {
     }
 
     /// See [`GroupReader::commit`].
-    ///
-    /// # Errors
-    /// Where there was no answer, or not a good one.
     pub async fn commit(&mut self, next: &[(i32, i64)]) -> Result<(), NotCommitted> {
         match self {
             Self::Here(member) => member.commit(next),
@@ -241,8 +213,7 @@ impl Member {
         }
     }
 
-    /// In whose name it acts. librdkafka joins in the background, so nobody knows that of its
-    /// operations.
+    /// The member id and generation. Unknown for librdkafka, which rejoins in the background.
     #[must_use]
     pub fn membership(&self) -> Option<&Membership> {
         match self {
@@ -259,19 +230,15 @@ impl Member {
     }
 }
 
-/// The result of work with librdkafka's clients, which block instead of waiting.
-///
-/// # Panics
-/// Where it waits: clients of our own need a runtime.
+/// Evaluates a future over librdkafka's clients, which block instead of yielding. Panics if it
+/// yields: our own clients need a runtime.
 pub fn finished<T>(work: impl Future<Output = T>) -> T {
     let done = work.now_or_never();
     done.expect("librdkafka's clients block, they do not wait")
 }
 
-/// Does work with clients of `library` beside whatever else the runtime does.
-///
-/// # Panics
-/// Where the work panics, or the operating system gives no thread: both are ours to mend.
+/// Runs work with clients of `library` without blocking the runtime: librdkafka's get a thread.
+/// Panics if the work panics or no thread can be spawned.
 pub async fn beside<T: Send + 'static>(
     library: Library,
     name: &str,

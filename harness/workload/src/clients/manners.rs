@@ -1,5 +1,5 @@
-//! How our own clients behave, where real ones differ from each other; and what they were told
-//! that no broker may tell a client that keeps the protocol.
+//! Options of our own clients, where real clients differ from each other, and the protocol
+//! violations that they observe in brokers' responses.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use harness_base::history::Recorder;
 
-/// What a reader does when its position is out of the log's range (`auto.offset.reset`).
+/// What a consumer does when its offset is out of range (`auto.offset.reset`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum OffsetReset {
@@ -22,22 +22,19 @@ pub enum OffsetReset {
     Latest,
 }
 
-/// The behaviour of our own clients; librdkafka's is its configuration's.
+/// Options of our own clients; librdkafka has its own configuration.
 #[derive(Clone, Debug)]
 pub struct Manners {
-    /// A producer's request without an answer for so long is given up, with its connection, and
-    /// sent again (`socket.timeout.ms`).
+    /// After this long without a response, a producer reconnects and retries (`socket.timeout.ms`).
     pub answer_within: Duration,
-    /// Record batches of one partition on their way at once
-    /// (`max.in.flight.requests.per.connection`).
+    /// Record batches in flight per partition (`max.in.flight.requests.per.connection`).
     pub pipeline: usize,
-    /// See [`OffsetReset`].
     pub reset: OffsetReset,
-    /// A reader now and then forgets its offset, and finds it again by the next record's time.
+    /// A consumer now and then forgets its offset, and seeks to the next record's timestamp.
     pub seeks_by_time: bool,
     /// How long a fetch may wait for records (`fetch.wait.max.ms`).
     pub fetch_wait: Duration,
-    /// Where they say what broke the protocol.
+    /// Where the clients report protocol violations.
     pub breaches: Breaches,
 }
 
@@ -54,16 +51,16 @@ impl Default for Manners {
     }
 }
 
-/// Something that a client was told, and that no correct broker says.
+/// A response that no correct broker sends to a correct client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Breach {
-    /// Its name, beside those of anomalies.
+    /// Its name, in the same namespace as anomalies.
     pub name: &'static str,
     /// What happened.
     pub what: String,
 }
 
-/// All breaches that the clients of a run met. Cheap to clone; all clones are one list.
+/// The protocol violations that a run's clients observed. Clones share the list.
 #[derive(Clone, Default)]
 pub struct Breaches {
     list: Arc<Mutex<Vec<Breach>>>,
@@ -85,7 +82,7 @@ impl Breaches {
         }
     }
 
-    /// Notes one.
+    /// Adds a violation.
     pub fn note(&self, name: &'static str, what: String) {
         if let Some(recorder) = &self.recorder {
             recorder.observe(name, &what);
@@ -93,7 +90,7 @@ impl Breaches {
         self.list().push(Breach { name, what });
     }
 
-    /// Those that were noted so far, in order; the list is empty afterwards.
+    /// Removes and returns the violations so far, in order.
     #[must_use]
     pub fn take(&self) -> Vec<Breach> {
         std::mem::take(&mut *self.list())

@@ -1,14 +1,14 @@
-//! The clients of the workload: librdkafka's, with every outcome kept.
+//! The workload's clients: wrappers of librdkafka that preserve every outcome.
 //!
 //! * [`BatchProducer`] keeps librdkafka's message status, so that a message counts as failed only
-//!   where it certainly was not persisted.
-//! * [`LogReader`] reads partitions from offsets that it is given; it belongs to no group, never
-//!   resets an offset by itself, and tells the partition of every error.
-//! * [`GroupReader`] is a member of a group, and tells which partitions came and went.
+//!   if it definitely was not persisted.
+//! * [`LogReader`] consumes partitions from given offsets. It has no group, never resets an offset,
+//!   and reports the partition of every error.
+//! * [`GroupReader`] is a member of a group, and reports assignments and revocations.
 //!
-//! They are used by one thread at a time, and block it. [`Producer`], [`Reader`] and [`Member`] are
-//! either these, or the same in processes of their own ([`apart`]), which can be killed and frozen,
-//! or our [`own`] ones, which a simulation needs.
+//! Each is used by one thread at a time, and blocks it. [`Producer`], [`Reader`] and [`Member`] are
+//! either these, or the same in a [`subprocess`] that can be killed and paused, or our [`own`]
+//! clients, which a simulation needs.
 
 pub mod apart;
 mod group;

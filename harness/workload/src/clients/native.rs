@@ -1,9 +1,8 @@
-//! What librdkafka says, with its error numbers as they are.
+//! Reads librdkafka's event queues directly, to get raw error codes.
 //!
-//! A broker may answer with a number that librdkafka has no name for, and librdkafka hands it on.
-//! The `rdkafka` crate takes it for one of its enumeration all the same, which ends the process. So
-//! whatever a broker can have said is taken from librdkafka's queues here, where an unknown number
-//! is [`Code::Unknown`].
+//! librdkafka passes on error codes that it has no name for. The `rdkafka` crate treats them as
+//! values of its enum anyway, which aborts the process. So everything that can come from a broker
+//! is read here, where an unknown code becomes [`Code::Unknown`].
 
 use std::borrow::Cow;
 use std::ffi::{CStr, c_char, c_int, c_void};
@@ -28,7 +27,7 @@ use rdkafka::types::RDKafkaErrorCode as Code;
 
 use super::outcome::code_of;
 
-// The crate declares them, too, with an enumeration where these have a number.
+// The crate declares these too, but returning an enum instead of an integer.
 unsafe extern "C" {
     fn rd_kafka_event_error(event: *mut rd_kafka_event_t) -> c_int;
     fn rd_kafka_commit(
@@ -38,10 +37,7 @@ unsafe extern "C" {
     ) -> c_int;
 }
 
-/// Commits offsets of a group, and waits for the answer.
-///
-/// # Errors
-/// Where there was none, or not a good one.
+/// Commits a group's offsets synchronously.
 pub(super) fn commit<C: ClientContext>(
     client: &Client<C>,
     offsets: &TopicPartitionList,
@@ -55,8 +51,8 @@ pub(super) fn commit<C: ClientContext>(
 
 /// A consumer that is a member of a group.
 ///
-/// One that met a fatal error, as when another has taken its place for good, has left its group.
-/// librdkafka never ends it if it is to leave once more: `rd_kafka_destroy` waits for ever.
+/// After a fatal error, such as being fenced, it has already left its group. If it is asked to
+/// leave again, `rd_kafka_destroy` hangs forever.
 pub(super) struct Member<C: ConsumerContext>(ManuallyDrop<BaseConsumer<C>>);
 
 impl<C: ConsumerContext> Member<C> {
@@ -77,8 +73,8 @@ impl<C: ConsumerContext> Drop for Member<C> {
     fn drop(&mut self) {
         let client = self.0.client();
         if client.fatal_error().is_some() {
-            // SAFETY: it is released once, for the crate's own object never is; that one's context
-            // and queue stay behind, a few hundred bytes.
+            // SAFETY: it is destroyed once, because the crate's own object is never dropped. That
+            // leaks its context and queue, a few hundred bytes.
             unsafe {
                 rd_kafka_destroy_flags(client.native_ptr(), RD_KAFKA_DESTROY_F_NO_CONSUMER_CLOSE);
             }
@@ -89,7 +85,7 @@ impl<C: ConsumerContext> Drop for Member<C> {
     }
 }
 
-/// One of librdkafka's queues. It is to be dropped before its client.
+/// One of librdkafka's queues. Must be dropped before its client.
 pub(super) struct Queue {
     native: *mut rd_kafka_queue_t,
 }
@@ -98,21 +94,21 @@ pub(super) struct Queue {
 unsafe impl Send for Queue {}
 
 impl Queue {
-    /// Of all that has no queue of its own.
+    /// The main queue, for events that have no queue of their own.
     pub fn main<C: ClientContext>(client: &Client<C>) -> Self {
         // SAFETY: the client is alive; the queue is ours to release.
         let native = unsafe { rd_kafka_queue_get_main(client.native_ptr()) };
         Self::held(native)
     }
 
-    /// Of what a member of a group is told, its records among it.
+    /// A group member's queue, which includes its records.
     pub fn member<C: ClientContext>(client: &Client<C>) -> Self {
         // SAFETY: as above.
         let native = unsafe { rd_kafka_queue_get_consumer(client.native_ptr()) };
         Self::held(native)
     }
 
-    /// Of the log from now on.
+    /// Redirects the log to a new queue.
     pub fn log<C: ClientContext>(client: &Client<C>) -> Self {
         // SAFETY: as above. The client holds the queue for as long as it writes there.
         let native = unsafe {
@@ -144,7 +140,7 @@ impl Drop for Queue {
     }
 }
 
-/// Something that librdkafka says.
+/// An event from one of librdkafka's queues.
 pub(super) struct Event {
     native: *mut rd_kafka_event_t,
 }
@@ -156,19 +152,19 @@ impl Event {
         unsafe { rd_kafka_event_type(self.native) }
     }
 
-    /// The error that it is about.
+    /// The event's error code.
     pub fn error(&self) -> Code {
         // SAFETY: as above.
         code_of(unsafe { rd_kafka_event_error(self.native) })
     }
 
-    /// The error in words.
+    /// The error's description.
     pub fn reason(&self) -> Cow<'_, str> {
-        // SAFETY: the text is as long there as the event.
+        // SAFETY: the text lives as long as the event.
         unsafe { text(rd_kafka_event_error_string(self.native)) }
     }
 
-    /// Facility and text of a line of the log, if it is one.
+    /// The facility and text, if this is a log event.
     pub fn line(&self) -> Option<(Cow<'_, str>, Cow<'_, str>)> {
         let (mut facility, mut line) = (std::ptr::null(), std::ptr::null());
         let level = std::ptr::null_mut();
@@ -179,16 +175,16 @@ impl Event {
         }
     }
 
-    /// Statistics as JSON, if it is a report of them.
+    /// The JSON, if this is a statistics event.
     pub fn statistics(&self) -> Option<Cow<'_, str>> {
         let is_report = self.kind() == rdkafka::bindings::RD_KAFKA_EVENT_STATS;
         // SAFETY: the event is of that type, and the text lives as long as it does.
         is_report.then(|| unsafe { text(rdkafka::bindings::rd_kafka_event_stats(self.native)) })
     }
 
-    /// Records of a group, or messages whose fate is known. They are handed over once.
+    /// Fetched records or delivery reports. They can be taken only once.
     pub fn messages(&self) -> Vec<Message<'_>> {
-        // SAFETY: the buffer is as long as is said; the messages live as long as the event.
+        // SAFETY: the buffer has the stated length; the messages live as long as the event.
         unsafe {
             let mut natives = vec![std::ptr::null(); rd_kafka_event_message_count(self.native)];
             let buffer = natives.as_mut_ptr();
@@ -200,7 +196,7 @@ impl Event {
 
     /// The partitions that a rebalance is about.
     pub fn partitions(&self) -> Vec<i32> {
-        // SAFETY: the list is the event's, if it has one, with so many elements.
+        // SAFETY: the list, if any, belongs to the event and has `cnt` elements.
         unsafe {
             let Some(list) = rd_kafka_event_topic_partition_list(self.native).as_ref() else {
                 return Vec::new();
@@ -219,7 +215,7 @@ impl Drop for Event {
 }
 
 /// # Safety
-/// It is a text of C, or null, and lives as long as is said.
+/// `native` is null, or a C string that lives for `'a`.
 unsafe fn text<'a>(native: *const c_char) -> Cow<'a, str> {
     if native.is_null() {
         return Cow::Borrowed("");
@@ -228,7 +224,7 @@ unsafe fn text<'a>(native: *const c_char) -> Cow<'a, str> {
     unsafe { CStr::from_ptr(native) }.to_string_lossy()
 }
 
-/// A message that librdkafka lends.
+/// A message borrowed from librdkafka.
 #[derive(Clone, Copy)]
 pub(super) struct Message<'a> {
     native: *const rd_kafka_message_t,
@@ -237,7 +233,7 @@ pub(super) struct Message<'a> {
 
 impl<'a> Message<'a> {
     /// # Safety
-    /// It is a message that lives as long as is said.
+    /// `native` points to a message that lives for `'a`.
     pub unsafe fn lent(native: *const rd_kafka_message_t) -> Self {
         Self {
             native,
@@ -245,7 +241,7 @@ impl<'a> Message<'a> {
         }
     }
 
-    /// Why it is none, or was not stored, if that is so.
+    /// The fetch or delivery error, if any.
     pub fn error(self) -> Option<Code> {
         // SAFETY: the message is alive, and an error is as large as an `int`.
         let number = unsafe { (&raw const (*self.native).err).cast::<c_int>().read() };
@@ -262,7 +258,7 @@ impl<'a> Message<'a> {
         unsafe { (*self.native).offset }
     }
 
-    /// What it was given when it was sent.
+    /// The opaque value that it was sent with.
     pub fn ticket(self) -> usize {
         // SAFETY: as above.
         let ticket: *mut c_void = unsafe { (*self.native)._private };

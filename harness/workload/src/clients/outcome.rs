@@ -1,8 +1,8 @@
-//! What became of the messages of a batch, and what that makes of the operation.
+//! The delivery outcomes of a batch's messages, and the resulting outcome of the operation.
 //!
-//! Clients retry, so a "definite" last error can follow an ambiguous try. Only what no try can have
-//! stored is certainly not persisted ([`super::proof`]); everything else that is no acknowledgement
-//! is ambiguous, and an ambiguous outcome is `info`, never `fail`.
+//! Clients retry, so a definite last error can follow an indeterminate attempt. A message is
+//! definitely not persisted only if no attempt can have stored it ([`super::proof`]). Anything else
+//! short of an acknowledgement is indeterminate, which is `info`, never `fail`.
 
 use std::collections::BTreeMap;
 use std::ffi::CStr;
@@ -14,25 +14,25 @@ use tokio::time::Instant;
 
 use harness_base::history::Kind;
 
-/// What became of one message.
+/// The outcome of sending one message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
     /// Acknowledged, at this offset if the broker gave one.
     Acknowledged(Option<i64>),
-    /// Certainly not persisted.
+    /// Definitely not persisted.
     NotPersisted(RDKafkaErrorCode),
-    /// It may have been persisted, or may still be.
+    /// Indeterminate: it may have been persisted, or may still be.
     Unknown(RDKafkaErrorCode),
 }
 
-/// The errors of a batch, by librdkafka's name of them.
+/// The errors of a batch, counted by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ErrorSummary {
     counts: BTreeMap<&'static str, (u64, String)>,
 }
 
 impl ErrorSummary {
-    /// Counts one more message that met `code`.
+    /// Counts one more message that failed with `code`.
     pub fn add(&mut self, code: RDKafkaErrorCode) {
         let entry = self
             .counts
@@ -41,15 +41,14 @@ impl ErrorSummary {
         entry.0 += 1;
     }
 
-    /// Counts messages whose client was killed while it had them under way.
+    /// Counts messages that were in flight when their client was killed.
     pub fn add_crash(&mut self, messages: usize) {
         let why = "the client's process was killed".to_owned();
         let entry = self.counts.entry("_CLIENT_CRASHED").or_insert((0, why));
         entry.0 += messages as u64;
     }
 
-    /// The most frequent error as the history's `error` field, with the number of messages that
-    /// each error hit; nothing where there was none.
+    /// The history's `error` field: the most frequent error, and the number of messages per error.
     #[must_use]
     pub fn to_json(&self) -> Option<Json> {
         let (code, (_, message)) = self.counts.iter().max_by_key(|(_, (n, _))| *n)?;
@@ -62,23 +61,23 @@ impl ErrorSummary {
     }
 }
 
-/// A batch that is over.
+/// The outcome of a completed batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BatchOutcome {
     /// `ok`, `fail` or `info`.
     pub kind: Kind,
     /// One for each message, in the order in which they were sent.
     pub fates: Vec<Fate>,
-    /// When each message was acknowledged, in the same order; empty where nobody looked.
+    /// When each message was acknowledged, in the same order; empty if not measured.
     pub heard: Vec<Option<Instant>>,
-    /// Why, where not everything was acknowledged.
+    /// The errors of the messages that were not acknowledged.
     pub errors: ErrorSummary,
-    /// The producer went on under a new epoch: what it sent again may be there twice.
+    /// The producer bumped its epoch, so retried messages may be duplicated.
     pub epoch_bumped: bool,
 }
 
-/// What an operation came to: `ok` only if every message was acknowledged, `fail` only if every
-/// message certainly was not persisted, else `info`.
+/// The outcome of an operation: `ok` only if every message was acknowledged, `fail` only if every
+/// message definitely was not persisted, else `info`.
 #[must_use]
 pub fn conclude(fates: Vec<Fate>) -> BatchOutcome {
     let mut errors = ErrorSummary::default();
@@ -109,21 +108,21 @@ pub fn conclude(fates: Vec<Fate>) -> BatchOutcome {
     }
 }
 
-/// The name of an error: Kafka's where the broker said it, librdkafka's (with a leading
-/// underscore) where the client did.
+/// The name of an error: Kafka's for a broker's error, librdkafka's (with a leading underscore) for
+/// a local one.
 #[must_use]
 pub fn code_name(code: RDKafkaErrorCode) -> &'static str {
     // SAFETY: the function returns a pointer to a static string for every code.
     let name = unsafe { CStr::from_ptr(rd_kafka_err2name(native(code))) };
     match name.to_str().unwrap_or("_UNKNOWN") {
-        // librdkafka has kept the name that Kafka gave up.
+        // librdkafka still uses Kafka's former name.
         "NOT_LEADER_FOR_PARTITION" => "NOT_LEADER_OR_FOLLOWER",
         "REQUEST_TIMED_OUT" => "REQUEST_TIMED_OUT",
         other => other,
     }
 }
 
-/// librdkafka's sentence for an error.
+/// librdkafka's description of an error.
 #[must_use]
 pub fn code_text(code: RDKafkaErrorCode) -> String {
     // SAFETY: as above.
@@ -131,7 +130,7 @@ pub fn code_text(code: RDKafkaErrorCode) -> String {
     text.to_string_lossy().into_owned()
 }
 
-/// An error by librdkafka's number of it.
+/// Converts librdkafka's numeric error code.
 #[must_use]
 pub fn code_of(number: i32) -> RDKafkaErrorCode {
     let native = RDKafkaRespErr::try_from(number);

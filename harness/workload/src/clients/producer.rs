@@ -1,7 +1,7 @@
-//! Sends a batch and waits until the fate of each of its messages is known.
+//! Sends a batch through librdkafka, and waits for each message's delivery report.
 //!
-//! Invariant: every message of a batch has exactly one fate when the batch is over. A message
-//! whose report never came (the client was told to give up) is [`Fate::Unknown`].
+//! Invariant: every message of a completed batch has exactly one outcome. A message without a
+//! report, because the client gave up, is [`DeliveryOutcome::Unknown`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use super::{Asked, BatchOutcome, ClientSettings, Fate, code_name, conclude};
 use harness_base::history::Kind;
 use harness_base::payload::{self, Identity};
 
-/// Reports are waited for a little longer than librdkafka needs to give a message up.
+/// How long to wait for reports beyond librdkafka's delivery timeout.
 const REPORT_SLACK: Duration = Duration::from_secs(3);
 
 /// A coordinator may have to be elected first.
@@ -30,7 +30,6 @@ const INIT_WITHIN: Duration = Duration::from_secs(10);
 /// A message to send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outgoing {
-    /// Where to.
     pub partition: i32,
     /// Unique in its partition.
     pub value: i64,
@@ -38,11 +37,11 @@ pub struct Outgoing {
     pub bytes: usize,
 }
 
-/// A message's fate, and when it was heard of.
+/// A message's outcome, and when it was reported.
 type Heard = Option<(Fate, Instant)>;
 
-/// What the `rdkafka` crate asks of a producer. Fates are heard of by a [`Listener`]; the crate
-/// hears only of what is left when a producer is dropped.
+/// The context that the `rdkafka` crate requires. A [`Listener`] receives the delivery reports; the
+/// crate gets only those that are left when the producer is dropped.
 struct Tickets;
 
 impl ClientContext for Tickets {
@@ -65,21 +64,17 @@ impl ProducerContext for Tickets {
 
 /// One librdkafka producer, used by one process of the history.
 pub struct BatchProducer {
-    /// Dropped before the client that it listens to.
+    /// Must be dropped before the producer.
     _listener: Listener,
     inner: BaseProducer<Tickets>,
     reports: Arc<Reports>,
     delivery_timeout: Duration,
-    /// Tickets of the current batch begin here, so that a late report of an earlier one is told
-    /// apart.
+    /// The first ticket of the current batch, to recognize late reports of earlier batches.
     first_ticket: usize,
 }
 
 impl BatchProducer {
-    /// A new producer; it connects in the background.
-    ///
-    /// # Errors
-    /// Where librdkafka refuses the configuration.
+    /// Creates a producer, which connects in the background.
     pub fn new(settings: &ClientSettings) -> KafkaResult<Self> {
         Self::of(settings.producer(), settings.delivery_timeout)
     }
@@ -97,11 +92,8 @@ impl BatchProducer {
         })
     }
 
-    /// A producer of transactions. Whoever had that id before is fenced, and its open transaction
-    /// aborted.
-    ///
-    /// # Errors
-    /// Where librdkafka refuses the configuration, or no coordinator answers in time.
+    /// Creates a transactional producer, which fences the previous one with that id and aborts its
+    /// open transaction. Fails if no coordinator responds in time.
     pub fn transactional(settings: &ClientSettings, id: &str) -> KafkaResult<Self> {
         let config = settings.transactional(id);
         let producer = Self::of(config, settings.delivery_timeout)?;
@@ -114,17 +106,14 @@ impl BatchProducer {
         self.reports.throttle.take()
     }
 
-    /// Begins a transaction: what is sent from now on is in it.
-    ///
-    /// # Errors
-    /// Where the producer is in no state to.
+    /// Begins a transaction.
     pub fn begin(&self) -> KafkaResult<()> {
         self.inner.begin_transaction()
     }
 
-    /// Commits the transaction, or aborts it where that has become necessary. Returns what it came
-    /// to (`ok`, `fail` if it was certainly aborted, else `info`: a commit may have been under way
-    /// when the error came), whether the producer can go on, and why, if it did not go well.
+    /// Commits the transaction, or aborts it if librdkafka requires that. Returns the outcome
+    /// (`ok`; `fail` if it was definitely aborted; else `info`, as a commit may have been in
+    /// flight), whether the producer is still usable, and any error.
     pub fn commit(&self) -> (Kind, bool, Option<String>) {
         let deadline = Instant::now() + self.delivery_timeout;
         loop {
@@ -148,17 +137,13 @@ impl BatchProducer {
         }
     }
 
-    /// Aborts the transaction.
-    ///
-    /// # Errors
-    /// Where no coordinator says that it is; it will be, when it times out.
+    /// Aborts the transaction. If no coordinator confirms that, the transaction will time out.
     pub fn abort(&self) -> KafkaResult<()> {
         self.inner.abort_transaction(self.delivery_timeout)
     }
 
-    /// Sends the messages in order, and returns when the fate of each is known. `give_up` is
-    /// asked now and then; once it says so, what is still open is taken back (and is unknown if
-    /// it had left).
+    /// Sends the messages in order, and returns when each has an outcome. Once `give_up` returns
+    /// true, outstanding messages are purged; those that were already sent are indeterminate.
     pub fn send_batch(
         &mut self,
         topic: &str,
@@ -167,7 +152,7 @@ impl BatchProducer {
         give_up: &(dyn Fn() -> bool + Send + Sync),
     ) -> BatchOutcome {
         let mut fates: Vec<Heard> = vec![None; batch.len()];
-        // Of an earlier batch nothing is left that this one's could be taken for.
+        // Caveats left over from an earlier batch must not apply to this one.
         self.reports.take_doubts();
         let mut open = batch.len();
         let mut payload = Vec::new();
@@ -227,7 +212,7 @@ impl BatchProducer {
             let code = error
                 .rdkafka_error_code()
                 .unwrap_or(RDKafkaErrorCode::Unknown);
-            // What never entered the queue certainly never left it.
+            // A message that was never enqueued was definitely never sent.
             if code != RDKafkaErrorCode::QueueFull || Instant::now() > deadline || give_up() {
                 return Err(Fate::NotPersisted(code));
             }
@@ -257,7 +242,7 @@ impl BatchProducer {
         }
     }
 
-    /// Takes over what was reported, and returns how many messages of this batch it was about.
+    /// Collects delivery reports, and returns how many belong to this batch.
     fn collect(&self, fates: &mut [Heard]) -> usize {
         let mut mine = 0;
         for (ticket, fate, at) in self.reports.take() {
@@ -274,7 +259,7 @@ impl BatchProducer {
     }
 }
 
-/// By its name: the crate knows no number that librdkafka has no name for.
+/// Compares by name, because the crate cannot represent a code that librdkafka does not know.
 fn proves_refusal(error: &RDKafkaError) -> bool {
     let name = error.name();
     let mut proofs = Asked::Transaction.refusals().iter();

@@ -1,32 +1,34 @@
-//! Which errors prove that nothing happened: one table, for librdkafka's clients and for ours.
+//! The errors that prove that a request had no effect: one table, for librdkafka's clients and
+//! ours.
 //!
-//! What certainly did not happen is recorded as `fail`, and a broker that shows it all the same is
-//! accused. So a code is here only if a broker says it before it acts, or librdkafka says it of
-//! what never left; every other code, unknown ones included, leaves the outcome open (`info`).
+//! A definite failure is recorded as `fail`, and a broker that exposes its effect anyway is at
+//! fault. So a code is listed only if brokers return it before they act, or librdkafka reports it
+//! for messages that were never sent. Every other code, including unknown ones, is indeterminate
+//! (`info`).
 //!
-//! A code speaks for the try that it ended, and for no earlier one: whoever tries again has to
-//! remember what the tries before left open.
+//! A code describes only its own attempt: a client that retries has to remember whether earlier
+//! attempts were indeterminate.
 
 use rdkafka::types::RDKafkaErrorCode as Code;
 
-/// What a client asked for.
+/// The kind of write that a client requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Asked {
-    /// That messages are stored (Produce).
+    /// Produce.
     Message,
-    /// That a group's offsets are committed (OffsetCommit).
+    /// OffsetCommit.
     Commit,
-    /// That a transaction is committed (EndTxn).
+    /// EndTxn, to commit.
     Transaction,
 }
 
-/// Told of a batch before any of it is appended. Not here, though librdkafka says "not persisted":
+/// Returned before any of the batch is appended. Excluded, though librdkafka says "not persisted":
 ///
-/// * NOT_LEADER_OR_FOLLOWER, which a leader that steps down also says of what its followers keep
-///   (KAFKA-13574); KAFKA_STORAGE_ERROR, of a log that fails after the append; and
-///   UNKNOWN_SERVER_ERROR, whenever something went wrong;
-/// * `_DESTROY_BROKER`: the broker had the batch, and metadata has ceased to name that broker;
-/// * `_UNDERFLOW`: there was an answer, and it cannot be read.
+/// * NOT_LEADER_OR_FOLLOWER, which a resigning leader also returns for records that its followers
+///   keep (KAFKA-13574); KAFKA_STORAGE_ERROR, from a log that fails after the append; and
+///   UNKNOWN_SERVER_ERROR, for any failure;
+/// * `_DESTROY_BROKER`: the broker had the batch, and then disappeared from metadata;
+/// * `_UNDERFLOW`: the response cannot be parsed.
 const MESSAGE: &[Code] = &[
     Code::InvalidMessage,
     Code::UnknownTopicOrPartition,
@@ -45,34 +47,34 @@ const MESSAGE: &[Code] = &[
     Code::TransactionalIdAuthorizationFailed,
     Code::UnsupportedCompressionType,
     Code::InvalidRecord,
-    // Of what waits in the client. Of what had left before, librdkafka keeps the message status.
+    // For messages queued in the client. librdkafka keeps the status of those sent earlier.
     Code::MessageTimedOut,
     Code::PurgeQueue,
     Code::UnknownPartition,
-    // Of a request that waits for its connection; its messages wait on.
+    // For a request queued on its connection; its messages stay queued.
     Code::TimedOutQueue,
     Code::Retry,
 ];
 
-/// Told by a coordinator that compares member and generation before it writes. Where the write
-/// itself fails it says NOT_COORDINATOR or COORDINATOR_NOT_AVAILABLE.
+/// Returned by a coordinator that validates member and generation before it writes. If the write
+/// itself fails, it returns NOT_COORDINATOR or COORDINATOR_NOT_AVAILABLE.
 const COMMIT: &[Code] = &[
     Code::IllegalGeneration,
     Code::UnknownMemberId,
     Code::RebalanceInProgress,
-    // There was nothing to ask for.
+    // There was nothing to commit.
     Code::NoOffset,
 ];
 
-/// EndTxn is sent again after a lost answer, and only the last error is told: no answer to it
-/// proves anything.
+/// EndTxn is retried after a lost response, and only the last error is reported, so no response to
+/// it proves anything.
 const TRANSACTION: &[Code] = &[
-    // A message of it had failed, so nobody was asked to commit.
+    // One of its messages had failed, so no commit was requested.
     Code::Inconsistent,
 ];
 
 impl Asked {
-    /// The codes that prove that it did not happen.
+    /// The codes that prove that the write had no effect.
     #[must_use]
     pub const fn refusals(self) -> &'static [Code] {
         match self {
@@ -82,7 +84,7 @@ impl Asked {
         }
     }
 
-    /// Whether a try that ended with this code certainly did nothing.
+    /// Whether an attempt that ended with this code definitely had no effect.
     #[must_use]
     pub fn is_refused_by(self, code: Code) -> bool {
         self.refusals().contains(&code)

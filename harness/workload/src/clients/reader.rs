@@ -1,10 +1,10 @@
-//! Reads partitions from given offsets, through librdkafka's consumer without a group.
+//! Consumes partitions from given offsets, through librdkafka's consumer without a group.
 //!
-//! `BaseConsumer::assign` needs a `group.id`, and with it comes a coordinator; the older
-//! interface below (`rd_kafka_consume_start_queue`) needs neither, hands over whole batches, and
-//! tells the partition of every error. All unsafe calls of it are in this file.
+//! `BaseConsumer::assign` needs a `group.id`, and therefore a coordinator. The legacy interface
+//! (`rd_kafka_consume_start_queue`) needs neither, returns whole batches, and reports the partition
+//! of every error. All unsafe calls to it are in this file.
 //!
-//! Invariants: a partition is started at most once and stopped when the reader is dropped; each
+//! Invariants: a partition is started at most once, and stopped when the consumer is dropped; each
 //! native message is destroyed exactly once, by [`NativeMessages`].
 
 use std::borrow::Cow;
@@ -33,7 +33,7 @@ use harness_base::payload;
 /// Records taken from librdkafka at once.
 const BATCH: usize = 1000;
 
-/// Why a reader could not be set up.
+/// Why a consumer could not be started.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
     /// librdkafka refuses the configuration.
@@ -42,30 +42,26 @@ pub enum ReadError {
     /// librdkafka refuses the partition.
     #[error("librdkafka cannot read {topic}-{partition} from offset {offset}")]
     Start {
-        /// Topic.
         topic: String,
-        /// Partition.
         partition: i32,
-        /// Offset to start at.
         offset: i64,
     },
 }
 
-/// An error that a poll met.
+/// An error that a poll returned.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadProblem {
-    /// About which partition, if about one.
+    /// The partition, if the error concerns one.
     pub partition: Option<i32>,
-    /// librdkafka's or Kafka's name of it.
+    /// librdkafka's or Kafka's name of the error.
     pub code: Cow<'static, str>,
-    /// In words.
+    /// Its description.
     pub message: String,
-    /// Whether this reader will get no further in that partition.
+    /// Whether this consumer cannot continue in that partition.
     pub ends: bool,
 }
 
 impl ReadProblem {
-    /// What librdkafka said, about which partition.
     pub(super) fn of(partition: Option<i32>, code: RDKafkaErrorCode) -> Self {
         Self {
             partition,
@@ -89,14 +85,13 @@ pub struct Received {
     pub records: Vec<Polled>,
     /// Partitions whose end was reached, with the offset of the end.
     pub ends: Vec<(i32, i64)>,
-    /// Errors met.
     pub problems: Vec<ReadProblem>,
     /// Payload bytes.
     pub bytes: u64,
 }
 
 impl Received {
-    /// Takes over a record of that run.
+    /// Adds a record, decoding its payload for `run`.
     pub(super) fn take(&mut self, record: Message<'_>, run: u64) {
         let (partition, payload) = (record.partition(), record.payload());
         self.bytes += payload.len() as u64;
@@ -107,14 +102,14 @@ impl Received {
         });
     }
 
-    /// The problem that a history tells of: the one that ended the reading, else the first.
+    /// The error to record in the history: the fatal one, else the first.
     #[must_use]
     pub fn problem(&self) -> Option<&ReadProblem> {
         let ending = self.problems.iter().find(|problem| problem.ends);
         ending.or(self.problems.first())
     }
 
-    /// Nothing, because the client was killed; nothing more will come.
+    /// The empty, final result of a client that was killed.
     #[must_use]
     pub fn crashed(why: &str) -> Self {
         let problem = ReadProblem {
@@ -143,10 +138,7 @@ pub struct LogReader {
 unsafe impl Send for LogReader {}
 
 impl LogReader {
-    /// Starts to read each partition at its offset. Nothing is waited for.
-    ///
-    /// # Errors
-    /// Where librdkafka refuses the configuration or a partition.
+    /// Starts to consume each partition at its offset, without blocking.
     pub fn start(
         settings: &ClientSettings,
         topic: &str,
@@ -203,7 +195,7 @@ impl LogReader {
         for message in messages.iter() {
             self.sort_in(message, &mut received);
         }
-        // Serves librdkafka's own events; errors of single brokers end nothing.
+        // Serves librdkafka's own events; errors of single brokers are not fatal.
         while let Some(event) = self.consumer.poll(Duration::ZERO) {
             if let Err(error) = event {
                 tracing::debug!("librdkafka: {error}");
@@ -230,7 +222,7 @@ impl LogReader {
     }
 }
 
-/// After these librdkafka does not go on by itself.
+/// Whether librdkafka stops fetching after this error.
 fn ends_reading(code: RDKafkaErrorCode) -> bool {
     matches!(
         code,
@@ -260,7 +252,7 @@ impl Drop for LogReader {
     }
 }
 
-/// Messages that librdkafka lent us.
+/// Messages borrowed from librdkafka.
 struct NativeMessages {
     pointers: Vec<*mut rd_kafka_message_t>,
 }

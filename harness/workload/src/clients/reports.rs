@@ -1,14 +1,13 @@
-//! What librdkafka tells a producer about its messages, as far as it proves something.
+//! Collects librdkafka's delivery reports, and corrects what they cannot prove.
 //!
-//! Its reports are not taken at their word in two things:
+//! The reports are unreliable in two ways:
 //!
-//! * It calls a message "not persisted" when the last broker that had it refused it, even where
-//!   such a refusal proves nothing ([`super::proof`]). The reports do not say which refusals there
-//!   were before; its log does, and is listened to. It is handed over by the same queue as the
-//!   reports, and before them.
-//! * It numbers the messages of a batch from the offset that the broker told, even where that was
-//!   none: from -1 after DUPLICATE_SEQUENCE_NUMBER, from -1001 with acks=0. So 0, 1, 2, ... may
-//!   follow that are no offsets.
+//! * A message is "not persisted" if the last broker rejected it, even with an error that proves
+//!   nothing ([`super::proof`]). Reports omit earlier errors, but the log has them, so it is
+//!   parsed. It arrives on the same queue as the reports, and before them.
+//! * Messages are numbered from the base offset even if the broker returned none: from -1 after
+//!   DUPLICATE_SEQUENCE_NUMBER, and from -1001 with acks=0. So 0, 1, 2, ... may follow without
+//!   being real offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -27,17 +26,17 @@ use super::native::{Event, Message, Queue};
 use super::throttle::{STATISTICS_INTERVAL_MS, Throttle};
 use super::{Asked, Fate, code_text};
 
-/// How soon a producer's end is noticed.
+/// How often the listener checks whether to stop.
 const PATIENCE: Duration = Duration::from_millis(100);
 
-/// The fate of the message with a ticket, and when it was heard of.
+/// A message's ticket, its outcome, and when that was reported.
 pub(super) type Report = (usize, Fate, Instant);
 
-/// What was heard of each message's fate, and of what makes it doubtful.
+/// The delivery reports so far, and the caveats that apply to them.
 #[derive(Default)]
 pub(super) struct Reports {
     told: Mutex<Told>,
-    /// Something was told.
+    /// Signalled after each event.
     news: Condvar,
     pub throttle: Throttle,
 }
@@ -49,20 +48,20 @@ struct Told {
     doubts: Doubts,
 }
 
-/// Partitions of which something was told since a batch began that its reports do not say.
+/// What the log has revealed since the batch began that the reports omit.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Doubts {
-    /// A batch was refused, and may be stored all the same.
+    /// Partitions where a rejected batch may have been stored anyway.
     stored: BTreeSet<i32>,
-    /// A batch was stored before, and the answer's offset means nothing.
+    /// Partitions where a batch was a duplicate, so that the response's offset is meaningless.
     offsets: BTreeSet<i32>,
-    /// After an error that it cannot place, librdkafka gives itself a new epoch, and messages new
-    /// numbers: those that were stored before are stored again.
+    /// After an ambiguous error librdkafka bumps its epoch and renumbers the messages, so those
+    /// that were already stored are stored again.
     pub epoch_bumped: bool,
 }
 
 impl Doubts {
-    /// What is certain about a message of that partition.
+    /// Weakens the reported outcome of a message in `partition` to what is certain.
     pub fn weigh(&self, partition: i32, fate: Fate) -> Fate {
         match fate {
             Fate::NotPersisted(code) if self.stored.contains(&partition) => Fate::Unknown(code),
@@ -71,7 +70,7 @@ impl Doubts {
         }
     }
 
-    /// Takes in a line of librdkafka's log: `... orders [3]: MessageSet with 20 message(s) (...)
+    /// Parses a line of librdkafka's log: `... orders [3]: MessageSet with 20 message(s) (...)
     /// encountered error: Broker: Not leader for partition (actions Refresh,MsgNotPersisted)`.
     fn hear(&mut self, facility: &str, line: &str) -> Option<()> {
         self.epoch_bumped |= facility == "DRAIN" && line.contains("Beginning partition drain");
@@ -87,8 +86,8 @@ impl Doubts {
         }
         let proofs = Asked::Message.refusals();
         let proven = proofs.iter().any(|code| error == code_text(*code));
-        // What it holds for possibly persisted itself, its reports say; but for what is refused
-        // because of the batch before it, which it thinks better of behind this line.
+        // The reports already mark what librdkafka considers possibly persisted, except for a batch
+        // rejected because of its predecessor, which it reclassifies after this line.
         let told = actions.contains("MsgPossiblyPersisted")
             && error != code_text(Code::OutOfOrderSequenceNumber);
         if !proven && !told {
@@ -98,13 +97,13 @@ impl Doubts {
     }
 }
 
-/// Tells offsets that a broker gave from those that librdkafka counted up from none.
+/// Distinguishes offsets from a broker from those that librdkafka counted up from a negative base.
 ///
-/// A batch is reported as one, so a run that began below 0 goes on for as long as each offset
-/// follows the last. What a broker gave and what happens to follow is dropped with it.
+/// A batch is reported contiguously, so a run that began below 0 lasts while the offsets are
+/// consecutive. A real offset that happens to continue the run is discarded with it.
 #[derive(Default)]
 struct Offsets {
-    /// By partition, how the run would go on.
+    /// By partition, the offset that would continue the run.
     next: BTreeMap<i32, i64>,
 }
 
@@ -120,7 +119,7 @@ impl Offsets {
 }
 
 impl Reports {
-    /// Has librdkafka log what became of each batch, beside what goes wrong.
+    /// Makes librdkafka log the result of each batch, in addition to errors.
     pub fn listen(config: &mut ClientConfig) {
         config
             .set("debug", "msg,eos")
@@ -132,12 +131,12 @@ impl Reports {
         self.told.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// How many reports are there to be taken.
+    /// The number of pending reports.
     pub fn count(&self) -> usize {
         self.told().reports.len()
     }
 
-    /// Waits until more than `known` reports are there to be taken, at the latest for so long.
+    /// Waits up to `within` until more than `known` reports are pending.
     pub fn await_more(&self, known: usize, within: Duration) {
         let more = self
             .news
@@ -145,12 +144,12 @@ impl Reports {
         drop(more);
     }
 
-    /// What was reported since somebody last took it.
+    /// Removes and returns the pending reports.
     pub fn take(&self) -> Vec<Report> {
         std::mem::take(&mut self.told().reports)
     }
 
-    /// The same for doubts.
+    /// Removes and returns the caveats.
     pub fn take_doubts(&self) -> Doubts {
         std::mem::take(&mut self.told().doubts)
     }
@@ -186,7 +185,7 @@ impl Told {
     }
 }
 
-/// The thread that listens to a producer's client, which is to be dropped after it.
+/// The thread that reads a producer's events. Must be dropped before the producer.
 pub(super) struct Listener {
     over: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
@@ -215,7 +214,7 @@ impl Listener {
 impl Drop for Listener {
     fn drop(&mut self) {
         self.over.store(true, Ordering::Relaxed);
-        // It has panicked if it cannot be joined, and has said so.
+        // An error is a panic, which has already been printed.
         let _ = self.thread.take().map(JoinHandle::join);
     }
 }

@@ -30,12 +30,12 @@ fn a_refusal_in_the_log_is_about_a_partition() {
         &line(2, &code_text(Code::NotEnoughReplicas), refresh),
     );
     doubts.hear("MSGSET", &line(3, "Err-1234?", refresh));
-    // What was never sent it calls not persisted, and rightly.
+    // librdkafka correctly reports unsent messages as not persisted.
     let possibly = "Refresh,MsgPossiblyPersisted";
     let transport = code_text(Code::BrokerTransportFailure);
     doubts.hear("MSGSET", &line(4, &transport, possibly));
     doubts.hear("REQERR", &line(5, &code_text(Code::DestroyBroker), refresh));
-    // It thinks better of this one.
+    // librdkafka reclassifies this one later.
     doubts.hear(
         "MSGSET",
         &line(6, &code_text(Code::OutOfOrderSequenceNumber), possibly),

@@ -1,8 +1,7 @@
-//! How often a librdkafka client sent a request: its log tells, and nothing else does. What was
-//! sent twice may have been done by the first, whatever the second was told.
+//! Counts how often a librdkafka client sent a request, which only its log reveals. If a request
+//! was sent twice, the first may have taken effect, whatever the response to the second.
 //!
-//! The log has a queue of its own, to be read when it is needed: the client's other queue would
-//! hand over records with it.
+//! The log has its own queue, read on demand: the client's other queue would also deliver records.
 
 use std::time::Duration;
 
@@ -18,21 +17,21 @@ pub(super) struct SentLog {
 }
 
 impl SentLog {
-    /// Has librdkafka log each request.
+    /// Makes librdkafka log each request.
     pub fn listen(config: &mut ClientConfig) {
         config
             .set("debug", "protocol")
             .set_log_level(RDKafkaLogLevel::Debug);
     }
 
-    /// Takes the log of a client that was made to [`Self::listen`]. It is to be dropped before it.
+    /// Takes over the log of a client configured by [`Self::listen`]. Drop this before the client.
     pub fn of<C: ClientContext>(client: &Client<C>) -> Self {
         Self {
             queue: Queue::log(client),
         }
     }
 
-    /// How often a request of that name was sent since somebody last looked.
+    /// How often a request of that name was sent since the last call.
     pub fn count(&self, request: &str) -> usize {
         let sent = format!(": Sent {request}Request (");
         let mut count = 0;

@@ -1,4 +1,4 @@
-//! How librdkafka is set up: to notice a fault within seconds, and to be certain.
+//! librdkafka's configuration, chosen to detect faults within seconds and give definite outcomes.
 
 use std::fmt;
 use std::str::FromStr;
@@ -15,17 +15,17 @@ use serde::{Deserialize, Serialize};
 use super::Manners;
 use super::apart::Place;
 
-/// Which library.
+/// The client library.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Library {
-    /// librdkafka, which everybody uses.
+    /// librdkafka, the standard client.
     #[default]
     Librdkafka,
-    /// Ours, which lives on the runtime that it is polled by.
+    /// Our own, which runs on the runtime that polls it.
     Own,
 }
 
-/// What a producer waits for.
+/// The producer setting `acks`: what an acknowledgement waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Acks {
     /// Nothing.
@@ -59,49 +59,43 @@ impl FromStr for Acks {
     }
 }
 
-/// Which client of the workload it is, if it is one of the main phase.
+/// Identifies a client of the workload's main phase; empty for other clients.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Who {
-    /// Its name, which brokers are told, too (`client.id`).
+    /// Its name, which is also its `client.id`.
     pub client: Option<Client>,
-    /// Its place, where it has a process of its own there.
+    /// Its slot, if it runs in a subprocess.
     #[serde(skip)]
     pub place: Option<Arc<Place>>,
 }
 
-/// What producers and readers of one run have in common, and who each is.
+/// The settings that a run's producers and consumers share, and the identity of one of them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ClientSettings {
-    /// `bootstrap.servers`.
     pub bootstrap: String,
-    /// What producers wait for.
     pub acks: Acks,
     /// `enable.idempotence`; needs [`Acks::All`].
     pub idempotence: bool,
-    /// A message that is not acknowledged for this long is given up (`message.timeout.ms`).
+    /// A message times out if it is not acknowledged within this time (`message.timeout.ms`).
     pub delivery_timeout: Duration,
-    /// The user's settings of librdkafka, which win over ours; none of them is secret.
+    /// The user's librdkafka settings, which override ours; none of them is secret.
     pub tuning: Vec<(String, String)>,
-    /// What the clients are made of.
     #[serde(skip)]
     pub library: Library,
-    /// How our own clients behave.
     #[serde(skip)]
     pub manners: Manners,
-    /// Which of them this is.
     pub who: Who,
 }
 
-/// A leader that cannot commit holds a request back for this long, and no longer: then the
-/// client asks again who leads.
+/// A leader that cannot commit holds a request for this long; then the client refreshes metadata.
 const REQUEST_TIMEOUT_MS: &str = "3000";
-/// A transaction is not given up by its coordinator before its messages are by the client.
+/// The coordinator must not time out a transaction before the client times out its messages.
 const TRANSACTION_SLACK: Duration = Duration::from_secs(10);
 /// librdkafka's default of `message.max.bytes`.
 const MESSAGE_MAX_BYTES: u64 = 1_000_000;
 /// librdkafka wants `receive.message.max.bytes` to exceed `fetch.max.bytes` by this.
 const FETCH_OVERHEAD_BYTES: u64 = 512;
-/// A fetch that waited as long as it may has this much longer to return.
+/// The socket timeout exceeds a fetch's maximum wait by this much.
 const FETCH_SLACK_MS: u64 = 3_000;
 
 fn number(config: &ClientConfig, name: &str) -> Option<u64> {
@@ -129,7 +123,7 @@ impl ClientSettings {
             .set("retry.backoff.max.ms", "500")
             .set("api.version.request.timeout.ms", "3000")
             .set("allow.auto.create.topics", "false")
-            // Disconnections are what we cause: outcomes tell them, the log need not.
+            // Faults cause disconnections, and outcomes already show them.
             .set("log.connection.close", "false")
             .set_log_level(rdkafka::config::RDKafkaLogLevel::Critical);
         config
@@ -173,9 +167,6 @@ impl ClientSettings {
 
     /// Creates each kind of client once, without brokers: librdkafka checks some settings against
     /// each other only then.
-    ///
-    /// # Errors
-    /// librdkafka's reason.
     pub fn try_out(&self, transactions: bool) -> Result<(), String> {
         let refused = |client: &str, error: KafkaError| match error {
             KafkaError::ClientCreation(why) => format!("librdkafka refuses a {client}: {why}"),
@@ -216,25 +207,25 @@ impl ClientSettings {
             .set("queue.buffering.max.kbytes", "524288")
             .set("compression.type", "none");
         if !self.idempotence {
-            // What idempotence gives for free: a retry must not overtake a later batch.
+            // As idempotence would guarantee, a retry must not be reordered with a later batch.
             config.set("max.in.flight.requests.per.connection", "1");
         }
         self.tuned(config)
     }
 
-    /// The configuration of a member of a group. It commits when it is told to.
+    /// The configuration of a group member, which commits manually.
     #[must_use]
     pub fn member(&self, group: &str) -> ClientConfig {
         let mut config = self.reader();
         config
             .set("group.id", group)
-            // The least that Kafka allows by default: members are replaced within a fault.
+            // Kafka's default minimum, so that members are evicted within a fault.
             .set("session.timeout.ms", "6000")
             .set("heartbeat.interval.ms", "1000");
         config
     }
 
-    /// The configuration of a reader. There is no `group.id`, so no coordinator is ever asked.
+    /// The configuration of a consumer. It has no `group.id`, so it never contacts a coordinator.
     #[must_use]
     pub fn reader(&self) -> ClientConfig {
         let mut config = self.common();
@@ -242,7 +233,7 @@ impl ClientSettings {
             .set("enable.auto.commit", "false")
             .set("enable.auto.offset.store", "false")
             .set("enable.partition.eof", "true")
-            // A reset is never silent: it ends the reader, and the history tells it.
+            // A reset is never silent: it stops the consumer, and the history records it.
             .set("auto.offset.reset", "error")
             .set("check.crcs", "true")
             .set("isolation.level", "read_committed")
@@ -252,7 +243,7 @@ impl ClientSettings {
             .set("fetch.message.max.bytes", "4194304")
             .set("fetch.max.bytes", "16777216")
             .set("queued.min.messages", "20000")
-            // By default a reader whose queue was full rests for a second.
+            // By default a consumer whose queue was full backs off for a second.
             .set("fetch.queue.backoff.ms", "10")
             .set("queued.max.messages.kbytes", "65536");
         let mut config = self.tuned(config);

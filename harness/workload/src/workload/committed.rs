@@ -1,7 +1,8 @@
-//! The group's offsets from outside: set to the beginning before anybody joins, and read back when
-//! everybody has left. Without that, a lost commit would show only if a member began just there.
+//! Manages the group's offsets from outside: commits offset 0 before any member joins, and fetches
+//! the offsets after all have left. Otherwise a lost commit would show only if a member happened to
+//! resume from it.
 //!
-//! Nobody asks during faults: a coordinator that is cut off may not know yet that it is none.
+//! Nothing is fetched during faults: a partitioned coordinator may not know yet that it is deposed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,9 +15,9 @@ use harness_base::history::{Event, Kind, Process, Value};
 use harness_kafka::kafka::{Coordinator, GroupError, Membership};
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(6);
-/// The coordinator of a new group comes into office within this time.
+/// A new group has a coordinator within this time.
 const BEGUN_WITHIN: Duration = Duration::from_secs(60);
-/// Soon, so that a coordinator is asked while it still reads its offsets.
+/// Short, so that requests reach a coordinator while it is still loading its offsets.
 const AGAIN: Duration = Duration::from_millis(10);
 const BACKOFF: Duration = Duration::from_millis(500);
 
@@ -37,10 +38,7 @@ pub(super) fn value(clients: &Clients, offsets: &[(i32, impl serde::Serialize)])
     Value::Json(json!({"group": group_of(&clients.topic), "offsets": offsets}))
 }
 
-/// Sets the group's offsets to the beginning.
-///
-/// # Errors
-/// Where the group cannot be reached; says why.
+/// Commits offset 0 for every partition. Fails if the group cannot be reached.
 pub async fn begin(clients: &Clients, enough: &(dyn Fn() -> bool + Sync)) -> Result<(), String> {
     let deadline = Instant::now() + BEGUN_WITHIN;
     let over = || Instant::now() >= deadline || enough();
@@ -53,7 +51,7 @@ pub async fn begin(clients: &Clients, enough: &(dyn Fn() -> bool + Sync)) -> Res
     let mut coordinator = coordinator(clients);
     let beginning: Vec<(i32, i64)> = (0..clients.partitions).map(|p| (p, 0)).collect();
     loop {
-        // First a question: an undecided commit of offset 0 would excuse every later return to it.
+        // Fetch first: an indeterminate commit of offset 0 would excuse every later rewind to it.
         patiently(clients, &mut coordinator, &over)
             .await
             .map_err(refused)?;
@@ -74,10 +72,7 @@ pub async fn begin(clients: &Clients, enough: &(dyn Fn() -> bool + Sync)) -> Res
     }
 }
 
-/// Asks for the group's offsets until they are told or it is `over`, as one recorded operation.
-///
-/// # Errors
-/// Where they were not told; says why.
+/// Fetches the group's offsets, retrying until `over`, as one recorded operation.
 pub async fn read_back(clients: &Clients, over: &(dyn Fn() -> bool + Sync)) -> Result<(), String> {
     let mut coordinator = coordinator(clients);
     let asking = patiently(clients, &mut coordinator, over);
@@ -90,7 +85,7 @@ pub async fn read_back(clients: &Clients, over: &(dyn Fn() -> bool + Sync)) -> R
     }
 }
 
-/// A question for offsets as one recorded operation; what went wrong, if anything did.
+/// Records an offset fetch as one operation, and returns its error, if any.
 pub(super) async fn fetch(
     clients: &Clients,
     process: Process,

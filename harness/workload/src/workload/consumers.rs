@@ -1,9 +1,9 @@
-//! The consumers of the main phase: each reads its own partitions from the beginning, without
-//! pause, and records every poll.
+//! The consumers of the main phase: each continuously reads its own partitions from the beginning,
+//! and records every poll.
 //!
-//! A consumer that librdkafka cannot carry on (its offset is out of range, the log was truncated
-//! under it) crashes: its process ends, and a new one reads the same partitions from their
-//! beginning, so that whatever changed under it is read again and can be compared.
+//! A consumer crashes on an error that is fatal to librdkafka (offset out of range, log
+//! truncation). Its process ends, and a new one rereads the same partitions from the beginning, so
+//! that whatever changed can be compared.
 
 use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
@@ -17,7 +17,7 @@ use super::{Clients, threads};
 use crate::clients::{ReadProblem, Reader, Received, finished};
 use harness_base::history::{Event, Kind, Process, Value};
 
-/// Length of one poll; a poll that is full returns sooner.
+/// The poll timeout; a full poll returns sooner.
 pub const POLL: Duration = Duration::from_millis(100);
 /// After each poll of a slow consumer.
 const SLOW: Duration = Duration::from_millis(500);
@@ -32,16 +32,13 @@ pub fn share(partitions: i32, consumers: u32, number: u32) -> Vec<i32> {
         .collect()
 }
 
-/// How long consumer `number` pauses after each poll, of whom the first `slow` are slow.
+/// How long consumer `number` pauses after each poll, if the first `slow` consumers are slow.
 #[must_use]
 pub fn pause(number: u32, slow: u32) -> Duration {
     if number < slow { SLOW } else { Duration::ZERO }
 }
 
-/// Starts a consumer of `partitions`; it polls until the clients are stopped.
-///
-/// # Errors
-/// Where the operating system gives no thread.
+/// Spawns a thread for a consumer of `partitions`, which polls until the clients are stopped.
 pub fn spawn(
     clients: &Clients,
     number: u32,
@@ -53,7 +50,7 @@ pub fn spawn(
     })
 }
 
-/// One consumer after the other, until the clients are stopped.
+/// Runs a consumer, replacing it after each crash, until the clients are stopped.
 pub async fn run(clients: &Clients, partitions: &[i32], pause: Duration) {
     while !clients.stopping() {
         run_one(clients, partitions, pause).await;
@@ -85,7 +82,7 @@ async fn run_one(clients: &Clients, partitions: &[i32], pause: Duration) {
     }
 }
 
-/// Attaches a reader by hand, as one recorded operation.
+/// Starts a consumer with manually assigned partitions, as one recorded operation.
 pub fn assign(clients: &Clients, process: Process, from: &[(i32, i64)]) -> Option<Reader> {
     let keys: Vec<String> = from.iter().map(|(p, _)| clients.key(*p)).collect();
     let event = |kind| {
@@ -110,7 +107,7 @@ pub fn assign(clients: &Clients, process: Process, from: &[(i32, i64)]) -> Optio
     }
 }
 
-/// Counts records that are not what was sent.
+/// Counts corrupt records.
 pub(super) fn note_corrupt(clients: &Clients, received: &Received) {
     let corrupt = received.records.iter().filter(|r| r.value.is_err()).count();
     let counter = &clients.stats.corrupt;

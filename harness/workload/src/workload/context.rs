@@ -1,4 +1,4 @@
-//! What all clients of a run share.
+//! The state that all clients of a run share.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
@@ -20,15 +20,15 @@ pub struct Stats {
     pub invoked: AtomicU64,
     /// Messages acknowledged.
     pub acknowledged: AtomicU64,
-    /// Producers of which a batch was acknowledged as a whole.
+    /// Producers that have had a whole batch acknowledged.
     pub begun: AtomicU32,
-    /// Messages that certainly were not persisted.
+    /// Messages that definitely were not persisted.
     pub failed: AtomicU64,
-    /// Messages whose fate is unknown.
+    /// Messages with an indeterminate outcome.
     pub unknown: AtomicU64,
     /// Records polled at an offset not seen before, by the consumers of the main phase.
     pub polled: AtomicU64,
-    /// Polls in which a member of the group was given records, or found that its offset is gone.
+    /// Polls in which a group member received records, or found that its offset is gone.
     pub served: AtomicU64,
     /// Commits of members that were acknowledged.
     pub commits: AtomicU64,
@@ -50,45 +50,42 @@ impl Stats {
 /// Shared by the clients of one topic; cheap to clone.
 #[derive(Clone)]
 pub struct Clients {
-    /// Where operations are recorded.
     pub recorder: Recorder,
-    /// How librdkafka is set up.
+    /// The client configuration.
     pub settings: ClientSettings,
     /// The topic, fresh in this run.
     pub topic: Arc<str>,
-    /// Its number of partitions.
     pub partitions: i32,
-    /// Tells this run's messages from another's.
+    /// Distinguishes this run's messages from another's.
     pub run: u64,
-    /// Progress.
     pub stats: Arc<Stats>,
-    /// Where each client has a process of its own, to be killed and frozen.
+    /// Set if each client runs in a subprocess, to be killed and paused.
     pub places: Option<Arc<Places>>,
     /// Until when brokers throttle them.
     pub throttling: Arc<Throttling>,
     /// Operations of the main phase's producers that failed or are indeterminate.
     pub failed_sends: Arc<AtomicU32>,
-    /// Another client has the place of this one.
+    /// This client has been replaced in its slot.
     retired: Arc<AtomicBool>,
     /// Process numbers are unique in a run, over all its topics.
     next_process: Arc<AtomicU64>,
     /// By partition, the first offset that no consumer of the main phase has read.
     seen_to: Arc<Vec<AtomicI64>>,
-    /// By partition, the first offset behind everything acknowledged.
+    /// By partition, the highest acknowledged offset plus one.
     acknowledged_to: Arc<Vec<AtomicI64>>,
     control: Arc<Control>,
 }
 
-/// How a group of clients is told to stop.
+/// The stop signal of a set of clients.
 #[derive(Debug, Default)]
 struct Control {
     /// No further operations begin.
     stop: AtomicBool,
-    /// Operations under way are given up.
+    /// Operations in flight are abandoned.
     abandon: AtomicBool,
     waiting: Mutex<()>,
     stopped: Condvar,
-    /// The same for those who wait without a thread.
+    /// Like `stopped`, for asynchronous waiters.
     told: Notify,
 }
 
@@ -124,7 +121,7 @@ impl Clients {
         }
     }
 
-    /// The same clients on another topic of the same run; process numbers go on.
+    /// A copy for another topic of the same run; process numbers continue.
     #[must_use]
     pub fn on_topic(&self, topic: Arc<str>) -> Self {
         Self {
@@ -137,7 +134,7 @@ impl Clients {
         }
     }
 
-    /// The same clients as a group that is stopped on its own.
+    /// A copy with its own stop signal.
     #[must_use]
     pub fn group(&self) -> Self {
         Self {
@@ -146,13 +143,13 @@ impl Clients {
         }
     }
 
-    /// The same clients, each in a process of its own.
+    /// Runs each client in a subprocess, if there are slots.
     #[must_use]
     pub fn apart(self, places: Option<Arc<Places>>) -> Self {
         Self { places, ..self }
     }
 
-    /// The same, for one of them.
+    /// A copy for one named client.
     #[must_use]
     pub fn named(&self, client: Client) -> Self {
         let mut one = self.clone();
@@ -160,7 +157,7 @@ impl Clients {
         one
     }
 
-    /// The same, for who has a place now.
+    /// A copy for the current occupant of a slot.
     #[must_use]
     pub fn of(&self, tenant: &Tenant) -> Self {
         let mut one = self.clone();
@@ -169,7 +166,7 @@ impl Clients {
         one
     }
 
-    /// Whether another client has the place of this one: it ends what it is doing, and no more.
+    /// Whether this client has been replaced: it finishes its operation, and starts no other.
     #[must_use]
     pub fn retired(&self) -> bool {
         self.retired.load(Ordering::Acquire)
@@ -187,7 +184,6 @@ impl Clients {
         format!("{}-{partition}", self.topic)
     }
 
-    /// Records one event.
     pub fn record(&self, process: Process, kind: Kind, f: &'static str, value: Value) {
         self.recorder.record(Event::new(process, kind, f, value));
     }
@@ -197,15 +193,14 @@ impl Clients {
         self.throttling.note(&self.recorder, api, time);
     }
 
-    /// Records that a client came to a sudden end between two operations; its process number is
-    /// used up.
+    /// Records that a client crashed between two operations; its process number is retired.
     pub fn record_crash(&self, process: Process) {
         for kind in [Kind::Invoke, Kind::Info] {
             self.record(process, kind, "crash", Value::Json(Json::Null));
         }
     }
 
-    /// Lets operations under way end, and no further ones begin.
+    /// Lets operations in flight complete, and starts no further ones.
     pub fn stop(&self) {
         let _guard = self
             .control
@@ -217,7 +212,7 @@ impl Clients {
         self.control.told.notify_waiters();
     }
 
-    /// Gives up what is under way, as well.
+    /// Like [`Clients::stop`], and abandons the operations in flight.
     pub fn abandon(&self) {
         self.control.abandon.store(true, Ordering::Release);
         self.stop();
@@ -230,7 +225,7 @@ impl Clients {
         stopped || self.recorder.failure().is_some()
     }
 
-    /// Whether operations under way are to be given up.
+    /// Whether operations in flight are to be abandoned.
     #[must_use]
     pub fn abandoned(&self) -> bool {
         self.control.abandon.load(Ordering::Acquire)
@@ -243,7 +238,7 @@ impl Clients {
         }
         let told = self.control.told.notified();
         if !self.stopping() && !pause.is_zero() {
-            // An error says that the pause is over.
+            // An error means that the pause has elapsed.
             let _ = tokio::time::timeout(pause, told).await;
         }
         self.stopping()
@@ -275,7 +270,7 @@ impl Clients {
         }
     }
 
-    /// By partition, the first offset behind everything acknowledged: no end may lie before it.
+    /// By partition, the highest acknowledged offset plus one: no high watermark may be lower.
     #[must_use]
     pub fn acknowledged_to(&self) -> Vec<i64> {
         let each = self.acknowledged_to.iter();

@@ -1,12 +1,12 @@
-//! A complete pass: fresh consumers read every partition from its first offset until nothing more
-//! comes.
+//! A full read: fresh consumers read every partition from its first offset until nothing more
+//! arrives.
 //!
-//! What brokers say of a log's start and end is where a reader looks at least, never where it
-//! stops: a broker may name an end that lags, or a start behind records that it still serves, and
-//! what nobody asked for is not lost. So a reader begins at offset 0, at the named start only where
-//! it is refused, and goes on behind the named end until a broker answers that there is no more,
-//! and a while longer where something was acknowledged that it has not met. A drain's operation
-//! claims `[0, to)` only as far as the reader's position went: what lies behind it was not proven
+//! The offsets that brokers report are the least that a consumer reads, never its limit: a broker
+//! may report a stale high watermark, or a log start offset above records that it still serves, and
+//! a record that was never fetched is not lost. So a consumer starts at offset 0, and at the
+//! reported start only if that is rejected. It continues past the reported end until a broker
+//! signals the end of the partition, and a while longer if acknowledged records are missing. The
+//! operation claims `[0, to)` only up to the consumer's position: later records were not proven
 //! absent.
 
 use std::collections::BTreeMap;
@@ -24,28 +24,28 @@ use super::throttling::Api;
 use crate::clients::{Library, OffsetReset, ReadProblem, Received, beside};
 use harness_base::history::{Event, Kind, Process, Value};
 
-/// Partitions that were not read to their ends of which an operation tells.
+/// The most partitions that the error of an incomplete drain lists.
 const TOLD: usize = 3;
-/// librdkafka's offset for wherever a log starts now.
+/// librdkafka's logical offset for the current log start offset.
 const LOG_START: i64 = rdkafka::bindings::RD_KAFKA_OFFSET_BEGINNING as i64;
-/// How often a consumer goes on there, in one partition, when retention has overtaken it.
+/// How often a consumer restarts there, per partition, after retention has overtaken it.
 const CATCH_UPS: u32 = 5;
 /// Settings by which a broker would hold back the end of a log.
 const LINGERING: [&str; 2] = ["fetch.min.bytes", "fetch.wait.max.ms"];
 /// A consumer that is throttled and gets nothing new gives up after this time.
 const THROTTLED_AT_MOST: Duration = Duration::from_secs(120);
 
-/// Where each partition begins and ends, as its leader says.
+/// Each partition's log start offset and high watermark, according to its leader.
 pub type Ranges = BTreeMap<i32, (i64, i64)>;
 
-/// What came of a drain.
+/// The result of a drain.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Drained {
     /// Records read.
     pub records: u64,
     /// Payload bytes read.
     pub bytes: u64,
-    /// Partitions whose end was not reached, with the position that was.
+    /// Partitions that were not read to the end, with the position reached.
     pub short: BTreeMap<i32, i64>,
 }
 
@@ -57,19 +57,19 @@ impl Drained {
     }
 }
 
-/// How long a consumer waits that gets nothing new.
+/// How long a consumer waits without progress.
 #[derive(Clone, Copy, Debug)]
 pub struct Waits {
-    /// Before an end that a leader names.
+    /// Below the reported high watermark.
     pub named: Duration,
-    /// At the end of what there is, where something behind it was acknowledged.
+    /// At or past it, while acknowledged records are missing or the end is unconfirmed.
     pub acknowledged: Duration,
 }
 
 /// Reads all partitions with `consumers` fresh consumers at once.
 pub async fn drain(clients: &Clients, ranges: &Ranges, consumers: u32, waits: Waits) -> Drained {
     let mut clients = clients.clone();
-    // It is told where its position is refused, whatever other readers do then.
+    // A drain must see out-of-range errors, whatever the other consumers' reset policy.
     clients.settings.manners.reset = OffsetReset::Error;
     let tuning = &mut clients.settings.tuning;
     tuning.retain(|(name, _)| !LINGERING.contains(&name.as_str()));
@@ -96,24 +96,24 @@ pub async fn drain(clients: &Clients, ranges: &Ranges, consumers: u32, waits: Wa
     total
 }
 
-/// How far a reader has come in a partition.
+/// A consumer's progress in one partition.
 struct Position {
-    /// Where its leader says that it begins and ends.
+    /// The log start offset and high watermark that the leader reported.
     named: (i64, i64),
-    /// Everything that was acknowledged lies before it.
+    /// All acknowledged offsets are below this.
     acknowledged: i64,
     at: i64,
-    /// A broker said that there is nothing more.
+    /// A broker signalled the end of the partition.
     at_end: bool,
-    /// What was met there and not passed since.
+    /// The error at the current position, if any.
     problem: Option<ReadProblem>,
     /// How often it was overtaken by the log start.
     overtaken: u32,
-    /// The next reader begins at the log start, which may be above `at`.
+    /// The next consumer starts at the log start offset, which may be above `at`.
     from_log_start: bool,
 }
 
-/// What a reader waits for in a partition, the least first.
+/// What a consumer still waits for in a partition, in ascending order of importance.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Wanted {
     Nothing,
@@ -126,8 +126,8 @@ impl Position {
         self.at < self.named.1
     }
 
-    /// Neither the end that its leader names nor an acknowledged record was reached, and no broker
-    /// said that there is nothing more.
+    /// Whether it stopped below the reported high watermark, or below an acknowledged record
+    /// without the broker signalling the end or a fatal error.
     fn is_incomplete(&self) -> bool {
         self.is_short() || (self.at < self.acknowledged && !self.at_end && !self.is_refused())
     }
@@ -186,7 +186,8 @@ async fn drain_share(clients: &Clients, ranges: &Ranges, waits: Waits) -> Draine
     drained
 }
 
-/// Moves readers that were refused before the named start of a log to that start; whether any was.
+/// Moves positions that were rejected below the reported log start offset to that offset. Returns
+/// whether any moved.
 fn begin_where_named(positions: &mut BTreeMap<i32, Position>) -> bool {
     let refused = positions
         .values_mut()
@@ -200,8 +201,9 @@ fn begin_where_named(positions: &mut BTreeMap<i32, Position>) -> bool {
     any
 }
 
-/// Moves readers whose offset went out of range before the named end to wherever the log starts
-/// now; whether any was. Retention may overtake a reader. The checker judges whether it was due.
+/// Moves positions that went out of range below the reported end to the current log start offset,
+/// and returns whether any moved. Retention may overtake a consumer; the checker judges whether it
+/// was due.
 fn follow_log_start(positions: &mut BTreeMap<i32, Position>) -> bool {
     let mut any = false;
     for position in positions.values_mut() {
@@ -217,7 +219,7 @@ fn follow_log_start(positions: &mut BTreeMap<i32, Position>) -> bool {
     any
 }
 
-/// Reads until nothing more is wanted or comes. Returns whether it gave up because of throttling.
+/// Reads until nothing is missing or progress stops. Returns whether it gave up due to throttling.
 async fn read(
     clients: &Clients,
     process: Process,
@@ -267,13 +269,13 @@ async fn read(
     }
 }
 
-/// Keeps what was met in each partition; the other partitions are read on.
+/// Stores each partition's error; the other partitions continue.
 fn note_problems(positions: &mut BTreeMap<i32, Position>, received: &Received) {
     for problem in &received.problems {
         let concerns = |partition: &i32| problem.partition.is_none_or(|one| one == *partition);
         for (_, position) in positions.iter_mut().filter(|(one, _)| concerns(one)) {
             match &mut position.problem {
-                // One that ended the reading is the reason for ever.
+                // A fatal error is never replaced.
                 Some(known) if known.ends => {}
                 // librdkafka skips corrupt batches, until its offset is out of range.
                 Some(known) if known.code == "_BAD_MSG" => known.ends = problem.ends,
@@ -283,14 +285,14 @@ fn note_problems(positions: &mut BTreeMap<i32, Position>, received: &Received) {
     }
 }
 
-/// Moves positions behind what was received; returns whether any moved.
+/// Advances positions past what was received, and returns whether any moved.
 fn advance(positions: &mut BTreeMap<i32, Position>, received: &Received) -> bool {
     let mut moved = false;
     let behind_records = received
         .records
         .iter()
         .map(|record| (record.partition, record.offset + 1, false));
-    // An end tells that nothing readable lies before it, holes included.
+    // An end-of-partition event means that nothing readable is left below it, even in gaps.
     let at_ends = received.ends.iter().map(|&(p, end)| (p, end, true));
     for (partition, next, at_end) in behind_records.chain(at_ends) {
         let Some(position) = positions.get_mut(&partition) else {

@@ -1,5 +1,5 @@
-//! The test that this project started from: one large batch into a fresh topic, and one consumer
-//! that is to get all of it, now.
+//! The large-batch test: one large batch into a fresh topic, and one consumer that must receive all
+//! of it promptly.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -13,11 +13,10 @@ use super::consumers::{POLL, assign, poll};
 use super::plan::Plan;
 use super::producers::send;
 
-/// What one pass of the test measured.
+/// The measurements of one iteration.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct LargeBatch {
-    /// The topic.
     pub topic: String,
     /// Messages handed to the producer.
     pub produced: u64,
@@ -25,7 +24,7 @@ pub struct LargeBatch {
     pub acknowledged: u64,
     /// Distinct acknowledged messages that the consumer got.
     pub consumed: u64,
-    /// Acknowledged messages that it did not get within its patience.
+    /// Acknowledged messages that it did not get before its timeout.
     pub missing: u64,
     /// From the first message handed over to the last acknowledgement.
     pub produce_seconds: f64,
@@ -66,7 +65,7 @@ impl fmt::Display for LargeBatch {
     }
 }
 
-/// Sends one batch and reads it. A consumer that gets nothing for `patience` gives up.
+/// Sends one batch and consumes it. The consumer gives up after `timeout` without progress.
 pub async fn run_once(clients: &Clients, plan: &mut Plan, patience: Duration) -> LargeBatch {
     let batch = plan.next_batch();
     let began = Instant::now();

@@ -1,9 +1,8 @@
-//! Consumers of the main phase as members of one group (`--members`, `--sub-via subscribe`): which
-//! partitions each has is the group's to say. After each poll that returned something a member
-//! commits how far it has come.
+//! Consumers of the main phase as members of one group (`--members`, `--sub-via subscribe`). A
+//! member commits its position after each poll that returned records.
 //!
-//! The group's offsets are set to the beginning before anybody joins, so that a member never has to
-//! make one up: an offset that is out of range ends it, as it ends a consumer without a group.
+//! Offset 0 is committed before any member joins, so that no member ever has to reset its offset:
+//! an offset out of range crashes it, like a consumer without a group.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -27,11 +26,11 @@ use harness_kafka::kafka::Membership;
 
 /// Before a member that ended is replaced.
 const BACKOFF: Duration = Duration::from_millis(500);
-/// Milliseconds from one whim of a member to its next.
+/// Milliseconds between two disruptions of a member.
 const STEADY_MS: std::ops::Range<u64> = 2_000..14_000;
 
-/// When a member leaves, crashes or stands still of its own accord. A simulation has no processes
-/// for the nemesis to do that to, and a group that never rebalances proves little.
+/// Schedules when a member leaves, crashes or pauses on its own. A simulation has no processes for
+/// the nemesis to kill or pause, and a group that never rebalances proves little.
 pub struct Whims {
     rng: ChaCha8Rng,
     next: Instant,
@@ -45,7 +44,7 @@ enum Whim {
 }
 
 impl Whims {
-    /// All of them follow from `rng`.
+    /// The whole schedule is drawn from `rng`.
     #[must_use]
     pub fn new(mut rng: ChaCha8Rng) -> Self {
         let next = Instant::now() + Duration::from_millis(rng.random_range(STEADY_MS));
@@ -58,23 +57,20 @@ impl Whims {
         }
         self.next =
             Instant::now() + SESSION * 2 + Duration::from_millis(self.rng.random_range(STEADY_MS));
-        // Only who stands still comes back as a zombie.
+        // Only a paused member comes back as a zombie.
         let whims = [Whim::Leave, Whim::Crash, Whim::StandStill, Whim::StandStill];
         Some(whims[self.rng.random_range(0..whims.len())])
     }
 }
 
-/// Starts a member; it polls until the clients are stopped.
-///
-/// # Errors
-/// Where the operating system gives no thread.
+/// Spawns a thread for a member, which polls until the clients are stopped.
 pub fn spawn(clients: &Clients, number: u32, pause: Duration) -> std::io::Result<JoinHandle<()>> {
     threads::spawn(clients, Client::Consumer { number }, move |clients| {
         finished(run(clients, pause, None));
     })
 }
 
-/// One member after the other, until the clients are stopped.
+/// Runs a member, replacing it whenever it ends, until the clients are stopped.
 pub async fn run(clients: &Clients, pause: Duration, mut whims: Option<Whims>) {
     while !clients.stopping() {
         run_one(clients, pause, &mut whims).await;
@@ -97,7 +93,7 @@ async fn run_one(clients: &Clients, pause: Duration, whims: &mut Option<Whims>) 
             committed::fetch(clients, process, member.resume()).await;
         }
         let (next, ends) = poll(clients, process, &mut reader).await;
-        // Between reading and committing, where it matters most.
+        // Between the poll and its commit, where a disruption matters most.
         match whims
             .as_mut()
             .filter(|_| !next.is_empty())
@@ -108,7 +104,7 @@ async fn run_one(clients: &Clients, pause: Duration, whims: &mut Option<Whims>) 
             Some(Whim::StandStill) => _ = clients.wait(SESSION * 2).await,
             None => {}
         }
-        // What may have been committed ends a process of the history.
+        // An indeterminate commit ends a process of the history.
         let committed =
             next.is_empty() || commit(clients, process, &mut reader, &next).await != Kind::Info;
         if ends && committed {
@@ -153,7 +149,7 @@ fn subscribe(clients: &Clients, process: Process) -> Option<Member> {
     }
 }
 
-/// The event with the group, and with member and generation where they are known.
+/// Adds the group to an event, and the member id and generation if they are known.
 fn in_group(clients: &Clients, who: Option<&Membership>, mut event: Event) -> Event {
     let mut add = |name: &str, value| event.beside.insert(name.to_owned(), value);
     add("group", json!(group_of(&clients.topic)));
@@ -164,8 +160,8 @@ fn in_group(clients: &Clients, who: Option<&Membership>, mut event: Event) -> Ev
     event
 }
 
-/// One poll as one recorded operation. Returns the next offset of each partition that it returned
-/// records of, and whether the reader cannot go on.
+/// One poll as one recorded operation. Returns the next offset of each partition that had records,
+/// and whether there was a fatal error.
 async fn poll(clients: &Clients, process: Process, reader: &mut Member) -> (Vec<(i32, i64)>, bool) {
     clients.record(process, Kind::Invoke, "poll", Value::Polling);
     let (received, moved) = reader.poll(POLL).await;
@@ -202,7 +198,7 @@ fn told(clients: &Clients, moved: &Moved) -> Json {
     json!({"keys": keys, "assigned": moved.assigned})
 }
 
-/// One commit as one recorded operation; what it came to.
+/// Commits as one recorded operation, and returns the outcome.
 async fn commit(
     clients: &Clients,
     process: Process,

@@ -1,14 +1,14 @@
-//! What is sent and read, by whom, and when.
+//! The workload: what the clients send and read, and when.
 //!
 //! * [`plan`] and [`pace`]: which messages, and when they are due; pure functions of the seed.
 //! * [`producers`], [`consumers`]: the clients of the main phase, a thread each ([`threads`]).
-//! * [`members`]: consumers in a group; [`committed`]: its offsets, set and read back.
-//! * [`topics`]: further topics that are made, changed and deleted.
-//! * [`drain`]: fresh consumers that read everything up to ends asked from every broker.
-//! * [`probe`]: one message to each partition, to see that the cluster takes writes again.
+//! * [`members`]: consumers in a group; [`committed`]: its offsets, initialized and read back.
+//! * [`topics`]: side topics that are created, altered and deleted.
+//! * [`drain`]: full reads by fresh consumers.
+//! * [`probe`]: one message to each partition, to see that the cluster accepts writes again.
 //!
-//! Every operation of every client is recorded, probes and drains included: a message that was
-//! not recorded would look like one that nobody sent.
+//! Every operation of every client is recorded, including probes and drains: an unrecorded message
+//! would look like one that was never sent.
 
 pub mod committed;
 pub mod consumers;

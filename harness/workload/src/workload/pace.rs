@@ -1,15 +1,14 @@
 //! When a producer's batches are due.
 //!
-//! Open loop: the time at which a batch is due never depends on the cluster, so that a slow
-//! cluster is not spared (coordinated omission); a producer that fell behind sends without pause
-//! until it has caught up. Producers come in pairs: two batches that meet in the same partitions
-//! at the same time are stored in an order that a retry elsewhere will hardly repeat, so that a
-//! record which was read too early and then replaced differs from its replacement. Closed loop
-//! (rate 0): the next batch follows the last one's end.
+//! Open loop: due times never depend on the cluster, so that a slow cluster is not spared
+//! (coordinated omission); a producer that fell behind sends without pause until it catches up.
+//! Producers come in pairs: two concurrent batches interleave in an order that a retry on another
+//! leader is unlikely to repeat, so a record that was read too early and then overwritten differs
+//! from its replacement. Closed loop (rate 0): each batch starts when the previous one completes.
 
 use std::time::Duration;
 
-/// The times of one producer.
+/// The schedule of one producer.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Pace {
     /// Between two batches of one producer; none in closed loop.
@@ -48,8 +47,8 @@ impl Pace {
         }
     }
 
-    /// When batch `n`, counted from 0, is due, from the beginning of the main phase. All first
-    /// batches are due at once: they meet partitions that nobody has written to.
+    /// When batch `n`, counted from 0, is due, relative to the start of the main phase. All first
+    /// batches are due at once, and race on empty partitions.
     #[must_use]
     pub fn due(&self, n: u32) -> Duration {
         match self.period {

@@ -1,8 +1,8 @@
 //! Which messages a producer sends: a pure function of the seed and the producer's number.
 //!
-//! Values are unique in their partition without any talk between producers: producer `i` of `n`
-//! uses the values that leave `i` when divided by `n`. A batch goes to all partitions or to a
-//! random few, so that some batches do not touch the leader that the nemesis is after.
+//! Values are unique in their partition without coordination: producer `i` of `n` uses the values
+//! that are `i` modulo `n`. A batch goes to all partitions or to a random few, so that some batches
+//! avoid the leader that the nemesis targets.
 
 use std::ops::RangeInclusive;
 
@@ -16,9 +16,8 @@ use harness_base::seed::{self, Use};
 /// What all plans of a run have in common.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PlanSpec {
-    /// The run's seed.
     pub seed: u64,
-    /// Producers, probes included: how far apart the values of one are.
+    /// The number of producers, including probes, which is the stride of each one's values.
     pub writers: u32,
     /// Partitions of the topic.
     pub partitions: i32,
@@ -26,7 +25,7 @@ pub struct PlanSpec {
     pub batch: usize,
     /// Payload sizes in bytes, drawn log-uniformly: many small ones, some large.
     pub bytes: RangeInclusive<usize>,
-    /// Share of messages that goes to the hot partition, wherever the rest goes; 0: there is none.
+    /// The share of messages redirected to the hot partition; 0 if there is none.
     pub hot: f64,
 }
 
@@ -79,8 +78,8 @@ impl Plan {
         self
     }
 
-    /// The next batch. The first one goes to every partition at once: first produces to a new
-    /// partition that race with each other have a history of their own.
+    /// The next batch. The first one goes to every partition, because racing first writes to a new
+    /// partition are a known source of bugs.
     pub fn next_batch(&mut self) -> Vec<Outgoing> {
         let mut partitions: Vec<i32> = match self.home {
             Some(home) => vec![home],
@@ -100,7 +99,7 @@ impl Plan {
             .collect()
     }
 
-    /// The hot partition instead of that one, as often as is asked for.
+    /// Redirects the configured share of messages to the hot partition.
     fn heated(&mut self, partition: i32) -> i32 {
         match self.hot {
             Some(hot) if self.rng.random_bool(self.spec.hot) => hot,
@@ -197,7 +196,7 @@ mod tests {
         for writer in 0..5 {
             let batch = Plan::new(&spec, writer).next_batch();
             let there = batch.iter().filter(|m| m.partition == hot).count();
-            // A tenth goes anywhere, a sixth of it here, too.
+            // A tenth is spread over all partitions, and a sixth of that lands here too.
             assert!((4450..4700).contains(&there), "{there}");
         }
     }

@@ -1,4 +1,4 @@
-//! One message to each partition with the run's own acks: whether the cluster takes writes.
+//! Probes whether the cluster accepts writes: one message to each partition, with the run's acks.
 
 use super::Clients;
 use super::plan::Plan;

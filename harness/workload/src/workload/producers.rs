@@ -16,13 +16,10 @@ use super::{Clients, threads};
 use crate::clients::{BatchOutcome, Fate, Outgoing, Producer, finished};
 use harness_base::history::{Event, Kind, Process, Recorder, Sent, Value};
 
-/// After a batch that did not go well, so that a refusing cluster is not hammered.
+/// Backoff after an unsuccessful batch, so that a failing cluster is not hammered.
 const BACKOFF: Duration = Duration::from_millis(250);
 
-/// Starts producer `number`; it sends until the clients are stopped.
-///
-/// # Errors
-/// Where the operating system gives no thread.
+/// Spawns a thread for producer `number`, which sends until the clients are stopped.
 pub fn spawn(
     clients: &Clients,
     number: u32,
@@ -41,14 +38,14 @@ pub async fn run(clients: &Clients, plan: Plan, pace: Pace, start: Instant) {
     carry_on(clients, &Task::new(plan, pace, start)).await;
 }
 
-/// What a producer has to do. Whoever has its place goes on with it where the last one was.
+/// A producer's remaining work, which each occupant of its slot resumes.
 struct Task {
     plan: Mutex<Plan>,
     /// Number of the next batch.
     next: AtomicU32,
     pace: Pace,
     start: Instant,
-    /// A batch of it was acknowledged.
+    /// One of its batches was acknowledged.
     begun: AtomicBool,
 }
 
@@ -79,7 +76,7 @@ impl Task {
 async fn carry_on(clients: &Clients, task: &Task) {
     let mut process = clients.new_process();
     let mut producer: Option<Producer> = None;
-    // Who comes after somebody else shows at once that it works.
+    // A replacement sends at once, to show that it works.
     let mut at_once = task.next.load(Ordering::Relaxed) > 0;
     loop {
         let until_due = if at_once {
@@ -98,7 +95,7 @@ async fn carry_on(clients: &Clients, task: &Task) {
         }
         if kind != Kind::Ok {
             clients.failed_sends.fetch_add(1, Ordering::Relaxed);
-            // An idempotent producer that gave a message up has lost its place: a new one has none.
+            // An idempotent producer that gave up on a message has lost its sequence: replace it.
             producer = None;
             if kind == Kind::Info {
                 process = clients.new_process();
@@ -110,8 +107,8 @@ async fn carry_on(clients: &Clients, task: &Task) {
     }
 }
 
-/// Sends one batch as one operation, and returns what it came to. A producer is made where there
-/// is none.
+/// Sends one batch as one recorded operation, and returns the outcome. Creates the producer if
+/// there is none.
 pub async fn send(
     clients: &Clients,
     process: Process,
@@ -136,7 +133,7 @@ pub async fn send(
     outcome.kind
 }
 
-/// The messages of a batch that is about to be sent; they count as invoked.
+/// Converts a batch for its invocation event, and counts its messages as invoked.
 pub fn invoked(clients: &Clients, batch: &[Outgoing]) -> Vec<Sent> {
     let messages = batch.len() as u64;
     clients.stats.invoked.fetch_add(messages, Ordering::Relaxed);
@@ -151,7 +148,7 @@ fn sent(message: &Outgoing, offset: Option<i64>) -> Sent {
     }
 }
 
-/// The messages of a batch as far as they went; they count as what became of them.
+/// Converts a batch for its completion event, and counts its messages by outcome.
 pub fn concluded(clients: &Clients, batch: &[Outgoing], outcome: &BatchOutcome) -> Vec<Sent> {
     let (mut acknowledged, mut failed, mut unknown) = (0, 0, 0);
     let mut completed = Vec::with_capacity(batch.len());
@@ -200,8 +197,8 @@ fn conclude(clients: &Clients, process: Process, batch: &[Outgoing], outcome: &B
         .record(event.with_error(outcome.errors.to_json()));
 }
 
-/// When each message was acknowledged, in ns since the run began; null where it was not. A batch
-/// completes with its last message: latency and availability are those of the messages.
+/// When each message was acknowledged, in ns since the run began, or null. A batch completes with
+/// its last message, so latency and availability are measured per message.
 fn ack_times(recorder: &Recorder, heard: &[Option<Instant>]) -> Json {
     let (now, elapsed) = (Instant::now(), recorder.elapsed());
     let time = |at: &Option<Instant>| {

@@ -1,6 +1,6 @@
-//! The threads of the main phase's clients: one each. Where clients can be killed and frozen
-//! ([`crate::clients::apart`]), each place is held by one after the other: whoever comes next does
-//! the same work, beside a predecessor who has not ended yet.
+//! One thread for each client of the main phase. If clients can be killed and paused
+//! ([`crate::clients::subprocess`]), each new occupant of a slot does the same work on a new
+//! thread, while its predecessor may still be running.
 
 use std::io;
 use std::thread::{Builder, JoinHandle, scope};
@@ -9,11 +9,8 @@ use nemesis::Client;
 
 use super::Clients;
 
-/// Starts a client, which works until the clients are stopped. The thread ends when everybody who
-/// had its place has.
-///
-/// # Errors
-/// Where the operating system gives no thread.
+/// Spawns a client, which works until the clients are stopped. The thread ends when all occupants
+/// of its slot have.
 pub fn spawn(
     clients: &Clients,
     client: Client,
@@ -34,7 +31,7 @@ pub fn spawn(
                     drop(tenant);
                 });
                 if let Err(error) = begun {
-                    // The place is closed with its tenant: the nemesis finds nobody there.
+                    // Dropping the occupant has closed the slot, so the nemesis finds no target.
                     tracing::error!("{client} has no thread: {error}");
                 }
             }

@@ -1,8 +1,8 @@
-//! Further topics that come and go during the faults (`--change-topics`): each is made, given
-//! another retention, and every second one is deleted. Afterwards each broker is asked about them.
+//! Side topics that change during the faults (`--change-topics`): each is created and given another
+//! retention, and every second one is deleted. Afterwards every broker is queried for them.
 //!
-//! No name is used twice and no request is sent again. A topic is left alone once a change of it is
-//! undecided, since that may take effect at any time.
+//! No name is reused and no request is retried. After an indeterminate change a topic is left
+//! alone, since that change may take effect at any time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,23 +18,22 @@ use harness_kafka::kafka::{self, Brokers, Conn, CreateTopic, RequestError};
 const SETTING: &str = "retention.ms";
 /// A day; each topic has a value of its own above it.
 const RETENTION_MS: usize = 86_400_000;
-/// So many topics at most, however long the run is.
+/// The maximum number of topics, however long the run is.
 const TOPICS: u32 = 40;
 const PAUSE: Duration = Duration::from_millis(500);
 const WITHIN: Duration = Duration::from_secs(3);
-/// A broker that disagrees is asked for longer than the checker grants it.
+/// A broker that disagrees is polled for longer than the checker's grace period.
 const PATIENCE: Duration = Duration::from_secs(15);
 
-/// By topic, its last change, unless that is undecided.
+/// By topic, its last change, unless that is indeterminate.
 pub type Changed = BTreeMap<String, Option<TopicState>>;
 
-/// The topics that may be made beside that of the workload.
+/// The names of the side topics that a run may create.
 pub fn names(topic: &str) -> impl Iterator<Item = String> {
     (0..TOPICS).map(move |number| format!("{topic}.side{number}"))
 }
 
-/// Changes topics through one broker after the other until the clients are stopped, at a pace that
-/// fills `time`.
+/// Changes topics through each broker in turn until the clients are stopped, paced to fill `time`.
 pub async fn change(clients: &Clients, brokers: &Brokers, time: Duration) -> Changed {
     let mut changed = Changed::new();
     let addresses: Vec<&str> = brokers.addresses().map(|(_, address)| address).collect();
@@ -77,7 +76,7 @@ pub async fn change(clients: &Clients, brokers: &Brokers, time: Duration) -> Cha
     changed
 }
 
-/// One change as one recorded operation; whether it was acknowledged.
+/// Applies one change as one recorded operation, and returns whether it was acknowledged.
 async fn apply(clients: &Clients, conn: &mut Conn, step: &TopicState, replicas: i16) -> bool {
     let process = clients.new_process();
     let event = |kind| Event::new(process, kind, "change-topic", Value::Json(json!(step)));
@@ -104,10 +103,8 @@ async fn apply(clients: &Clients, conn: &mut Conn, step: &TopicState, replicas: 
     done.is_ok()
 }
 
-/// Asks every broker about every topic, again and again where it disagrees with the last change.
-///
-/// # Errors
-/// Names a broker that never agreed.
+/// Queries every broker for every topic, retrying while it disagrees with the last change. The
+/// error names a broker that never agreed.
 pub async fn inspect(
     clients: &Clients,
     brokers: &Brokers,

@@ -1,8 +1,8 @@
-//! Producers whose batches are transactions (`--transactions`), recorded as `txn`: all of a batch
-//! is visible, or nothing of it. Every tenth one, drawn from the seed, is aborted on purpose.
+//! Producers whose batches are transactions (`--transactions`), recorded as `txn`: a batch is
+//! visible entirely or not at all. One in ten, drawn from the seed, is aborted on purpose.
 //!
-//! A transaction failed for certain if nobody asked for its commit. One whose commit was asked for
-//! and not confirmed is uncertain, also if the client then said that it has to be aborted.
+//! A transaction definitely failed if its commit was never requested. A commit that was requested
+//! and not confirmed is indeterminate, even if the client then demanded an abort.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Mutex, PoisonError};
@@ -23,18 +23,15 @@ use crate::clients::{Fate, Outgoing, Producer, finished};
 use harness_base::history::{Event, Kind, Process, Sent, Value};
 use harness_base::seed::{self, Use};
 
-/// After a transaction that did not go well.
+/// Backoff after a transaction that left its producer unusable.
 const BACKOFF: Duration = Duration::from_millis(250);
-/// Of so many transactions one is aborted on purpose.
+/// One in this many transactions is aborted on purpose.
 const ABORTED: u32 = 10;
 
-/// One producer.
+/// The state of one transactional producer.
 pub struct Writer {
-    /// Its number.
     pub number: u32,
-    /// What it sends.
     pub plan: Plan,
-    /// When.
     pub pace: Pace,
     aborts: ChaCha8Rng,
     /// Number of the next transaction.
@@ -64,7 +61,7 @@ impl Writer {
         (batch, self.aborts.random_ratio(1, ABORTED))
     }
 
-    /// Until the next transaction is due; who comes after somebody else begins at once.
+    /// The time until the next transaction is due; a replacement begins at once.
     fn until_due(&self, start: Instant, at_once: bool) -> Duration {
         if at_once {
             return Duration::ZERO;
@@ -73,10 +70,7 @@ impl Writer {
     }
 }
 
-/// Starts a producer; it works until the clients are stopped.
-///
-/// # Errors
-/// Where the operating system gives no thread.
+/// Spawns a thread for a producer, which works until the clients are stopped.
 pub fn spawn(clients: &Clients, writer: Writer, start: Instant) -> std::io::Result<JoinHandle<()>> {
     let number = writer.number;
     let writer = Mutex::new(writer);
@@ -91,8 +85,8 @@ pub fn id_of(topic: &str, number: u32) -> String {
     format!("{topic}-txn-{number}")
 }
 
-/// One producer after the other has that id: whoever comes next fences the last one, which may
-/// still be in a transaction.
+/// Successive producers share the transactional id: each fences its predecessor, which may still be
+/// in a transaction.
 async fn run(clients: &Clients, writer: &Mutex<Writer>, start: Instant) {
     let lock = || writer.lock().unwrap_or_else(PoisonError::into_inner);
     let id = id_of(&clients.topic, lock().number);
@@ -127,12 +121,12 @@ async fn run(clients: &Clients, writer: &Mutex<Writer>, start: Instant) {
         }
     }
     if producer.is_none() && !clients.retired() {
-        // A transaction that is left open holds up every reader: the next one of that name ends it.
+        // An open transaction blocks every consumer; a new producer with the same id aborts it.
         let _ = Producer::transactional(&clients.settings, &id);
     }
 }
 
-/// One transaction as one operation: what it came to, and whether its producer can go on.
+/// Runs one transaction as one operation. Returns the outcome, and whether the producer is usable.
 fn transact(
     clients: &Clients,
     process: Process,
@@ -176,7 +170,7 @@ fn transact(
     let (kind, clean, why) = if whole && !abort {
         producer.commit()
     } else {
-        // Nobody has asked for a commit, and nobody will.
+        // No commit has been requested, and none will be.
         let aborted = producer.abort();
         (Kind::Fail, aborted.is_ok(), aborted.err())
     };
@@ -194,7 +188,7 @@ fn transact(
     (kind, clean)
 }
 
-/// For the board, and for what has to be visible from now on.
+/// Updates the progress counters, and the offsets that must be visible from now on.
 fn count(clients: &Clients, kind: Kind, batch: &[Outgoing], fates: &[Fate]) {
     let stats = &clients.stats;
     let counter = match kind {
@@ -229,7 +223,7 @@ fn sent(message: &Outgoing, offset: Option<i64>) -> Sent {
     }
 }
 
-/// Each message with its offset, as far as it was told.
+/// Each message with its offset, if known.
 fn offsets(batch: &[Outgoing], fates: &[Fate]) -> Vec<Sent> {
     let fates = fates.iter().map(Some).chain(std::iter::repeat(None));
     let pairs = batch.iter().zip(fates);

@@ -1,5 +1,5 @@
-//! Errors that say too little: the broker did what it was asked, and answers with a code that
-//! others use where nothing was done. None of them promises that.
+//! Misleading error codes: the broker executed the request, but returns a code that other brokers
+//! use when they did nothing. None of these codes guarantees that.
 
 use bytes::Bytes;
 use kafka_protocol::messages::{ApiKey, FetchResponse, ListOffsetsResponse, ProduceResponse};
@@ -8,21 +8,21 @@ use rand::Rng;
 use crate::wire::frame::Head;
 use crate::wire::shapes::{decode, encode};
 
-/// Of a hundred answers.
+/// The share of responses that get an error.
 const PERCENT: u32 = 8;
 
 /// After the append: UNKNOWN_SERVER_ERROR, LEADER_NOT_AVAILABLE, NOT_LEADER_OR_FOLLOWER,
 /// REQUEST_TIMED_OUT, REPLICA_NOT_AVAILABLE, NETWORK_EXCEPTION, NOT_ENOUGH_REPLICAS_AFTER_APPEND,
 /// KAFKA_STORAGE_ERROR.
 const STORED: [i16; 8] = [-1, 5, 6, 7, 9, 13, 20, 56];
-/// To who reads: the first of those, and OFFSET_NOT_AVAILABLE.
+/// For reads: most of those, and OFFSET_NOT_AVAILABLE.
 const READ: [i16; 7] = [-1, 5, 6, 7, 9, 56, 78];
 
 fn draw<const N: usize>(codes: [i16; N], rng: &mut impl Rng) -> i16 {
     codes[rng.random_range(0..N)]
 }
 
-/// Some answers with errors by partition where there were none.
+/// Injects per-partition errors into some responses.
 pub fn told(head: Head, answer: &Bytes, rng: &mut impl Rng) -> Option<Bytes> {
     let api = head.api()?;
     let meant = [ApiKey::Produce, ApiKey::Fetch, ApiKey::ListOffsets].contains(&api);

@@ -1,5 +1,5 @@
-//! Where a log begins and ends, as ListOffsets tells it: an end that was passed before, a beginning
-//! that is too high. Both are about the answer alone; what can be read does not change.
+//! Distorts ListOffsets responses: a stale latest offset, or an earliest offset that is too high.
+//! What can be fetched does not change.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -16,10 +16,10 @@ use crate::wire::shapes::{decode, encode};
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
-/// By partition, which time a question is about.
+/// The requested timestamp of each partition.
 pub type Sought = BTreeMap<Place, i64>;
 
-/// What a request asks for.
+/// Extracts the timestamps from a ListOffsets request.
 pub fn sought(head: Head, frame: &Bytes) -> Option<Sought> {
     let at = head.body_at(frame)?;
     let request: ListOffsetsRequest = decode(head.version, &frame.slice(at..))?;
@@ -32,24 +32,24 @@ pub fn sought(head: Head, frame: &Bytes) -> Option<Sought> {
     Some(all.collect())
 }
 
-/// How far ends are behind.
+/// How stale the latest offset is.
 #[derive(Clone, Copy, Debug)]
 enum Lag {
-    /// What was the end so long ago.
+    /// The offset as of this long ago.
     Time(Duration),
-    /// What was the end before the last change, for as long as there is no other.
+    /// The offset before the last change, until the next change.
     Change,
 }
 
-/// Ends as they were told by the broker.
+/// The latest offsets that the broker has reported.
 pub struct Ends {
     lag: Lag,
-    /// By partition, each end with the time at which it was first told, the newest last.
+    /// By partition, each offset with the time when it was first reported, newest last.
     seen: BTreeMap<Place, VecDeque<(Instant, i64)>>,
 }
 
 impl Ends {
-    /// Nothing was told yet.
+    /// Draws the lag.
     pub fn draw(rng: &mut impl Rng) -> Self {
         let lag = match rng.random() {
             true => Lag::Time(Duration::from_millis(rng.random_range(200..5_000))),
@@ -59,7 +59,7 @@ impl Ends {
         Self { lag, seen }
     }
 
-    /// The answer with what is told in place of the broker's word, where anything is.
+    /// Returns the response with distorted offsets.
     pub fn told(
         &mut self,
         head: Head,
@@ -94,7 +94,7 @@ impl Ends {
         encode(head.version, &answer[..at], &response)
     }
 
-    /// What is told of a log that ends at `end` now. It never goes back where the log does not.
+    /// The offset to report for a log that now ends at `end`. It regresses only if the log does.
     fn behind(&mut self, place: Place, end: i64, now: Instant) -> i64 {
         let seen = self.seen.entry(place).or_default();
         if seen.back().is_none_or(|(_, last)| end > *last) {

@@ -1,8 +1,8 @@
-//! Offsets that nobody reads, as the marks of transactions, aborted ones and compaction leave them.
+//! Offset gaps, like those left by transaction markers, aborted transactions and compaction.
 //!
-//! Now and then a batch of our own goes before a client's, into the same partitions; whoever reads
-//! gets it without its records, as compaction leaves a batch. So the offsets of both are the
-//! broker's own, and nothing has to be translated.
+//! Now and then the proxy produces a filler batch to the same partitions just before a client's.
+//! Consumers get it without its records, as after compaction. So the broker assigns all offsets,
+//! and none has to be translated.
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{FetchResponse, ProduceRequest};
@@ -12,16 +12,16 @@ use crate::wire::frame::Head;
 use crate::wire::shapes::{decode, encode};
 
 const FILLER: &[u8] = b"an offset that nobody reads";
-/// Behind the value of the last record: it has no headers.
+/// The header count that follows the last record's value.
 const NO_HEADERS: u8 = 0;
 
-/// Whether a record is one of those.
+/// Whether a record's value is a filler's.
 #[must_use]
 pub fn is_filler(value: &[u8]) -> bool {
     value == FILLER
 }
 
-/// The same request with a batch of ours in place of each of the client's.
+/// The same request with a filler batch in place of each of the client's.
 pub fn filler(head: Head, frame: &Bytes) -> Option<Bytes> {
     let at = head.body_at(frame)?;
     let mut request: ProduceRequest = decode(head.version, &frame.slice(at..))?;
@@ -35,7 +35,7 @@ pub fn filler(head: Head, frame: &Bytes) -> Option<Bytes> {
     encode(head.version, &frame[..at], &request)
 }
 
-/// An answer to Fetch in which our batches are empty.
+/// Empties the filler batches in a Fetch response.
 pub fn emptied(head: Head, answer: &Bytes) -> Option<Bytes> {
     let at = head.answer_head().filter(|at| *at <= answer.len())?;
     let mut response: FetchResponse = decode(head.version, &answer.slice(at..))?;
@@ -56,7 +56,7 @@ fn without_fillers(mut records: Bytes) -> Bytes {
             false => kept.extend_from_slice(bytes),
         }
     }
-    // The last one may be a piece of a batch.
+    // The last batch may be incomplete.
     kept.extend_from_slice(&records);
     kept.freeze()
 }

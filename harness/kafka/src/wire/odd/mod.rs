@@ -1,15 +1,15 @@
-//! Brokers that are odd, and keep every promise: a test bed for false alarms.
+//! Brokers that behave unusually but keep every guarantee: a test bed for false positives.
 //!
-//! What stands behind is any broker; its answers are made, on their way to clients, what other
-//! brokers answer. So the same oddities meet librdkafka in containers and the clients of
-//! simulations, and whoever accuses such a broker of a loss accuses it falsely.
+//! The proxy rewrites any broker's responses into what other implementations return. So the same
+//! oddities apply to librdkafka in containers and to simulated clients, and any data loss reported
+//! for such a broker is a false positive.
 //!
-//! * [`oddity`]: their names, and what may rightly be said of each
-//! * [`ends`]: where a log begins and ends, by ListOffsets
-//! * [`stored`]: what is acknowledged, and how; [`codes`]: errors that say too little
-//! * [`past`]: metadata as old as a minute; [`gaps`]: offsets that nobody reads
+//! * [`oddity`]: their names, and the findings that each justifies
+//! * [`ends`]: earliest and latest offsets in ListOffsets
+//! * [`stored`]: duplicates acknowledged without an offset; [`codes`]: misleading error codes
+//! * [`past`]: metadata up to a minute old; [`gaps`]: offset gaps
 //!
-//! What is done to an answer, and to which, is drawn from the seed.
+//! The seed decides which responses are changed, and how.
 
 mod codes;
 mod ends;
@@ -35,17 +35,17 @@ use harness_base::seed::{self, Use};
 pub use gaps::is_filler;
 pub use oddity::Oddity;
 
-/// Of a hundred answers, how many come late, cut or twice.
+/// The share of responses that are delayed, truncated or duplicated.
 const PERCENT: u32 = 5;
-/// Of a hundred answers to Produce, how many are lost where retries are wanted.
+/// The share of Produce responses that are dropped to provoke retries.
 const LOST_PERCENT: u32 = 12;
-/// How late an answer is; most clients have given it up by the last of these.
+/// Ranges of delays; most clients time out within the last.
 const LATE_MS: [std::ops::Range<u64>; 4] = [20..200, 20..200, 200..2_000, 2_000..8_000];
 
-/// A partition, by the name of its topic, or by its id where that is used.
+/// A partition, by topic name, or by topic id in versions that use ids.
 type Place = (String, i32);
 
-/// How the brokers of a cluster are odd.
+/// The oddities of a cluster's brokers, and their state.
 pub struct Odd {
     ways: Vec<Oddity>,
     state: Mutex<State>,
@@ -58,7 +58,7 @@ struct State {
     past: past::Past,
 }
 
-/// What is known of a question when its answer comes.
+/// What has to be remembered of a request until its response arrives.
 pub enum Asked {
     /// ListOffsets.
     Offsets(ends::Sought),
@@ -68,20 +68,20 @@ pub enum Asked {
     Metadata(Question),
 }
 
-/// How a client is told something.
+/// A response, and how it is delivered to the client.
 pub struct Telling {
-    /// What.
+    /// The response.
     pub answer: Bytes,
-    /// How much later.
+    /// The delay before it is sent.
     pub late: Duration,
-    /// How often.
+    /// The number of copies.
     pub times: u32,
-    /// After so many bytes the connection ends.
+    /// The connection is reset after this many bytes.
     pub cut_at: Option<usize>,
 }
 
 impl Telling {
-    /// At once, whole, and once.
+    /// Immediate, complete, and once.
     #[must_use]
     pub fn plain(answer: Bytes) -> Self {
         Self {
@@ -100,7 +100,7 @@ impl std::fmt::Debug for Odd {
 }
 
 impl Odd {
-    /// Brokers that are odd in these ways; `None` where there are none.
+    /// Returns `None` if `ways` is empty.
     #[must_use]
     pub fn new(ways: &[Oddity], seed: u64) -> Option<Arc<Self>> {
         let mut rng = seed::stream(seed, Use::Odd, 0);
@@ -126,7 +126,7 @@ impl Odd {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A request that reaches the broker before this one; its answer is for nobody.
+    /// A filler request to send before this one. Its response is discarded.
     pub fn goes_before(&self, head: Head, frame: &Bytes) -> Option<Bytes> {
         let wanted = self.is(Oddity::Gaps) && head.api() == Some(ApiKey::Produce);
         if !wanted || !self.state().rng.random_ratio(1, 6) {
@@ -135,7 +135,7 @@ impl Odd {
         gaps::filler(head, frame)
     }
 
-    /// Takes note of a question.
+    /// Extracts from a request what [`Odd::on_response`] will need.
     pub fn hears(&self, head: Head, frame: &Bytes) -> Option<Asked> {
         match head.api()? {
             ApiKey::ListOffsets if self.is(Oddity::LaggingEnds) || self.is(Oddity::MovingStart) => {
@@ -151,13 +151,13 @@ impl Odd {
         }
     }
 
-    /// What a client hears when the broker has given this answer.
+    /// Decides what the client receives for the broker's response.
     pub fn tells(&self, head: Head, asked: Option<Asked>, answer: Bytes) -> Telling {
         let mut state = self.state();
         let changed = self.changed(&mut state, head, asked, &answer);
         let mut telling = Telling::plain(changed.unwrap_or(answer));
         let rng = &mut state.rng;
-        // Who cannot even learn which versions there are does nothing that could be judged.
+        // A client that cannot negotiate versions does nothing that could be checked.
         if head.api() == Some(ApiKey::ApiVersions) {
             return telling;
         }
@@ -174,18 +174,18 @@ impl Odd {
             telling.late = Duration::from_millis(rng.random_range(range.clone()));
         }
         if cut {
-            // The connection ends with it: an answer that is shorter than it says is no answer.
+            // The connection ends here, so a truncated frame is never taken for a response.
             let whole = telling.answer.len();
             telling.cut_at = Some(rng.random_range(0..whole + 4));
         }
-        // Behind a piece of an answer nothing follows.
+        // Nothing can follow a truncated response.
         if twice && telling.cut_at.is_none() {
             telling.times = 2;
         }
         telling
     }
 
-    /// Another answer in place of the broker's; `None`: it stays.
+    /// A replacement for the broker's response, if any.
     fn changed(
         &self,
         state: &mut State,

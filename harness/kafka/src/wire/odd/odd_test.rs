@@ -19,7 +19,7 @@ use super::*;
 use crate::wire::shapes::{Shaped, decode};
 
 const VERSION: i16 = 7;
-/// As a client writes it, and as a broker begins its answer.
+/// Encoded as in the request header and the response header.
 const CORRELATION: [u8; 4] = 9_i32.to_be_bytes();
 
 fn odd(way: Oddity) -> Arc<Odd> {
@@ -99,7 +99,7 @@ fn stored_at(head: Head, offset: i64) -> Bytes {
     answer(head, &ProduceResponse::default().with_responses(vec![told]))
 }
 
-/// What a producer is told of a batch that the broker has at `offset`.
+/// The error code and offset that a producer gets for a batch that is stored at `offset`.
 fn told(odd: &Odd, sequence: i32, offset: i64) -> (i16, i64) {
     let (head, frame) = produce(batch(sequence, 0));
     let telling = odd.tells(head, odd.hears(head, &frame), stored_at(head, offset));

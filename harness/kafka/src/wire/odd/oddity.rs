@@ -1,9 +1,9 @@
-//! The oddities by name, and what is true of each.
+//! The oddities by name, and the findings that each justifies.
 
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
-/// Something that brokers do, and that loses, repeats and shows nothing it should not.
+/// Unusual broker behaviour that does not lose, duplicate or wrongly expose any message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Oddity {
@@ -28,7 +28,6 @@ pub enum Oddity {
 }
 
 impl Oddity {
-    /// All of them.
     pub const ALL: [Self; 9] = [
         Self::LaggingEnds,
         Self::MovingStart,
@@ -57,7 +56,7 @@ impl Oddity {
         }
     }
 
-    /// What it is, in words.
+    /// Its description in `--help`.
     #[must_use]
     pub fn about(self) -> String {
         let value = self.to_possible_value().expect("none is hidden");
@@ -67,13 +66,13 @@ impl Oddity {
             .unwrap_or_default()
     }
 
-    /// Findings that say of an answer what is so. Any other one is a false accusation.
+    /// The findings that correctly describe this oddity. Any other is a false positive.
     #[must_use]
     pub fn truths(self) -> &'static [&'static str] {
         match self {
             Self::LaggingEnds => &["stale-watermark"],
             Self::MovingStart => &["wrong-log-start"],
-            // The second copy is the answer to another question than the one that was asked last.
+            // The second copy does not match the request that is in flight by then.
             Self::Twice => &["answers-mixed-up"],
             _ => &[],
         }

@@ -1,4 +1,4 @@
-//! Metadata of up to a minute ago: what any broker told then is what this one tells now.
+//! Stale metadata: serves what any broker returned up to a minute ago.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -9,19 +9,19 @@ use tokio::time::Instant;
 
 use crate::wire::memory::Question;
 
-/// As old as that at most.
+/// The maximum age of a stale response.
 const OLDEST: Duration = Duration::from_secs(60);
-/// Questions that are remembered: clients ask the same few again and again.
+/// Distinct requests that are cached; clients repeat the same few.
 const QUESTIONS_MAX: usize = 64;
 
-/// What was told, by question, with the time since when it was so.
+/// The responses to each request, with the time when each was first seen.
 #[derive(Default)]
 pub struct Past {
     told: BTreeMap<Question, VecDeque<(Instant, Bytes)>>,
 }
 
 impl Past {
-    /// Takes note of an answer, and tells another one in its place, every other time.
+    /// Records a response, and half of the time returns an older one instead.
     pub fn told(
         &mut self,
         question: Question,
@@ -34,7 +34,7 @@ impl Past {
         }
         let told = self.told.entry(question).or_default();
         if told.back().is_none_or(|(_, last)| *last != answer) {
-            // A copy of its own: the answer may lie in a large buffer.
+            // Copied, because the response may be a slice of a large buffer.
             told.push_back((now, Bytes::copy_from_slice(&answer)));
         }
         while told.get(1).is_some_and(|(since, _)| *since + OLDEST <= now) {

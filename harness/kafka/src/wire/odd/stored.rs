@@ -1,5 +1,5 @@
-//! Batches that are sent again: the broker knows them, and says so without their offset, as the
-//! protocol allows (DUPLICATE_SEQUENCE_NUMBER, base offset -1).
+//! Retried batches: the broker recognizes the duplicate but omits its offset, as the protocol
+//! allows (DUPLICATE_SEQUENCE_NUMBER, base offset -1).
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,7 +13,7 @@ use crate::wire::frame::Head;
 use crate::wire::shapes::{decode, encode};
 
 const DUPLICATE_SEQUENCE_NUMBER: i16 = 46;
-/// Batches of a producer that are remembered in each partition: as many as brokers remember.
+/// Batches remembered per producer and partition, as in Apache Kafka.
 const REMEMBERED: usize = 5;
 
 fn place(name: &TopicName, id: Uuid, partition: i32) -> Place {
@@ -24,7 +24,7 @@ fn place(name: &TopicName, id: Uuid, partition: i32) -> Place {
     (topic, partition)
 }
 
-/// The batches of a request whose producers number them.
+/// The batches of a request that come from idempotent producers.
 pub fn batches(head: Head, frame: &Bytes) -> Option<Vec<(Place, Sequence)>> {
     let at = head.body_at(frame)?;
     let request: ProduceRequest = decode(head.version, &frame.slice(at..))?;
@@ -43,15 +43,15 @@ pub fn batches(head: Head, frame: &Bytes) -> Option<Vec<(Place, Sequence)>> {
     Some(all)
 }
 
-/// What was acknowledged.
+/// The batches that were acknowledged.
 #[derive(Default)]
 pub struct Stored {
-    /// By partition, producer and epoch, where batches begin.
+    /// Base sequences, by partition, producer and epoch.
     known: BTreeMap<(Place, i64, i16), VecDeque<i32>>,
 }
 
 impl Stored {
-    /// The answer in which batches that were acknowledged before have no offset.
+    /// Removes the offsets of already acknowledged batches from a response.
     pub fn told(
         &mut self,
         head: Head,
@@ -74,7 +74,7 @@ impl Stored {
         encode(head.version, &answer[..at], &response)
     }
 
-    /// Whether it was acknowledged before; it is now.
+    /// Records the batch as acknowledged, and returns whether it was before.
     fn knows(&mut self, place: Place, sequence: Sequence) -> bool {
         let Sequence {
             producer,

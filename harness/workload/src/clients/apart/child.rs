@@ -1,5 +1,5 @@
-//! The process of one client: does as it is told, line by line, until nobody tells it anything any
-//! more. It is killed and frozen without notice, which is what it is for.
+//! The child process of one client. It executes commands line by line until its input is closed,
+//! and exists to be killed and paused without warning.
 
 use std::io::{self, BufRead as _, Write as _};
 
@@ -9,16 +9,16 @@ use super::talk::{Answer, Order, encode};
 use crate::clients::{BatchProducer, GroupReader, LogReader};
 use harness_base::exit::Exit;
 
-/// What the client is.
+/// The client that this process hosts.
 enum Being {
-    /// Nothing yet.
+    /// Before the first command.
     Nobody,
     Producer(Box<BatchProducer>),
     Reader(Box<LogReader>),
     Member(Box<GroupReader>),
 }
 
-/// Obeys orders on standard input, and answers on standard output.
+/// Executes commands from standard input, and responds on standard output.
 #[must_use]
 pub fn serve() -> Exit {
     let mut being = Being::Nobody;
@@ -38,7 +38,7 @@ pub fn serve() -> Exit {
         line.push(b'\n');
         let mut out = io::stdout().lock();
         if out.write_all(&line).and_then(|()| out.flush()).is_err() {
-            // Nobody listens: the harness is gone.
+            // The harness is gone.
             return Exit::Internal;
         }
     }
@@ -53,7 +53,7 @@ fn done<E: std::fmt::Display>(result: Result<(), E>) -> Answer {
 }
 
 impl Being {
-    /// Becomes what was made, if it was.
+    /// Installs a new client, if creating it succeeded.
     fn become_it<E: std::fmt::Display>(&mut self, made: Result<Self, E>) -> Answer {
         done(made.map(|being| *self = being))
     }
@@ -115,7 +115,7 @@ fn produce(producer: &mut BatchProducer, order: Order) -> Answer {
     match order {
         Order::Begin => done(producer.begin()),
         Order::Send { topic, run, batch } => {
-            // Who gives up kills this process.
+            // The parent gives up by killing this process.
             let outcome = producer.send_batch(&topic, run, &batch, &|| false);
             Answer::Sent(encode(&outcome), outcome.epoch_bumped)
         }

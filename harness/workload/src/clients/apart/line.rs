@@ -1,6 +1,6 @@
-//! A client in a process of its own, as the workload has it: each call is an order, and waits for
-//! its answer. One that is frozen answers late; one that was killed never does, which is no error
-//! but an outcome: nobody knows what it had done.
+//! The parent's handle of a client in a subprocess. Each call sends a command and waits for the
+//! response. A paused client responds late. A killed one never does, which is not an error but an
+//! indeterminate outcome.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{ChildStdin, ChildStdout};
@@ -18,24 +18,20 @@ use crate::clients::{BatchOutcome, ClientSettings, Moved, NotCommitted, Outgoing
 use harness_base::history::Kind;
 use harness_base::signals;
 
-/// How often somebody who waits for an answer is asked whether he gives up.
+/// How often a waiting call checks whether to give up.
 const PATIENCE: Duration = Duration::from_millis(50);
 
-/// One client, of whatever sort.
+/// A producer, consumer or group member in a subprocess.
 pub struct Apart {
     place: Arc<Place>,
     work: Arc<Work>,
     orders: ChildStdin,
     answers: Receiver<Answer>,
-    /// It was killed.
     gone: bool,
 }
 
 impl Apart {
-    /// A producer; with an id, one of transactions.
-    ///
-    /// # Errors
-    /// Where there is no process, or librdkafka refuses; why.
+    /// Starts a producer, which is transactional if it has an `id`.
     pub fn producer(
         place: &Arc<Place>,
         settings: &ClientSettings,
@@ -46,10 +42,7 @@ impl Apart {
         Self::begin(place, &Order::Produce { settings, id })
     }
 
-    /// A reader of partitions.
-    ///
-    /// # Errors
-    /// As of a producer.
+    /// Starts a consumer of manually assigned partitions.
     pub fn reader(
         place: &Arc<Place>,
         settings: &ClientSettings,
@@ -66,10 +59,7 @@ impl Apart {
         Self::begin(place, &order)
     }
 
-    /// A member of a group, which has asked to join it.
-    ///
-    /// # Errors
-    /// As of a producer.
+    /// Starts a consumer that subscribes as a member of `group`.
     pub fn member(
         place: &Arc<Place>,
         settings: &ClientSettings,
@@ -105,13 +95,13 @@ impl Apart {
         client.done(order).map(|()| client)
     }
 
-    /// Whether it was killed in an operation.
+    /// Whether it was killed during an operation.
     #[must_use]
     pub fn is_gone(&self) -> bool {
         self.gone
     }
 
-    /// See [`crate::clients::BatchProducer::send_batch`]. Who gives up loses the client.
+    /// See [`crate::clients::BatchProducer::send_batch`]. Giving up kills the client.
     pub fn send_batch(
         &mut self,
         topic: &str,
@@ -131,17 +121,11 @@ impl Apart {
     }
 
     /// See [`crate::clients::BatchProducer::begin`].
-    ///
-    /// # Errors
-    /// Why not.
     pub fn begin_transaction(&mut self) -> Result<(), String> {
         self.done(&Order::Begin)
     }
 
     /// See [`crate::clients::BatchProducer::abort`].
-    ///
-    /// # Errors
-    /// Why nobody says that it is.
     pub fn abort(&mut self) -> Result<(), String> {
         self.done(&Order::Abort)
     }
@@ -163,9 +147,6 @@ impl Apart {
     }
 
     /// See [`crate::clients::GroupReader::commit`].
-    ///
-    /// # Errors
-    /// Where there was no good answer.
     pub fn commit_offsets(&mut self, next: &[(i32, i64)]) -> Result<(), NotCommitted> {
         let next = next.to_vec();
         match self.ask(&Order::CommitOffsets { next }, &|| false) {
@@ -184,14 +165,14 @@ impl Apart {
         }
     }
 
-    /// `None`: it was killed.
+    /// Returns `None` if the client was killed.
     fn ask(&mut self, order: &Order, give_up: &dyn Fn() -> bool) -> Option<Answer> {
         let mut line = serde_json::to_vec(order).expect("an order is plain data");
         line.push(b'\n');
         if order.is_work() {
             self.work.begin();
         }
-        // One that is gone cannot be told anything, and says nothing either.
+        // If the process is gone, the receive below fails as well.
         let _ = self.orders.write_all(&line);
         loop {
             match self.answers.recv_timeout(PATIENCE) {
@@ -206,7 +187,7 @@ impl Apart {
                     return None;
                 }
                 Err(RecvTimeoutError::Timeout) if give_up() => {
-                    // Where the kernel refuses that, the process has ended.
+                    // This fails only if the process has exited.
                     let _ = signals::send(&self.work.process, Signal::SIGKILL);
                 }
                 Err(RecvTimeoutError::Timeout) => {}
@@ -217,7 +198,7 @@ impl Apart {
 
 const KILLED: &str = "the client's process was killed";
 
-/// Takes every answer until the process ends. One that was cut off in the middle is none.
+/// Forwards responses until the process exits. A truncated line is discarded.
 fn listen(output: ChildStdout, tell: &Sender<Answer>, work: &Work) {
     let mut output = BufReader::new(output);
     let mut line = Vec::new();

@@ -1,12 +1,11 @@
-//! Clients of librdkafka in processes of their own, so that they can be killed and frozen as real
-//! ones are: with all that they have under way, and without closing anything.
+//! librdkafka clients in subprocesses, so that they can be killed and paused like real ones: with
+//! requests in flight, and without a graceful shutdown.
 //!
-//! * [`talk`]: what is said to such a process, and what it answers
-//! * [`child`]: the process itself (`harness client`)
-//! * [`mod@line`]: the client as the workload has it; every call is an order and its answer
-//! * [`place`]: whose turn it is in a place of the workload, and what the nemesis does to them
+//! * [`protocol`]: the commands and responses between parent and child
+//! * [`child`]: the subprocess (`harness client`); [`parent`]: the workload's handle of it
+//! * [`slot`]: replacing clients, and the nemesis's faults on them
 //!
-//! Payloads are made and read in the process: what goes over the line are values and offsets.
+//! The child encodes and decodes payloads; only values and offsets cross the pipe.
 
 mod child;
 mod line;

@@ -1,6 +1,6 @@
-//! The places of the workload's clients: each is held by one after the other. Who is killed is
-//! followed by another in the same thread; who is frozen keeps its thread until it has done what it
-//! was doing, and another goes on beside it.
+//! Client slots: each position in the workload is occupied by one client after another. A killed
+//! client is replaced on the same thread. A paused client keeps its thread until its operation
+//! completes, while its replacement runs concurrently.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -22,18 +22,18 @@ use harness_base::signals;
 
 /// Every client begins an operation within this time.
 const WORK_WITHIN: Duration = Duration::from_secs(10);
-/// Between two looks at whether it has.
+/// The interval of polling for that.
 const PAUSE: Duration = Duration::from_millis(1);
-/// What a client had said before it was frozen is here by then.
+/// A response written just before the pause has arrived by then.
 const SETTLED: Duration = Duration::from_millis(10);
 
-/// What starts the processes.
+/// Spawns the subprocesses.
 struct Host {
     program: PathBuf,
     spawner: Spawner,
 }
 
-/// One place.
+/// One position in the workload, such as producer 2.
 pub struct Place {
     host: Arc<Host>,
     now: Mutex<Now>,
@@ -41,32 +41,31 @@ pub struct Place {
 }
 
 struct Now {
-    /// The process of who has it, once there is one.
+    /// The occupant's process, once it has one.
     work: Option<Arc<Work>>,
-    /// Tells who has it that another does.
+    /// Set when the occupant is replaced.
     retired: Arc<AtomicBool>,
-    /// Nobody has it.
+    /// There is no occupant.
     vacant: bool,
-    /// Nobody is to have it any more.
+    /// There will be no further occupant.
     closed: bool,
-    /// Operations here that went well.
+    /// Successful operations in this slot.
     successes: u64,
 }
 
-/// Who has a place. When it is dropped without another one in its place, the place is closed.
+/// The current holder of a slot. Dropping it closes the slot, unless it has been replaced.
 pub struct Tenant {
     place: Arc<Place>,
     retired: Arc<AtomicBool>,
 }
 
 impl Tenant {
-    /// The place.
     #[must_use]
     pub fn place(&self) -> Arc<Place> {
         self.place.clone()
     }
 
-    /// Turns true when another one has the place.
+    /// A flag that is set when this occupant is replaced.
     #[must_use]
     pub fn retired(&self) -> Arc<AtomicBool> {
         self.retired.clone()
@@ -110,7 +109,7 @@ impl Place {
         self.now.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits until the place is vacant, and takes it; `None`: it is closed.
+    /// Waits until the slot is vacant, and occupies it; `None` if the slot is closed.
     #[must_use]
     pub fn next_tenant(self: &Arc<Self>) -> Option<Tenant> {
         let waiting = |now: &mut Now| !now.vacant && !now.closed;
@@ -129,7 +128,7 @@ impl Place {
         })
     }
 
-    /// From now on another one has the place.
+    /// Retires the occupant, so that a replacement starts.
     fn vacate(&self) {
         let mut now = self.now();
         now.retired.store(true, Ordering::Release);
@@ -139,7 +138,7 @@ impl Place {
         self.changed.notify_all();
     }
 
-    /// Starts a process for who has the place.
+    /// Spawns a process for the occupant.
     pub(super) fn start_process(&self) -> io::Result<(Arc<Work>, ChildStdin, ChildStdout)> {
         let mut command = Command::new(&self.host.program);
         command.arg("client");
@@ -149,14 +148,14 @@ impl Place {
         Ok((work, orders, answers))
     }
 
-    /// An operation went well; it counts for who has the place now.
+    /// Counts a successful operation, if it is the current occupant's.
     pub(super) fn succeeded(&self, work: &Arc<Work>) {
         let mut now = self.now();
         let current = now.work.as_ref().is_some_and(|it| Arc::ptr_eq(it, work));
         now.successes += u64::from(current);
     }
 
-    /// Whoever is in an operation, and in which.
+    /// The occupant's process and operation number, if an operation is in flight.
     fn at_work(&self) -> Option<(Arc<Work>, u64)> {
         let work = self.now().work.clone()?;
         let operation = work.operation()?;
@@ -164,18 +163,18 @@ impl Place {
     }
 }
 
-/// A client that was struck.
+/// A client that the nemesis killed or paused.
 #[derive(Clone)]
 struct Hit {
     client: Client,
     place: Arc<Place>,
     work: Arc<Work>,
     operation: u64,
-    /// What had gone well in the place before.
+    /// The slot's successful operations before the fault.
     successes: u64,
 }
 
-/// All places of a run.
+/// All client slots of a run.
 pub struct Places {
     host: Arc<Host>,
     places: Mutex<BTreeMap<Client, Arc<Place>>>,
@@ -183,7 +182,7 @@ pub struct Places {
 }
 
 impl Places {
-    /// Places of clients whose processes are this program's (`harness`).
+    /// Subprocesses will run `program`, the harness's executable.
     #[must_use]
     pub fn new(program: impl Into<PathBuf>) -> Self {
         let host = Host {
@@ -197,7 +196,7 @@ impl Places {
         }
     }
 
-    /// A new place, for that client.
+    /// Creates the slot of `client`.
     pub fn open(&self, client: Client) -> Arc<Place> {
         let place = Arc::new(Place::new(self.host.clone()));
         let mut places = self.places.lock().unwrap_or_else(PoisonError::into_inner);
@@ -222,7 +221,7 @@ impl Places {
     }
 }
 
-/// Stops whoever has the place, that long after it began an operation. `None`: nobody did anything.
+/// Pauses the occupant `after_ms` into an operation; `None` if no operation was caught in time.
 async fn stopped_at_work(place: &Place, after_ms: u32) -> io::Result<Option<(Arc<Work>, u64)>> {
     let deadline = Instant::now() + WORK_WITHIN;
     let mut after = Duration::from_millis(after_ms.into());
@@ -240,7 +239,7 @@ async fn stopped_at_work(place: &Place, after_ms: u32) -> io::Result<Option<(Arc
             }
             signals::send(&work.process, Signal::SIGCONT)?;
         }
-        // No operation lasts so long here.
+        // Operations are shorter than that here.
         after /= 2;
     }
     Ok(None)

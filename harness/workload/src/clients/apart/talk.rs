@@ -1,5 +1,5 @@
-//! What the harness and a client in a process of its own say to each other: one line of JSON for an
-//! order, one for its answer.
+//! The protocol between the harness and a client subprocess: one line of JSON for each command, and
+//! one for its response.
 
 use std::time::Duration;
 
@@ -14,22 +14,22 @@ use crate::clients::{
 };
 use harness_base::history::Kind;
 
-/// What a client is to do. The first order makes it one.
+/// A command to the subprocess. The first one creates its client.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Order {
-    /// Be a producer; with an id, one of transactions.
+    /// Create a producer, which is transactional if it has an id.
     Produce {
         settings: ClientSettings,
         id: Option<String>,
     },
-    /// Be a reader of these partitions, from these offsets on.
+    /// Create a consumer of these partitions, starting at these offsets.
     Read {
         settings: ClientSettings,
         topic: String,
         run: u64,
         from: Vec<(i32, i64)>,
     },
-    /// Be a member of a group.
+    /// Create a member of a group.
     Join {
         settings: ClientSettings,
         group: String,
@@ -55,7 +55,7 @@ pub enum Order {
 }
 
 impl Order {
-    /// Whether it is an operation of the client, and not a preparation for one.
+    /// Whether this is an operation of the client, as opposed to setup.
     pub fn is_work(&self) -> bool {
         use Order::{Commit, CommitOffsets, Poll, Send};
         matches!(
@@ -65,25 +65,25 @@ impl Order {
     }
 }
 
-/// What came of an order.
+/// The result of a command.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Answer {
-    /// It is done.
+    /// It succeeded.
     Done,
-    /// It is not; why.
+    /// It failed, for this reason.
     Refused(String),
-    /// The fate of each message, and whether its producer went on under a new epoch.
+    /// The outcome of each message, and whether the producer bumped its epoch.
     Sent(Vec<Told>, bool),
-    /// What a transaction came to, whether its producer can go on, and why, if it did not go well.
+    /// The outcome of a transaction, whether the producer is still usable, and any error.
     Committed(Kind, bool, Option<String>),
-    /// What a poll returned, and which partitions came or went.
+    /// The result of a poll, and the partitions assigned or revoked.
     Received(Received, Vec<Moved>),
-    /// Offsets are committed, or why not.
+    /// The error of an offset commit, if any.
     Offsets(Option<NotCommitted>),
 }
 
 impl Answer {
-    /// Whether an operation went well.
+    /// Whether an operation succeeded.
     pub fn is_good(&self) -> bool {
         match self {
             Self::Done | Self::Refused(_) => false,
@@ -95,18 +95,18 @@ impl Answer {
     }
 }
 
-/// The fate of one message.
+/// A [`DeliveryOutcome`] in serializable form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Told {
-    /// Its offset, if the broker gave one, and how many microseconds before this was said.
+    /// The offset, if the broker returned one, and the acknowledgement's age in microseconds.
     Acknowledged(Option<i64>, u64),
-    /// librdkafka's number of the error.
+    /// With librdkafka's error code.
     NotPersisted(i32),
-    /// The same.
+    /// Likewise.
     Unknown(i32),
 }
 
-/// What is told of a batch.
+/// Encodes the outcomes of a batch.
 pub fn encode(outcome: &BatchOutcome) -> Vec<Told> {
     let now = Instant::now();
     let ago = |at: usize| {
@@ -123,7 +123,7 @@ pub fn encode(outcome: &BatchOutcome) -> Vec<Told> {
     each.collect()
 }
 
-/// The batch again. What was under way to us makes an acknowledgement later, never earlier.
+/// Inverts [`encode`]. Time in the pipe makes an acknowledgement appear later, never earlier.
 pub fn decode(told: &[Told], epoch_bumped: bool) -> BatchOutcome {
     let now = Instant::now();
     let at = |told: &Told| match told {
@@ -142,7 +142,7 @@ pub fn decode(told: &[Told], epoch_bumped: bool) -> BatchOutcome {
     }
 }
 
-/// A batch whose client was killed: what of it left, nobody knows.
+/// The outcome of a batch whose client was killed: every message is indeterminate.
 pub fn cut_off(batch: &[Outgoing]) -> BatchOutcome {
     let mut errors = ErrorSummary::default();
     errors.add_crash(batch.len());

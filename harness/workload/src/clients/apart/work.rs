@@ -1,21 +1,19 @@
-//! How far a client's process has come with its operations.
+//! Tracks the operations of a client subprocess.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use harness_base::process::Process;
 
-/// What a client's process is doing, for whoever wants to strike it.
+/// A client subprocess and its operation in flight, so that the nemesis can time a fault.
 pub(super) struct Work {
-    /// The process.
     pub process: Process,
     progress: Mutex<Progress>,
 }
 
 #[derive(Default)]
 struct Progress {
-    /// Operations that were begun.
+    /// Operations invoked, and operations completed.
     begun: u64,
-    /// Those that were answered.
     ended: u64,
 }
 
@@ -31,24 +29,24 @@ impl Work {
         self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// An operation is ordered.
+    /// Counts an invocation.
     pub fn begin(&self) {
         self.progress().begun += 1;
     }
 
-    /// All that were ordered are answered.
+    /// Marks all invoked operations as completed.
     pub fn end(&self) {
         let mut progress = self.progress();
         progress.ended = progress.begun;
     }
 
-    /// The number of the operation that it is in, if it is in one.
+    /// The number of the operation in flight, if any.
     pub fn operation(&self) -> Option<u64> {
         let progress = self.progress();
         (progress.begun > progress.ended).then_some(progress.begun)
     }
 
-    /// Whether that operation has been answered.
+    /// Whether that operation has completed.
     pub fn has_ended(&self, operation: u64) -> bool {
         self.progress().ended >= operation
     }

@@ -1,7 +1,7 @@
-//! What an error in an answer to Produce means for what to do next.
+//! Classifies the errors in Produce responses by what the producer does next.
 //!
-//! The table is librdkafka's (`rd_kafka_handle_Produce_error`); a test asks both clients the same
-//! questions. What the error proves is in [`crate::clients::proof`].
+//! The table is librdkafka's (`rd_kafka_handle_Produce_error`), and a test compares both clients.
+//! What an error proves is in [`crate::clients::proof`].
 
 use rdkafka::types::{RDKafkaErrorCode as Code, RDKafkaRespErr};
 
@@ -10,28 +10,27 @@ use crate::clients::Asked;
 /// What to do next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// It is in the log: the offset is not known.
+    /// The batch is in the log, at an unknown offset.
     Stored,
-    /// Ask who leads, and send it again.
+    /// Refresh metadata, and retry.
     Retry,
-    /// Give it up.
+    /// Fail the batch.
     GiveUp,
 }
 
-/// A verdict on one try.
+/// The classification of one attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Meaning {
-    /// What to do next.
     pub next: Next,
-    /// Whether this try may have stored the message.
+    /// Whether this attempt may have stored the message.
     pub possibly_stored: bool,
 }
 
-/// The meaning of a Kafka error code (not 0) in an answer to Produce.
+/// Classifies a nonzero error code in a Produce response.
 #[must_use]
 pub fn produce_error(code: Code) -> Meaning {
     let next = match code {
-        // The broker remembers having stored it before.
+        // The broker has stored this batch before.
         Code::DuplicateSequenceNumber => Next::Stored,
         Code::NotLeaderForPartition
         | Code::KafkaStorageError
@@ -54,13 +53,13 @@ pub fn produce_error(code: Code) -> Meaning {
     }
 }
 
-/// No answer came: the connection broke or was silent.
+/// There was no response: the connection broke or timed out.
 pub const NO_ANSWER: Meaning = Meaning {
     next: Next::Retry,
     possibly_stored: true,
 };
 
-/// librdkafka's name for a code of the protocol. Its own codes are negative, and no broker's.
+/// Converts a protocol error code to librdkafka's. Negative codes are librdkafka's local errors.
 #[must_use]
 pub fn code_of(code: i16) -> Code {
     let known = RDKafkaRespErr::try_from(i32::from(code)).map(Code::from);

@@ -1,8 +1,8 @@
-//! A member of a group. It gives up all its partitions before it joins again (eager rebalancing),
-//! and does nothing between two calls: one that is not polled is a process that stands still.
+//! A group member with eager rebalancing: it revokes all its partitions before it rejoins. It does
+//! nothing between calls, so a member that is not polled is like a paused process.
 //!
-//! A poll returns records or tells of a rebalance, never both, so that the generation of each
-//! record is known.
+//! A poll returns records or reports a rebalance, never both, so that the generation of each record
+//! is known.
 
 use std::time::Duration;
 
@@ -16,26 +16,26 @@ use crate::clients::{
 };
 use harness_kafka::kafka::{Coordinator, GroupError, Membership};
 
-/// Longer than an election of a leader and shorter than a fault: some members keep their generation
-/// under a new coordinator, and some lose it.
+/// The session timeout. Longer than a leader election and shorter than a fault, so that some
+/// members keep their generation under a new coordinator, and some lose it.
 pub const SESSION: Duration = Duration::from_secs(3);
 const HEARTBEAT: Duration = Duration::from_millis(500);
 const ANSWER_WITHIN: Duration = Duration::from_millis(2500);
 
 enum State {
     Joining,
-    /// It has its partitions, and does not know yet where to go on.
+    /// It has partitions, but has not fetched their committed offsets yet.
     Assigned,
     Reading(Box<OwnReader>),
-    /// It was given nothing.
+    /// Its assignment is empty.
     Idle,
-    /// Its generation is over, which the next poll tells.
+    /// Its generation has ended, which the next poll reports.
     Revoked,
     /// The group has no offset for this partition.
     Lost(i32),
 }
 
-/// Reads its share of one topic.
+/// Consumes its assigned partitions of one topic.
 pub struct OwnMember {
     settings: ClientSettings,
     topic: String,
@@ -45,7 +45,7 @@ pub struct OwnMember {
     who: Membership,
     owned: Vec<i32>,
     state: State,
-    /// When the coordinator last said that it is a member.
+    /// When the coordinator last confirmed its membership.
     heard: Instant,
 }
 
@@ -60,7 +60,7 @@ impl OwnMember {
         run: u64,
     ) -> Self {
         let mut settings = settings.clone();
-        // Where it reads is the group's to say.
+        // Only the committed offsets decide where a member reads.
         settings.manners.reset = OffsetReset::Error;
         settings.manners.seeks_by_time = false;
         Self {
@@ -76,14 +76,13 @@ impl OwnMember {
         }
     }
 
-    /// Who it believes to be.
+    /// Its member id and generation, which may be stale.
     #[must_use]
     pub fn membership(&self) -> &Membership {
         &self.who
     }
 
-    /// Records, or partitions that came or went. What it asks its coordinator may take longer than
-    /// `within`.
+    /// Returns records or changes of assignment. Requests to the coordinator may outlast `within`.
     pub async fn poll(&mut self, within: Duration) -> (Received, Vec<Moved>) {
         if matches!(self.state, State::Reading(_) | State::Idle)
             && self.heard.elapsed() >= HEARTBEAT
@@ -136,7 +135,7 @@ impl OwnMember {
             self.heard = Instant::now();
             return;
         };
-        // What refuses a commit says the same here: its generation is over.
+        // The errors that reject a commit also mean here that the generation has ended.
         if Asked::Commit.is_refused_by(code(&error)) || self.heard.elapsed() > SESSION {
             self.state = State::Revoked;
         }
@@ -148,10 +147,7 @@ impl OwnMember {
         matches!(self.state, State::Assigned)
     }
 
-    /// Asks for the committed offsets of its partitions, and goes on there.
-    ///
-    /// # Errors
-    /// Where they are not told; it joins again then.
+    /// Fetches its partitions' committed offsets, and resumes there. After an error it rejoins.
     pub async fn resume(&mut self) -> Result<Vec<(i32, Option<i64>)>, GroupError> {
         self.state = State::Revoked;
         let committed = self.coordinator.committed(&self.owned).await?;
@@ -170,10 +166,7 @@ impl OwnMember {
         Ok(committed)
     }
 
-    /// Commits the next offsets to read in the generation that it knows, however old that is.
-    ///
-    /// # Errors
-    /// Where there was no answer, or not a good one.
+    /// Commits the next offsets to read in its current generation, however stale that is.
     pub async fn commit(&mut self, next: &[(i32, i64)]) -> Result<(), NotCommitted> {
         let (began, mut tries) = (Instant::now(), 0);
         loop {
@@ -190,7 +183,7 @@ impl OwnMember {
         }
     }
 
-    /// Leaves the group, as far as anybody hears it.
+    /// Leaves the group, best effort.
     pub async fn leave(&mut self) {
         if let Err(error) = self.coordinator.leave(&self.who).await {
             tracing::debug!("a member leaves unheard: {error}");
@@ -198,7 +191,7 @@ impl OwnMember {
     }
 }
 
-/// What librdkafka would call it.
+/// librdkafka's code for the error.
 fn code(error: &GroupError) -> Code {
     match error {
         GroupError::NoCoordinator => Code::CoordinatorNotAvailable,

@@ -1,36 +1,34 @@
-//! Who leads, and connections to those who do.
+//! A client's cached metadata, and its connections to partition leaders.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use harness_kafka::kafka::{Conn, describe_cluster};
 
-/// For a connection, and for a question about the cluster.
+/// The timeout for connecting, and for a Metadata request.
 pub const ASK_WITHIN: Duration = Duration::from_millis(1000);
 
-/// A partition's leader as it was last told.
+/// A partition's last known leader and leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leader {
-    /// Who.
     pub id: i32,
-    /// Since which leader epoch.
     pub epoch: i32,
 }
 
-/// What a client knows of the cluster.
+/// A client's view of the cluster.
 pub struct Known {
     bootstrap: Vec<String>,
     topic: String,
     addresses: BTreeMap<i32, String>,
     leaders: BTreeMap<i32, Leader>,
     conns: BTreeMap<i32, Conn>,
-    /// Whom to ask next: each in turn.
+    /// Round-robin index of the broker to query next.
     turn: usize,
     stale: bool,
 }
 
 impl Known {
-    /// Nothing but where to ask.
+    /// Starts with only the bootstrap servers.
     #[must_use]
     pub fn new(bootstrap: &str, topic: &str) -> Self {
         Self {
@@ -44,13 +42,13 @@ impl Known {
         }
     }
 
-    /// What is known may be wrong.
+    /// Marks the metadata as stale.
     pub fn doubt(&mut self) {
         self.stale = true;
     }
 
-    /// Asks the next broker, if there is reason to. A leader of an older epoch than the one known
-    /// is not believed. Returns whether there is nothing to doubt now.
+    /// Queries the next broker if the metadata is stale, ignoring leaders of older epochs. Returns
+    /// whether the metadata is fresh now.
     pub async fn refresh(&mut self) -> bool {
         if !self.stale {
             return true;
@@ -82,20 +80,19 @@ impl Known {
         true
     }
 
-    /// Who leads `partition`.
     #[must_use]
     pub fn leader(&self, partition: i32) -> Option<Leader> {
         self.leaders.get(&partition).copied()
     }
 
-    /// A connection to broker `id` for one request: one that is open, or where to open one.
+    /// Checks out the connection to broker `id` for one request.
     pub fn take(&mut self, id: i32) -> Option<Line> {
         let open = self.conns.remove(&id);
         let address = self.addresses.get(&id)?.clone();
         Some(Line { open, address })
     }
 
-    /// Any broker, for a question that each can answer.
+    /// Checks out a connection to any broker.
     pub fn take_any(&mut self) -> Option<(i32, Line)> {
         let ids: Vec<i32> = self.addresses.keys().copied().collect();
         let id = *ids.get(self.turn % ids.len().max(1))?;
@@ -103,7 +100,7 @@ impl Known {
         Some((id, self.take(id)?))
     }
 
-    /// Gives a connection back, if it can be used again.
+    /// Returns a connection to the pool, if it is still usable.
     pub fn give_back(&mut self, id: i32, conn: Option<Conn>) {
         if let Some(conn) = conn.filter(Conn::usable) {
             self.conns.insert(id, conn);
@@ -111,14 +108,14 @@ impl Known {
     }
 }
 
-/// A connection, or the way to one.
+/// An open connection, or the address at which to open one.
 pub struct Line {
     open: Option<Conn>,
     address: String,
 }
 
 impl Line {
-    /// The connection; `None` where there is none to be had in time.
+    /// Connects if necessary; `None` if that fails or times out.
     pub async fn conn(self) -> Option<Conn> {
         match self.open {
             Some(conn) => Some(conn),

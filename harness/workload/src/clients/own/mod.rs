@@ -1,9 +1,8 @@
-//! A client of our own, for where librdkafka cannot go: inside a simulation, whose network and
-//! clock are not the operating system's.
+//! Our own Kafka clients, for simulations, whose network and clock librdkafka cannot use.
 //!
-//! Small on purpose: an idempotent producer, a reader of given partitions and a member of a group,
-//! without a thread, on the broker's network seam. What an error means for a message is decided in
-//! [`classify`], and a test holds that against librdkafka's own decisions.
+//! They are deliberately small: an idempotent producer, a consumer of given partitions and a group
+//! member, without threads, on the broker's network seam. [`classify`] decides what an error means
+//! for a message, and a test compares that with librdkafka's decisions.
 
 pub mod classify;
 mod member;

@@ -1,7 +1,8 @@
-//! An idempotent producer: the messages of a batch go out in record batches, as many unanswered
-//! ones a partition as its manners allow, with sequence numbers that a retry repeats.
+//! An idempotent producer. It splits a batch into record batches, keeps as many in flight per
+//! partition as its options allow, and retries with the same sequence numbers.
 //!
-//! Invariant: once a try may have stored a message, no later refusal makes it certainly absent.
+//! Invariant: once an attempt may have stored a message, no later error makes it a definite
+//! failure.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -34,7 +35,7 @@ use harness_kafka::kafka::{Conn, RequestError};
 const CHUNK_MESSAGES: usize = 100;
 const CHUNK_BYTES: usize = 128 << 10;
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(3000);
-/// For a producer id.
+/// The timeout of InitProducerId.
 const ANSWER_WITHIN: Duration = Duration::from_millis(4000);
 const BACKOFF: Duration = Duration::from_millis(100);
 const PRODUCE_VERSION_MAX: i16 = 9;
@@ -50,32 +51,32 @@ pub struct OwnProducer {
     sequences: BTreeMap<i32, i32>,
 }
 
-/// Messages of one partition that are one record batch.
+/// The messages of one partition that form one record batch.
 struct Chunk {
     /// Positions in the workload's batch.
     members: Vec<usize>,
     records: Bytes,
-    /// A request with it has no answer yet.
+    /// It is in a request that has no response yet.
     in_flight: bool,
     possibly_stored: bool,
     last_error: Option<Code>,
 }
 
-/// What is left to send, and what became of the rest.
+/// The state of a send: the remaining chunks, and the outcomes so far.
 struct Sending {
     /// By partition, in order.
     queues: BTreeMap<i32, VecDeque<Chunk>>,
     fates: Vec<Option<(Fate, Instant)>>,
-    /// Brokers with unanswered requests.
+    /// Brokers with requests in flight.
     busy: Vec<i32>,
-    /// Messages whose batch was refused for its sequence numbers are accounted for here.
+    /// Where to report a batch that is rejected for its sequence number.
     breaches: Option<Breaches>,
 }
 
-/// One batch a partition: what one request carries.
+/// The contents of one request: one record batch per partition.
 type Layer = Vec<(i32, Bytes)>;
 
-/// Requests that were sent one behind the other, and answered, or not.
+/// The results of pipelined requests to one broker.
 struct Answered {
     broker: i32,
     /// The partitions of each request.
@@ -85,7 +86,7 @@ struct Answered {
 }
 
 impl OwnProducer {
-    /// A new producer; it connects when it has to send.
+    /// Connects on the first send.
     #[must_use]
     pub fn new(settings: &ClientSettings) -> Self {
         Self {
@@ -96,13 +97,13 @@ impl OwnProducer {
         }
     }
 
-    /// The producer id and epoch that were granted, if they were.
+    /// The producer id and epoch, once granted.
     #[must_use]
     pub fn identity(&self) -> Option<(i64, i16)> {
         self.identity
     }
 
-    /// Has a producer id granted, and nothing sent; whether it was.
+    /// Obtains a producer id without sending anything. Returns whether that succeeded.
     pub async fn introduce(&mut self, topic: &str) -> bool {
         let deadline = Instant::now() + self.settings.delivery_timeout;
         let mut known = Known::new(&self.settings.bootstrap, topic);
@@ -121,8 +122,7 @@ impl OwnProducer {
         })
     }
 
-    /// Sends the messages in order, and returns when the fate of each is known; see
-    /// [`crate::clients::BatchProducer::send_batch`].
+    /// See [`crate::clients::BatchProducer::send_batch`].
     pub async fn send_batch(
         &mut self,
         topic: &str,
@@ -139,7 +139,7 @@ impl OwnProducer {
             queues: BTreeMap::new(),
             fates: vec![None; batch.len()],
             busy: Vec::new(),
-            // Without sequence numbers there is nothing to break.
+            // Without idempotence there are no sequence numbers to violate.
             breaches: (self.settings.idempotence).then(|| self.settings.manners.breaches.clone()),
         };
         if granted {
@@ -147,14 +147,14 @@ impl OwnProducer {
             let flights = FuturesUnordered::new();
             let how = (self.settings.acks, self.settings.manners.clone());
             let over = deliver(topic, how, &mut known, &mut sending, flights, give_up);
-            // The deadline: what is unanswered then may have been stored.
+            // Whatever is in flight at the deadline may have been stored.
             let _ = timeout_at(deadline, over).await;
         }
         self.known = Some(known);
         sending.outcome()
     }
 
-    /// Has a producer id granted, where one is needed.
+    /// Obtains a producer id, if one is needed.
     async fn granted(
         &mut self,
         known: &mut Known,
@@ -185,7 +185,7 @@ impl OwnProducer {
         for (at, message) in batch.iter().enumerate() {
             by_partition.entry(message.partition).or_default().push(at);
         }
-        // A batch of few messages fills a pipeline all the same.
+        // Even a small batch fills the pipeline.
         let most = match self.settings.manners.pipeline {
             0 | 1 => CHUNK_MESSAGES,
             depth => CHUNK_MESSAGES.min(batch.len().div_ceil(depth * by_partition.len().max(1))),
@@ -244,7 +244,7 @@ impl OwnProducer {
                     producer_epoch: epoch,
                     timestamp_type: TimestampType::Creation,
                     offset: i64::from(number),
-                    // Without an identity the encoder still wants numbers that follow each other.
+                    // The encoder needs consecutive sequences even without a producer id.
                     sequence: if id < 0 { number - 1 } else { *next + number },
                     timestamp: created,
                     key: None,
@@ -280,7 +280,7 @@ async fn ask_identity(conn: &mut Conn) -> Option<(i64, i16)> {
 
 type Flights = FuturesUnordered<BoxFuture<'static, Answered>>;
 
-/// Until everything has its fate.
+/// Sends and retries until every message has an outcome.
 async fn deliver(
     topic: &str,
     (acks, manners): (Acks, Manners),
@@ -315,7 +315,7 @@ async fn deliver(
                 }
             }
             Ok(None) => {
-                // Nobody to send to.
+                // There is no leader to send to.
                 known.doubt();
                 sleep(BACKOFF).await;
             }
@@ -325,7 +325,7 @@ async fn deliver(
     }
 }
 
-/// One request behind the other to one broker, and their answers.
+/// Pipelines requests to one broker, and collects the responses.
 async fn flight(
     topic: String,
     (acks, manners): (Acks, Manners),
@@ -340,7 +340,7 @@ async fn flight(
     let of_layer = |layer: &Layer| layer.iter().map(|(partition, _)| *partition).collect();
     let partitions = layers.iter().map(of_layer).collect();
     let (conn, answers) = match line.conn().await {
-        // Nothing has left: this try has stored nothing.
+        // Nothing was sent, so this attempt stored nothing.
         None => {
             let unsent = Meaning {
                 possibly_stored: false,
@@ -358,7 +358,7 @@ async fn flight(
     }
 }
 
-/// An answer for each request; after the first that does not come there are none.
+/// Returns a result for each request. After the first missing response, all are missing.
 async fn ask(
     mut conn: Conn,
     requests: &[ProduceRequest],
@@ -424,8 +424,7 @@ impl Sending {
         self.queues.is_empty()
     }
 
-    /// By idle broker, the first chunks of each partition that it leads, at most `depth` of each;
-    /// they are under way now.
+    /// Marks up to `depth` chunks of each partition as in flight, and groups them by idle leader.
     fn requests(&mut self, known: &Known, depth: usize) -> BTreeMap<i32, Vec<Layer>> {
         let mut requests: BTreeMap<i32, Vec<Layer>> = BTreeMap::new();
         for (partition, queue) in &mut self.queues {
@@ -447,7 +446,7 @@ impl Sending {
         requests
     }
 
-    /// They did not leave after all.
+    /// Unmarks chunks that could not be sent.
     fn not_sent(&mut self, layers: &[Layer]) {
         for (partition, _) in layers.iter().flatten() {
             for chunk in self.queues.get_mut(partition).into_iter().flatten() {
@@ -456,7 +455,7 @@ impl Sending {
         }
     }
 
-    /// Takes answers in; returns whether something has to be tried again.
+    /// Handles responses, and returns whether anything has to be retried.
     fn take(&mut self, answered: Answered, known: &mut Known) -> bool {
         let Answered {
             broker,
@@ -466,7 +465,7 @@ impl Sending {
         } = answered;
         self.busy.retain(|busy| *busy != broker);
         known.give_back(broker, conn);
-        // By partition, how many chunks of earlier requests are still to be sent again.
+        // By partition, the number of chunks from earlier requests that await a retry.
         let mut kept: BTreeMap<i32, usize> = BTreeMap::new();
         let mut again = false;
         for (partitions, answer) in layers.into_iter().zip(answers) {
@@ -479,7 +478,7 @@ impl Sending {
                         self.failed(partition, *at, *meaning, Code::BrokerTransportFailure)
                     }
                     Ok(told) => {
-                        // Nothing is told of acks=0.
+                        // With acks=0 the response is empty.
                         let (code, base) = told.get(&partition).copied().unwrap_or((0, -1));
                         let done = self.answered(partition, *at, code, base);
                         again |= !done;
@@ -492,7 +491,7 @@ impl Sending {
         again
     }
 
-    /// Whether the chunk at `at` has its fate now.
+    /// Handles a partition's response. Returns whether the chunk at `at` now has an outcome.
     fn answered(&mut self, partition: i32, at: usize, code: i16, base: i64) -> bool {
         if code == 0 {
             self.stored(partition, at, base);
@@ -502,7 +501,7 @@ impl Sending {
         let mut meaning = classify::produce_error(code);
         if code == Code::OutOfOrderSequenceNumber {
             if at > 0 {
-                // What it is to follow was not stored: in its turn it will be in order.
+                // Its predecessor was not stored; it will be in sequence once that is retried.
                 meaning.next = Next::Retry;
             } else if let Some(breaches) = &self.breaches {
                 let what = format!(
@@ -525,7 +524,7 @@ impl Sending {
         }
     }
 
-    /// Whether the chunk at `at` has its fate now.
+    /// Handles a failed attempt. Returns whether the chunk at `at` now has an outcome.
     fn failed(&mut self, partition: i32, at: usize, meaning: Meaning, code: Code) -> bool {
         let queue = self.queues.get_mut(&partition);
         let Some(chunk) = queue.and_then(|queue| queue.get_mut(at)) else {
@@ -537,7 +536,7 @@ impl Sending {
         match meaning.next {
             Next::Retry => return false,
             Next::Stored => self.stored(partition, at, -1),
-            // What comes after it has sequence numbers that do not follow: it cannot be sent.
+            // Later chunks would leave a gap in the sequence, so they fail too.
             Next::GiveUp => {
                 while let Some(chunk) = self.remove(partition, 0) {
                     self.given_up(&chunk, code);
@@ -566,7 +565,7 @@ impl Sending {
         }
     }
 
-    /// What it came to; what is still open has run out of time.
+    /// The outcome of the batch. Messages that have none yet have timed out.
     fn outcome(mut self) -> BatchOutcome {
         for chunk in std::mem::take(&mut self.queues).into_values().flatten() {
             self.given_up(&chunk, Code::MessageTimedOut);

@@ -1,11 +1,11 @@
-//! Reads partitions from given offsets: one fetch under way to each leader, all its partitions in
-//! it. Offsets are reset only where its manners say so: what ends reading is told, as librdkafka
-//! tells it.
+//! Consumes partitions from given offsets, with one fetch in flight per leader for all its
+//! partitions. It resets offsets only if its options say so, and reports fatal errors as librdkafka
+//! does.
 //!
-//! A reader that seeks by time gives up its place now and then: it keeps the last record batch of
-//! an answer back, and asks the broker for the offset of that batch's time, as consumers do that
-//! remember times instead of offsets. What it has had already it passes over; where it is sent
-//! too far, it skips.
+//! A consumer that seeks by time now and then withholds the last record batch of a response, and
+//! looks up the offset of that batch's timestamp, like consumers that checkpoint timestamps instead
+//! of offsets. It skips records that it has already delivered, and misses records if the broker
+//! returns too high an offset.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -30,29 +30,29 @@ use harness_base::payload;
 use harness_kafka::kafka::{Batch, Conn, RequestError, Sought, offset_at};
 
 const FETCH_VERSION_MAX: i16 = 12;
-/// How much longer than it may wait for records the answer of a fetch takes at most.
+/// The timeout of a fetch, on top of its maximum wait.
 const ANSWER_WITHIN: Duration = Duration::from_millis(1800);
-/// A reader that seeks by time does so with each such delivery that could be cut in two.
+/// A consumer that seeks by time does so on every nth response that has several batches.
 const SEEK_EVERY: u32 = 4;
 const BACKOFF: Duration = Duration::from_millis(50);
 const PARTITION_BYTES: i32 = 1 << 20;
 const READ_COMMITTED: i8 = 1;
 
-/// Where reading of a partition stands.
+/// The fetch state of one partition.
 struct Position {
     /// The next offset to be delivered.
     next: i64,
-    /// Where the next fetch begins: before `next` only after a search by time.
+    /// The next fetch offset, which is below `next` only after a seek by time.
     at: i64,
-    /// What is to be asked before the next fetch.
+    /// An offset to look up before the next fetch.
     sought: Option<Sought>,
-    /// Deliveries since the last search by time.
+    /// Responses with several batches so far.
     deliveries: u32,
     /// Leader epoch of the last record, or -1.
     epoch: i32,
-    /// The end that was told last.
+    /// The end offset that was last reported to the caller.
     told_end: Option<i64>,
-    /// A fetch with it has no answer yet.
+    /// It is in a fetch that has no response yet.
     in_flight: bool,
     ended: bool,
 }
@@ -72,14 +72,14 @@ pub struct OwnReader {
     manners: Manners,
     positions: BTreeMap<i32, Position>,
     flights: FuturesUnordered<BoxFuture<'static, Answered>>,
-    /// Brokers with an unanswered fetch.
+    /// Brokers with a fetch in flight.
     busy: BTreeSet<i32>,
-    /// After something went wrong.
+    /// The end of the backoff after an error.
     not_before: Instant,
 }
 
 impl OwnReader {
-    /// Starts to read each partition at its offset. Nothing is waited for.
+    /// Starts to consume each partition at its offset, without blocking.
     #[must_use]
     pub fn start(settings: &ClientSettings, topic: &str, run: u64, from: &[(i32, i64)]) -> Self {
         let position = |next| Position {
@@ -108,7 +108,7 @@ impl OwnReader {
     pub async fn poll(&mut self, within: Duration) -> Received {
         let deadline = Instant::now() + within;
         let mut received = Received::default();
-        // Whatever a poll interrupts goes on in the next one.
+        // Work that the timeout interrupts continues in the next poll.
         let _ = timeout_at(deadline, self.receive(&mut received)).await;
         received
     }
@@ -138,7 +138,7 @@ impl OwnReader {
         }
     }
 
-    /// Finds the offsets that are sought; what is not found is looked for again later.
+    /// Performs the pending offset lookups; those that fail are retried later.
     async fn seek(&mut self) {
         let sought: Vec<(i32, Sought)> = self
             .positions
@@ -168,7 +168,7 @@ impl OwnReader {
                 position.sought = None;
                 position.at = offset;
                 position.next = match sought {
-                    // Wherever it is sent, it goes on there.
+                    // A reset continues at whatever offset the broker returns.
                     Sought::Earliest | Sought::Latest => offset,
                     Sought::Time(_) => position.next.max(offset),
                 };
@@ -176,7 +176,7 @@ impl OwnReader {
         }
     }
 
-    /// Sends fetches to the leaders that have none.
+    /// Sends a fetch to each leader that has none in flight.
     fn ask(&mut self) {
         let mut by_leader: BTreeMap<i32, Vec<FetchPartition>> = BTreeMap::new();
         for (partition, position) in &mut self.positions {
@@ -304,10 +304,10 @@ impl OwnReader {
         }
     }
 
-    /// Its position is out of the log's range.
+    /// Handles OFFSET_OUT_OF_RANGE.
     fn reset(&mut self, partition: i32, received: &mut Received) {
         let sought = match self.manners.reset {
-            // What librdkafka makes of it where offsets are not reset.
+            // librdkafka's error for `auto.offset.reset=error`.
             OffsetReset::Error => return self.end(partition, Code::AutoOffsetReset, received),
             OffsetReset::Earliest => Sought::Earliest,
             OffsetReset::Latest => Sought::Latest,
@@ -331,8 +331,8 @@ impl OwnReader {
     }
 }
 
-/// The records from the position on; whether the batches were sound. Who seeks by time may keep
-/// the last batch back.
+/// Delivers the records from the position on, and returns whether the batches could be decoded. A
+/// consumer that seeks by time may withhold the last batch.
 fn deliver(
     position: &mut Position,
     told: PartitionData,
@@ -374,7 +374,7 @@ fn deliver(
             value: payload::decode(&payload, run, partition).map_err(|c| c.to_string()),
         });
     }
-    // What compaction has removed from the end of a batch, or all of it, is passed over.
+    // Skip the offsets that compaction removed from the end of a batch, or from all of it.
     if let Some(last) = last.filter(|last| last.last_offset() >= position.next) {
         position.next = last.last_offset() + 1;
         position.epoch = last.leader_epoch();
