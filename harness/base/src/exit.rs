@@ -5,7 +5,6 @@
 
 use checker::verdict::Conclusion;
 
-/// The exit status of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Exit {
@@ -43,7 +42,6 @@ impl Exit {
         Exit::Internal,
     ];
 
-    /// The number that the process ends with.
     #[must_use]
     pub const fn code(self) -> u8 {
         self as u8

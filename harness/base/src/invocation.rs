@@ -4,15 +4,15 @@ use std::env;
 use std::ffi::OsString;
 
 /// Passes the name on to a harness that re-executed itself, whose `argv[0]` is meaningless.
-pub const CALLED: &str = "HARNESS_INTERNAL_CALLED";
+pub const PROGRAM_NAME_VARIABLE: &str = "HARNESS_INTERNAL_CALLED";
 /// Set by cargo for what it runs.
 const CARGO: &str = "CARGO";
 
 /// The part of the command line that names the program, such as `cargo run -p harness --`.
 #[must_use]
-pub fn called() -> String {
+pub fn program_name() -> String {
     let text = |word: OsString| word.into_string().ok();
-    if let Some(already) = env::var_os(CALLED).and_then(text) {
+    if let Some(already) = env::var_os(PROGRAM_NAME_VARIABLE).and_then(text) {
         return already;
     }
     let first = env::args_os().next().and_then(text);
@@ -27,12 +27,16 @@ fn command(by_cargo: bool, first: Option<String>) -> String {
     }
 }
 
+#[doc(hidden)]
+#[deprecated = "renamed to `program_name` and `PROGRAM_NAME_VARIABLE`"]
+pub use {PROGRAM_NAME_VARIABLE as CALLED, program_name as called};
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn commands_are_told_as_they_were_given() {
+    fn the_program_is_named_as_it_was_invoked() {
         let first = |word: &str| Some(word.to_owned());
         assert_eq!(command(false, first("/opt/harness")), "/opt/harness");
         assert_eq!(command(false, None), "harness");

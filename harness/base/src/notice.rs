@@ -12,7 +12,6 @@ macro_rules! notice {
     };
 }
 
-/// Receives notices.
 pub type Sink = Arc<dyn Fn(&str) + Send + Sync>;
 
 static OF_PROCESS: Mutex<Option<Sink>> = Mutex::new(None);
@@ -34,7 +33,6 @@ pub enum Scope {
 #[must_use]
 pub struct Redirection(Scope);
 
-/// Sends notices to `sink`.
 pub fn redirect(scope: Scope, sink: Sink) -> Redirection {
     set(scope, Some(sink));
     Redirection(scope)

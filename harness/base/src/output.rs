@@ -58,7 +58,6 @@ fn write_printable(text: &str) {
     }
 }
 
-/// Whether this is a step of GitHub Actions.
 #[must_use]
 pub fn on_github() -> bool {
     std::env::var_os("GITHUB_ACTIONS").is_some_and(|value| value == "true")
@@ -83,7 +82,6 @@ pub fn divert() -> Receiver<String> {
     lines
 }
 
-/// Undoes [`divert`].
 pub fn undivert() {
     *DIVERTED.lock().unwrap_or_else(PoisonError::into_inner) = None;
 }
@@ -146,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_broker_said_is_no_command_to_a_runner_or_a_terminal() {
+    fn broker_text_cannot_control_a_runner_or_a_terminal() {
         assert_eq!(
             for_the_log("a::b\r\n ::error::c\r::d\u{1b}[2J".to_owned()),
             "a::b\n>  ::error::c␍::d␛[2J"

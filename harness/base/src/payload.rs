@@ -13,12 +13,10 @@ const MAGIC: [u8; 4] = *b"KVH1";
 pub const MIN_BYTES: usize = 32;
 const CHECKED_FROM: usize = 8;
 
-/// Identifies a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// The run that sent it, so that a reused topic name cannot confuse two runs.
     pub run: u64,
-    /// The partition that it was sent to.
     pub partition: i32,
     /// Unique among the messages of its partition.
     pub value: i64,
@@ -31,18 +29,14 @@ pub enum Corrupt {
     Length {
         /// Bytes stated by the payload, if it has a header.
         stated: Option<usize>,
-        /// Bytes received.
         got: usize,
     },
-    /// The magic bytes are wrong.
     Magic,
-    /// The checksum does not match.
     Checksum,
     /// Intact, but sent in another run.
     Run(u64),
     /// Intact, but sent to another partition.
     Partition {
-        /// The partition that it was sent to.
         sent_to: i32,
         /// Its value there.
         value: i64,

@@ -16,7 +16,6 @@ use nix::sys::prctl;
 use nix::sys::signal::Signal;
 use tokio::sync::{oneshot, watch};
 
-/// A child process.
 #[derive(Clone, Debug)]
 pub struct Process {
     pid: u32,
@@ -34,7 +33,6 @@ impl Process {
         *self.ended.borrow()
     }
 
-    /// Waits for it to exit.
     pub async fn wait(&self) {
         let mut ended = self.ended.clone();
         // An error means that the reaper is gone, which happens only after it sent the code.
@@ -42,11 +40,11 @@ impl Process {
     }
 
     fn watch(mut child: Child) -> Self {
-        let (tell, ended) = watch::channel(None);
+        let (sender, ended) = watch::channel(None);
         let pid = child.id();
         thread::spawn(move || {
             let code = child.wait().ok().and_then(code);
-            let _ = tell.send(Some(code));
+            let _ = sender.send(Some(code));
         });
         Self { pid, ended }
     }
@@ -59,7 +57,7 @@ fn code(status: ExitStatus) -> Option<i32> {
 struct Job {
     command: Command,
     namespace: Option<Arc<OwnedFd>>,
-    answer: oneshot::Sender<io::Result<Child>>,
+    result_sender: oneshot::Sender<io::Result<Child>>,
 }
 
 /// The thread that spawns processes. Dropping this ends the thread, which kills its children.
@@ -72,38 +70,38 @@ impl Spawner {
         let (jobs, queue) = mpsc::channel::<Job>();
         thread::spawn(move || {
             for job in queue {
-                let _ = job.answer.send(spawn(job.command, job.namespace));
+                let _ = job.result_sender.send(spawn(job.command, job.namespace));
             }
         });
         Self { jobs }
     }
 
-    fn ask(
+    fn submit(
         &self,
         command: Command,
         namespace: Option<Arc<OwnedFd>>,
     ) -> io::Result<oneshot::Receiver<io::Result<Child>>> {
-        let (answer, answered) = oneshot::channel();
+        let (result_sender, result) = oneshot::channel();
         let job = Job {
             command,
             namespace,
-            answer,
+            result_sender,
         };
         self.jobs.send(job).map_err(|_| gone())?;
-        Ok(answered)
+        Ok(result)
     }
 
     async fn child(&self, command: Command, namespace: Option<Arc<OwnedFd>>) -> io::Result<Child> {
-        self.ask(command, namespace)?.await.map_err(|_| gone())?
+        self.submit(command, namespace)?.await.map_err(|_| gone())?
     }
 
     /// Spawns a process with piped standard input and output. Blocks, so it is not for tasks.
-    pub fn spoken_to(
+    pub fn spawn_piped(
         &self,
         mut command: Command,
     ) -> io::Result<(Process, ChildStdin, ChildStdout)> {
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
-        let started = self.ask(command, None)?.blocking_recv();
+        let started = self.submit(command, None)?.blocking_recv();
         let mut child = started.map_err(|_| gone())??;
         let ends = (child.stdin.take(), child.stdout.take());
         let (Some(input), Some(output)) = ends else {
@@ -113,7 +111,7 @@ impl Spawner {
     }
 
     /// Spawns a process whose output goes where `command` directs it.
-    pub async fn silent(
+    pub async fn spawn(
         &self,
         mut command: Command,
         namespace: Option<Arc<OwnedFd>>,
@@ -123,7 +121,7 @@ impl Spawner {
     }
 
     /// Spawns a process and waits for its first line of output (all of it, if it exits first).
-    pub async fn talking(
+    pub async fn spawn_and_read_line(
         &self,
         mut command: Command,
         namespace: Option<Arc<OwnedFd>>,
@@ -132,11 +130,11 @@ impl Spawner {
         let mut child = self.child(command, namespace).await?;
         let output = child.stdout.take().expect("it is piped");
         let process = Process::watch(child);
-        let (tell, told) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         thread::spawn(move || {
-            let _ = tell.send(first_line(output));
+            let _ = sender.send(first_line(output));
         });
-        let line = told.await.map_err(io::Error::other)??;
+        let line = receiver.await.map_err(io::Error::other)??;
         Ok((process, line))
     }
 }

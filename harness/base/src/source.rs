@@ -38,7 +38,7 @@ pub struct Text<'a> {
 
 /// An error in a file. Displayed as `FILE:LINE:COLUMN: what`, followed by the line.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Mistake {
+pub struct SourceError {
     pub file: String,
     /// Counted from 1.
     pub line: usize,
@@ -50,7 +50,7 @@ pub struct Mistake {
     width: usize,
 }
 
-impl fmt::Display for Mistake {
+impl fmt::Display for SourceError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (file, line, column) = (&self.file, self.line, self.column);
         let gutter = line.to_string().len();
@@ -62,23 +62,22 @@ impl fmt::Display for Mistake {
     }
 }
 
-impl std::error::Error for Mistake {}
+impl std::error::Error for SourceError {}
 
 impl<'a> Text<'a> {
-    /// Parses the text as TOML.
-    pub fn parse(&self) -> Result<DeTable<'a>, Mistake> {
+    pub fn parse(&self) -> Result<DeTable<'a>, SourceError> {
         match DeTable::parse(self.text) {
             Ok(table) => Ok(table.into_inner()),
             Err(error) => {
                 let at = error.span().unwrap_or(0..0);
-                Err(self.mistake(at, format!("this is no TOML: {}", error.message().trim())))
+                Err(self.error_at(at, format!("this is no TOML: {}", error.message().trim())))
             }
         }
     }
 
     /// An error at a byte range.
     #[must_use]
-    pub fn mistake(&self, at: Range<usize>, what: impl Into<String>) -> Mistake {
+    pub fn error_at(&self, at: Range<usize>, what: impl Into<String>) -> SourceError {
         let start = at.start.min(self.text.len());
         let before = self.text.get(..start).unwrap_or_default();
         let begins = before.rfind('\n').map_or(0, |newline| newline + 1);
@@ -87,7 +86,7 @@ impl<'a> Text<'a> {
         let column = before[begins..].chars().count() + 1;
         let marked = self.text.get(start..at.end.min(self.text.len()));
         let marked = marked.and_then(|text| text.lines().next());
-        Mistake {
+        SourceError {
             file: self.name.to_owned(),
             line: before.matches('\n').count() + 1,
             column,
@@ -110,16 +109,16 @@ impl<'a> Text<'a> {
     pub fn unknown<'n>(
         &self,
         at: Range<usize>,
-        sort: &str,
+        kind: &str,
         name: &str,
         known: impl IntoIterator<Item = &'n str>,
-    ) -> Mistake {
+    ) -> SourceError {
         let known: Vec<&str> = known.into_iter().collect();
-        let mend = match nearest(name, known.iter().copied()) {
+        let hint = match nearest(name, known.iter().copied()) {
             Some(near) => format!("did you mean `{near}`?"),
             None => format!("known are {}", known.join(", ")),
         };
-        self.mistake(at, format!("unknown {sort} `{name}`; {mend}"))
+        self.error_at(at, format!("unknown {kind} `{name}`; {hint}"))
     }
 }
 
@@ -143,7 +142,7 @@ pub fn word(value: &Spanned<DeValue<'_>>) -> Option<String> {
 
 /// The type of a value, for error messages.
 #[must_use]
-pub fn sort(value: &Spanned<DeValue<'_>>) -> &'static str {
+pub fn type_name(value: &Spanned<DeValue<'_>>) -> &'static str {
     match value.get_ref() {
         DeValue::String(_) => "a string",
         DeValue::Integer(_) => "a number",
@@ -152,6 +151,20 @@ pub fn sort(value: &Spanned<DeValue<'_>>) -> &'static str {
         DeValue::Datetime(_) => "a date",
         DeValue::Array(_) => "a list",
         DeValue::Table(_) => "a table",
+    }
+}
+
+#[doc(hidden)]
+#[deprecated = "renamed to `SourceError`"]
+pub type Mistake = SourceError;
+#[doc(hidden)]
+#[deprecated = "renamed to `type_name`"]
+pub use type_name as sort;
+impl Text<'_> {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `error_at`"]
+    pub fn mistake(&self, at: Range<usize>, what: impl Into<String>) -> SourceError {
+        self.error_at(at, what)
     }
 }
 
@@ -184,28 +197,28 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_is_shown_with_its_line_and_column() {
+    fn an_error_is_shown_with_its_line_and_column() {
         let text = Text {
             name: "harness.toml",
             text: "# first\nsize = \"1..2\"\nmesages = 5\n",
         };
         let table = text.parse().expect("it is TOML");
         let (key, _) = table.get_key_value("mesages").expect("it is there");
-        let mistake = text.unknown(key.span(), "setting", "mesages", ["messages", "size"]);
-        assert_eq!((mistake.line, mistake.column), (3, 1));
+        let error = text.unknown(key.span(), "setting", "mesages", ["messages", "size"]);
+        assert_eq!((error.line, error.column), (3, 1));
         let shown = "harness.toml:3:1: unknown setting `mesages`; did you mean `messages`?\n  \
                      |\n3 | mesages = 5\n  | ^^^^^^^";
-        assert_eq!(mistake.to_string(), shown);
+        assert_eq!(error.to_string(), shown);
     }
 
     #[test]
-    fn what_is_no_toml_is_told_where_it_stops_to_be() {
+    fn a_syntax_error_has_its_position() {
         let text = Text {
             name: "x",
             text: "a = 1\nb = = 2\n",
         };
-        let mistake = text.parse().expect_err("it is none");
-        assert_eq!((mistake.line, mistake.column), (2, 5));
+        let error = text.parse().expect_err("it is none");
+        assert_eq!((error.line, error.column), (2, 5));
     }
 
     #[test]
@@ -214,7 +227,7 @@ mod tests {
             name: "x",
             text: "\"\u{e9}\u{e9}\" = [",
         };
-        let mistake = text.mistake(9..10, "here");
-        assert_eq!(mistake.column, 8);
+        let error = text.error_at(9..10, "here");
+        assert_eq!(error.column, 8);
     }
 }

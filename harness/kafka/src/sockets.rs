@@ -15,24 +15,24 @@ const TRIES: usize = 3;
 const ESTABLISHED: u8 = 1;
 
 /// Whether the kernel supports sock_diag; some are built without it.
-static KERNEL_ANSWERS: LazyLock<bool> = LazyLock::new(|| {
+static HAS_SOCK_DIAG: LazyLock<bool> = LazyLock::new(|| {
     TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).is_ok_and(|listener| {
-        let nobody = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0);
-        matches!(listener.local_addr(), Ok(SocketAddr::V4(at)) if asked(at, nobody).is_some())
+        let any = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0);
+        matches!(listener.local_addr(), Ok(SocketAddr::V4(at)) if sock_diag(at, any).is_some())
     })
 });
 /// Serializes reads of the table, which grows with every client that times out and reconnects.
 static READING: Mutex<()> = Mutex::const_new(());
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Known {
+pub struct SocketInfo {
     state: u8,
     user: u32,
     /// 0 once no process has it open.
     pub inode: u32,
 }
 
-impl Known {
+impl SocketInfo {
     /// The owner's uid, while the socket is open: a closed socket is listed as root's.
     pub fn user(self) -> Option<u32> {
         (self.state == ESTABLISHED).then_some(self.user)
@@ -40,30 +40,30 @@ impl Known {
 }
 
 /// Fails if this system has no table of sockets.
-pub fn can_be_told() -> io::Result<()> {
+pub fn check_supported() -> io::Result<()> {
     let table = TABLES[0];
     let opened = File::open(table).map(drop);
     opened.map_err(|error| io::Error::new(error.kind(), format!("{table}: {error}")))
 }
 
 /// The socket at `from` that is connected to `here`.
-pub async fn calling(from: SocketAddr, here: SocketAddr) -> Option<Known> {
+pub async fn peer_socket(from: SocketAddr, here: SocketAddr) -> Option<SocketInfo> {
     let (SocketAddr::V4(from), SocketAddr::V4(here)) = (from, here) else {
         return None;
     };
-    if *KERNEL_ANSWERS {
-        return asked(from, here);
+    if *HAS_SOCK_DIAG {
+        return sock_diag(from, here);
     }
     let turn = READING.lock().await;
     let reading = tokio::task::spawn_blocking(move || {
         let _turn = turn;
-        listed(from, here)
+        from_proc(from, here)
     });
     reading.await.ok().flatten()
 }
 
 /// Looks up one socket by sock_diag(7). The response is ready when the write returns.
-fn asked(local: SocketAddrV4, remote: SocketAddrV4) -> Option<Known> {
+fn sock_diag(local: SocketAddrV4, remote: SocketAddrV4) -> Option<SocketInfo> {
     const BY_FAMILY: [u8; 2] = 20_u16.to_ne_bytes();
     // An `nlmsghdr`, then an `inet_diag_req_v2` for any state and without a cookie.
     let mut request = [0; 72];
@@ -86,17 +86,17 @@ fn asked(local: SocketAddrV4, remote: SocketAddrV4) -> Option<Known> {
     kernel.set_nonblocking(true).ok()?;
     kernel.send(&request).ok()?;
     // An `nlmsghdr`, then an `inet_diag_msg`, which ends with user and inode.
-    let mut answer = [0; 88];
-    kernel.read_exact(&mut answer).ok()?;
-    (answer[4..6] == BY_FAMILY).then_some(Known {
-        state: answer[17],
-        user: u32::from_ne_bytes(*answer[80..].first_chunk()?),
-        inode: u32::from_ne_bytes(*answer[84..].first_chunk()?),
+    let mut response = [0; 88];
+    kernel.read_exact(&mut response).ok()?;
+    (response[4..6] == BY_FAMILY).then_some(SocketInfo {
+        state: response[17],
+        user: u32::from_ne_bytes(*response[80..].first_chunk()?),
+        inode: u32::from_ne_bytes(*response[84..].first_chunk()?),
     })
 }
 
 /// Looks up one socket in the tables under `/proc`.
-fn listed(local: SocketAddrV4, remote: SocketAddrV4) -> Option<Known> {
+fn from_proc(local: SocketAddrV4, remote: SocketAddrV4) -> Option<SocketInfo> {
     let [local, remote] = [local, remote].map(|at| {
         let ip = u32::from_ne_bytes(at.ip().octets());
         format!("{ip:08X}:{:04X}", at.port())
@@ -107,7 +107,7 @@ fn listed(local: SocketAddrV4, remote: SocketAddrV4) -> Option<Known> {
 }
 
 /// `sl local remote state queues timer retransmits uid timeout inode ...`
-fn in_line(line: &str, local: &str, remote: &str) -> Option<Known> {
+fn in_line(line: &str, local: &str, remote: &str) -> Option<SocketInfo> {
     // The tail of a real IPv6 address may look like any IPv4 address.
     let mapped = format!("{:024X}", u32::from_ne_bytes([0, 0, 0xFF, 0xFF]));
     let is = |field: &str, end| field.strip_prefix(&mapped).unwrap_or(field) == end;
@@ -115,7 +115,7 @@ fn in_line(line: &str, local: &str, remote: &str) -> Option<Known> {
     if !is(fields.next()?, local) || !is(fields.next()?, remote) {
         return None;
     }
-    Some(Known {
+    Some(SocketInfo {
         state: u8::from_str_radix(fields.next()?, 16).ok()?,
         user: fields.nth(3)?.parse().ok()?,
         inode: fields.nth(1)?.parse().ok()?,
@@ -129,18 +129,18 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_kernel_and_its_table_tell_the_same() {
+    async fn sock_diag_and_the_table_agree() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let [from, here] = [stream.local_addr(), stream.peer_addr()]
             .map(|at| SocketAddrV4::new(Ipv4Addr::LOCALHOST, at.unwrap().port()));
-        let known = calling(from.into(), here.into()).await.unwrap();
+        let known = peer_socket(from.into(), here.into()).await.unwrap();
         let file = nix::sys::stat::fstat(&stream).unwrap();
         assert_eq!(
             (known.user(), u64::from(known.inode)),
             (Some(file.st_uid), file.st_ino)
         );
-        assert_eq!(listed(from, here), Some(known));
+        assert_eq!(from_proc(from, here), Some(known));
     }
 
     #[test]

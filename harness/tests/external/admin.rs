@@ -11,7 +11,7 @@ use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rdkafka::producer::{FutureProducer, FutureRecord};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 async fn start(dir: &std::path::Path) -> Node {
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
@@ -42,7 +42,7 @@ fn client(node: &Node) -> ClientConfig {
 
 async fn earliest(node: &Node, topic: &'static str) -> (i64, i64) {
     let consumer: BaseConsumer = client(node).create().expect("a consumer");
-    let asked = move || consumer.fetch_watermarks(topic, 0, PATIENCE);
+    let asked = move || consumer.fetch_watermarks(topic, 0, TIMEOUT);
     let thread = std::thread::spawn(asked);
     while !thread.is_finished() {
         tokio::task::yield_now().await;
@@ -55,7 +55,7 @@ async fn records_are_deleted_by_librdkafka() {
     let dir = tempfile::tempdir().expect("a directory");
     let node = start(dir.path()).await;
     let admin: AdminClient<DefaultClientContext> = client(&node).create().expect("an admin");
-    let options = AdminOptions::new().request_timeout(Some(PATIENCE));
+    let options = AdminOptions::new().request_timeout(Some(TIMEOUT));
     let topic = NewTopic::new("kept", 1, TopicReplication::Fixed(1))
         .set("segment.bytes", "10000")
         .set("retention.bytes", "1000000")
@@ -82,7 +82,7 @@ async fn records_are_deleted_by_librdkafka() {
         let record = FutureRecord::<(), _>::to("kept")
             .partition(0)
             .payload(&value);
-        producer.send(record, PATIENCE).await.expect("it is taken");
+        producer.send(record, TIMEOUT).await.expect("it is taken");
     }
     assert_eq!(earliest(&node, "kept").await, (0, 100));
     for (before, low) in [(Offset::Offset(40), 40), (Offset::End, 100)] {

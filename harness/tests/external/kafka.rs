@@ -28,7 +28,7 @@ pub fn is_wanted() -> bool {
 }
 
 #[test]
-fn apache_kafka_survives_the_death_of_a_node_and_the_history_says_whose_it_is() {
+fn apache_kafka_survives_a_killed_node_and_the_history_names_the_target() {
     if !is_wanted() {
         return;
     }
@@ -43,9 +43,9 @@ fn apache_kafka_survives_the_death_of_a_node_and_the_history_says_whose_it_is() 
         .args(["--topic-config", "retention.ms=600000"])
         .output()
         .expect("the binary runs");
-    let said = String::from_utf8_lossy(&output.stderr);
+    let printed = String::from_utf8_lossy(&output.stderr);
     let found = String::from_utf8_lossy(&output.stdout);
-    assert_eq!(output.status.code(), Some(0), "{found}\n{said}");
+    assert_eq!(output.status.code(), Some(0), "{found}\n{printed}");
     let path = out.path().join("latest/run.json");
     let text = std::fs::read_to_string(path).expect("it is stored");
     let run: Json = serde_json::from_str(&text).expect("it is JSON");
@@ -58,7 +58,7 @@ fn apache_kafka_survives_the_death_of_a_node_and_the_history_says_whose_it_is() 
 }
 
 #[test]
-fn an_image_that_is_not_there_is_named_with_the_mend() {
+fn a_missing_image_is_named_with_the_fix() {
     let docker = Command::new("docker").arg("version").output();
     if !docker.is_ok_and(|output| output.status.success()) {
         skipped::tell("no Docker");
@@ -77,8 +77,11 @@ fn an_image_that_is_not_there_is_named_with_the_mend() {
         ])
         .output()
         .expect("the binary runs");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(5), "{said}");
-    assert!(said.contains("no-such-image:1"), "{said}");
-    assert!(said.contains("targets/kafka/build-image.sh"), "{said}");
+    let printed = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(5), "{printed}");
+    assert!(printed.contains("no-such-image:1"), "{printed}");
+    assert!(
+        printed.contains("targets/kafka/build-image.sh"),
+        "{printed}"
+    );
 }

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use harness::cli;
-use harness::exit::Exit;
-use harness::kafka::Coordinator;
+use harness_base::exit::Exit;
+use harness_kafka::kafka::Coordinator;
 use rdkafka::mocking::MockCluster;
 use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
 use serde_json::Value as Json;

@@ -3,11 +3,11 @@
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
-use harness::kafka::{Conn, CreateTopic, create_topic};
-use harness::secure::Source;
+use harness_kafka::kafka::{Conn, CreateTopic, create_topic};
+use harness_kafka::secure::Source;
 use kafka_protocol::messages::{ListGroupsRequest, MetadataRequest};
 
-use crate::watched::{SHORT, Watched, assert_says, own_address, until};
+use crate::watched::{SHORT, Watched, assert_contains, own_address, until};
 
 const WITHIN: Duration = Duration::from_secs(30);
 
@@ -59,16 +59,12 @@ fn start(user: &mut Watched) -> (String, Running) {
     );
     until("it serves", || {
         assert_eq!(broker.0.try_wait().unwrap(), None);
-        make_foreign_topic(user, &address)
+        create_unrelated_topic(user, &address)
     });
     (address, broker)
 }
 
-fn ask<T>(
-    user: &Watched,
-    address: &str,
-    question: impl AsyncFnOnce(Conn) -> Option<T>,
-) -> Option<T> {
+fn ask<T>(user: &Watched, address: &str, case: impl AsyncFnOnce(Conn) -> Option<T>) -> Option<T> {
     let source = Source {
         dir: user.path(""),
         file: Some("client.properties".into()),
@@ -80,7 +76,7 @@ fn ask<T>(
         .build()
         .unwrap();
     runtime.block_on(async {
-        question(
+        case(
             Conn::secured(address, connector.as_deref(), WITHIN)
                 .await
                 .ok()?,
@@ -90,11 +86,11 @@ fn ask<T>(
 }
 
 /// Not the harness's topic, although it has the prefix.
-const FOREIGN: &str = "harness-orders";
+const UNRELATED: &str = "harness-orders";
 
-pub fn make_foreign_topic(user: &Watched, address: &str) -> bool {
+pub fn create_unrelated_topic(user: &Watched, address: &str) -> bool {
     let topic = CreateTopic {
-        name: FOREIGN,
+        name: UNRELATED,
         partitions: 1,
         replication_factor: 1,
         min_insync_replicas: None,
@@ -142,12 +138,12 @@ pub fn assert_nothing_stays(user: &mut Watched, address: &str) {
     let line = format!(
         "--bootstrap {address} --client-config-file client.properties --members 1 --rate 100 --batch 10"
     );
-    assert_says(
+    assert_contains(
         &user.run(&format!("{line} --dry-run"), 0),
         "join group harness-<12 random digits>-batch.0-group",
     );
     until("only the foreign topic is there", || {
-        names(user, address) == [FOREIGN]
+        names(user, address) == [UNRELATED]
     });
     let harness = Running(user.command(&line).spawn().unwrap());
     until("it has a topic and a group", || {
@@ -167,16 +163,16 @@ pub fn assert_nothing_stays(user: &mut Watched, address: &str) {
         .env("DOCKER_HOST", no_engine)
         .spawn()
         .unwrap();
-    assert_says(
+    assert_contains(
         &user.watch(healing, 0),
         "removed topics and groups harness-",
     );
-    until("they are gone", || names(user, address) == [FOREIGN]);
+    until("they are gone", || names(user, address) == [UNRELATED]);
     user.assert_tight();
 }
 
 /// Each misconfiguration ends the run at once, with a line that names it.
-pub fn assert_refusals_are_told(user: &mut Watched, address: &str) {
+pub fn assert_rejections_are_reported(user: &mut Watched, address: &str) {
     for (right, wrong, expected) in [
         (
             "{password}",
@@ -193,24 +189,24 @@ pub fn assert_refusals_are_told(user: &mut Watched, address: &str) {
         ("=SASL_SSL", "=PLAINTEXT", "it speaks TLS"),
     ] {
         user.write("wrong", &CLIENT.replace(right, wrong));
-        let said = user.run(
+        let printed = user.run(
             &format!("--bootstrap {address} --client-config-file wrong"),
             5,
         );
-        assert_says(&said, &format!("broker {address}: {expected}"));
+        assert_contains(&printed, &format!("broker {address}: {expected}"));
     }
     user.assert_tight();
 }
 
 #[test]
-fn a_client_that_is_turned_away_is_told_why() {
+fn a_rejected_client_reports_why() {
     let mut user = Watched::new();
     let (address, _broker) = start(&mut user);
-    assert_refusals_are_told(&mut user, &address);
+    assert_rejections_are_reported(&mut user, &address);
 }
 
 #[test]
-fn nothing_stays_on_somebody_elses_cluster() {
+fn nothing_stays_on_an_external_cluster() {
     let mut user = Watched::new();
     let (address, _broker) = start(&mut user);
     user.run(&format!("{SHORT} --bootstrap {address} --client-config-file client.properties --members 1 --change-topics"), 0);
@@ -235,16 +231,16 @@ fn a_driver_works_a_secured_broker_and_its_secrets_are_kept() {
     let mut user = Watched::new();
     let line = drive(&mut user, "");
     user.run(&format!("{line} --client-config sasl.mechanism=PLAIN"), 0);
-    assert_says(&user.read("results/latest/history.jsonl"), "drain-again");
-    assert_says(&user.read("results/latest/brokers/1.log"), "tester=****");
+    assert_contains(&user.read("results/latest/history.jsonl"), "drain-again");
+    assert_contains(&user.read("results/latest/brokers/1.log"), "tester=****");
     user.assert_tight();
 }
 
 #[test]
-fn clients_that_are_locked_out_midway_accuse_nobody() {
+fn clients_that_are_locked_out_midway_cause_no_false_positive() {
     let mut user = Watched::new();
     let line = drive(&mut user, "cp client.pem broker.pem");
-    assert_says(
+    assert_contains(
         &user.run(&format!("{line} --recovery-limit 5"), 5),
         "its certificate is for client, not for 127.9.",
     );
@@ -253,12 +249,12 @@ fn clients_that_are_locked_out_midway_accuse_nobody() {
 #[test]
 fn faults_of_the_wire_act_on_a_cluster_that_is_secured_by_a_flag() {
     let mut user = Watched::new();
-    let said = user.run(
+    let printed = user.run(
         "--secure --runtime local --nemesis drop-response --seed 1 \
          --time 10 --messages 2000 --batch 100",
         0,
     );
-    assert_says(&said, "clients: TLS, SASL SCRAM-SHA-512");
+    assert_contains(&printed, "clients: TLS, SASL SCRAM-SHA-512");
     assert_eq!(
         user.secrets.len(),
         3,

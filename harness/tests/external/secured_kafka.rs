@@ -2,11 +2,13 @@
 
 use std::process::Command;
 
-use harness::runtime::KAFKA_IMAGE;
+use harness_cluster::runtime::KAFKA_IMAGE;
 
 use crate::kafka::is_wanted;
-use crate::secured::{CLIENT, assert_nothing_stays, assert_refusals_are_told, make_foreign_topic};
-use crate::watched::{SHORT, Watched, assert_says, until};
+use crate::secured::{
+    CLIENT, assert_nothing_stays, assert_rejections_are_reported, create_unrelated_topic,
+};
+use crate::watched::{SHORT, Watched, assert_contains, until};
 
 /// One broker with every mechanism. It requires client certificates, and a login every 3 s.
 const SERVER: &str = r#"process.roles=broker,controller
@@ -96,7 +98,7 @@ fn start(user: &mut Watched) -> (String, Container) {
         .unwrap();
     assert!(started.status.success(), "{started:?}");
     let container = Container(String::from_utf8_lossy(&started.stdout).trim().to_owned());
-    until("it serves", || make_foreign_topic(user, &address));
+    until("it serves", || create_unrelated_topic(user, &address));
     (address, container)
 }
 
@@ -107,7 +109,7 @@ fn every_mechanism_gets_in_and_stays_in() {
     }
     let mut user = Watched::new();
     let (address, _container) = start(&mut user);
-    assert_refusals_are_told(&mut user, &address);
+    assert_rejections_are_reported(&mut user, &address);
     user.write("kcat.conf", LIBRDKAFKA);
     let line = format!(
         "{} --bootstrap {address} --client-config-file kcat.conf --client-config",
@@ -115,21 +117,21 @@ fn every_mechanism_gets_in_and_stays_in() {
     );
     for mechanism in ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"] {
         let mut command = user.command(&format!("{line} sasl.mechanism={mechanism}"));
-        let said = user.watch(command.env("RUST_LOG", "debug").spawn().unwrap(), 0);
-        assert_says(
-            &said,
+        let printed = user.watch(command.env("RUST_LOG", "debug").spawn().unwrap(), 0);
+        assert_contains(
+            &printed,
             &format!("TLS with a client certificate, SASL {mechanism}"),
         );
-        assert_says(&said, "logged in again");
+        assert_contains(&printed, "logged in again");
     }
     user.write("token", "{password}");
     let no_jwt = format!(
         "{line} sasl.mechanism=OAUTHBEARER --client-config sasl.oauthbearer.token.endpoint.url=file:token"
     );
-    assert_says(&user.run(&no_jwt, 5), "it refuses the token");
+    assert_contains(&user.run(&no_jwt, 5), "it refuses the token");
     let file = "--client-config-file client.properties";
     let by_number = address.replace("localhost", "127.0.0.1");
-    assert_says(
+    assert_contains(
         &user.run(&format!("--bootstrap {by_number} {file}"), 5),
         "is for localhost, not for 127.0.0.1",
     );
@@ -160,11 +162,11 @@ fn the_main_job_leaves_no_secret_with_either_broker() {
     ] {
         let mut user = Watched::new();
         user.write("harness.toml", settings);
-        let said = user.run(
+        let printed = user.run(
             &format!("--secure --target {target} --nemesis partition --seed 1"),
             0,
         );
-        println!("{said}");
+        println!("{printed}");
         assert_eq!(
             user.secrets.len(),
             3,

@@ -76,7 +76,7 @@ impl Watched {
     }
 
     pub fn command(&self, line: &str) -> Command {
-        let said = File::create(self.path("said")).unwrap();
+        let printed = File::create(self.path("said")).unwrap();
         let mut command = Command::new(env!("CARGO_BIN_EXE_harness"));
         command.args(
             line.replace("{password}", &self.password)
@@ -85,7 +85,7 @@ impl Watched {
         command
             .current_dir(&self.dir)
             .env("TMPDIR", self.path("tmp"));
-        command.stdout(said.try_clone().unwrap()).stderr(said);
+        command.stdout(printed.try_clone().unwrap()).stderr(printed);
         command
     }
 
@@ -101,10 +101,10 @@ impl Watched {
             self.look();
             harness.try_wait().unwrap().is_some()
         });
-        let said = self.read("said");
-        assert_eq!(harness.wait().unwrap().code(), Some(code), "{said}");
-        self.seen.insert(("output", said.clone().into()));
-        said
+        let printed = self.read("said");
+        assert_eq!(harness.wait().unwrap().code(), Some(code), "{printed}");
+        self.seen.insert(("output", printed.clone().into()));
+        printed
     }
 
     /// Records what `ps` would show, and collects the secrets that `--secure` has generated.
@@ -170,8 +170,8 @@ fn files(dir: &Path) -> Vec<PathBuf> {
 }
 
 #[track_caller]
-pub fn assert_says(said: &str, expected: &str) {
-    assert!(said.contains(expected), "no `{expected}` in:\n{said}");
+pub fn assert_contains(printed: &str, expected: &str) {
+    assert!(printed.contains(expected), "no `{expected}` in:\n{printed}");
 }
 
 #[test]
@@ -200,8 +200,8 @@ fn a_planted_secret_is_found_and_one_that_is_known_by_its_name_is_not() {
     let harness = user.command(&series).spawn().unwrap();
     // Nothing can hide the arguments before the program has started.
     until("it has begun", || !user.read("said").is_empty());
-    assert_says(&user.watch(harness, 0), "ssl.key.password=[hidden]");
-    assert_says(
+    assert_contains(&user.watch(harness, 0), "ssl.key.password=[hidden]");
+    assert_contains(
         &user.run("replay results/latest", 64),
         "set HARNESS_SECRET_SSL_KEY_PASSWORD",
     );
@@ -250,7 +250,7 @@ fn no_setting_that_is_shown_or_refused_gives_a_secret_away() {
         ),
     ] {
         user.write("harness.toml", file);
-        assert_says(&user.run(line, code), expected);
+        assert_contains(&user.run(line, code), expected);
         user.assert_tight();
     }
     let value = format!("a=1,a.password=x,{}", user.password);
@@ -259,6 +259,6 @@ fn no_setting_that_is_shown_or_refused_gives_a_secret_away() {
         .env("HARNESS_BROKER_CONFIG", value)
         .spawn()
         .unwrap();
-    assert_says(&user.watch(harness, 0), "a=1,a.password=[hidden]");
+    assert_contains(&user.watch(harness, 0), "a=1,a.password=[hidden]");
     user.assert_tight();
 }

@@ -24,7 +24,7 @@ use harness_kafka::metrics;
 const EVERY: Duration = Duration::from_millis(200);
 /// A broker that does not respond within this time is skipped for [`BACKOFF`].
 const WITHIN: Duration = Duration::from_millis(500);
-const LEFT_ALONE: Duration = Duration::from_millis(1000);
+const BACKOFF: Duration = Duration::from_millis(1000);
 const METRICS_EVERY: Duration = Duration::from_millis(1000);
 
 /// Samples the offsets of one topic's partitions.
@@ -55,18 +55,18 @@ impl Sampler {
     #[must_use]
     pub fn spawn(self, mut stop: watch::Receiver<bool>) -> JoinHandle<()> {
         tokio::spawn(async move {
-            let mut left_alone: BTreeMap<i32, Instant> = BTreeMap::new();
+            let mut skipped_until: BTreeMap<i32, Instant> = BTreeMap::new();
             while !*stop.borrow() {
                 let round = Instant::now();
                 for id in self.brokers.ids() {
-                    if left_alone
+                    if skipped_until
                         .get(&id)
                         .is_some_and(|until| *until > Instant::now())
                     {
                         continue;
                     }
-                    if self.ask(id, WITHIN).await.is_none() {
-                        left_alone.insert(id, Instant::now() + LEFT_ALONE);
+                    if self.sample(id, WITHIN).await.is_none() {
+                        skipped_until.insert(id, Instant::now() + BACKOFF);
                     }
                 }
                 // An error means that the sender is gone, which is also a reason to stop.
@@ -79,19 +79,23 @@ impl Sampler {
     }
 
     /// Queries one broker, as one recorded operation; `None` if it did not respond.
-    pub async fn ask(&self, id: i32, within: Duration) -> Option<BTreeMap<i32, PartitionOffsets>> {
+    pub async fn sample(
+        &self,
+        id: i32,
+        within: Duration,
+    ) -> Option<BTreeMap<i32, PartitionOffsets>> {
         let event = |kind, value| Event::new(Process::Sampler, kind, "list-offsets", value);
         let asked = json!({"asked": id});
         let _turn = self.brokers.turn.lock().await;
         self.recorder
             .record(event(Kind::Invoke, Value::Json(Json::Null)));
-        let answer = self
+        let response = self
             .brokers
             .offsets(id, &self.topic, self.partitions, within)
             .await;
-        match answer {
+        match response {
             Ok(offsets) => {
-                let value = self.answer_value(id, &offsets);
+                let value = self.response_value(id, &offsets);
                 let mut ok = event(Kind::Ok, Value::Json(value));
                 ok.beside.insert("asked".to_owned(), asked["asked"].clone());
                 let refused = refusals(&offsets);
@@ -114,11 +118,11 @@ impl Sampler {
     /// Updates the newest samples, ignoring those of deposed leaders.
     fn note(&self, leader: i32, offsets: &BTreeMap<i32, PartitionOffsets>) {
         let mut ends = self.ends.lock().unwrap_or_else(PoisonError::into_inner);
-        for (partition, answer) in offsets {
-            let Some(high_watermark) = answer.high_watermark else {
+        for (partition, response) in offsets {
+            let Some(high_watermark) = response.high_watermark else {
                 continue;
             };
-            let epoch = answer.epoch.unwrap_or(-1);
+            let epoch = response.epoch.unwrap_or(-1);
             if ends.get(partition).is_none_or(|end| end.epoch <= epoch) {
                 let end = End {
                     leader,
@@ -130,21 +134,21 @@ impl Sampler {
         }
     }
 
-    fn answer_value(&self, id: i32, offsets: &BTreeMap<i32, PartitionOffsets>) -> Json {
+    fn response_value(&self, id: i32, offsets: &BTreeMap<i32, PartitionOffsets>) -> Json {
         let mut value = Map::new();
-        for (partition, answer) in offsets {
-            let Some(high_watermark) = answer.high_watermark else {
+        for (partition, response) in offsets {
+            let Some(high_watermark) = response.high_watermark else {
                 continue;
             };
             let mut entry = Map::new();
             entry.insert("high-watermark".to_owned(), json!(high_watermark));
-            if let Some(log_start) = answer.log_start {
+            if let Some(log_start) = response.log_start {
                 entry.insert("log-start".to_owned(), json!(log_start));
             }
-            if let Some(lso) = answer.lso {
+            if let Some(lso) = response.lso {
                 entry.insert("lso".to_owned(), json!(lso));
             }
-            if let Some(epoch) = answer.epoch {
+            if let Some(epoch) = response.epoch {
                 entry.insert("epoch".to_owned(), json!(epoch));
             }
             // Only a broker that believes it leads a partition returns offsets for it.
@@ -180,13 +184,13 @@ impl Sampler {
     async fn ends(&self) -> BTreeMap<i32, (i32, i64, i64)> {
         let mut best: BTreeMap<i32, (i32, i64, i64)> = BTreeMap::new();
         for id in self.brokers.ids() {
-            let offsets = self.ask(id, WITHIN * 4).await.unwrap_or_default();
-            for (partition, answer) in offsets {
-                let Some(end) = answer.high_watermark else {
+            let offsets = self.sample(id, WITHIN * 4).await.unwrap_or_default();
+            for (partition, response) in offsets {
+                let Some(end) = response.high_watermark else {
                     continue;
                 };
-                let epoch = answer.epoch.unwrap_or(-1);
-                let from = answer.log_start.unwrap_or(0);
+                let epoch = response.epoch.unwrap_or(-1);
+                let from = response.log_start.unwrap_or(0);
                 let entry = best.entry(partition).or_insert((epoch, from, end));
                 if (epoch, end) > (entry.0, entry.2) {
                     *entry = (epoch, from, end);
@@ -201,7 +205,7 @@ fn refusals(offsets: &BTreeMap<i32, PartitionOffsets>) -> BTreeMap<&str, u32> {
     let mut counts = BTreeMap::new();
     for code in offsets
         .values()
-        .filter_map(|answer| answer.refused.as_deref())
+        .filter_map(|response| response.refused.as_deref())
     {
         *counts.entry(code).or_default() += 1;
     }
@@ -238,4 +242,12 @@ pub fn spawn_metrics(
             }
         }
     })
+}
+
+impl Sampler {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `sample`"]
+    pub async fn ask(&self, id: i32, within: Duration) -> Option<BTreeMap<i32, PartitionOffsets>> {
+        self.sample(id, within).await
+    }
 }

@@ -17,27 +17,27 @@ use tokio::sync::watch;
 /// Messages retained, over all partitions.
 const MESSAGES_MAX: usize = 2_000_000;
 /// Bytes of events waiting to be checked.
-const BEHIND_MAX: usize = 64 << 20;
+const BACKLOG_BYTES_MAX: usize = 64 << 20;
 /// Alarms that are printed individually.
-const TOLD_MAX: usize = 10;
+const PRINTED_MAX: usize = 10;
 
 /// Checks events while the run is in progress.
-pub struct Sentry {
+pub struct OnlineChecker {
     session: Session,
-    told: BTreeSet<(&'static str, String)>,
+    printed: BTreeSet<(&'static str, String)>,
     quiet: bool,
     violation: Option<String>,
     ended: bool,
 }
 
-impl Sentry {
+impl OnlineChecker {
     /// Checks against the profile in `options`, for a topic with `partitions` partitions.
     #[must_use]
     pub fn new(options: Options, partitions: usize) -> Self {
         let window = (MESSAGES_MAX / partitions.max(1)).max(1000);
         Self {
             session: Session::watching(options, window),
-            told: BTreeSet::new(),
+            printed: BTreeSet::new(),
             quiet: false,
             violation: None,
             ended: false,
@@ -56,7 +56,7 @@ impl Sentry {
                 Ok(alarms) => alarms
                     .iter()
                     .filter(|alarm| !alarm.allowed)
-                    .for_each(|alarm| self.tell(alarm)),
+                    .for_each(|alarm| self.report(alarm)),
                 Err(error) => {
                     notice!("no more alarms in this run, the verdict is not touched: {error}");
                     self.ended = true;
@@ -66,13 +66,13 @@ impl Sentry {
     }
 
     /// Prints one line per anomaly kind and partition, up to [`PRINTED_MAX`].
-    fn tell(&mut self, alarm: &Alarm) {
+    fn report(&mut self, alarm: &Alarm) {
         let Alarm { key, value, op, .. } = alarm;
         let name = alarm.kind.name();
         let sentence = format!("{name}: message {value} of {key}, by operation {op}");
-        if self.told.insert((name, key.clone())) {
-            match self.told.len() {
-                ..=TOLD_MAX => notice!("ALARM {sentence}"),
+        if self.printed.insert((name, key.clone())) {
+            match self.printed.len() {
+                ..=PRINTED_MAX => notice!("ALARM {sentence}"),
                 _ if !self.quiet => {
                     self.quiet = true;
                     notice!("ALARM further ones are told by the verdict");
@@ -83,7 +83,6 @@ impl Sentry {
         self.violation.get_or_insert(sentence);
     }
 
-    /// The first violation of the profile.
     #[must_use]
     pub fn violation(&self) -> Option<&str> {
         self.violation.as_deref()
@@ -100,41 +99,41 @@ impl Sentry {
 pub type Violation = watch::Receiver<Option<String>>;
 
 /// Runs an [`OnlineChecker`] on its own thread, fed by the recorder's thread.
-pub(super) struct Post {
+pub(super) struct CheckerThread {
     lines: Option<Sender<Vec<u8>>>,
     waiting: Arc<AtomicUsize>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Post {
-    pub fn begin(sentry: Sentry) -> std::io::Result<(Self, Violation)> {
+impl CheckerThread {
+    pub fn begin(checker: OnlineChecker) -> std::io::Result<(Self, Violation)> {
         let (lines, taken) = channel();
         let (raise, raised) = watch::channel(None);
         let waiting = Arc::new(AtomicUsize::new(0));
-        let behind = waiting.clone();
+        let backlog = waiting.clone();
         let thread = std::thread::Builder::new()
             .name("alarms".to_owned())
-            .spawn(move || stand(sentry, &taken, &behind, &raise))?;
-        let post = Self {
+            .spawn(move || check_until_closed(checker, &taken, &backlog, &raise))?;
+        let checker_thread = Self {
             lines: Some(lines),
             waiting,
             thread: Some(thread),
         };
-        Ok((post, raised))
+        Ok((checker_thread, raised))
     }
 
     /// Queues lines without blocking.
-    pub fn hand_over(&mut self, lines: &[u8]) {
+    pub fn submit(&mut self, lines: &[u8]) {
         let Some(sender) = &self.lines else { return };
-        let behind = self.waiting.fetch_add(lines.len(), Ordering::Relaxed);
-        if behind > BEHIND_MAX || sender.send(lines.to_vec()).is_err() {
+        let backlog = self.waiting.fetch_add(lines.len(), Ordering::Relaxed);
+        if backlog > BACKLOG_BYTES_MAX || sender.send(lines.to_vec()).is_err() {
             notice!("no more alarms in this run, the verdict is not touched: they cannot keep up");
             self.lines = None;
         }
     }
 }
 
-impl Drop for Post {
+impl Drop for CheckerThread {
     fn drop(&mut self) {
         self.lines = None;
         if let Some(thread) = self.thread.take() {
@@ -144,22 +143,22 @@ impl Drop for Post {
     }
 }
 
-fn stand(
-    mut sentry: Sentry,
+fn check_until_closed(
+    mut checker: OnlineChecker,
     lines: &Receiver<Vec<u8>>,
     waiting: &AtomicUsize,
     raise: &watch::Sender<Option<String>>,
 ) {
     while let Ok(some) = lines.recv() {
-        sentry.look_at(&some);
+        checker.look_at(&some);
         waiting.fetch_sub(some.len(), Ordering::Relaxed);
-        if let Some(violation) = sentry.violation()
+        if let Some(violation) = checker.violation()
             && raise.borrow().is_none()
         {
             raise.send_replace(Some(violation.to_owned()));
         }
     }
-    sentry.end();
+    checker.end();
 }
 
 #[cfg(test)]
@@ -172,13 +171,13 @@ mod tests {
 "#;
 
     #[test]
-    fn what_nobody_sent_is_a_violation_as_soon_as_it_is_read() {
-        let mut sentry = Sentry::new(Options::default(), 6);
+    fn an_unsent_message_is_a_violation_as_soon_as_it_is_read() {
+        let mut checker = OnlineChecker::new(Options::default(), 6);
         let (good, bad) = LINES.split_at(LINES.len() - 70);
-        sentry.look_at(good);
-        assert_eq!(sentry.violation(), None);
-        sentry.look_at(bad);
-        let violation = sentry.violation().expect("nobody sent 2");
+        checker.look_at(good);
+        assert_eq!(checker.violation(), None);
+        checker.look_at(bad);
+        let violation = checker.violation().expect("nobody sent 2");
         assert!(
             violation.starts_with("unwritten-read: message 2 of x"),
             "{violation}"
@@ -186,18 +185,19 @@ mod tests {
     }
 
     #[test]
-    fn a_post_tells_the_first_violation() {
-        let (mut post, raised) = Post::begin(Sentry::new(Options::default(), 6)).expect("a thread");
-        post.hand_over(LINES);
-        drop(post);
+    fn the_thread_reports_the_first_violation() {
+        let (mut checker_thread, raised) =
+            CheckerThread::begin(OnlineChecker::new(Options::default(), 6)).expect("a thread");
+        checker_thread.submit(LINES);
+        drop(checker_thread);
         assert!(raised.borrow().is_some());
     }
 
     #[test]
     fn a_line_that_is_no_event_ends_the_alarms_and_nothing_else() {
-        let mut sentry = Sentry::new(Options::default(), 6);
-        sentry.look_at(b"nonsense\n");
-        sentry.look_at(LINES);
-        assert_eq!(sentry.violation(), None);
+        let mut checker = OnlineChecker::new(Options::default(), 6);
+        checker.look_at(b"nonsense\n");
+        checker.look_at(LINES);
+        assert_eq!(checker.violation(), None);
     }
 }

@@ -49,7 +49,6 @@ pub struct Polled {
     pub value: Result<i64, String>,
 }
 
-/// The `value` of an event.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
     /// A batch to send: `["send", key, v]`.
@@ -81,7 +80,6 @@ pub struct Event {
 }
 
 impl Event {
-    /// An event without an error or extra fields.
     #[must_use]
     pub fn new(process: Process, kind: Kind, f: &'static str, value: Value) -> Self {
         Self {
@@ -94,7 +92,6 @@ impl Event {
         }
     }
 
-    /// Sets or clears the error.
     #[must_use]
     pub fn with_error(mut self, error: Option<Json>) -> Self {
         self.error = error;
@@ -114,7 +111,6 @@ impl Event {
         size_of::<Self>() + value
     }
 
-    /// Appends the event as one line.
     pub fn write_line(&self, index: u64, time_ns: u64, into: &mut Vec<u8>) {
         // Writing to a vector cannot fail, so the results are ignored.
         let _ = write!(into, r#"{{"index":{index},"time":{time_ns},"process":"#);
@@ -259,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_poll_has_the_fixed_shape_and_tells_corrupt_records() {
+    fn a_poll_has_the_fixed_shape_and_marks_corrupt_records() {
         let record = |partition, offset, value: Result<i64, &str>| Polled {
             partition,
             offset,

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{Event, Sentry};
+use super::{Event, OnlineChecker};
 
 struct Lines {
     text: Vec<u8>,
     next: u64,
-    sentry: Option<Sentry>,
+    checker: Option<OnlineChecker>,
 }
 
 /// The lines recorded so far; clones share them.
@@ -21,13 +21,13 @@ pub struct Memory {
 }
 
 impl Memory {
-    pub(super) fn new(sentry: Option<Sentry>) -> Self {
+    pub(super) fn new(checker: Option<OnlineChecker>) -> Self {
         Self {
             started: Instant::now(),
             lines: Arc::new(Mutex::new(Lines {
                 text: Vec::new(),
                 next: 0,
-                sentry,
+                checker,
             })),
         }
     }
@@ -44,8 +44,8 @@ impl Memory {
         lines.next += 1;
         let before = lines.text.len();
         event.write_line(index, time, &mut lines.text);
-        if let Some(sentry) = &mut lines.sentry {
-            sentry.look_at(&lines.text[before..]);
+        if let Some(checker) = &mut lines.checker {
+            checker.look_at(&lines.text[before..]);
         }
         index
     }
@@ -58,7 +58,7 @@ impl Memory {
     #[must_use]
     pub fn violation(&self) -> Option<String> {
         let lines = self.lines();
-        lines.sentry.as_ref()?.violation().map(str::to_owned)
+        lines.checker.as_ref()?.violation().map(str::to_owned)
     }
 
     /// Removes and returns the lines.

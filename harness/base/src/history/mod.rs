@@ -9,8 +9,12 @@ mod memory;
 mod observation;
 mod recorder;
 
-pub use alarm::{Sentry, Violation};
+pub use alarm::{OnlineChecker, Violation};
 pub use event::{Event, Kind, Polled, Process, Sent, Value};
 pub use memory::Memory;
 pub use observation::{FINAL_PHASE, append_failure};
 pub use recorder::{HistoryError, Recorder, RecorderThread, in_memory, start, start_watched};
+
+#[doc(hidden)]
+#[deprecated = "renamed to `OnlineChecker`"]
+pub type Sentry = OnlineChecker;

@@ -15,7 +15,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use super::alarm::{Post, Sentry, Violation};
+use super::alarm::{CheckerThread, OnlineChecker, Violation};
 use super::{Event, Memory};
 
 /// The longest time that an event stays buffered.
@@ -38,7 +38,6 @@ pub struct HistoryError {
 struct Queue {
     events: VecDeque<(u64, Event)>,
     weight: usize,
-    /// Index of the next event.
     next: u64,
     /// Events that are in the file.
     written: u64,
@@ -86,17 +85,20 @@ pub fn start(path: &Path) -> Result<(Recorder, RecorderThread), HistoryError> {
 /// Like [`start`], and has `checker` check each event on a separate thread.
 pub fn start_watched(
     path: &Path,
-    sentry: Sentry,
+    checker: OnlineChecker,
 ) -> Result<(Recorder, RecorderThread, Violation), HistoryError> {
-    let (post, violation) = Post::begin(sentry).map_err(|e| HistoryError {
+    let (checker_thread, violation) = CheckerThread::begin(checker).map_err(|e| HistoryError {
         path: path.to_owned(),
         why: e.to_string(),
     })?;
-    let (recorder, thread) = begin(path, Some(post))?;
+    let (recorder, thread) = begin(path, Some(checker_thread))?;
     Ok((recorder, thread, violation))
 }
 
-fn begin(path: &Path, post: Option<Post>) -> Result<(Recorder, RecorderThread), HistoryError> {
+fn begin(
+    path: &Path,
+    checker_thread: Option<CheckerThread>,
+) -> Result<(Recorder, RecorderThread), HistoryError> {
     let fails = |e: io::Error| HistoryError {
         path: path.to_owned(),
         why: e.to_string(),
@@ -121,7 +123,7 @@ fn begin(path: &Path, post: Option<Post>) -> Result<(Recorder, RecorderThread), 
     let for_thread = shared.clone();
     let thread = std::thread::Builder::new()
         .name("recorder".to_owned())
-        .spawn(move || write_until_closed(&for_thread, file, post))
+        .spawn(move || write_until_closed(&for_thread, file, checker_thread))
         .map_err(fails)?;
     let recorder = Recorder {
         sink: Sink::File(shared.clone()),
@@ -138,8 +140,8 @@ fn begin(path: &Path, post: Option<Post>) -> Result<(Recorder, RecorderThread), 
 /// An in-memory history on tokio's clock, for a simulation, which ends within seconds. The online
 /// checker sees each event synchronously.
 #[must_use]
-pub fn in_memory(sentry: Option<Sentry>) -> (Recorder, Memory) {
-    let memory = Memory::new(sentry);
+pub fn in_memory(checker: Option<OnlineChecker>) -> (Recorder, Memory) {
+    let memory = Memory::new(checker);
     let sink = Sink::Memory(memory.clone());
     (Recorder { sink }, memory)
 }
@@ -276,7 +278,7 @@ impl Shared {
     }
 }
 
-fn write_until_closed(shared: &Shared, mut file: File, mut post: Option<Post>) {
+fn write_until_closed(shared: &Shared, mut file: File, mut checker_thread: Option<CheckerThread>) {
     let mut index = 0_u64;
     let mut buffer = Vec::with_capacity(2 * WRITE_BYTES);
     let mut unflushed_since: Option<Instant> = None;
@@ -287,8 +289,8 @@ fn write_until_closed(shared: &Shared, mut file: File, mut post: Option<Post>) {
             event.write_line(index, *time, &mut buffer);
             index += 1;
         }
-        if let Some(post) = post.as_mut().filter(|_| !batch.is_empty()) {
-            post.hand_over(&buffer[before..]);
+        if let Some(checker_thread) = checker_thread.as_mut().filter(|_| !batch.is_empty()) {
+            checker_thread.submit(&buffer[before..]);
         }
         if !batch.is_empty() && unflushed_since.is_none() {
             unflushed_since = Some(Instant::now());

@@ -90,7 +90,7 @@ fn flush_waits_for_the_file() {
 }
 
 #[test]
-fn a_disk_that_refuses_is_told_and_blocks_nobody() {
+fn a_full_disk_is_reported_and_blocks_no_client() {
     // /dev/full refuses every write with ENOSPC, as a full disk does.
     let (recorder, thread) = start(Path::new("/dev/full")).expect("opens");
     recorder.record(note(1, 1));

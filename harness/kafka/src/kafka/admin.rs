@@ -32,12 +32,10 @@ pub struct BrokerView {
 /// A partition as one broker sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionView {
-    /// The leader, if there is one.
     pub leader: Option<i32>,
     /// The leader epoch, or -1 if the broker did not report it.
     pub epoch: i32,
     pub replicas: Vec<i32>,
-    /// The in-sync replicas.
     pub isr: Vec<i32>,
 }
 
@@ -46,7 +44,6 @@ pub struct PartitionView {
 pub struct ClusterView {
     /// Brokers that are not fenced.
     pub brokers: Vec<BrokerView>,
-    /// The controller, if known.
     pub controller: Option<i32>,
     /// The id of the requested topic, if the broker reports it.
     pub topic_id: Option<uuid::Uuid>,
@@ -114,7 +111,7 @@ async fn metadata(
         0 => request.with_topics(Some(Vec::new())),
         _ => request.with_topics(None),
     };
-    let mut response = conn.ask("Metadata", &request, version, within).await?;
+    let mut response = conn.request("Metadata", &request, version, within).await?;
     response.topics.retain(|one| {
         let name = one.name.as_ref();
         name.is_none_or(|name| Some(name.as_str()) == topic)
@@ -122,11 +119,11 @@ async fn metadata(
     Ok(response)
 }
 
-fn view_of(answer: MetadataResponse) -> ClusterView {
+fn view_of(response: MetadataResponse) -> ClusterView {
     let ids =
         |nodes: Vec<kafka_protocol::messages::BrokerId>| nodes.iter().map(|id| id.0).collect();
     let known = |id: i32| (id >= 0).then_some(id);
-    let brokers = answer
+    let brokers = response
         .brokers
         .into_iter()
         .map(|broker| BrokerView {
@@ -134,8 +131,8 @@ fn view_of(answer: MetadataResponse) -> ClusterView {
             address: format!("{}:{}", broker.host, broker.port),
         })
         .collect();
-    let topic_id = answer.topics.first().map(|topic| topic.topic_id);
-    let partitions = answer
+    let topic_id = response.topics.first().map(|topic| topic.topic_id);
+    let partitions = response
         .topics
         .into_iter()
         .filter(|topic| topic.error_code == 0)
@@ -152,13 +149,12 @@ fn view_of(answer: MetadataResponse) -> ClusterView {
         .collect();
     ClusterView {
         brokers,
-        controller: known(answer.controller_id.0),
+        controller: known(response.controller_id.0),
         topic_id: topic_id.filter(|id| !id.is_nil()),
         partitions,
     }
 }
 
-/// A topic to create.
 #[derive(Clone, Debug)]
 pub struct CreateTopic<'a> {
     pub name: &'a str,
@@ -166,7 +162,6 @@ pub struct CreateTopic<'a> {
     pub replication_factor: i16,
     /// `min.insync.replicas`, or the brokers' default.
     pub min_insync_replicas: Option<i32>,
-    /// Further topic configs.
     pub settings: &'a [(String, String)],
 }
 
@@ -201,8 +196,10 @@ pub async fn create_topic(
     let request = CreateTopicsRequest::default()
         .with_topics(vec![creatable])
         .with_timeout_ms(timeout_ms);
-    let answer = conn.ask("CreateTopics", &request, version, within).await?;
-    match answer.topics.iter().find(|result| result.error_code != 0) {
+    let response = conn
+        .request("CreateTopics", &request, version, within)
+        .await?;
+    match response.topics.iter().find(|result| result.error_code != 0) {
         None => Ok(()),
         Some(result) => Err(RequestError::Refused {
             address: conn.address().to_owned(),
@@ -254,9 +251,15 @@ async fn delete(
     let request = DeleteTopicsRequest::default()
         .with_topic_names(names.map(TopicName).collect())
         .with_timeout_ms(timeout_ms);
-    let answer = conn.ask("DeleteTopics", &request, version, within).await?;
+    let response = conn
+        .request("DeleteTopics", &request, version, within)
+        .await?;
     let refused = |code: i16| !good.contains(&name_of(code).as_str());
-    match answer.responses.iter().find(|one| refused(one.error_code)) {
+    match response
+        .responses
+        .iter()
+        .find(|one| refused(one.error_code))
+    {
         None => Ok(()),
         Some(result) => Err(RequestError::Refused {
             address: conn.address().to_owned(),
@@ -282,7 +285,7 @@ pub(super) async fn delete_groups(
     let request = DeleteGroupsRequest::default().with_groups_names(names.collect());
     let mut refusals = Vec::new();
     for result in conn
-        .ask("DeleteGroups", &request, version, within)
+        .request("DeleteGroups", &request, version, within)
         .await?
         .results
     {
@@ -291,10 +294,10 @@ pub(super) async fn delete_groups(
             code => refusals.push(code.to_owned()),
         }
     }
-    let weightiest = refusals
+    let most_relevant = refusals
         .into_iter()
         .max_by_key(|code| code != "NOT_COORDINATOR");
-    weightiest.map_or(Ok(()), |code| {
+    most_relevant.map_or(Ok(()), |code| {
         Err(RequestError::Refused {
             address: conn.address().to_owned(),
             what: "DeleteGroups",

@@ -19,7 +19,6 @@ pub struct Batch(Bytes);
 pub struct Sequence {
     /// The producer's id, or -1.
     pub producer: i64,
-    /// The producer epoch.
     pub epoch: i16,
     /// The sequence number of the first record.
     pub first: i32,
@@ -60,7 +59,6 @@ impl Batch {
         }
     }
 
-    /// The raw bytes.
     #[must_use]
     pub fn bytes(&self) -> &Bytes {
         &self.0

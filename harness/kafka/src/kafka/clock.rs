@@ -31,7 +31,7 @@ pub async fn create_clocks(
     let version = conn.version_of::<CreateTopicsRequest>(CREATE_VERSION_MAX)?;
     let on = |broker: &i32| {
         CreatableReplicaAssignment::default()
-            .with_partition_index(place(brokers, *broker))
+            .with_partition_index(partition_of(brokers, *broker))
             .with_broker_ids(vec![BrokerId(*broker)])
     };
     let config = |name, value| {
@@ -51,11 +51,13 @@ pub async fn create_clocks(
     let request = CreateTopicsRequest::default()
         .with_topics(vec![topic])
         .with_timeout_ms(millis(within));
-    let answer = conn.ask("CreateTopics", &request, version, within).await?;
-    let told = answer.topics.into_iter().next().unwrap_or_default();
-    let message = told.error_message.unwrap_or_default();
-    match name_of(told.error_code) {
-        _ if told.error_code == 0 => Ok(()),
+    let response = conn
+        .request("CreateTopics", &request, version, within)
+        .await?;
+    let result = response.topics.into_iter().next().unwrap_or_default();
+    let message = result.error_message.unwrap_or_default();
+    match name_of(result.error_code) {
+        _ if result.error_code == 0 => Ok(()),
         code if code == "TOPIC_ALREADY_EXISTS" => Ok(()),
         code => Err(refused(conn, "CreateTopics", code, &message)),
     }
@@ -71,7 +73,7 @@ pub async fn time_of_day(
 ) -> Result<i64, RequestError> {
     let version = conn.version_of::<ProduceRequest>(PRODUCE_VERSION_MAX)?;
     let data = PartitionProduceData::default()
-        .with_index(place(brokers, broker))
+        .with_index(partition_of(brokers, broker))
         .with_records(Some(batch_of(None)));
     let data = TopicProduceData::default()
         .with_name(topic())
@@ -80,15 +82,20 @@ pub async fn time_of_day(
         .with_acks(ACKS)
         .with_timeout_ms(millis(within))
         .with_topic_data(vec![data]);
-    let answer = conn.ask("Produce", &request, version, within).await?;
-    let topics = answer.responses.into_iter();
-    let told = topics.flat_map(|topic| topic.partition_responses).next();
-    let told = told.unwrap_or_default();
-    match told.log_append_time_ms {
-        time if told.error_code == 0 && time >= 0 => Ok(time),
+    let response = conn.request("Produce", &request, version, within).await?;
+    let topics = response.responses.into_iter();
+    let result = topics.flat_map(|topic| topic.partition_responses).next();
+    let result = result.unwrap_or_default();
+    match result.log_append_time_ms {
+        time if result.error_code == 0 && time >= 0 => Ok(time),
         _ => {
-            let message = told.error_message.unwrap_or_default();
-            Err(refused(conn, "Produce", name_of(told.error_code), &message))
+            let message = result.error_message.unwrap_or_default();
+            Err(refused(
+                conn,
+                "Produce",
+                name_of(result.error_code),
+                &message,
+            ))
         }
     }
 }
@@ -97,8 +104,7 @@ fn topic() -> TopicName {
     TopicName(StrBytes::from_static_str(TOPIC))
 }
 
-/// The partition of a broker.
-fn place(brokers: &[i32], broker: i32) -> i32 {
+fn partition_of(brokers: &[i32], broker: i32) -> i32 {
     let at = brokers.iter().position(|one| *one == broker);
     at.and_then(|at| i32::try_from(at).ok()).unwrap_or(-1)
 }

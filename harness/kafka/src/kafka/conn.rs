@@ -19,10 +19,8 @@ const FRAME_BYTES_MAX: usize = 64 << 20;
 const CLIENT_ID: &str = "harness";
 const API_VERSIONS: i16 = 18;
 
-/// Why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RequestError {
-    /// The broker cannot be reached.
     #[error("broker {address} cannot be reached: {why}; is it running?")]
     Unreachable {
         address: String,
@@ -36,7 +34,6 @@ pub enum RequestError {
         /// The reason, and how to fix it.
         why: String,
     },
-    /// No response in time.
     #[error("broker {address} did not answer {what} within {within:?}")]
     Timeout {
         address: String,
@@ -46,27 +43,16 @@ pub enum RequestError {
     },
     /// The connection was closed or is out of sync.
     #[error("the connection to broker {address} broke: {why}")]
-    Broken {
-        address: String,
-        why: String,
-    },
-    /// A violation of the Kafka protocol.
+    Broken { address: String, why: String },
     #[error("broker {address} broke the protocol: {why}")]
-    Protocol {
-        address: String,
-        why: String,
-    },
+    Protocol { address: String, why: String },
     /// The response cannot be decoded, for example because it is truncated.
     #[error("broker {address} gave an answer that cannot be read: {why}")]
-    Malformed {
-        address: String,
-        why: String,
-    },
+    Malformed { address: String, why: String },
     /// The broker and this client share no version of the API.
     #[error("broker {address} does not offer API {key} in a version up to {wanted}")]
     Unsupported {
         address: String,
-        /// The API key.
         key: i16,
         /// The newest version that we would use.
         wanted: i16,
@@ -132,7 +118,6 @@ fn endpoint(address: &str) -> Option<Endpoint> {
     })
 }
 
-/// A connection to one broker.
 pub struct Conn {
     stream: Box<dyn Stream>,
     session: Option<Session>,
@@ -183,14 +168,14 @@ impl Conn {
             broken: false,
         };
         // Apache Kafka disconnects on a second ApiVersions request before authentication.
-        let answer = match offered {
-            Some(answer) => answer,
+        let response = match offered {
+            Some(response) => response,
             None => {
                 conn.exchange("ApiVersions", &ApiVersionsRequest::default(), 0, within)
                     .await?
             }
         };
-        for api in answer.api_keys {
+        for api in response.api_keys {
             let range = VersionRange {
                 min: api.min_version,
                 max: api.max_version,
@@ -206,7 +191,6 @@ impl Conn {
         &self.address
     }
 
-    /// Whether this connection can be used again.
     #[must_use]
     pub fn usable(&self) -> bool {
         !self.broken && !self.session.as_ref().is_some_and(Session::is_due)
@@ -232,7 +216,7 @@ impl Conn {
 
     /// Sends a request and waits for the response. After an error the connection is no longer
     /// [`Conn::usable`].
-    pub async fn ask<R: Request>(
+    pub async fn request<R: Request>(
         &mut self,
         what: &'static str,
         request: &R,
@@ -245,13 +229,12 @@ impl Conn {
         self.exchange(what, request, version, within).await
     }
 
-    /// Sets the `client_id` of further requests.
     pub fn set_client_id(&mut self, id: String) {
         self.client_id = StrBytes::from_string(id);
     }
 
     /// Sends a request that gets no response (Produce with `acks=0`).
-    pub async fn tell<R: Request>(
+    pub async fn send_oneway<R: Request>(
         &mut self,
         what: &'static str,
         request: &R,
@@ -278,42 +261,42 @@ impl Conn {
 
     /// Pipelines requests and waits for their responses, which must arrive in order. The result
     /// ends at the first error.
-    pub async fn ask_all<R: Request>(
+    pub async fn request_all<R: Request>(
         &mut self,
         what: &'static str,
         requests: &[R],
         version: i16,
         within: Duration,
     ) -> Vec<Result<R::Response, RequestError>> {
-        let mut answers = Vec::with_capacity(requests.len());
+        let mut responses = Vec::with_capacity(requests.len());
         if self.broken {
-            answers.push(Err(self.broke("an earlier request on it failed".to_owned())));
-            return answers;
+            responses.push(Err(self.broke("an earlier request on it failed".to_owned())));
+            return responses;
         }
         self.broken = true;
         let first = self.correlation.wrapping_add(1);
-        let asking = async {
+        let pipeline = async {
             for request in requests {
                 self.correlation = self.correlation.wrapping_add(1);
                 let frame = self.frame(request, version)?;
                 self.send(&frame).await?;
             }
             for (_, correlation) in requests.iter().zip(first..) {
-                let answer = self.receive().await?;
-                answers.push(Ok(self.decode::<R>(answer, version, correlation)?));
+                let response = self.receive().await?;
+                responses.push(Ok(self.decode::<R>(response, version, correlation)?));
             }
             Ok(())
         };
-        match timeout(within, asking).await {
+        match timeout(within, pipeline).await {
             Ok(Ok(())) => self.broken = false,
-            Ok(Err(error)) => answers.push(Err(error)),
-            Err(_) => answers.push(Err(RequestError::Timeout {
+            Ok(Err(error)) => responses.push(Err(error)),
+            Err(_) => responses.push(Err(RequestError::Timeout {
                 address: self.address.clone(),
                 what,
                 within,
             })),
         }
-        answers
+        responses
     }
 
     async fn exchange<R: Request>(
@@ -326,8 +309,8 @@ impl Conn {
         self.broken = true;
         self.correlation = self.correlation.wrapping_add(1);
         let frame = self.frame(request, version)?;
-        let answer = match timeout(within, self.round_trip(&frame)).await {
-            Ok(answer) => answer?,
+        let response = match timeout(within, self.round_trip(&frame)).await {
+            Ok(response) => response?,
             Err(_) => {
                 return Err(RequestError::Timeout {
                     address: self.address.clone(),
@@ -336,7 +319,7 @@ impl Conn {
                 });
             }
         };
-        let response = self.decode::<R>(answer, version, self.correlation)?;
+        let response = self.decode::<R>(response, version, self.correlation)?;
         self.broken = false;
         Ok(response)
     }
@@ -382,14 +365,14 @@ impl Conn {
         if length > FRAME_BYTES_MAX {
             return Err(self.protocol(format!("an answer of {length} bytes")));
         }
-        let mut answer = vec![0; length];
-        self.stream.read_exact(&mut answer).await.map_err(broke)?;
-        Ok(Bytes::from(answer))
+        let mut response = vec![0; length];
+        self.stream.read_exact(&mut response).await.map_err(broke)?;
+        Ok(Bytes::from(response))
     }
 
     fn decode<R: Request>(
         &self,
-        mut answer: Bytes,
+        mut bytes: Bytes,
         version: i16,
         correlation: i32,
     ) -> Result<R::Response, RequestError> {
@@ -399,17 +382,17 @@ impl Conn {
         } else {
             R::Response::header_version(version)
         };
-        let header = ResponseHeader::decode(&mut answer, header_version)
+        let header = ResponseHeader::decode(&mut bytes, header_version)
             .map_err(|e| self.malformed(format!("header: {e}")))?;
         if header.correlation_id != correlation {
             let (got, want) = (header.correlation_id, correlation);
             return Err(self.protocol(format!("answer {got} to question {want}")));
         }
-        let response = R::Response::decode(&mut answer, version)
+        let response = R::Response::decode(&mut bytes, version)
             .map_err(|e| self.malformed(format!("body: {e}")))?;
-        if answer.has_remaining() {
+        if bytes.has_remaining() {
             // Some brokers send a trailing byte, which must not keep them from being tested.
-            let (left, address) = (answer.remaining(), &self.address);
+            let (left, address) = (bytes.remaining(), &self.address);
             tracing::debug!(
                 "broker {address}: {left} bytes behind an answer to API {}",
                 R::KEY
@@ -437,5 +420,41 @@ impl Conn {
             address: self.address.clone(),
             why,
         }
+    }
+}
+
+impl Conn {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `request`"]
+    pub async fn ask<R: Request>(
+        &mut self,
+        what: &'static str,
+        request: &R,
+        version: i16,
+        within: Duration,
+    ) -> Result<R::Response, RequestError> {
+        self.request(what, request, version, within).await
+    }
+    #[doc(hidden)]
+    #[deprecated = "renamed to `request_all`"]
+    pub async fn ask_all<R: Request>(
+        &mut self,
+        what: &'static str,
+        requests: &[R],
+        version: i16,
+        within: Duration,
+    ) -> Vec<Result<R::Response, RequestError>> {
+        self.request_all(what, requests, version, within).await
+    }
+    #[doc(hidden)]
+    #[deprecated = "renamed to `send_oneway`"]
+    pub async fn tell<R: Request>(
+        &mut self,
+        what: &'static str,
+        request: &R,
+        version: i16,
+        within: Duration,
+    ) -> Result<(), RequestError> {
+        self.send_oneway(what, request, version, within).await
     }
 }

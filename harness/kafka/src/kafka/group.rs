@@ -12,7 +12,7 @@ use kafka_protocol::messages::{GroupId, OffsetCommitRequest, OffsetFetchRequest,
 use kafka_protocol::protocol::{Request, StrBytes};
 
 use super::conn::{Conn, RequestError};
-use super::coordinator::{Coordinated, locate};
+use super::coordinator::{CoordinatorKey, locate};
 use super::errors::name_of;
 
 const COMMIT_VERSION_MAX: i16 = 9;
@@ -31,7 +31,6 @@ pub enum GroupError {
     /// The response has an error code.
     #[error("the coordinator answered {}", name_of(.0.code()))]
     Refused(ResponseError),
-    /// The response is incomplete.
     #[error("the coordinator's answer lacks {0}")]
     Lacks(&'static str),
 }
@@ -99,14 +98,14 @@ impl Coordinator {
         let mut conn = Conn::open(address, self.within).await?;
         // A broker without groups may report COORDINATOR_NOT_AVAILABLE forever.
         conn.version_of::<OffsetFetchRequest>(FETCH_VERSION_MAX)?;
-        match locate(&mut conn, Coordinated::Group(&self.group), self.within).await? {
+        match locate(&mut conn, CoordinatorKey::Group(&self.group), self.within).await? {
             Some(found) if found.address == *address => Ok(conn),
             Some(found) => Ok(Conn::open(&found.address, self.within).await?),
             None => Err(GroupError::NoCoordinator),
         }
     }
 
-    pub(super) async fn ask<R: Request>(
+    pub(super) async fn request<R: Request>(
         &mut self,
         what: &'static str,
         request: &R,
@@ -118,9 +117,9 @@ impl Coordinator {
             None => self.find().await?,
         };
         let version = conn.version_of::<R>(version_max)?;
-        let answer = conn.ask(what, request, version, within).await?;
+        let response = conn.request(what, request, version, within).await?;
         self.conn = Some(conn);
-        Ok(answer)
+        Ok(response)
     }
 
     /// Turns an error code into a result, and forgets a coordinator that has moved.
@@ -140,7 +139,7 @@ impl Coordinator {
     /// Commits the next offset to read for each partition. Fails unless all are committed.
     pub async fn commit(
         &mut self,
-        who: &Membership,
+        membership: &Membership,
         next: &[(i32, i64)],
     ) -> Result<(), GroupError> {
         let partitions = next.iter().map(|&(partition, offset)| {
@@ -153,17 +152,18 @@ impl Coordinator {
             .with_partitions(partitions.collect());
         let request = OffsetCommitRequest::default()
             .with_group_id(self.group.clone())
-            .with_member_id(who.member.clone())
-            .with_generation_id_or_member_epoch(who.generation)
+            .with_member_id(membership.member.clone())
+            .with_generation_id_or_member_epoch(membership.generation)
             .with_topics(vec![topic]);
-        let answer = self
-            .ask("OffsetCommit", &request, COMMIT_VERSION_MAX, self.within)
+        let response = self
+            .request("OffsetCommit", &request, COMMIT_VERSION_MAX, self.within)
             .await?;
-        let told = answer.topics.iter().flat_map(|topic| &topic.partitions);
-        if told.clone().count() != next.len() {
+        let result = response.topics.iter().flat_map(|topic| &topic.partitions);
+        if result.clone().count() != next.len() {
             return Err(GroupError::Lacks("a partition"));
         }
-        told.into_iter()
+        result
+            .into_iter()
             .try_for_each(|partition| self.accepted(partition.error_code))
     }
 
@@ -178,26 +178,26 @@ impl Coordinator {
         let request = OffsetFetchRequest::default()
             .with_group_id(self.group.clone())
             .with_topics(Some(vec![topic]));
-        let answer = self
-            .ask("OffsetFetch", &request, FETCH_VERSION_MAX, self.within)
+        let response = self
+            .request("OffsetFetch", &request, FETCH_VERSION_MAX, self.within)
             .await?;
         // For an unknown group Apache Kafka reports no offsets; other brokers return this error.
         let unknown = ResponseError::GroupIdNotFound.code();
-        if answer.error_code == unknown {
+        if response.error_code == unknown {
             return Ok(partitions.iter().map(|&one| (one, None)).collect());
         }
-        self.accepted(answer.error_code)?;
+        self.accepted(response.error_code)?;
         let each = partitions.iter().map(|&partition| {
-            let mut told = answer.topics.iter().flat_map(|topic| &topic.partitions);
-            let told = told.find(|told| told.partition_index == partition);
-            let told = told.ok_or(GroupError::Lacks("a partition"))?;
-            if told.error_code == unknown {
+            let mut result = response.topics.iter().flat_map(|topic| &topic.partitions);
+            let result = result.find(|result| result.partition_index == partition);
+            let result = result.ok_or(GroupError::Lacks("a partition"))?;
+            if result.error_code == unknown {
                 return Ok((partition, None));
             }
-            self.accepted(told.error_code)?;
+            self.accepted(result.error_code)?;
             Ok((
                 partition,
-                Some(told.committed_offset).filter(|offset| *offset >= 0),
+                Some(result.committed_offset).filter(|offset| *offset >= 0),
             ))
         });
         each.collect()

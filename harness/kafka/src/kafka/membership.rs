@@ -25,78 +25,80 @@ const EMBEDDED_VERSION: i16 = 0;
 
 /// The partitions that a rebalance assigned to one member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Share {
+pub struct Assignment {
     pub partitions: Vec<i32>,
     /// The size of the group.
     pub members: usize,
 }
 
 impl Coordinator {
-    /// Triggers or joins a rebalance, and waits for the assignment. Updates `who` from the
+    /// Triggers or joins a rebalance, and waits for the assignment. Updates `membership` from the
     /// response. `session` is also the rebalance timeout. After an error the caller has to rejoin.
     pub async fn join(
         &mut self,
-        who: &mut Membership,
+        membership: &mut Membership,
         partitions: i32,
         session: Duration,
-    ) -> Result<Share, GroupError> {
+    ) -> Result<Assignment, GroupError> {
         // With an unchanged subscription, a follower would just get its old generation back.
         let subscription = ConsumerProtocolSubscription::default()
             .with_topics(vec![self.topic.0.clone()])
-            .with_user_data(Some(who.generation.to_be_bytes().to_vec().into()));
+            .with_user_data(Some(membership.generation.to_be_bytes().to_vec().into()));
         let protocol = JoinGroupRequestProtocol::default()
             .with_name("rotating".into())
             .with_metadata(embedded(&subscription));
         let session_ms = i32::try_from(session.as_millis()).unwrap_or(i32::MAX);
         let mut request = JoinGroupRequest::default()
             .with_group_id(self.group.clone())
-            .with_member_id(who.member.clone())
+            .with_member_id(membership.member.clone())
             .with_session_timeout_ms(session_ms)
             .with_rebalance_timeout_ms(session_ms)
             .with_protocol_type("consumer".into())
             .with_protocols(vec![protocol]);
         let within = session + self.within;
         let mut joined = self
-            .ask("JoinGroup", &request, JOIN_VERSION_MAX, within)
+            .request("JoinGroup", &request, JOIN_VERSION_MAX, within)
             .await?;
         if joined.error_code == ResponseError::MemberIdRequired.code() {
-            who.member = joined.member_id.clone();
+            membership.member = joined.member_id.clone();
             request.member_id = joined.member_id;
             joined = self
-                .ask("JoinGroup", &request, JOIN_VERSION_MAX, within)
+                .request("JoinGroup", &request, JOIN_VERSION_MAX, within)
                 .await?;
         }
         if joined.error_code == ResponseError::UnknownMemberId.code() {
-            *who = Membership::none();
+            *membership = Membership::none();
         }
         self.accepted(joined.error_code)?;
-        (who.member, who.generation) = (joined.member_id.clone(), joined.generation_id);
+        (membership.member, membership.generation) =
+            (joined.member_id.clone(), joined.generation_id);
         let request = SyncGroupRequest::default()
             .with_group_id(self.group.clone())
-            .with_member_id(who.member.clone())
-            .with_generation_id(who.generation)
-            .with_assignments(self.divide(&joined, partitions));
+            .with_member_id(membership.member.clone())
+            .with_generation_id(membership.generation)
+            .with_assignments(self.assign(&joined, partitions));
         let synced = self
-            .ask("SyncGroup", &request, SYNC_VERSION_MAX, within)
+            .request("SyncGroup", &request, SYNC_VERSION_MAX, within)
             .await?;
         self.accepted(synced.error_code)?;
-        share(synced.assignment).ok_or(GroupError::Lacks("an assignment that can be read"))
+        decode_assignment(synced.assignment)
+            .ok_or(GroupError::Lacks("an assignment that can be read"))
     }
 
     /// The assignor; only the leader receives the member list. Partitions rotate with each
     /// generation, so that every rebalance hands offsets from one member to another.
-    fn divide(
+    fn assign(
         &self,
         joined: &JoinGroupResponse,
         partitions: i32,
     ) -> Vec<SyncGroupRequestAssignment> {
         let members = i32::try_from(joined.members.len()).unwrap_or(i32::MAX);
-        let shares = (0..).zip(&joined.members).map(|(place, member)| {
+        let shares = (0..).zip(&joined.members).map(|(index, member)| {
             let own = (0..partitions).filter(|partition| {
                 partition
                     .wrapping_add(joined.generation_id)
                     .rem_euclid(members)
-                    == place
+                    == index
             });
             let own = TopicPartition::default()
                 .with_topic(self.topic.clone())
@@ -112,26 +114,26 @@ impl Coordinator {
     }
 
     /// Sends a heartbeat. Fails if the member has to rejoin, or there is no response.
-    pub async fn heartbeat(&mut self, who: &Membership) -> Result<(), GroupError> {
+    pub async fn heartbeat(&mut self, membership: &Membership) -> Result<(), GroupError> {
         let request = HeartbeatRequest::default()
             .with_group_id(self.group.clone())
-            .with_member_id(who.member.clone())
-            .with_generation_id(who.generation);
-        let answer = self
-            .ask("Heartbeat", &request, HEARTBEAT_VERSION_MAX, self.within)
+            .with_member_id(membership.member.clone())
+            .with_generation_id(membership.generation);
+        let response = self
+            .request("Heartbeat", &request, HEARTBEAT_VERSION_MAX, self.within)
             .await?;
-        self.accepted(answer.error_code)
+        self.accepted(response.error_code)
     }
 
     /// Leaves the group. If that fails, the member's session will expire.
-    pub async fn leave(&mut self, who: &Membership) -> Result<(), GroupError> {
+    pub async fn leave(&mut self, membership: &Membership) -> Result<(), GroupError> {
         let request = LeaveGroupRequest::default()
             .with_group_id(self.group.clone())
-            .with_member_id(who.member.clone());
-        let answer = self
-            .ask("LeaveGroup", &request, LEAVE_VERSION_MAX, self.within)
+            .with_member_id(membership.member.clone());
+        let response = self
+            .request("LeaveGroup", &request, LEAVE_VERSION_MAX, self.within)
             .await?;
-        self.accepted(answer.error_code)
+        self.accepted(response.error_code)
     }
 }
 
@@ -145,15 +147,15 @@ fn embedded(message: &impl Encodable) -> Bytes {
     bytes.freeze()
 }
 
-fn share(mut bytes: Bytes) -> Option<Share> {
+fn decode_assignment(mut bytes: Bytes) -> Option<Assignment> {
     // The coordinator returns this for a member to which the leader assigned nothing.
     if bytes.is_empty() {
-        return Some(Share::default());
+        return Some(Assignment::default());
     }
     let version = bytes.try_get_i16().ok()?;
     let assignment = ConsumerProtocolAssignment::decode(&mut bytes, version).ok()?;
     let topics = assignment.assigned_partitions.into_iter();
-    Some(Share {
+    Some(Assignment {
         partitions: topics.flat_map(|topic| topic.partitions).collect(),
         members: usize::try_from(assignment.user_data?.try_get_i32().ok()?).ok()?,
     })

@@ -26,12 +26,22 @@ pub use admin::{
 pub use batch::{Batch, Sequence};
 pub use clock::{create_clocks, time_of_day};
 pub use conn::{Conn, RequestError};
-pub use coordinator::{Coordinated, find_coordinator};
+pub use coordinator::{CoordinatorKey, find_coordinator};
 pub use errors::name_of;
 pub use group::{Coordinator, GroupError, Membership};
-pub use membership::Share;
-pub use offsets::{PartitionOffsets, Sought, list_offsets, offset_at};
-pub use pool::{Brokers, most, newest};
-pub use quorum::{QuestionUnknown, QuorumLeader, quorum_leader};
+pub use membership::Assignment;
+pub use offsets::{OffsetSpec, PartitionOffsets, list_offsets, offset_at};
+pub use pool::{Brokers, most_common, newest};
+pub use quorum::{DescribeQuorumUnsupported, QuorumLeader, quorum_leader};
 pub use record::batch_of;
 pub use settings::{alter_setting, setting_of};
+
+#[doc(hidden)]
+#[deprecated = "renamed to `Assignment`"]
+pub type Share = Assignment;
+#[doc(hidden)]
+#[deprecated = "renamed to the name that it stands for"]
+pub use {
+    CoordinatorKey as Coordinated, DescribeQuorumUnsupported as QuestionUnknown,
+    OffsetSpec as Sought, most_common as most,
+};

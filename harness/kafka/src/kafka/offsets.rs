@@ -42,19 +42,21 @@ pub async fn list_offsets(
     within: Duration,
 ) -> Result<BTreeMap<i32, PartitionOffsets>, RequestError> {
     let mut all: BTreeMap<i32, PartitionOffsets> = BTreeMap::new();
-    let questions = [
+    let lookups = [
         (EARLIEST, READ_UNCOMMITTED),
         (LATEST, READ_COMMITTED),
         (LATEST, READ_UNCOMMITTED),
     ];
-    for (timestamp, isolation) in questions {
+    for (timestamp, isolation) in lookups {
         let version = conn.version_of::<ListOffsetsRequest>(VERSION_MAX)?;
         if isolation == READ_COMMITTED && version < WITH_ISOLATION {
             continue;
         }
         let request = request(topic, 0..partitions, timestamp, isolation);
-        let answer = conn.ask("ListOffsets", &request, version, within).await?;
-        for partition in answer.topics.into_iter().flat_map(|t| t.partitions) {
+        let response = conn
+            .request("ListOffsets", &request, version, within)
+            .await?;
+        for partition in response.topics.into_iter().flat_map(|t| t.partitions) {
             let entry = all.entry(partition.partition_index).or_default();
             if partition.error_code != 0 {
                 entry.refused = Some(name_of(partition.error_code));
@@ -102,37 +104,44 @@ pub async fn offset_at(
     conn: &mut Conn,
     topic: &str,
     partition: i32,
-    sought: Sought,
+    spec: OffsetSpec,
     within: Duration,
 ) -> Result<Option<i64>, RequestError> {
     let version = conn.version_of::<ListOffsetsRequest>(VERSION_MAX)?;
-    let timestamp = match sought {
-        Sought::Earliest => EARLIEST,
-        Sought::Latest => LATEST,
-        Sought::Time(millis) => millis,
+    let timestamp = match spec {
+        OffsetSpec::Earliest => EARLIEST,
+        OffsetSpec::Latest => LATEST,
+        OffsetSpec::Time(millis) => millis,
     };
     let isolation = match version {
         WITH_ISOLATION.. => READ_COMMITTED,
         _ => READ_UNCOMMITTED,
     };
     let request = request(topic, partition..partition + 1, timestamp, isolation);
-    let answer = conn.ask("ListOffsets", &request, version, within).await?;
-    let told = answer.topics.into_iter().flat_map(|topic| topic.partitions);
-    let told = told.into_iter().next();
-    match told {
-        Some(told) if told.error_code != 0 => Err(RequestError::Refused {
+    let response = conn
+        .request("ListOffsets", &request, version, within)
+        .await?;
+    let result = response
+        .topics
+        .into_iter()
+        .flat_map(|topic| topic.partitions);
+    let result = result.into_iter().next();
+    match result {
+        Some(result) if result.error_code != 0 => Err(RequestError::Refused {
             address: conn.address().to_owned(),
             what: "ListOffsets",
-            code: name_of(told.error_code),
+            code: name_of(result.error_code),
             message: String::new(),
         }),
-        told => Ok(told.map(|told| told.offset).filter(|offset| *offset >= 0)),
+        result => Ok(result
+            .map(|result| result.offset)
+            .filter(|offset| *offset >= 0)),
     }
 }
 
 /// The offset to look up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sought {
+pub enum OffsetSpec {
     /// The log start offset.
     Earliest,
     /// The last stable offset, or the high watermark of a broker that has none.

@@ -14,9 +14,9 @@ use super::admin::{delete_groups, describe_topic};
 use super::offsets::list_offsets_in_epoch;
 use super::settings::settings_of;
 use super::{
-    ClusterView, Conn, Coordinated, CreateTopic, PartitionOffsets, PartitionView, QuestionUnknown,
-    QuorumLeader, RequestError, create_topic, delete_topics, describe_cluster, find_coordinator,
-    list_offsets, quorum, quorum_leader, touch_topic,
+    ClusterView, Conn, CoordinatorKey, CreateTopic, DescribeQuorumUnsupported, PartitionOffsets,
+    PartitionView, QuorumLeader, RequestError, create_topic, delete_topics, describe_cluster,
+    find_coordinator, list_offsets, quorum, quorum_leader, touch_topic,
 };
 
 /// The minimum timeout of each step of TLS and SASL.
@@ -136,12 +136,12 @@ impl Brokers {
 
     /// The metadata of every broker that responds.
     pub async fn views(&self, topic: Option<&str>, within: Duration) -> BTreeMap<i32, ClusterView> {
-        let asked = self.slots.keys().map(|id| async move {
+        let queries = self.slots.keys().map(|id| async move {
             let view = self.view(*id, topic, within).await;
             view.ok().map(|view| (*id, view))
         });
-        let answers = futures_util::future::join_all(asked).await;
-        answers.into_iter().flatten().collect()
+        let responses = futures_util::future::join_all(queries).await;
+        responses.into_iter().flatten().collect()
     }
 
     /// Like [`Brokers::views`], and also returns those of the topic's first `partitions` that every
@@ -152,14 +152,14 @@ impl Brokers {
         partitions: i32,
         within: Duration,
     ) -> (BTreeMap<i32, ClusterView>, BTreeSet<i32>) {
-        let asked = self.slots.iter().map(|(id, slot)| async move {
+        let queries = self.slots.iter().map(|(id, slot)| async move {
             let mut guard = slot.conn.lock().await;
             let conn = self.opened(slot, &mut guard, within).await.ok()?;
             let described = describe_topic(conn, topic, partitions, within).await;
             Some((*id, described.ok()?))
         });
         let (mut views, mut unknown) = (BTreeMap::new(), BTreeSet::from_iter(0..partitions));
-        for response in futures_util::future::join_all(asked).await {
+        for response in futures_util::future::join_all(queries).await {
             match response {
                 Some((id, (view, denied))) => {
                     views.insert(id, view);
@@ -176,24 +176,28 @@ impl Brokers {
     pub async fn quorum_leader(
         &self,
         within: Duration,
-    ) -> Result<Option<QuorumLeader>, QuestionUnknown> {
-        let asked = self.slots.values().map(|slot| async move {
+    ) -> Result<Option<QuorumLeader>, DescribeQuorumUnsupported> {
+        let queries = self.slots.values().map(|slot| async move {
             let mut guard = slot.conn.lock().await;
             let conn = self.opened(slot, &mut guard, within).await?;
             quorum_leader(conn, within).await
         });
-        quorum::newest_leader(futures_util::future::join_all(asked).await)
+        quorum::newest_leader(futures_util::future::join_all(queries).await)
     }
 
     /// The coordinator that most brokers name; `None` if there is none, or the API is unsupported.
-    pub async fn coordinator(&self, whose: Coordinated<'_>, within: Duration) -> Option<i32> {
-        let asked = self.slots.values().map(|slot| async move {
+    pub async fn coordinator(
+        &self,
+        coordinator_key: CoordinatorKey<'_>,
+        within: Duration,
+    ) -> Option<i32> {
+        let queries = self.slots.values().map(|slot| async move {
             let mut guard = slot.conn.lock().await;
             let conn = self.opened(slot, &mut guard, within).await.ok()?;
-            find_coordinator(conn, whose, within).await.ok()?
+            find_coordinator(conn, coordinator_key, within).await.ok()?
         });
-        let answers = futures_util::future::join_all(asked).await;
-        most(answers.into_iter().flatten().collect())
+        let responses = futures_util::future::join_all(queries).await;
+        most_common(responses.into_iter().flatten().collect())
     }
 
     /// One broker's offsets for the partitions of a topic.
@@ -388,7 +392,7 @@ impl Slot {
 
 /// The most common vote. A partitioned broker may still name the node that it knew last.
 #[must_use]
-pub fn most(mut votes: Vec<i32>) -> Option<i32> {
+pub fn most_common(mut votes: Vec<i32>) -> Option<i32> {
     votes.sort_unstable();
     let same = votes.chunk_by(|a, b| a == b);
     same.max_by_key(|same| same.len()).map(|same| same[0])

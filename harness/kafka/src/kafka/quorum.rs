@@ -33,10 +33,10 @@ pub async fn quorum_leader(
         .with_topic_name(TopicName(StrBytes::from_static_str(METADATA)))
         .with_partitions(vec![PartitionData::default().with_partition_index(0)]);
     let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
-    let answer = conn
-        .ask("DescribeQuorum", &request, version, within)
+    let response = conn
+        .request("DescribeQuorum", &request, version, within)
         .await?;
-    leader_of(&answer).map_err(|code| RequestError::Refused {
+    leader_of(&response).map_err(|code| RequestError::Refused {
         address: conn.address().to_owned(),
         what: "DescribeQuorum",
         code: name_of(code),
@@ -44,10 +44,10 @@ pub async fn quorum_leader(
     })
 }
 
-fn leader_of(answer: &DescribeQuorumResponse) -> Result<Option<QuorumLeader>, i16> {
-    let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+fn leader_of(response: &DescribeQuorumResponse) -> Result<Option<QuorumLeader>, i16> {
+    let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     let codes = partitions.clone().map(|partition| partition.error_code);
-    if let Some(code) = std::iter::once(answer.error_code)
+    if let Some(code) = std::iter::once(response.error_code)
         .chain(codes)
         .find(|code| *code != 0)
     {
@@ -65,24 +65,24 @@ fn leader_of(answer: &DescribeQuorumResponse) -> Result<Option<QuorumLeader>, i1
 /// The newest leader among the responses. Fails if none names a leader and some broker does not
 /// support or permit the request, even if others time out or know no leader.
 pub(super) fn newest_leader(
-    answers: impl IntoIterator<Item = Result<Option<QuorumLeader>, RequestError>>,
-) -> Result<Option<QuorumLeader>, QuestionUnknown> {
+    responses: impl IntoIterator<Item = Result<Option<QuorumLeader>, RequestError>>,
+) -> Result<Option<QuorumLeader>, DescribeQuorumUnsupported> {
     let (mut newest, mut unknown) = (None, false);
-    for answer in answers {
-        match answer {
+    for response in responses {
+        match response {
             Ok(leader) => newest = newest.max(leader),
-            Err(error) => unknown |= is_no_answer(&error),
+            Err(error) => unknown |= is_unsupported(&error),
         }
     }
     if unknown && newest.is_none() {
-        return Err(QuestionUnknown);
+        return Err(DescribeQuorumUnsupported);
     }
     Ok(newest)
 }
 
 /// Whether the broker will never serve the request. Unreachable brokers do not count, nor does one
 /// whose quorum currently has no leader.
-fn is_no_answer(error: &RequestError) -> bool {
+fn is_unsupported(error: &RequestError) -> bool {
     match error {
         RequestError::Unsupported { .. } => true,
         RequestError::Refused { code, .. } => [
@@ -98,7 +98,7 @@ fn is_no_answer(error: &RequestError) -> bool {
 
 /// The brokers do not offer DescribeQuorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct QuestionUnknown;
+pub struct DescribeQuorumUnsupported;
 
 #[cfg(test)]
 mod tests {
@@ -125,33 +125,33 @@ mod tests {
 
     #[test]
     fn the_newest_epoch_is_believed() {
-        let answers = [
+        let responses = [
             Ok(leader(3, 1)),
             Ok(leader(4, 2)),
             Ok(None),
             Err(unreachable()),
         ];
-        assert_eq!(newest_leader(answers), Ok(leader(4, 2)));
+        assert_eq!(newest_leader(responses), Ok(leader(4, 2)));
     }
 
     #[test]
-    fn one_that_is_down_does_not_hide_that_the_others_do_not_know_the_question() {
-        let answers = [Err(unsupported()), Err(unsupported()), Err(unreachable())];
-        assert_eq!(newest_leader(answers), Err(QuestionUnknown));
-        let answers = [Err(unreachable()), Err(unsupported())];
-        assert_eq!(newest_leader(answers), Err(QuestionUnknown));
+    fn a_dead_broker_does_not_hide_that_the_others_lack_the_api() {
+        let responses = [Err(unsupported()), Err(unsupported()), Err(unreachable())];
+        assert_eq!(newest_leader(responses), Err(DescribeQuorumUnsupported));
+        let responses = [Err(unreachable()), Err(unsupported())];
+        assert_eq!(newest_leader(responses), Err(DescribeQuorumUnsupported));
         assert_eq!(newest_leader([Err(unreachable())]), Ok(None));
         // Nor does one that supports the request and never knows a leader.
         assert_eq!(
             newest_leader([Ok(None), Err(unsupported())]),
-            Err(QuestionUnknown)
+            Err(DescribeQuorumUnsupported)
         );
-        let answers = [Err(unsupported()), Ok(leader(1, 2))];
-        assert_eq!(newest_leader(answers), Ok(leader(1, 2)));
+        let responses = [Err(unsupported()), Ok(leader(1, 2))];
+        assert_eq!(newest_leader(responses), Ok(leader(1, 2)));
     }
 
     #[test]
-    fn a_refusal_that_lasts_is_no_answer_and_one_that_passes_is() {
+    fn only_a_permanent_error_means_unsupported() {
         let refused = |code: &str| RequestError::Refused {
             address: "n1:9092".to_owned(),
             what: "DescribeQuorum",
@@ -159,7 +159,7 @@ mod tests {
             message: String::new(),
         };
         let never = newest_leader([Err(refused("CLUSTER_AUTHORIZATION_FAILED"))]);
-        assert_eq!(never, Err(QuestionUnknown));
+        assert_eq!(never, Err(DescribeQuorumUnsupported));
         assert_eq!(newest_leader([Err(refused("NOT_CONTROLLER"))]), Ok(None));
     }
 }

@@ -34,9 +34,9 @@ pub async fn alter_setting(
         .with_resource_name(topic.to_owned().into())
         .with_configs(vec![setting]);
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let answer = conn.ask(what, &request, version, within).await?;
+    let response = conn.request(what, &request, version, within).await?;
     let address = conn.address().to_owned();
-    match answer.responses.first() {
+    match response.responses.first() {
         Some(result) if result.error_code == 0 => Ok(()),
         Some(result) => Err(RequestError::Refused {
             address,
@@ -81,10 +81,10 @@ pub(super) async fn settings_of(
         .with_resource_name(topic.to_owned().into())
         .with_configuration_keys(Some(keys.collect()));
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-    let answer = conn
-        .ask("DescribeConfigs", &request, version, within)
+    let response = conn
+        .request("DescribeConfigs", &request, version, within)
         .await?;
-    let results = answer
+    let results = response
         .results
         .iter()
         .filter(|result| result.error_code == 0);

@@ -106,7 +106,7 @@ impl Access {
     }
 
     /// Reports the security protocol and the unused settings, if any.
-    pub fn tell(&self) {
+    pub fn report(&self) {
         if let Some(connector) = &self.connector {
             notice!("clients: {connector}");
         }
@@ -121,6 +121,14 @@ impl Access {
             .as_deref()
             .map(Connector::take_refusals)
             .unwrap_or_default()
+    }
+}
+
+impl Access {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `report`"]
+    pub fn tell(&self) {
+        self.report();
     }
 }
 

@@ -50,8 +50,15 @@ async fn one(address: &str, connector: Option<&Connector>) -> Result<(), Request
 /// The SASL mechanisms that a broker lists in response to an empty handshake.
 async fn mechanisms(conn: Option<Conn>) -> Option<String> {
     let request = SaslHandshakeRequest::default();
-    let answer = conn?.ask("SaslHandshake", &request, 1, WITHIN).await.ok()?;
-    let offered: Vec<&str> = answer.mechanisms.iter().map(|name| name.as_str()).collect();
+    let response = conn?
+        .request("SaslHandshake", &request, 1, WITHIN)
+        .await
+        .ok()?;
+    let offered: Vec<&str> = response
+        .mechanisms
+        .iter()
+        .map(|name| name.as_str())
+        .collect();
     (!offered.is_empty()).then(|| offered.join(", "))
 }
 

@@ -13,14 +13,14 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use super::access::Source;
-use crate::kafka::{Brokers, Coordinated, RequestError};
+use crate::kafka::{Brokers, CoordinatorKey, RequestError};
 
 const EXTENSION: &str = "claim";
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const REMOVED_WITHIN: Duration = Duration::from_secs(10);
 /// Killed members stay in their group until their sessions expire.
 const EMPTY_WITHIN: Duration = Duration::from_secs(30);
-const AGAIN: Duration = Duration::from_millis(250);
+const BACKOFF: Duration = Duration::from_millis(250);
 /// Random hexadecimal digits of a stem.
 const DIGITS: usize = 12;
 
@@ -106,7 +106,6 @@ impl Claim {
         &self.head.stem
     }
 
-    /// The cluster's bootstrap servers.
     #[must_use]
     pub fn bootstrap(&self) -> &str {
         &self.head.bootstrap
@@ -169,13 +168,15 @@ impl Claim {
             .map_err(|why| self.left(&why))?
             .connector;
         let all =
-            Brokers::discover_secured(self.bootstrap(), connector.clone(), ANSWER_WITHIN).await;
+            Brokers::discover_secured(self.bootstrap(), connector.clone(), REQUEST_TIMEOUT).await;
         let all = all.map_err(|why| self.left(&why))?;
         // A fault of the killed run may still be in effect.
-        let views = all.views(None, ANSWER_WITHIN).await;
-        let well = all.addresses().filter(|(id, _)| views.contains_key(id));
-        self.remove(&Brokers::new(well.map(|(id, at)| (id, at.to_owned()))).secured(connector))
-            .await
+        let views = all.views(None, REQUEST_TIMEOUT).await;
+        let responsive = all.addresses().filter(|(id, _)| views.contains_key(id));
+        self.remove(
+            &Brokers::new(responsive.map(|(id, at)| (id, at.to_owned()))).secured(connector),
+        )
+        .await
     }
 
     fn left(&self, why: &dyn std::fmt::Display) -> anyhow::Error {
@@ -198,7 +199,7 @@ impl std::fmt::Display for Claim {
 }
 
 async fn remove_groups(brokers: &Brokers, groups: &[String]) -> Result<(), RequestError> {
-    const PASSING: [&str; 4] = [
+    const RETRIABLE: [&str; 4] = [
         "NON_EMPTY_GROUP",
         "NOT_COORDINATOR",
         "COORDINATOR_LOAD_IN_PROGRESS",
@@ -207,12 +208,12 @@ async fn remove_groups(brokers: &Brokers, groups: &[String]) -> Result<(), Reque
     let deadline = Instant::now() + EMPTY_WITHIN;
     loop {
         match brokers.delete_groups(groups, REMOVED_WITHIN).await {
-            Err(error) if PASSING.contains(&error.code()) && Instant::now() < deadline => {
+            Err(error) if RETRIABLE.contains(&error.code()) && Instant::now() < deadline => {
                 // A cluster has no coordinator until the first FindCoordinator request.
                 brokers
-                    .coordinator(Coordinated::Group(&groups[0]), ANSWER_WITHIN)
+                    .coordinator(CoordinatorKey::Group(&groups[0]), REQUEST_TIMEOUT)
                     .await;
-                sleep(AGAIN).await;
+                sleep(BACKOFF).await;
             }
             result => return result,
         }
@@ -224,7 +225,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn neither_a_living_runs_names_nor_foreign_ones_are_to_be_removed() {
+    fn names_of_a_live_run_and_unrelated_names_are_not_deleted() {
         let dir = tempfile::tempdir().unwrap();
         let claim = Claim::open(dir.path(), "p.", "h:1", Source::default()).unwrap();
         let own = format!("{}t", claim.stem());

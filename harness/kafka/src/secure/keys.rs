@@ -29,7 +29,6 @@ impl Keys {
         })
     }
 
-    /// The connector for clients.
     #[must_use]
     pub fn connector(&self) -> Connector {
         let mut properties = Properties::default();

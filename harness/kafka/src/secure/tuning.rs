@@ -40,7 +40,6 @@ const FLAGS: [(&str, &str); 7] = [
     ("transactional.id", "--transactions"),
 ];
 
-/// How a setting is used.
 pub enum Use {
     /// Passed to librdkafka under this name.
     As(&'static str),

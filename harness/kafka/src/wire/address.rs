@@ -17,10 +17,10 @@ use nemesis::wire::{WireOrder, WireStatus};
 use nemesis::{ClusterError, NodeId};
 use tokio::sync::Mutex;
 
-use super::frame::Head;
-use super::front::{Between, Front};
+use super::frame::RequestHead;
 use super::odd::Odd;
-use super::pump::Renaming;
+use super::proxy::{KafkaProxy, ProxyContext};
+use super::pump::AddressRewriter;
 use super::shapes::{Shaped, decode, encode};
 
 /// APIs whose responses name brokers, with the versions that can be decoded. Other versions are not
@@ -35,21 +35,21 @@ const NAMING: [(ApiKey, VersionRange); 5] = [
 /// The APIs of share groups, whose responses name brokers and cannot be decoded.
 const UNOFFERED: [i16; 2] = [78, 79];
 /// More than any real cluster has: such broker ids are bogus.
-const FRONTS_MAX: usize = 1_000;
+const PROXIES_MAX: usize = 1_000;
 
 /// A broker's id, host and port in a response.
 type Named<'a> = (BrokerId, &'a mut StrBytes, &'a mut i32);
 
 /// The proxies of an external cluster, by broker id.
 pub struct Addresses {
-    fronts: Mutex<BTreeMap<i32, Front>>,
+    proxies: Mutex<BTreeMap<i32, KafkaProxy>>,
     me: Weak<Addresses>,
     /// The proxies of the bootstrap addresses.
-    first: Mutex<Vec<Front>>,
+    first: Mutex<Vec<KafkaProxy>>,
     connector: Option<Arc<Connector>>,
 }
 
-impl Front {
+impl KafkaProxy {
     /// Opens a loopback proxy for a broker's listener. `addresses` rewrites the broker addresses in
     /// responses, and `odd` applies oddities to them.
     pub fn open(
@@ -57,21 +57,21 @@ impl Front {
         addresses: Weak<Addresses>,
         odd: Option<Arc<Odd>>,
     ) -> std::io::Result<Self> {
-        let between = Between {
+        let context = ProxyContext {
             wire: Arc::default(),
             connector: addresses.upgrade().and_then(|all| all.connector.clone()),
             addresses: Some(addresses),
             odd,
             gross: None,
         };
-        Self::with(behind, between)
+        Self::with(behind, context)
     }
 }
 
 #[async_trait]
-impl Renaming for Addresses {
-    async fn rename(&self, head: Head, answer: Bytes) -> Bytes {
-        self.ours(head, answer).await
+impl AddressRewriter for Addresses {
+    async fn rename(&self, head: RequestHead, response: Bytes) -> Bytes {
+        self.ours(head, response).await
     }
 }
 
@@ -84,7 +84,7 @@ impl Addresses {
     pub fn secured(connector: Option<Arc<Connector>>) -> Arc<Self> {
         Arc::new_cyclic(|me| Self {
             connector,
-            fronts: Mutex::default(),
+            proxies: Mutex::default(),
             me: me.clone(),
             first: Mutex::default(),
         })
@@ -103,9 +103,9 @@ impl Addresses {
                 Some((host.to_owned(), port.parse().ok()?))
             });
             let wrong = || std::io::Error::other(format!("`{address}` is no HOST:PORT"));
-            let front = Front::open(behind.ok_or_else(wrong)?, self.me.clone(), None)?;
-            ours.push(front.address.to_string());
-            self.first.lock().await.push(front);
+            let proxy = KafkaProxy::open(behind.ok_or_else(wrong)?, self.me.clone(), None)?;
+            ours.push(proxy.address.to_string());
+            self.first.lock().await.push(proxy);
         }
         Ok(ours.join(","))
     }
@@ -117,90 +117,91 @@ impl Addresses {
         node: NodeId,
         order: &WireOrder,
     ) -> Result<Vec<WireStatus>, ClusterError> {
-        let fronts = self.fronts.lock().await;
+        let proxies = self.proxies.lock().await;
         let id = i32::try_from(node.0).unwrap_or(-1);
-        let front = fronts.get(&id).ok_or(ClusterError::NoSuchNode(node))?;
-        Ok(front.wire.obey(order))
+        let proxy = proxies.get(&id).ok_or(ClusterError::NoSuchNode(node))?;
+        Ok(proxy.wire.obey(order))
     }
 
     /// The address of that broker's proxy, which is opened on first use.
-    async fn front_of(&self, id: i32, host: &str, port: i32) -> Option<SocketAddr> {
+    async fn proxy_of(&self, id: i32, host: &str, port: i32) -> Option<SocketAddr> {
         let behind = (host.to_owned(), u16::try_from(port).ok()?);
-        let mut fronts = self.fronts.lock().await;
-        if let Some(front) = fronts.get(&id) {
-            front.moves_to(behind);
-            return Some(front.address);
+        let mut proxies = self.proxies.lock().await;
+        if let Some(proxy) = proxies.get(&id) {
+            proxy.moves_to(behind);
+            return Some(proxy.address);
         }
-        if fronts.len() >= FRONTS_MAX {
+        if proxies.len() >= PROXIES_MAX {
             return None;
         }
-        let front = Front::open(behind, self.me.clone(), None).ok()?;
-        let address = front.address;
-        fronts.insert(id, front);
+        let proxy = KafkaProxy::open(behind, self.me.clone(), None).ok()?;
+        let address = proxy.address;
+        proxies.insert(id, proxy);
         Some(address)
     }
 
     /// Replaces broker addresses in a response with those of their proxies.
-    pub async fn ours(&self, head: Head, answer: Bytes) -> Bytes {
+    pub async fn ours(&self, head: RequestHead, response: Bytes) -> Bytes {
         let changed = match head.api() {
-            Some(ApiKey::ApiVersions) => offered(head, &answer),
-            Some(ApiKey::Metadata) => self.renamed::<MetadataResponse>(head, &answer).await,
+            Some(ApiKey::ApiVersions) => offered(head, &response),
+            Some(ApiKey::Metadata) => self.renamed::<MetadataResponse>(head, &response).await,
             Some(ApiKey::DescribeCluster) => {
-                self.renamed::<DescribeClusterResponse>(head, &answer).await
+                self.renamed::<DescribeClusterResponse>(head, &response)
+                    .await
             }
             Some(ApiKey::FindCoordinator) => {
-                self.renamed::<FindCoordinatorResponse>(head, &answer).await
+                self.renamed::<FindCoordinatorResponse>(head, &response)
+                    .await
             }
-            Some(ApiKey::Produce) => self.renamed::<ProduceResponse>(head, &answer).await,
-            Some(ApiKey::Fetch) => self.renamed::<FetchResponse>(head, &answer).await,
+            Some(ApiKey::Produce) => self.renamed::<ProduceResponse>(head, &response).await,
+            Some(ApiKey::Fetch) => self.renamed::<FetchResponse>(head, &response).await,
             _ => None,
         };
-        changed.unwrap_or(answer)
+        changed.unwrap_or(response)
     }
 
     /// `None` if the response names no broker, or cannot be decoded.
-    async fn renamed<M: Naming>(&self, head: Head, answer: &Bytes) -> Option<Bytes> {
-        let at = head.answer_head().filter(|at| *at <= answer.len())?;
-        let mut message: M = decode(head.version, &answer.slice(at..))?;
+    async fn renamed<M: HasBrokers>(&self, head: RequestHead, response: &Bytes) -> Option<Bytes> {
+        let at = head
+            .response_header_len()
+            .filter(|at| *at <= response.len())?;
+        let mut message: M = decode(head.version, &response.slice(at..))?;
         let mut some = false;
         for (id, host, port) in message.named() {
             // An absent broker has no address.
             if host.is_empty() || id.0 < 0 {
                 continue;
             }
-            let front = self.front_of(id.0, host, *port).await?;
-            *host = StrBytes::from_string(front.ip().to_string());
-            *port = front.port().into();
+            let proxy = self.proxy_of(id.0, host, *port).await?;
+            *host = StrBytes::from_string(proxy.ip().to_string());
+            *port = proxy.port().into();
             some = true;
         }
-        some.then(|| encode(head.version, &answer[..at], &message))?
+        some.then(|| encode(head.version, &response[..at], &message))?
     }
 }
 
-/// A response that contains broker addresses.
-trait Naming: Shaped {
+trait HasBrokers: Shaped {
     fn named(&mut self) -> Vec<Named<'_>>;
 }
 
-impl Naming for MetadataResponse {
-    fn named(&mut self) -> Vec<Named<'_>> {
-        let brokers = self.brokers.iter_mut();
-        brokers
-            .map(|b| (b.node_id, &mut b.host, &mut b.port))
-            .collect()
-    }
+/// Implements [`HasBrokers`] for a response with one list of brokers.
+macro_rules! lists_brokers {
+    ($response:ty, $list:ident, $id:ident) => {
+        impl HasBrokers for $response {
+            fn named(&mut self) -> Vec<Named<'_>> {
+                let all = self.$list.iter_mut();
+                all.map(|b| (b.$id, &mut b.host, &mut b.port)).collect()
+            }
+        }
+    };
 }
+lists_brokers!(MetadataResponse, brokers, node_id);
+lists_brokers!(DescribeClusterResponse, brokers, broker_id);
+lists_brokers!(ProduceResponse, node_endpoints, node_id);
+lists_brokers!(FetchResponse, node_endpoints, node_id);
 
-impl Naming for DescribeClusterResponse {
-    fn named(&mut self) -> Vec<Named<'_>> {
-        let brokers = self.brokers.iter_mut();
-        brokers
-            .map(|b| (b.broker_id, &mut b.host, &mut b.port))
-            .collect()
-    }
-}
-
-impl Naming for FindCoordinatorResponse {
+impl HasBrokers for FindCoordinatorResponse {
     fn named(&mut self) -> Vec<Named<'_>> {
         let several = self.coordinators.iter_mut();
         let mut all: Vec<Named<'_>> = several
@@ -212,31 +213,15 @@ impl Naming for FindCoordinatorResponse {
     }
 }
 
-impl Naming for ProduceResponse {
-    fn named(&mut self) -> Vec<Named<'_>> {
-        let nodes = self.node_endpoints.iter_mut();
-        nodes
-            .map(|n| (n.node_id, &mut n.host, &mut n.port))
-            .collect()
-    }
-}
-
-impl Naming for FetchResponse {
-    fn named(&mut self) -> Vec<Named<'_>> {
-        let nodes = self.node_endpoints.iter_mut();
-        nodes
-            .map(|n| (n.node_id, &mut n.host, &mut n.port))
-            .collect()
-    }
-}
-
 /// Caps the advertised versions of APIs whose responses name brokers at those that can be decoded.
-fn offered(head: Head, answer: &Bytes) -> Option<Bytes> {
-    let at = head.answer_head().filter(|at| *at <= answer.len())?;
-    let body = answer.slice(at..);
+fn offered(head: RequestHead, response: &Bytes) -> Option<Bytes> {
+    let at = head
+        .response_header_len()
+        .filter(|at| *at <= response.len())?;
+    let body = response.slice(at..);
     // A broker responds to an unknown version with version 0.
-    let asked: Option<ApiVersionsResponse> = decode(head.version, &body);
-    let (version, mut message) = match asked {
+    let info: Option<ApiVersionsResponse> = decode(head.version, &body);
+    let (version, mut message) = match info {
         Some(message) => (head.version, message),
         None => (0, decode(0, &body)?),
     };
@@ -249,7 +234,7 @@ fn offered(head: Head, answer: &Bytes) -> Option<Bytes> {
             api.max_version = api.max_version.min(known.max);
         }
     }
-    encode(version, &answer[..at], &message)
+    encode(version, &response[..at], &message)
 }
 
 #[cfg(test)]

@@ -4,8 +4,8 @@ use proptest::prelude::*;
 
 use super::*;
 
-fn head(key: ApiKey, version: i16) -> Head {
-    Head {
+fn head(key: ApiKey, version: i16) -> RequestHead {
+    RequestHead {
         key: key as i16,
         version,
         correlation: 5,
@@ -23,22 +23,22 @@ fn metadata(brokers: &[(i32, &'static str, i32)]) -> MetadataResponse {
 }
 
 #[tokio::test]
-async fn each_broker_that_is_named_gets_one_front_and_keeps_it() {
+async fn each_broker_that_is_named_gets_one_proxy_and_keeps_it() {
     let addresses = Addresses::new();
     for version in [1, 9, 12] {
         let head = head(ApiKey::Metadata, version);
-        let at = head.answer_head().unwrap();
+        let at = head.response_header_len().unwrap();
         let theirs = metadata(&[(1, "kafka-1", 9092), (7, "kafka-7", 9092)]);
-        let answer = encode(version, &vec![0; at], &theirs).unwrap();
-        let told = addresses.ours(head, answer).await;
+        let response = encode(version, &vec![0; at], &theirs).unwrap();
+        let told = addresses.ours(head, response).await;
         let told: MetadataResponse = decode(version, &told.slice(at..)).unwrap();
         let ports: Vec<i32> = told.brokers.iter().map(|b| b.port).collect();
         assert!(
             told.brokers.iter().all(|b| *b.host == *"127.0.0.1"),
             "{told:?}"
         );
-        let fronts = addresses.fronts.lock().await;
-        let ours: Vec<i32> = fronts.values().map(|f| f.address.port().into()).collect();
+        let proxies = addresses.proxies.lock().await;
+        let ours: Vec<i32> = proxies.values().map(|f| f.address.port().into()).collect();
         assert_eq!(ports, ours);
     }
     let begun = WireOrder::Begin {
@@ -55,16 +55,16 @@ async fn each_broker_that_is_named_gets_one_front_and_keeps_it() {
 }
 
 #[tokio::test]
-async fn a_broker_that_is_not_there_has_no_front() {
+async fn an_absent_broker_has_no_proxy() {
     let addresses = Addresses::new();
     let head = head(ApiKey::FindCoordinator, 2);
     let nobody = FindCoordinatorResponse::default()
         .with_error_code(15)
         .with_node_id(BrokerId(-1))
         .with_port(-1);
-    let answer = encode(2, &[0; 4], &nobody).unwrap();
-    assert_eq!(addresses.ours(head, answer.clone()).await, answer);
-    assert!(addresses.fronts.lock().await.is_empty());
+    let response = encode(2, &[0; 4], &nobody).unwrap();
+    assert_eq!(addresses.ours(head, response.clone()).await, response);
+    assert!(addresses.proxies.lock().await.is_empty());
 }
 
 #[test]
@@ -82,8 +82,8 @@ fn versions_that_are_not_understood_are_not_offered() {
     ]);
     for version in [0, 3] {
         let head = head(ApiKey::ApiVersions, version);
-        let answer = encode(version, &[0; 4], &theirs).unwrap();
-        let told = offered(head, &answer).unwrap();
+        let response = encode(version, &[0; 4], &theirs).unwrap();
+        let told = offered(head, &response).unwrap();
         let told: ApiVersionsResponse = decode(version, &told.slice(4..)).unwrap();
         let told: Vec<_> = told
             .api_keys
@@ -104,7 +104,7 @@ proptest! {
     ) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
-            let head = Head { key, version, correlation: 0 };
+            let head = RequestHead { key, version, correlation: 0 };
             Addresses::new().ours(head, Bytes::from(bytes)).await;
         });
     }

@@ -88,14 +88,14 @@ pub fn framed(frame: &[u8]) -> Vec<u8> {
 
 /// The fixed part of a request header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Head {
+pub struct RequestHead {
     pub key: i16,
     pub version: i16,
     /// The correlation id, with which the response begins.
     pub correlation: i32,
 }
 
-impl Head {
+impl RequestHead {
     pub fn of(frame: &[u8]) -> Option<Self> {
         let bytes = frame.first_chunk::<8>()?;
         Some(Self {
@@ -134,7 +134,7 @@ impl Head {
     }
 
     /// The length of the response header, assuming that it has no tagged fields.
-    pub fn answer_head(self) -> Option<usize> {
+    pub fn response_header_len(self) -> Option<usize> {
         let api = self.api()?;
         // ApiVersions responses always have header version 0, so that any client can read them.
         let version = match api {
@@ -194,16 +194,16 @@ mod tests {
     proptest! {
         #[test]
         fn any_bytes_have_a_head_or_none(bytes in proptest::collection::vec(any::<u8>(), 0..64)) {
-            if let Some(head) = Head::of(&bytes) {
+            if let Some(head) = RequestHead::of(&bytes) {
                 let at = head.body_at(&bytes);
                 prop_assert!(at.is_none_or(|at| at <= bytes.len()));
-                head.answer_head();
+                head.response_header_len();
                 head.client(&bytes);
             }
         }
 
         #[test]
-        fn room_is_made_for_what_has_come_alone(announced in 0_u32..=u32::MAX) {
+        fn the_buffer_grows_only_with_received_bytes(announced in 0_u32..=u32::MAX) {
             let mut buffer = BytesMut::from(&announced.to_be_bytes()[..]);
             let split = split(&mut buffer);
             prop_assert!(buffer.capacity() <= ROOM);

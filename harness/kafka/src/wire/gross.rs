@@ -15,8 +15,8 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::Decodable as _;
 
-use super::answer;
-use super::frame::Head;
+use super::frame::RequestHead;
+use super::response;
 use super::shapes::{Shaped, decode, encode};
 use crate::kafka::Batch;
 
@@ -66,7 +66,7 @@ impl Gross {
     }
 
     /// The response to a request that is not to reach the broker.
-    pub(super) fn instead(&self, head: Head, request: &Bytes) -> Option<Bytes> {
+    pub(super) fn instead(&self, head: RequestHead, request: &Bytes) -> Option<Bytes> {
         let is_hit = self.defect == Defect::DiscardedWrites && head.api() == Some(ApiKey::Produce);
         if !is_hit || !self.trigger.exists() {
             return None;
@@ -93,11 +93,16 @@ impl Gross {
             }
             response.responses.push(acknowledged);
         }
-        answer::whole(head, &response)
+        response::whole(head, &response)
     }
 
     /// Another response in place of the broker's.
-    pub(super) fn rewritten(&self, head: Head, request: &Bytes, response: &Bytes) -> Option<Bytes> {
+    pub(super) fn rewritten(
+        &self,
+        head: RequestHead,
+        request: &Bytes,
+        response: &Bytes,
+    ) -> Option<Bytes> {
         if !self.trigger.exists() {
             return None;
         }
@@ -123,8 +128,8 @@ impl Gross {
             (Defect::LogStartAt(start), ApiKey::ListOffsets) => {
                 let body = request.slice(head.body_at(request)?..);
                 let request: ListOffsetsRequest = decode(head.version, &body)?;
-                let mut asked = request.topics.iter().flat_map(|topic| &topic.partitions);
-                asked.find(|partition| partition.timestamp == EARLIEST)?;
+                let mut info = request.topics.iter().flat_map(|topic| &topic.partitions);
+                info.find(|partition| partition.timestamp == EARLIEST)?;
                 edited(head, response, |offsets: &mut ListOffsetsResponse| {
                     let all = offsets
                         .topics
@@ -182,8 +187,10 @@ fn cut_below(start: i64, partition: &mut PartitionData) {
     }
 }
 
-fn without_offsets(head: Head, response: &Bytes) -> Option<Bytes> {
-    let at = head.answer_head().filter(|at| *at <= response.len())?;
+fn without_offsets(head: RequestHead, response: &Bytes) -> Option<Bytes> {
+    let at = head
+        .response_header_len()
+        .filter(|at| *at <= response.len())?;
     // Its shape is not checked first: only the reference broker is ever behind this proxy.
     let mut fetched = OffsetFetchResponse::decode(&mut response.slice(at..), head.version).ok()?;
     for partition in fetched
@@ -203,8 +210,14 @@ fn without_offsets(head: Head, response: &Bytes) -> Option<Bytes> {
     encode(head.version, &response[..at], &fetched)
 }
 
-fn edited<M: Shaped>(head: Head, response: &Bytes, edit: impl FnOnce(&mut M)) -> Option<Bytes> {
-    let at = head.answer_head().filter(|at| *at <= response.len())?;
+fn edited<M: Shaped>(
+    head: RequestHead,
+    response: &Bytes,
+    edit: impl FnOnce(&mut M),
+) -> Option<Bytes> {
+    let at = head
+        .response_header_len()
+        .filter(|at| *at <= response.len())?;
     let mut message: M = decode(head.version, &response.slice(at..))?;
     edit(&mut message);
     encode(head.version, &response[..at], &message)

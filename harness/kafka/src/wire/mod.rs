@@ -12,14 +12,14 @@
 //! Traffic that no fault targets is forwarded byte for byte, except for broker addresses.
 
 mod address;
-mod answer;
 mod frame;
-mod front;
 pub mod gross;
-mod memory;
+mod metadata_cache;
 pub mod odd;
 mod owner;
+mod proxy;
 mod pump;
+mod response;
 mod shapes;
 mod upstream;
 
@@ -36,12 +36,11 @@ use rand_chacha::ChaCha8Rng;
 use tokio::sync::watch;
 
 pub use address::Addresses;
-pub use front::{Front, Fronts};
+pub use proxy::{KafkaProxies, KafkaProxy};
 
-use frame::Head;
-use memory::Memory;
+use frame::RequestHead;
+use metadata_cache::MetadataCache;
 
-/// A fault in effect.
 struct Active {
     tag: String,
     fault: WireFault,
@@ -61,14 +60,14 @@ struct State {
 /// The faults that the nemesis has applied to one broker's proxy.
 pub struct Wire {
     state: Mutex<State>,
-    memory: Mutex<Memory>,
+    metadata_cache: Mutex<MetadataCache>,
     /// Notified when a fault begins or ends.
     changed: watch::Sender<()>,
 }
 
 /// What to do with one request and its response.
 #[derive(Debug, PartialEq)]
-enum Fate {
+enum Action {
     /// Forward both.
     Pass,
     /// Drop the response, and then the connection.
@@ -80,7 +79,7 @@ enum Fate {
     /// Disconnect the client, and send the request later.
     Late { tag: String, delay: Duration },
     /// Inject an error for this partition, or for all.
-    Lied {
+    InjectError {
         tag: String,
         partition: Option<u32>,
         lie: Lie,
@@ -100,7 +99,7 @@ impl Default for Wire {
         let (changed, _) = watch::channel(());
         Self {
             state: Mutex::new(state),
-            memory: Mutex::default(),
+            metadata_cache: Mutex::default(),
             changed,
         }
     }
@@ -115,8 +114,10 @@ impl Wire {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn memory(&self) -> MutexGuard<'_, Memory> {
-        self.memory.lock().unwrap_or_else(PoisonError::into_inner)
+    fn metadata_cache(&self) -> MutexGuard<'_, MetadataCache> {
+        self.metadata_cache
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Executes an order idempotently, and returns the faults in effect.
@@ -159,8 +160,7 @@ impl Wire {
         }
     }
 
-    /// Registers a workload client.
-    fn meets(&self, client: Client) {
+    fn register(&self, client: Client) {
         self.state().callers.insert(client);
     }
 
@@ -184,8 +184,7 @@ impl Wire {
         None
     }
 
-    /// Whether that fault is still in effect.
-    fn holds(&self, tag: &str) -> bool {
+    fn is_active(&self, tag: &str) -> bool {
         self.state().active.iter().any(|active| active.tag == tag)
     }
 
@@ -194,13 +193,13 @@ impl Wire {
     }
 
     /// Decides what to do with a new request.
-    fn fate(&self, head: Head, frame: &Bytes) -> Fate {
+    fn action(&self, head: RequestHead, frame: &Bytes) -> Action {
         let Some(api) = head.api() else {
-            return Fate::Pass;
+            return Action::Pass;
         };
         let mut state = self.state();
         if state.active.is_empty() {
-            return Fate::Pass;
+            return Action::Pass;
         }
         let State { active, rng, .. } = &mut *state;
         for active in active.iter_mut() {
@@ -213,40 +212,40 @@ impl Wire {
             }
             let tag = active.tag.clone();
             return match active.fault {
-                WireFault::DropResponse { linger_ms, .. } => Fate::Lost {
+                WireFault::DropResponse { linger_ms, .. } => Action::Lost {
                     tag,
                     linger: ms(linger_ms),
                 },
-                WireFault::DelayResponse { delay_ms, .. } => Fate::Held {
+                WireFault::DelayResponse { delay_ms, .. } => Action::Held {
                     tag,
                     delay: ms(delay_ms),
                 },
-                WireFault::DuplicateRequest { behind, .. } => Fate::Twice {
+                WireFault::DuplicateRequest { behind, .. } => Action::Twice {
                     tag,
                     behind: rng.random_range(0..=behind),
                 },
-                WireFault::DelayRequest { delay_ms, .. } => Fate::Late {
+                WireFault::DelayRequest { delay_ms, .. } => Action::Late {
                     tag,
                     delay: ms(delay_ms),
                 },
-                WireFault::ErrorCode { partition, lie, .. } => Fate::Lied {
+                WireFault::ErrorCode { partition, lie, .. } => Action::InjectError {
                     tag,
                     partition,
                     lie,
                 },
-                WireFault::StaleMetadata => match self.memory().before(head, frame) {
-                    Some(body) => Fate::Stale { tag, body },
-                    None => Fate::Pass,
+                WireFault::StaleMetadata => match self.metadata_cache().before(head, frame) {
+                    Some(body) => Action::Stale { tag, body },
+                    None => Action::Pass,
                 },
                 // That client's frames are held back before they get here.
-                WireFault::OneClient { .. } => Fate::Pass,
+                WireFault::OneClient { .. } => Action::Pass,
             };
         }
-        Fate::Pass
+        Action::Pass
     }
 
     /// Whether to cache Metadata responses: not while stale ones are being served.
-    fn learns(&self) -> bool {
+    fn caches_metadata(&self) -> bool {
         let state = self.state();
         let stale = |active: &Active| active.fault == WireFault::StaleMetadata;
         !state.active.iter().any(stale)
@@ -277,6 +276,13 @@ fn share(fault: WireFault, api: ApiKey) -> Option<u32> {
     };
     (wanted == api).then_some(percent)
 }
+
+#[doc(hidden)]
+#[deprecated = "renamed to `KafkaProxy`"]
+pub type Front = KafkaProxy;
+#[doc(hidden)]
+#[deprecated = "renamed to `KafkaProxies`"]
+pub type Fronts = KafkaProxies;
 
 #[cfg(test)]
 #[path = "wire_test.rs"]

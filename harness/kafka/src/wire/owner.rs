@@ -4,11 +4,11 @@
 use std::io;
 use std::net::SocketAddr;
 
-use crate::sockets::{self, Known};
+use crate::sockets::{self, SocketInfo};
 
 /// Fails if this system does not reveal the owners of sockets.
-pub fn can_be_told() -> io::Result<()> {
-    sockets::can_be_told().map_err(|error| {
+pub fn check_supported() -> io::Result<()> {
+    sockets::check_supported().map_err(|error| {
         io::Error::other(format!(
             "other users cannot be kept out of the proxy without {error}"
         ))
@@ -17,7 +17,9 @@ pub fn can_be_told() -> io::Result<()> {
 
 /// Whether the socket at `from` that is connected to `here` belongs to this process's user.
 pub async fn is_this_user(from: SocketAddr, here: SocketAddr) -> bool {
-    let owner = sockets::calling(from, here).await.and_then(Known::user);
+    let owner = sockets::peer_socket(from, here)
+        .await
+        .and_then(SocketInfo::user);
     owner == Some(nix::unistd::geteuid().as_raw())
 }
 

@@ -15,33 +15,32 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::frame::{FRAME_BYTES_MAX, Frames, Head, push};
+use super::frame::{FRAME_BYTES_MAX, Frames, RequestHead, push};
 use super::gross::Gross;
-use super::memory::{Memory, Question};
-use super::odd::{Asked, Odd, Telling};
-use super::upstream::{Answers, ToBroker, Upstream};
-use super::{Fate, Wire, answer};
+use super::metadata_cache::{CacheKey, MetadataCache};
+use super::odd::{Delivery, Odd, RequestInfo};
+use super::upstream::{Responses, ToBroker, Upstream};
+use super::{Action, Wire, response};
 
 /// Requests in flight on one connection before the client has to wait.
 const EXPECTED_MAX: usize = 1_024;
 /// The longest time that a duplicate waits for other requests to overtake it.
 const COPY_LATEST: Duration = Duration::from_millis(300);
 /// How long the connection stays open for the response to a delayed request.
-const LATE_ANSWER: Duration = Duration::from_secs(3);
+const LATE_RESPONSE_WITHIN: Duration = Duration::from_secs(3);
 
 /// Longer than any fault.
 const FOREVER: Duration = Duration::from_secs(86_400);
 
-/// Rewrites the broker addresses in responses.
 #[async_trait]
-pub trait Renaming: Send + Sync {
-    async fn rename(&self, head: Head, answer: Bytes) -> Bytes;
+pub trait AddressRewriter: Send + Sync {
+    async fn rename(&self, head: RequestHead, response: Bytes) -> Bytes;
 }
 
 /// The next response that is due, from the broker or from the proxy.
 enum Expected {
     /// The response to this request, and what to do with it.
-    Answer(Head, Then),
+    Response(RequestHead, Then),
     /// A response to discard.
     Surplus,
     /// The response to a request of the proxy's own.
@@ -51,11 +50,11 @@ enum Expected {
 }
 
 /// An expected response, with what the oddities need to know of its request.
-type Due = (Expected, Option<Asked>);
+type Due = (Expected, Option<RequestInfo>);
 
 enum Then {
     Pass,
-    Learn(Question),
+    Learn(CacheKey),
     Lose(String, Duration),
     Hold(String, Duration),
     Lie(String, Option<u32>, Lie),
@@ -64,7 +63,6 @@ enum Then {
     Rewrite(Bytes),
 }
 
-/// How a connection ends.
 enum Ending {
     /// One side has closed it.
     Closed,
@@ -80,18 +78,18 @@ struct Copy {
     left: u32,
     latest: Instant,
     frame: Bytes,
-    answered: bool,
+    has_response: bool,
 }
 
 impl Copy {
-    fn of(frame: &Bytes, tag: &str, behind: u32, answered: bool) -> Self {
+    fn of(frame: &Bytes, tag: &str, behind: u32, has_response: bool) -> Self {
         Self {
             tag: tag.to_owned(),
             // The original counts, too.
             left: behind + 1,
             latest: Instant::now() + COPY_LATEST,
             frame: frame.clone(),
-            answered,
+            has_response,
         }
     }
 }
@@ -99,7 +97,7 @@ impl Copy {
 /// Forwards one connection.
 pub struct Pump<'a> {
     wire: &'a Wire,
-    addresses: Option<&'a dyn Renaming>,
+    addresses: Option<&'a dyn AddressRewriter>,
     odd: Option<&'a Odd>,
     gross: Option<&'a Gross>,
     /// The workload client on this connection, known after its first request.
@@ -107,7 +105,11 @@ pub struct Pump<'a> {
 }
 
 impl<'a> Pump<'a> {
-    pub fn new(wire: &'a Wire, addresses: Option<&'a dyn Renaming>, odd: Option<&'a Odd>) -> Self {
+    pub fn new(
+        wire: &'a Wire,
+        addresses: Option<&'a dyn AddressRewriter>,
+        odd: Option<&'a Odd>,
+    ) -> Self {
         Self {
             wire,
             addresses,
@@ -117,7 +119,6 @@ impl<'a> Pump<'a> {
         }
     }
 
-    /// Applies a gross defect, if there is one.
     pub(super) fn failing(self, gross: Option<&'a Gross>) -> Self {
         Self { gross, ..self }
     }
@@ -130,14 +131,14 @@ impl<'a> Pump<'a> {
         broker: Upstream,
     ) {
         let Upstream {
-            mut answers,
+            mut responses,
             mut to_broker,
             session,
         } = broker;
         let (expect, mut expected) = mpsc::channel(EXPECTED_MAX);
         let ending = {
             let up = self.up(&mut requests, &mut to_broker, session, expect);
-            let down = self.down(&mut answers, &mut to_client, &mut expected);
+            let down = self.down(&mut responses, &mut to_client, &mut expected);
             tokio::pin!(up, down);
             tokio::select! {
                 ending = &mut down => ending,
@@ -156,7 +157,7 @@ impl<'a> Pump<'a> {
         drop(requests);
         if let Ending::Late(frame, tag, delay) = ending {
             let late = Late { frame, tag, delay };
-            self.late(late, expected, &mut answers, &mut to_broker)
+            self.late(late, expected, &mut responses, &mut to_broker)
                 .await;
         }
     }
@@ -188,11 +189,11 @@ impl<'a> Pump<'a> {
                 Ok(None) => return Ending::Closed,
                 Err(_) => return Ending::Reset,
             };
-            let Some(head) = Head::of(&frame) else {
+            let Some(head) = RequestHead::of(&frame) else {
                 return Ending::Reset;
             };
             if let Some(client) = head.client(&frame) {
-                self.wire.meets(*self.caller.get_or_init(|| client));
+                self.wire.register(*self.caller.get_or_init(|| client));
             }
             self.while_cut_off().await;
             if let Some(session) = session.as_mut().filter(|session| session.is_due())
@@ -201,26 +202,26 @@ impl<'a> Pump<'a> {
                 return Ending::Closed;
             }
             let is_produce = head.api() == Some(ApiKey::Produce);
-            let is_answered = !is_produce || answer::wants_answer(head, &frame);
-            let fate = self.wire.fate(head, &frame);
-            if let Fate::Late { tag, delay } = fate {
+            let has_response = !is_produce || response::expects_response(head, &frame);
+            let action = self.wire.action(head, &frame);
+            if let Action::Late { tag, delay } = action {
                 return Ending::Late(frame, tag, delay);
             }
-            if let Fate::Twice { tag, behind } = &fate {
-                copies.push(Copy::of(&frame, tag, *behind, is_answered));
+            if let Action::Twice { tag, behind } = &action {
+                copies.push(Copy::of(&frame, tag, *behind, has_response));
             }
             let mut bytes = Vec::new();
-            let odd = self.odd.filter(|_| is_answered);
+            let odd = self.odd.filter(|_| has_response);
             if let Some(before) = odd.and_then(|odd| odd.goes_before(head, &frame)) {
                 if expect.send((Expected::Surplus, None)).await.is_err() {
                     return Ending::Closed;
                 }
                 push(&mut bytes, &before);
             }
-            let asked = odd.and_then(|odd| odd.hears(head, &frame));
-            let (then, rest) = self.plan(head, frame, fate);
-            if let Some(then) = then.filter(|_| is_answered)
-                && expect.send((then, asked)).await.is_err()
+            let info = odd.and_then(|odd| odd.on_request(head, &frame));
+            let (then, rest) = self.plan(head, frame, action);
+            if let Some(then) = then.filter(|_| has_response)
+                && expect.send((then, info)).await.is_err()
             {
                 return Ending::Closed;
             }
@@ -231,7 +232,7 @@ impl<'a> Pump<'a> {
                 copies.iter_mut().for_each(|copy| copy.left -= 1);
                 for copy in copies.extract_if(.., |copy| copy.left == 0) {
                     // In one write with the preceding request, so that both arrive together.
-                    if copy.answered && expect.send((Expected::Surplus, None)).await.is_err() {
+                    if copy.has_response && expect.send((Expected::Surplus, None)).await.is_err() {
                         return Ending::Closed;
                     }
                     push(&mut bytes, &copy.frame);
@@ -251,7 +252,7 @@ impl<'a> Pump<'a> {
         broker: &mut ToBroker,
         expect: &mpsc::Sender<Due>,
     ) -> bool {
-        if copy.answered && expect.send((Expected::Surplus, None)).await.is_err() {
+        if copy.has_response && expect.send((Expected::Surplus, None)).await.is_err() {
             return false;
         }
         let mut bytes = Vec::new();
@@ -261,59 +262,66 @@ impl<'a> Pump<'a> {
     }
 
     /// Returns the response to expect, and the part of the request to forward.
-    fn plan(&self, head: Head, frame: Bytes, fate: Fate) -> (Option<Expected>, Option<Bytes>) {
-        let answer = |then| Some(Expected::Answer(head, then));
+    fn plan(
+        &self,
+        head: RequestHead,
+        frame: Bytes,
+        action: Action,
+    ) -> (Option<Expected>, Option<Bytes>) {
+        let expect = |then| Some(Expected::Response(head, then));
         if let Some(gross) = self.gross {
             return match gross.instead(head, &frame) {
                 Some(response) => (Some(Expected::Instead(response)), None),
-                None => (answer(Then::Rewrite(frame.clone())), Some(frame)),
+                None => (expect(Then::Rewrite(frame.clone())), Some(frame)),
             };
         }
-        match fate {
-            Fate::Lost { tag, linger } => (answer(Then::Lose(tag, linger)), Some(frame)),
-            Fate::Held { tag, delay } => (answer(Then::Hold(tag, delay)), Some(frame)),
-            Fate::Lied {
+        match action {
+            Action::Lost { tag, linger } => (expect(Then::Lose(tag, linger)), Some(frame)),
+            Action::Held { tag, delay } => (expect(Then::Hold(tag, delay)), Some(frame)),
+            Action::InjectError {
                 tag,
                 partition,
                 lie,
             } => self.lie(head, frame, (tag, partition, lie)),
-            Fate::Stale { tag, body } => match answer::repeated(head, &body) {
+            Action::Stale { tag, body } => match response::repeated(head, &body) {
                 Some(old) => {
                     self.wire.hit(&tag);
                     (Some(Expected::Instead(old)), None)
                 }
-                None => (answer(Then::Pass), Some(frame)),
+                None => (expect(Then::Pass), Some(frame)),
             },
-            Fate::Pass | Fate::Twice { .. } | Fate::Late { .. } => {
-                let asks = head.api() == Some(ApiKey::Metadata) && self.wire.learns();
-                let question = asks.then(|| Memory::question(head, &frame)).flatten();
-                let then = question.map_or(Then::Pass, Then::Learn);
-                (answer(then), Some(frame))
+            Action::Pass | Action::Twice { .. } | Action::Late { .. } => {
+                let cacheable = head.api() == Some(ApiKey::Metadata) && self.wire.caches_metadata();
+                let cache_key = cacheable
+                    .then(|| MetadataCache::cache_key(head, &frame))
+                    .flatten();
+                let then = cache_key.map_or(Then::Pass, Then::Learn);
+                (expect(then), Some(frame))
             }
         }
     }
 
     fn lie(
         &self,
-        head: Head,
+        head: RequestHead,
         frame: Bytes,
         (tag, partition, lie): (String, Option<u32>, Lie),
     ) -> (Option<Expected>, Option<Bytes>) {
-        let answer = |then| Some(Expected::Answer(head, then));
+        let expect = |then| Some(Expected::Response(head, then));
         if head.api() != Some(ApiKey::Produce) || lie.is_told_after() {
-            return (answer(Then::Lie(tag, partition, lie)), Some(frame));
+            return (expect(Then::Lie(tag, partition, lie)), Some(frame));
         }
-        let Some(split) = answer::split(head, &frame, partition, lie) else {
-            return (answer(Then::Pass), Some(frame));
+        let Some(split) = response::split(head, &frame, partition, lie) else {
+            return (expect(Then::Pass), Some(frame));
         };
         match split.rest {
-            Some(rest) => (answer(Then::Join(tag, split.instead)), Some(rest)),
-            None => match answer::whole(head, &split.instead) {
+            Some(rest) => (expect(Then::Join(tag, split.instead)), Some(rest)),
+            None => match response::whole(head, &split.instead) {
                 Some(whole) => {
                     self.wire.hit(&tag);
                     (Some(Expected::Instead(whole)), None)
                 }
-                None => (answer(Then::Pass), Some(frame)),
+                None => (expect(Then::Pass), Some(frame)),
             },
         }
     }
@@ -321,7 +329,7 @@ impl<'a> Pump<'a> {
     /// Forwards responses to the client.
     async fn down(
         &self,
-        answers: &mut Answers,
+        responses: &mut Responses,
         client: &mut OwnedWriteHalf,
         expected: &mut mpsc::Receiver<Due>,
     ) -> Ending {
@@ -331,96 +339,101 @@ impl<'a> Pump<'a> {
             let next = tokio::select! {
                 biased;
                 next = expected.recv() => next,
-                _ = answers.next() => return Ending::Closed,
+                _ = responses.next() => return Ending::Closed,
             };
-            let telling = match next {
+            let delivery = match next {
                 None => return Ending::Closed,
-                Some((Expected::Instead(answer), _)) => Telling::plain(answer),
-                Some((Expected::Surplus, _)) => match answers.next().await {
+                Some((Expected::Instead(response), _)) => Delivery::plain(response),
+                Some((Expected::Surplus, _)) => match responses.next().await {
                     Ok(Some(_)) => continue,
                     Ok(None) => return Ending::Closed,
                     Err(_) => return Ending::Reset,
                 },
-                Some((Expected::Ours(asker), _)) => match answers.next().await {
-                    Ok(Some(answer)) => {
+                Some((Expected::Ours(sender), _)) => match responses.next().await {
+                    Ok(Some(response)) => {
                         // The receiver is dropped only with the connection.
-                        let _ = asker.send(answer);
+                        let _ = sender.send(response);
                         continue;
                     }
                     Ok(None) => return Ending::Closed,
                     Err(_) => return Ending::Reset,
                 },
-                Some((Expected::Answer(head, then), asked)) => {
-                    let answer = match answers.next().await {
-                        Ok(Some(answer)) => answer,
+                Some((Expected::Response(head, then), info)) => {
+                    let response = match responses.next().await {
+                        Ok(Some(response)) => response,
                         Ok(None) => return Ending::Closed,
                         Err(_) => return Ending::Reset,
                     };
                     if let Then::Lose(tag, linger) = then {
                         self.wire.hit(&tag);
-                        let losing = lose_all(answers, expected);
+                        let losing = lose_all(responses, expected);
                         // Until `linger` has elapsed, or the broker has closed.
                         let _ = timeout(linger, losing).await;
                         return Ending::Reset;
                     }
-                    let mut answer = self.treated(head, answer, then).await;
+                    let mut response = self.treated(head, response, then).await;
                     if let Some(addresses) = self.addresses {
-                        answer = addresses.rename(head, answer).await;
+                        response = addresses.rename(head, response).await;
                     }
                     match self.odd {
-                        Some(odd) => odd.tells(head, asked, answer),
-                        None => Telling::plain(answer),
+                        Some(odd) => odd.on_response(head, info, response),
+                        None => Delivery::plain(response),
                     }
                 }
             };
             // Even a zero sleep lasts until the timer's next millisecond. In a simulation that
             // costs nothing, and the history of a seed depends on it.
-            if !telling.late.is_zero() || broker::sim::world::current().is_some() {
-                sleep(telling.late).await;
+            if !delivery.late.is_zero() || broker::sim::world::current().is_some() {
+                sleep(delivery.late).await;
             }
             self.while_cut_off().await;
-            if let Some(ending) = hand_on(telling, client).await {
+            if let Some(ending) = write_response(delivery, client).await {
                 return ending;
             }
         }
     }
 
     /// Applies `then` to the broker's response.
-    async fn treated(&self, head: Head, answer: Bytes, then: Then) -> Bytes {
+    async fn treated(&self, head: RequestHead, response: Bytes, then: Then) -> Bytes {
         match then {
-            Then::Pass | Then::Lose(..) => answer,
+            Then::Pass | Then::Lose(..) => response,
             Then::Rewrite(request) => {
                 let rewritten = self
                     .gross
-                    .and_then(|it| it.rewritten(head, &request, &answer));
-                rewritten.unwrap_or(answer)
+                    .and_then(|it| it.rewritten(head, &request, &response));
+                rewritten.unwrap_or(response)
             }
-            Then::Learn(question) => {
-                if let Some(at) = head.answer_head().filter(|at| *at <= answer.len()) {
-                    self.wire.memory().learn(question, answer.slice(at..));
+            Then::Learn(cache_key) => {
+                if let Some(at) = head
+                    .response_header_len()
+                    .filter(|at| *at <= response.len())
+                {
+                    self.wire
+                        .metadata_cache()
+                        .learn(cache_key, response.slice(at..));
                 }
-                answer
+                response
             }
             Then::Hold(tag, delay) => {
-                self.while_it_holds(&tag, delay).await;
+                self.while_active(&tag, delay).await;
                 self.wire.hit(&tag);
-                answer
+                response
             }
             Then::Lie(tag, partition, lie) => {
-                match answer::falsified(head, &answer, partition, lie) {
+                match response::with_error(head, &response, partition, lie) {
                     Some(lie) => {
                         self.wire.hit(&tag);
                         lie
                     }
-                    None => answer,
+                    None => response,
                 }
             }
-            Then::Join(tag, instead) => match answer::joined(head, &answer, instead) {
+            Then::Join(tag, instead) => match response::joined(head, &response, instead) {
                 Some(joined) => {
                     self.wire.hit(&tag);
                     joined
                 }
-                None => answer,
+                None => response,
             },
         }
     }
@@ -428,17 +441,17 @@ impl<'a> Pump<'a> {
     /// Waits while a fault isolates this client from the broker.
     async fn while_cut_off(&self) {
         while let Some(tag) = self.wire.cuts_off(self.caller.get().copied()) {
-            self.while_it_holds(&tag, FOREVER).await;
+            self.while_active(&tag, FOREVER).await;
         }
     }
 
     /// Waits for `time`, or until the fault ends.
-    async fn while_it_holds(&self, tag: &str, time: Duration) {
+    async fn while_active(&self, tag: &str, time: Duration) {
         let until = Instant::now() + time;
         let mut changes = self.wire.changes();
         loop {
             changes.borrow_and_update();
-            if !self.wire.holds(tag) {
+            if !self.wire.is_active(tag) {
                 return;
             }
             tokio::select! {
@@ -453,10 +466,10 @@ impl<'a> Pump<'a> {
         &self,
         late: Late,
         mut expected: mpsc::Receiver<Due>,
-        answers: &mut Answers,
+        responses: &mut Responses,
         broker: &mut ToBroker,
     ) {
-        self.while_it_holds(&late.tag, late.delay).await;
+        self.while_active(&late.tag, late.delay).await;
         let mut bytes = Vec::new();
         push(&mut bytes, &late.frame);
         if broker.send(&bytes).await.is_err() {
@@ -469,12 +482,12 @@ impl<'a> Pump<'a> {
             left += usize::from(!matches!(expected, Expected::Instead(_)));
         }
         let listening = async {
-            while left > 0 && matches!(answers.next().await, Ok(Some(_))) {
+            while left > 0 && matches!(responses.next().await, Ok(Some(_))) {
                 left -= 1;
             }
         };
         // The response itself does not matter.
-        let _ = timeout(LATE_ANSWER, listening).await;
+        let _ = timeout(LATE_RESPONSE_WITHIN, listening).await;
     }
 }
 
@@ -488,18 +501,17 @@ async fn log_in_again(
     let (mut login, first) = session.login().await.ok()?;
     let mut next = Some(first);
     while let Some(request) = next {
-        let (asker, answer) = oneshot::channel();
-        expect.send((Expected::Ours(asker), None)).await.ok()?;
+        let (sender, response) = oneshot::channel();
+        expect.send((Expected::Ours(sender), None)).await.ok()?;
         let mut bytes = Vec::new();
         push(&mut bytes, &request);
         broker.send(&bytes).await.ok()?;
-        next = login.hear(&answer.await.ok()?).ok()?;
+        next = login.hear(&response.await.ok()?).ok()?;
     }
     tracing::debug!("logged in again");
     Some(())
 }
 
-/// A delayed request.
 struct Late {
     frame: Bytes,
     tag: String,
@@ -508,32 +520,32 @@ struct Late {
 
 /// Writes a response to the client, repeated or truncated as specified. Returns how the connection
 /// ends, if it does.
-async fn hand_on(telling: Telling, client: &mut OwnedWriteHalf) -> Option<Ending> {
-    let length = u32::try_from(telling.answer.len().min(FRAME_BYTES_MAX)).unwrap_or(u32::MAX);
+async fn write_response(delivery: Delivery, client: &mut OwnedWriteHalf) -> Option<Ending> {
+    let length = u32::try_from(delivery.answer.len().min(FRAME_BYTES_MAX)).unwrap_or(u32::MAX);
     let length = Bytes::copy_from_slice(&length.to_be_bytes());
-    for _ in 0..telling.times {
-        let frame = length.clone().chain(telling.answer.clone());
-        let mut frame = frame.take(telling.cut_at.unwrap_or(usize::MAX));
+    for _ in 0..delivery.times {
+        let frame = length.clone().chain(delivery.answer.clone());
+        let mut frame = frame.take(delivery.cut_at.unwrap_or(usize::MAX));
         if client.write_all_buf(&mut frame).await.is_err() {
             return Some(Ending::Closed);
         }
     }
-    telling.cut_at.map(|_| Ending::Reset)
+    delivery.cut_at.map(|_| Ending::Reset)
 }
 
 /// Discards every response until the broker closes the connection.
-async fn lose_all(answers: &mut Answers, expected: &mut mpsc::Receiver<Due>) {
+async fn lose_all(responses: &mut Responses, expected: &mut mpsc::Receiver<Due>) {
     loop {
         tokio::select! {
-            answer = answers.next() => {
-                if !matches!(answer, Ok(Some(_))) {
+            response = responses.next() => {
+                if !matches!(response, Ok(Some(_))) {
                     return;
                 }
             }
             next = expected.recv() => {
                 if next.is_none() {
                     // The client sends no more, but its earlier requests are still executed.
-                    while matches!(answers.next().await, Ok(Some(_))) {}
+                    while matches!(responses.next().await, Ok(Some(_))) {}
                     return;
                 }
             }

@@ -17,8 +17,7 @@ use super::frame::Frames;
 /// For connecting, and for each step of TLS and SASL; the client has timed out by then.
 const CONNECT_WITHIN: Duration = Duration::from_secs(60);
 
-/// The broker's responses.
-pub type Answers = Frames<Box<dyn AsyncRead + Unpin + Send>>;
+pub type Responses = Frames<Box<dyn AsyncRead + Unpin + Send>>;
 
 pub struct ToBroker(Box<dyn AsyncWrite + Unpin + Send>);
 
@@ -32,7 +31,7 @@ impl ToBroker {
 
 /// A connection that is ready for requests.
 pub struct Upstream {
-    pub answers: Answers,
+    pub responses: Responses,
     pub to_broker: ToBroker,
     pub session: Option<Session>,
 }
@@ -63,7 +62,7 @@ impl Upstream {
         W: AsyncWrite + Unpin + Send + 'static,
     {
         Self {
-            answers: Frames::of(Box::new(from)),
+            responses: Frames::of(Box::new(from)),
             to_broker: ToBroker(Box::new(to)),
             session,
         }

@@ -8,7 +8,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, timeout};
 
 use super::frame::{Frames, framed};
-use super::front::Front;
+use super::proxy::KafkaProxy;
 use super::*;
 
 const LIMIT: Duration = Duration::from_secs(10);
@@ -22,7 +22,7 @@ struct FakeBroker {
 }
 
 impl FakeBroker {
-    async fn start() -> (Self, Front) {
+    async fn start() -> (Self, KafkaProxy) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let here = listener.local_addr().unwrap();
         let broker = Self::default();
@@ -33,17 +33,17 @@ impl FakeBroker {
             }
         });
         let behind = ("127.0.0.1".to_owned(), here.port());
-        (broker, Front::open(behind, Weak::new(), None).unwrap())
+        (broker, KafkaProxy::open(behind, Weak::new(), None).unwrap())
     }
 
     async fn serve(self, stream: TcpStream) {
         let (from, mut to) = stream.into_split();
         let mut frames = Frames::of(from);
         while let Ok(Some(frame)) = frames.next().await {
-            let head = Head::of(&frame).unwrap();
+            let head = RequestHead::of(&frame).unwrap();
             let before = self.note(frame);
-            let answer = [head.correlation.to_be_bytes(), before.to_be_bytes()].concat();
-            to.write_all(&framed(&answer)).await.unwrap();
+            let response = [head.correlation.to_be_bytes(), before.to_be_bytes()].concat();
+            to.write_all(&framed(&response)).await.unwrap();
         }
     }
 
@@ -58,7 +58,7 @@ impl FakeBroker {
         let ids = || -> Vec<i32> {
             let got = self.got.lock().unwrap();
             got.iter()
-                .map(|frame| Head::of(frame).unwrap().correlation)
+                .map(|frame| RequestHead::of(frame).unwrap().correlation)
                 .collect()
         };
         let deadline = Instant::now() + LIMIT;
@@ -106,17 +106,17 @@ fn metadata(correlation: i32) -> Vec<u8> {
     request(ApiKey::Metadata, 1, correlation, &all)
 }
 
-fn begin(front: &Front, fault: WireFault) {
+fn begin(proxy: &KafkaProxy, fault: WireFault) {
     let tag = "f1".to_owned();
-    front.wire.obey(&WireOrder::Begin { tag, fault });
+    proxy.wire.obey(&WireOrder::Begin { tag, fault });
 }
 
-fn hits(front: &Front) -> u64 {
-    front.wire.obey(&WireOrder::Status)[0].hit
+fn hits(proxy: &KafkaProxy) -> u64 {
+    proxy.wire.obey(&WireOrder::Status)[0].hit
 }
 
 /// The next response: its correlation id, and the rest.
-async fn answer(stream: &mut TcpStream) -> std::io::Result<(i32, Vec<u8>)> {
+async fn response(stream: &mut TcpStream) -> std::io::Result<(i32, Vec<u8>)> {
     let reading = async {
         let mut bytes = vec![0; stream.read_u32().await? as usize];
         stream.read_exact(&mut bytes).await?;
@@ -129,9 +129,9 @@ async fn answer(stream: &mut TcpStream) -> std::io::Result<(i32, Vec<u8>)> {
 }
 
 #[tokio::test]
-async fn what_is_not_hurt_passes_as_it_came() {
-    let (broker, front) = FakeBroker::start().await;
-    let mut client = TcpStream::connect(front.address).await.unwrap();
+async fn traffic_without_a_fault_is_forwarded_unchanged() {
+    let (broker, proxy) = FakeBroker::start().await;
+    let mut client = TcpStream::connect(proxy.address).await.unwrap();
     let odd = framed(b"\x7f\xff\0\x01\0\0\0\x09what no API is");
     client
         .write_all(&[produce(1), metadata(2), odd].concat())
@@ -139,7 +139,7 @@ async fn what_is_not_hurt_passes_as_it_came() {
         .unwrap();
     for (id, before) in [(1, 0), (2, 1), (9, 2)] {
         let expected = (id, vec![0, 0, 0, before]);
-        assert_eq!(answer(&mut client).await.unwrap(), expected);
+        assert_eq!(response(&mut client).await.unwrap(), expected);
     }
     let got: Vec<Vec<u8>> = broker
         .got
@@ -152,35 +152,35 @@ async fn what_is_not_hurt_passes_as_it_came() {
 }
 
 #[tokio::test]
-async fn a_request_reaches_the_broker_twice_and_is_answered_once() {
-    let (broker, front) = FakeBroker::start().await;
+async fn a_duplicated_request_gets_one_response() {
+    let (broker, proxy) = FakeBroker::start().await;
     let percent = 100;
-    begin(&front, WireFault::DuplicateRequest { percent, behind: 0 });
-    let mut client = TcpStream::connect(front.address).await.unwrap();
+    begin(&proxy, WireFault::DuplicateRequest { percent, behind: 0 });
+    let mut client = TcpStream::connect(proxy.address).await.unwrap();
     client
         .write_all(&[produce(1), metadata(2)].concat())
         .await
         .unwrap();
-    assert_eq!(answer(&mut client).await.unwrap(), (1, vec![0; 4]));
-    assert_eq!(answer(&mut client).await.unwrap().0, 2);
+    assert_eq!(response(&mut client).await.unwrap(), (1, vec![0; 4]));
+    assert_eq!(response(&mut client).await.unwrap().0, 2);
     assert_eq!(broker.seen(3).await, [1, 1, 2]);
-    assert_eq!(hits(&front), 1);
+    assert_eq!(hits(&proxy), 1);
 }
 
 #[tokio::test]
 async fn a_copy_comes_after_others_and_none_is_forgotten() {
-    let (broker, front) = FakeBroker::start().await;
+    let (broker, proxy) = FakeBroker::start().await;
     begin(
-        &front,
+        &proxy,
         WireFault::DuplicateRequest {
             percent: 100,
             behind: 4,
         },
     );
-    let mut client = TcpStream::connect(front.address).await.unwrap();
+    let mut client = TcpStream::connect(proxy.address).await.unwrap();
     for id in 1..=20 {
         client.write_all(&produce(id)).await.unwrap();
-        assert_eq!(answer(&mut client).await.unwrap().0, id);
+        assert_eq!(response(&mut client).await.unwrap().0, id);
     }
     let mut seen = broker.seen(40).await;
     let first: Vec<usize> = (1..=20)
@@ -192,142 +192,142 @@ async fn a_copy_comes_after_others_and_none_is_forgotten() {
     seen.sort_unstable();
     let twice: Vec<i32> = (1..=20).flat_map(|id| [id, id]).collect();
     assert_eq!(seen, twice);
-    assert_eq!(hits(&front), 20);
+    assert_eq!(hits(&proxy), 20);
 }
 
 #[tokio::test]
-async fn an_answer_is_lost_after_the_broker_acted_on_it_and_on_those_behind() {
-    let (broker, front) = FakeBroker::start().await;
+async fn a_response_is_dropped_after_the_broker_executed_it_and_later_requests() {
+    let (broker, proxy) = FakeBroker::start().await;
     let lost = WireFault::DropResponse {
         request: Request::Produce,
         percent: 100,
         linger_ms: 100,
     };
-    begin(&front, lost);
-    let mut client = TcpStream::connect(front.address).await.unwrap();
+    begin(&proxy, lost);
+    let mut client = TcpStream::connect(proxy.address).await.unwrap();
     client
         .write_all(&[metadata(1), produce(2), produce(3)].concat())
         .await
         .unwrap();
-    assert_eq!(answer(&mut client).await.unwrap().0, 1);
-    assert!(answer(&mut client).await.is_err());
+    assert_eq!(response(&mut client).await.unwrap().0, 1);
+    assert!(response(&mut client).await.is_err());
     assert_eq!(broker.seen(3).await, [1, 2, 3]);
-    assert_eq!(hits(&front), 1);
+    assert_eq!(hits(&proxy), 1);
 }
 
 #[tokio::test]
-async fn an_answer_is_late_and_no_later_than_the_fault_holds() {
-    let (_broker, front) = FakeBroker::start().await;
+async fn a_response_is_delayed_at_most_until_the_fault_ends() {
+    let (_broker, proxy) = FakeBroker::start().await;
     let held = |delay_ms| WireFault::DelayResponse {
         request: Request::Produce,
         percent: 100,
         delay_ms,
     };
-    begin(&front, held(150));
-    let mut client = TcpStream::connect(front.address).await.unwrap();
+    begin(&proxy, held(150));
+    let mut client = TcpStream::connect(proxy.address).await.unwrap();
     let began = Instant::now();
     client.write_all(&produce(1)).await.unwrap();
-    answer(&mut client).await.unwrap();
+    response(&mut client).await.unwrap();
     assert!(began.elapsed() >= Duration::from_millis(150));
-    assert_eq!(hits(&front), 1);
+    assert_eq!(hits(&proxy), 1);
     let end = WireOrder::End {
         tag: "f1".to_owned(),
     };
-    assert!(front.wire.obey(&end).is_empty());
-    begin(&front, held(600_000));
+    assert!(proxy.wire.obey(&end).is_empty());
+    begin(&proxy, held(600_000));
     client.write_all(&produce(2)).await.unwrap();
     let deadline = Instant::now() + LIMIT;
-    while front.wire.obey(&WireOrder::Status)[0].seen == 0 && Instant::now() < deadline {
+    while proxy.wire.obey(&WireOrder::Status)[0].seen == 0 && Instant::now() < deadline {
         tokio::time::sleep(Duration::from_millis(2)).await; // a poll's pause
     }
-    front.wire.obey(&end);
-    assert_eq!(answer(&mut client).await.unwrap().0, 2);
+    proxy.wire.obey(&end);
+    assert_eq!(response(&mut client).await.unwrap().0, 2);
 }
 
 #[tokio::test]
 async fn a_request_that_is_late_is_cut_off_first() {
-    let (broker, front) = FakeBroker::start().await;
+    let (broker, proxy) = FakeBroker::start().await;
     begin(
-        &front,
+        &proxy,
         WireFault::DelayRequest {
             percent: 100,
             delay_ms: 200,
         },
     );
-    let mut client = TcpStream::connect(front.address).await.unwrap();
+    let mut client = TcpStream::connect(proxy.address).await.unwrap();
     client.write_all(&produce(1)).await.unwrap();
-    assert!(answer(&mut client).await.is_err());
+    assert!(response(&mut client).await.is_err());
     assert_eq!(broker.got.lock().unwrap().len(), 0, "not before its time");
     assert_eq!(broker.seen(1).await, [1]);
-    assert_eq!(hits(&front), 1);
+    assert_eq!(hits(&proxy), 1);
 }
 
 #[tokio::test]
-async fn somebody_else_answers_and_the_broker_is_not_asked() {
-    let (broker, front) = FakeBroker::start().await;
+async fn an_injected_error_keeps_the_request_from_the_broker() {
+    let (broker, proxy) = FakeBroker::start().await;
     let lie = |partition| WireFault::ErrorCode {
         request: Request::Produce,
         percent: 100,
         partition,
         lie: Lie::NotLeader,
     };
-    begin(&front, lie(Some(5)));
-    let mut client = TcpStream::connect(front.address).await.unwrap();
+    begin(&proxy, lie(Some(5)));
+    let mut client = TcpStream::connect(proxy.address).await.unwrap();
     client.write_all(&produce(1)).await.unwrap();
     assert_eq!(
-        answer(&mut client).await.unwrap(),
+        response(&mut client).await.unwrap(),
         (1, vec![0; 4]),
         "another partition"
     );
-    assert_eq!(hits(&front), 0);
-    front.wire.obey(&WireOrder::End {
+    assert_eq!(hits(&proxy), 0);
+    proxy.wire.obey(&WireOrder::End {
         tag: "f1".to_owned(),
     });
-    begin(&front, lie(Some(0)));
+    begin(&proxy, lie(Some(0)));
     client.write_all(&produce(2)).await.unwrap();
-    let (id, rest) = answer(&mut client).await.unwrap();
+    let (id, rest) = response(&mut client).await.unwrap();
     assert_eq!(id, 2);
     // One topic with a one-letter name, one partition, its index, and the error.
     assert_eq!(rest[..17], *b"\0\0\0\x01\0\x01t\0\0\0\x01\0\0\0\0\0\x06");
     assert_eq!(broker.seen(1).await, [1]);
-    assert_eq!(hits(&front), 1);
+    assert_eq!(hits(&proxy), 1);
 }
 
 #[tokio::test]
-async fn metadata_are_told_as_they_were_before() {
-    let (broker, front) = FakeBroker::start().await;
-    let mut client = TcpStream::connect(front.address).await.unwrap();
+async fn stale_metadata_is_served() {
+    let (broker, proxy) = FakeBroker::start().await;
+    let mut client = TcpStream::connect(proxy.address).await.unwrap();
     for id in 0..3_u8 {
         client.write_all(&metadata(id.into())).await.unwrap();
         let expected = (id.into(), vec![0, 0, 0, id]);
-        assert_eq!(answer(&mut client).await.unwrap(), expected);
+        assert_eq!(response(&mut client).await.unwrap(), expected);
     }
-    begin(&front, WireFault::StaleMetadata);
+    begin(&proxy, WireFault::StaleMetadata);
     for id in 10..13 {
         client.write_all(&metadata(id)).await.unwrap();
         // The last response that differed from the latest.
-        assert_eq!(answer(&mut client).await.unwrap(), (id, vec![0, 0, 0, 1]));
+        assert_eq!(response(&mut client).await.unwrap(), (id, vec![0, 0, 0, 1]));
     }
-    assert_eq!((broker.seen(3).await.len(), hits(&front)), (3, 3));
-    front.wire.obey(&WireOrder::End {
+    assert_eq!((broker.seen(3).await.len(), hits(&proxy)), (3, 3));
+    proxy.wire.obey(&WireOrder::End {
         tag: "f1".to_owned(),
     });
     client.write_all(&metadata(20)).await.unwrap();
-    assert_eq!(answer(&mut client).await.unwrap(), (20, vec![0, 0, 0, 3]));
+    assert_eq!(response(&mut client).await.unwrap(), (20, vec![0, 0, 0, 3]));
 }
 
 #[tokio::test]
-async fn a_client_is_told_when_there_is_no_broker() {
+async fn a_client_is_disconnected_when_there_is_no_broker() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     drop(listener);
-    let front = Front::open(("127.0.0.1".to_owned(), port), Weak::new(), None).unwrap();
-    let mut client = TcpStream::connect(front.address).await.unwrap();
-    assert!(answer(&mut client).await.is_err());
+    let proxy = KafkaProxy::open(("127.0.0.1".to_owned(), port), Weak::new(), None).unwrap();
+    let mut client = TcpStream::connect(proxy.address).await.unwrap();
+    assert!(response(&mut client).await.is_err());
 }
 
 /// Metadata v1 for all topics, with that client id.
-fn asked_by(name: &str, correlation: u8) -> Vec<u8> {
+fn metadata_from(name: &str, correlation: u8) -> Vec<u8> {
     let length = u8::try_from(name.len()).unwrap();
     let head = [0, 3, 0, 1, 0, 0, 0, correlation, 0, length];
     framed(&[&head, name.as_bytes(), &[0xff; 4]].concat())
@@ -335,38 +335,44 @@ fn asked_by(name: &str, correlation: u8) -> Vec<u8> {
 
 #[tokio::test]
 async fn one_client_is_cut_off_and_all_others_are_not() {
-    let (broker, front) = FakeBroker::start().await;
+    let (broker, proxy) = FakeBroker::start().await;
     let mut clients = Vec::new();
     for (name, id) in [("producer-0", 0), ("producer-1", 1), ("consumer-1", 2)] {
-        let mut client = TcpStream::connect(front.address).await.unwrap();
-        client.write_all(&asked_by(name, id)).await.unwrap();
-        assert_eq!(answer(&mut client).await.unwrap().0, i32::from(id));
+        let mut client = TcpStream::connect(proxy.address).await.unwrap();
+        client.write_all(&metadata_from(name, id)).await.unwrap();
+        assert_eq!(response(&mut client).await.unwrap().0, i32::from(id));
         clients.push(client);
     }
     // The second of two producers.
     let client = Client::Producer { number: 3 };
-    begin(&front, WireFault::OneClient { client });
+    begin(&proxy, WireFault::OneClient { client });
     clients[1]
-        .write_all(&asked_by("producer-1", 5))
+        .write_all(&metadata_from("producer-1", 5))
         .await
         .unwrap();
-    let mut again = TcpStream::connect(front.address).await.unwrap();
-    again.write_all(&asked_by("producer-1", 6)).await.unwrap();
+    let mut again = TcpStream::connect(proxy.address).await.unwrap();
+    again
+        .write_all(&metadata_from("producer-1", 6))
+        .await
+        .unwrap();
     let deadline = Instant::now() + LIMIT;
-    while hits(&front) < 2 && Instant::now() < deadline {
+    while hits(&proxy) < 2 && Instant::now() < deadline {
         tokio::time::sleep(Duration::from_millis(2)).await; // a poll's pause
     }
     for (at, name) in [(0, "producer-0"), (2, "consumer-1")] {
-        clients[at].write_all(&asked_by(name, 7)).await.unwrap();
-        assert_eq!(answer(&mut clients[at]).await.unwrap().0, 7);
+        clients[at]
+            .write_all(&metadata_from(name, 7))
+            .await
+            .unwrap();
+        assert_eq!(response(&mut clients[at]).await.unwrap().0, 7);
     }
     assert_eq!(broker.seen(5).await, [0, 1, 2, 7, 7]);
-    let status = &front.wire.obey(&WireOrder::Status)[0];
+    let status = &proxy.wire.obey(&WireOrder::Status)[0];
     assert_eq!(status.client, Some(Client::Producer { number: 1 }));
     assert!(status.seen > status.hit, "{status:?}");
-    front.wire.obey(&WireOrder::End {
+    proxy.wire.obey(&WireOrder::End {
         tag: "f1".to_owned(),
     });
-    assert_eq!(answer(&mut clients[1]).await.unwrap().0, 5);
-    assert_eq!(answer(&mut again).await.unwrap().0, 6);
+    assert_eq!(response(&mut clients[1]).await.unwrap().0, 5);
+    assert_eq!(response(&mut again).await.unwrap().0, 6);
 }

@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
-use harness::clients::own::classify::code_of;
-use harness::clients::{Asked, ClientSettings, Library};
-use harness::history::Kind;
+use harness_base::history::Kind;
+use harness_workload::clients::own::classify::code_of;
+use harness_workload::clients::{ClientSettings, Library, WriteKind};
 use rdkafka::mocking::MockCluster;
 use rdkafka::types::{RDKafkaApiKey, RDKafkaErrorCode as Code, RDKafkaRespErr};
 
-use super::testing::{ask_all, errors, one_each, send, settings};
+use super::testing::{errors, one_each, run_all, send, settings};
 
 const TOPIC: &str = "t";
 /// The mock broker closes the connection with the request in flight.
@@ -55,7 +55,7 @@ fn outcome(library: Library, error: RDKafkaRespErr, repeated: Repeated) -> Kind 
 fn expected(code: Code) -> Kind {
     match code {
         Code::DuplicateSequenceNumber => Kind::Ok,
-        code if Asked::Message.is_refused_by(code) => Kind::Fail,
+        code if WriteKind::Message.is_refused_by(code) => Kind::Fail,
         _ => Kind::Info,
     }
 }
@@ -83,7 +83,7 @@ fn every_error_means_to_us_what_it_means_to_librdkafka() {
         .iter()
         .flat_map(|error| repeated.map(|repeated| (*error, repeated)));
     let asked: Vec<(RDKafkaRespErr, Repeated)> = asked.collect();
-    let found = ask_all(&asked, |(error, repeated)| {
+    let found = run_all(&asked, |(error, repeated)| {
         (Code::from(*error), *repeated, both(*error, *repeated))
     });
     let mut unexplained = Vec::new();
@@ -109,7 +109,7 @@ fn every_error_means_to_us_what_it_means_to_librdkafka() {
 }
 
 #[test]
-fn what_nobody_knows_and_what_no_broker_says_is_unknown() {
+fn unassigned_and_local_codes_are_unknown() {
     for code in [120, 999, -1, Code::PurgeQueue as i16] {
         assert_eq!(code_of(code), Code::Unknown, "{code}");
     }

@@ -6,12 +6,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use harness::clients::{Acks, ClientSettings, Library, Manners, Who, finished};
-use harness::history;
-use harness::workload::drain::{Ranges, Waits, drain};
-use harness::workload::pace::Pace;
-use harness::workload::plan::{Plan, PlanSpec};
-use harness::workload::{Clients, consumers, probe, producers};
+use harness_base::history;
+use harness_workload::clients::{
+    Acks, ClientIdentity, ClientOptions, ClientSettings, Library, expect_ready,
+};
+use harness_workload::workload::drain::{Ranges, Waits, drain};
+use harness_workload::workload::pace::Pace;
+use harness_workload::workload::plan::{Plan, PlanSpec};
+use harness_workload::workload::{Clients, consumers, probe, producers};
 use rdkafka::mocking::MockCluster;
 use serde_json::Value as Json;
 use tokio::time::Instant;
@@ -44,8 +46,8 @@ fn clients_of(bootstrap: String, recorder: history::Recorder) -> Clients {
         idempotence: true,
         delivery_timeout: Duration::from_secs(20),
         library: Library::Librdkafka,
-        manners: Manners::default(),
-        who: Who::default(),
+        manners: ClientOptions::default(),
+        who: ClientIdentity::default(),
     };
     Clients::new(recorder, settings, Arc::from("t"), 3, RUN)
 }
@@ -100,7 +102,7 @@ fn everything_acknowledged_is_polled_drained_and_recorded() {
     for thread in threads {
         thread.join().expect("no client panics");
     }
-    assert!(finished(probe::write_everywhere(
+    assert!(expect_ready(probe::write_everywhere(
         &clients,
         &mut Plan::new(&spec(), 2)
     )));
@@ -127,14 +129,14 @@ fn ends_in(
     runtime.block_on(async {
         let mut ranges = Ranges::new();
         for address in cluster.bootstrap_servers().split(',') {
-            let mut conn = harness::kafka::Conn::open(address, within)
+            let mut conn = harness_kafka::kafka::Conn::open(address, within)
                 .await
                 .expect("opens");
-            let offsets = harness::kafka::list_offsets(&mut conn, &clients.topic, 3, within)
+            let offsets = harness_kafka::kafka::list_offsets(&mut conn, &clients.topic, 3, within)
                 .await
                 .expect("answers");
-            for (partition, answer) in offsets {
-                if let (Some(from), Some(to)) = (answer.log_start, answer.high_watermark) {
+            for (partition, response) in offsets {
+                if let (Some(from), Some(to)) = (response.log_start, response.high_watermark) {
                     ranges.insert(partition, (from, to));
                 }
             }
@@ -183,14 +185,14 @@ fn check_history(events: &[Json], acknowledged: u64) {
 }
 
 #[test]
-fn an_end_that_nobody_serves_leaves_the_drain_short() {
+fn an_unreachable_end_offset_leaves_the_drain_short() {
     let cluster = MockCluster::new(1).expect("mock cluster");
     cluster.create_topic("t", 3, 1).expect("topic");
     let dir = tempfile::tempdir().expect("temp dir");
     let path = dir.path().join("history.jsonl");
     let (recorder, thread) = history::start(&path).expect("recorder");
     let clients = clients_of(cluster.bootstrap_servers(), recorder);
-    assert!(finished(probe::write_everywhere(
+    assert!(expect_ready(probe::write_everywhere(
         &clients,
         &mut Plan::new(&spec(), 0)
     )));
@@ -213,14 +215,14 @@ fn an_end_that_nobody_serves_leaves_the_drain_short() {
 }
 
 #[test]
-fn what_is_there_is_read_whatever_brokers_say_of_start_and_end() {
+fn all_records_are_read_whatever_offsets_brokers_report() {
     let cluster = MockCluster::new(1).expect("mock cluster");
     cluster.create_topic("t", 3, 1).expect("topic");
     let dir = tempfile::tempdir().expect("temp dir");
     let path = dir.path().join("history.jsonl");
     let (recorder, thread) = history::start(&path).expect("recorder");
     let clients = clients_of(cluster.bootstrap_servers(), recorder);
-    assert!(finished(probe::write_everywhere(
+    assert!(expect_ready(probe::write_everywhere(
         &clients,
         &mut Plan::new(&spec(), 0)
     )));

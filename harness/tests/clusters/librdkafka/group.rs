@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use harness::clients::{Asked, GroupReader, NotCommitted};
+use harness_workload::clients::{GroupReader, NotCommitted, WriteKind};
 use rdkafka::mocking::MockCluster;
 use rdkafka::types::{RDKafkaApiKey, RDKafkaErrorCode as Code, RDKafkaRespErr};
 
-use super::testing::{ask_all, errors, settings};
+use super::testing::{errors, run_all, settings};
 
 const TOPIC: &str = "t";
 
 /// The outcome of a commit whose attempts get these errors, in order.
-fn answered(errors: &[RDKafkaRespErr]) -> Result<(), NotCommitted> {
+fn commit_with(errors: &[RDKafkaRespErr]) -> Result<(), NotCommitted> {
     let cluster = MockCluster::new(1).expect("mock cluster");
     cluster.create_topic(TOPIC, 1, 1).expect("topic");
     let settings = settings(&cluster.bootstrap_servers(), Duration::from_secs(20));
@@ -23,12 +23,14 @@ fn answered(errors: &[RDKafkaRespErr]) -> Result<(), NotCommitted> {
 
 #[test]
 fn a_commit_is_refused_for_certain_by_what_proves_it_and_by_nothing_else() {
-    for (code, answer) in ask_all(&errors(), |error| (Code::from(*error), answered(&[*error]))) {
-        let refused = answer.is_err_and(|why| why.refused);
+    for (code, response) in run_all(&errors(), |error| {
+        (Code::from(*error), commit_with(&[*error]))
+    }) {
+        let refused = response.is_err_and(|why| why.refused);
         assert_eq!(
             refused,
-            Asked::Commit.is_refused_by(code),
-            "{code:?}: {answer:?}"
+            WriteKind::Commit.is_refused_by(code),
+            "{code:?}: {response:?}"
         );
     }
 }
@@ -40,7 +42,7 @@ fn a_refusal_proves_nothing_of_the_try_before() {
     let refused = RDKafkaRespErr::RD_KAFKA_RESP_ERR_ILLEGAL_GENERATION;
     for before in [lost, elsewhere] {
         let expected = NotCommitted::open(Code::IllegalGeneration);
-        assert_eq!(answered(&[before, refused]), Err(expected));
+        assert_eq!(commit_with(&[before, refused]), Err(expected));
     }
 }
 

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-use harness::clients::{Acks, BatchOutcome, BatchProducer, ClientSettings, Fate, Outgoing};
+use harness_workload::clients::{
+    Acks, BatchOutcome, BatchProducer, ClientSettings, DeliveryOutcome, Outgoing,
+};
 use rdkafka::mocking::MockCluster;
 use rdkafka::types::{RDKafkaApiKey, RDKafkaErrorCode as Code, RDKafkaRespErr};
 
-use super::scripted::{Says, Scripted};
+use super::scripted::{Script, Scripted};
 use super::testing::settings;
 
 const TOPIC: &str = "t";
@@ -30,8 +32,8 @@ fn send(producer: &mut BatchProducer, messages: i64) -> BatchOutcome {
 }
 
 fn given(outcome: &BatchOutcome) -> Vec<Option<i64>> {
-    let offset = |fate: &Fate| match fate {
-        Fate::Acknowledged(offset) => *offset,
+    let offset = |delivery: &DeliveryOutcome| match delivery {
+        DeliveryOutcome::Acknowledged(offset) => *offset,
         other => panic!("not acknowledged: {other:?}"),
     };
     outcome.fates.iter().map(offset).collect()
@@ -55,13 +57,13 @@ fn what_was_stored_before_has_no_offset() {
 #[test]
 fn an_offset_beside_a_duplicate_is_not_believed() {
     let duplicate = Code::DuplicateSequenceNumber as i16;
-    let brokers = Scripted::start(&[Says::Code(duplicate, 0)]);
+    let brokers = Scripted::start(&[Script::Code(duplicate, 0)]);
     let mut producer = producer(&brokers.bootstrap, Acks::All);
     assert_eq!(given(&send(&mut producer, 50)), [None; 50]);
 }
 
 #[test]
-fn without_an_answer_no_message_has_an_offset() {
+fn without_a_response_no_message_has_an_offset() {
     let cluster = MockCluster::new(1).expect("mock cluster");
     cluster.create_topic(TOPIC, 1, 1).expect("topic");
     let mut producer = producer(&cluster.bootstrap_servers(), Acks::Zero);

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use harness::clients::{BatchProducer, Fate, Outgoing};
-use harness::history::Kind;
+use harness_base::history::Kind;
+use harness_workload::clients::{BatchProducer, DeliveryOutcome, Outgoing};
 use rdkafka::mocking::MockCluster;
 use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
 use tokio::time::Instant;
@@ -42,8 +42,8 @@ fn a_batch_is_acknowledged_at_distinct_offsets() {
                 .iter()
                 .zip(&outcome.fates)
                 .filter(|(message, _)| message.partition == partition)
-                .map(|(_, fate)| match fate {
-                    Fate::Acknowledged(Some(offset)) => *offset,
+                .map(|(_, delivery)| match delivery {
+                    DeliveryOutcome::Acknowledged(Some(offset)) => *offset,
                     other => panic!("not acknowledged: {other:?}"),
                 })
                 .collect();
@@ -64,7 +64,7 @@ fn what_never_left_the_client_certainly_failed() {
 }
 
 #[test]
-fn an_answer_that_never_comes_leaves_the_fate_open() {
+fn a_missing_response_is_indeterminate() {
     let cluster = MockCluster::new(1).expect("mock cluster");
     cluster.create_topic(TOPIC, 1, 1).expect("topic");
     let settings = settings(&cluster.bootstrap_servers(), Duration::from_millis(1500));
@@ -81,7 +81,7 @@ fn an_answer_that_never_comes_leaves_the_fate_open() {
         outcome
             .fates
             .iter()
-            .all(|fate| matches!(fate, Fate::Unknown(_)))
+            .all(|delivery| matches!(delivery, DeliveryOutcome::Unknown(_)))
     );
 }
 

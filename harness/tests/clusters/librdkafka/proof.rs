@@ -4,16 +4,16 @@
 
 use std::time::Duration;
 
-use harness::clients::{
-    Asked, BatchOutcome, BatchProducer, ClientSettings, Fate, Library, code_text,
+use harness_base::history::Kind;
+use harness_workload::clients::{
+    BatchOutcome, BatchProducer, ClientSettings, DeliveryOutcome, Library, WriteKind, code_text,
 };
-use harness::history::Kind;
 use rdkafka::mocking::MockCluster;
 use rdkafka::producer::DefaultProducerContext;
 use rdkafka::types::{RDKafkaApiKey, RDKafkaErrorCode as Code, RDKafkaRespErr};
 
-use super::scripted::{Says, Scripted, TOPIC};
-use super::testing::{Silent, ask_all, errors, one_each, send, settings};
+use super::scripted::{Script, Scripted, TOPIC};
+use super::testing::{Silent, errors, one_each, run_all, send, settings};
 
 const WITHIN: Duration = Duration::from_secs(10);
 
@@ -26,11 +26,11 @@ fn cluster(brokers: i32, partitions: i32) -> MockCluster<'static, DefaultProduce
 
 /// librdkafka's log has no error codes, only their descriptions.
 #[test]
-fn no_other_code_has_the_sentence_of_one_that_proves_something() {
+fn the_descriptions_of_definite_errors_are_unique() {
     let all = -200..=200;
     let known = all.filter_map(|number| RDKafkaRespErr::try_from(number).ok());
     for code in known.map(Code::from) {
-        for proof in Asked::Message
+        for proof in WriteKind::Message
             .refusals()
             .iter()
             .filter(|proof| **proof != code)
@@ -41,40 +41,40 @@ fn no_other_code_has_the_sentence_of_one_that_proves_something() {
 }
 
 /// The outcome of a batch that is sent to these brokers in turn.
-fn scripted(says: &[Says]) -> BatchOutcome {
-    let brokers = Scripted::start(says);
+fn scripted(script: &[Script]) -> BatchOutcome {
+    let brokers = Scripted::start(script);
     let settings = settings(&brokers.bootstrap, WITHIN);
     let outcome = send(&settings, TOPIC, &one_each(0..1));
-    assert_eq!(brokers.produced(), says.len(), "{outcome:?}");
+    assert_eq!(brokers.produced(), script.len(), "{outcome:?}");
     outcome
 }
 
 #[test]
 fn a_batch_whose_broker_is_named_no_more_may_be_stored() {
-    let refused = Says::Code(Code::MessageSizeTooLarge as i16, -1);
-    let outcome = scripted(&[Says::Nothing, refused]);
-    let expected = Fate::Unknown(Code::MessageSizeTooLarge);
+    let refused = Script::Code(Code::MessageSizeTooLarge as i16, -1);
+    let outcome = scripted(&[Script::Nothing, refused]);
+    let expected = DeliveryOutcome::Unknown(Code::MessageSizeTooLarge);
     assert_eq!((outcome.kind, outcome.fates[0]), (Kind::Info, expected));
 }
 
 #[test]
-fn a_batch_whose_answer_cannot_be_read_may_be_stored() {
-    let outcome = scripted(&[Says::Half]);
-    let expected = Fate::Unknown(Code::Underflow);
+fn a_batch_with_a_malformed_response_may_be_stored() {
+    let outcome = scripted(&[Script::Half]);
+    let expected = DeliveryOutcome::Unknown(Code::Underflow);
     assert_eq!((outcome.kind, outcome.fates[0]), (Kind::Info, expected));
 }
 
 #[test]
-fn an_answer_that_nobody_knows_proves_nothing() {
+fn an_unknown_error_code_proves_nothing() {
     for code in [120, 999, -5] {
-        let outcome = scripted(&[Says::Code(code, -1)]);
-        let expected = Fate::Unknown(Code::Unknown);
+        let outcome = scripted(&[Script::Code(code, -1)]);
+        let expected = DeliveryOutcome::Unknown(Code::Unknown);
         assert_eq!((outcome.kind, outcome.fates[0]), (Kind::Info, expected));
     }
 }
 
 #[test]
-fn a_refusal_after_a_lost_answer_proves_nothing() {
+fn an_error_after_a_lost_response_proves_nothing() {
     let refused = RDKafkaRespErr::RD_KAFKA_RESP_ERR_MSG_SIZE_TOO_LARGE;
     let lost = RDKafkaRespErr::RD_KAFKA_RESP_ERR__TRANSPORT;
     for library in [Library::Librdkafka, Library::Own] {
@@ -85,33 +85,36 @@ fn a_refusal_after_a_lost_answer_proves_nothing() {
             ..settings(&cluster.bootstrap_servers(), WITHIN)
         };
         let outcome = send(&settings, TOPIC, &one_each(0..1));
-        let expected = Fate::Unknown(Code::MessageSizeTooLarge);
+        let expected = DeliveryOutcome::Unknown(Code::MessageSizeTooLarge);
         assert_eq!(outcome.fates, [expected], "{library:?}");
     }
 }
 
 #[test]
-fn what_a_partition_has_no_place_for_never_leaves() {
+fn a_message_without_a_partition_is_never_sent() {
     let cluster = cluster(1, 1);
     let settings = settings(&cluster.bootstrap_servers(), WITHIN);
     let outcome = send(&settings, TOPIC, &one_each(5..6));
-    let expected = Fate::NotPersisted(Code::UnknownPartition);
+    let expected = DeliveryOutcome::NotPersisted(Code::UnknownPartition);
     assert_eq!(outcome.fates, [expected]);
 }
 
 #[test]
-fn what_is_taken_back_before_it_left_was_not_stored() {
+fn a_message_purged_before_it_was_sent_is_not_stored() {
     let silent = Silent::start();
     let settings = settings(&silent.bootstrap(), Duration::from_secs(60));
     let mut producer = BatchProducer::new(&settings).expect("a producer");
     let outcome = producer.send_batch(TOPIC, 7, &one_each(0..3), &|| true);
-    assert_eq!(outcome.fates, [Fate::NotPersisted(Code::PurgeQueue); 3]);
+    assert_eq!(
+        outcome.fates,
+        [DeliveryOutcome::NotPersisted(Code::PurgeQueue); 3]
+    );
 }
 
 /// One request per partition. Five are in flight, the limit of a connection; one is queued for the
 /// connection, and the messages of the others wait for that one.
 const REQUESTS: std::ops::Range<i32> = 0..8;
-const UNANSWERED: usize = 5;
+const IN_FLIGHT: usize = 5;
 
 /// Counts the messages that definitely are not stored, with broker 1 as a leader that is slower
 /// than every timeout. `then` runs before the client gets a response.
@@ -132,18 +135,22 @@ fn waiting(within: Duration, then: impl Fn(&MockCluster<'_, DefaultProducerConte
     slow.expect("broker 1 is there");
     then(&cluster);
     let outcome = producer.send_batch(TOPIC, 7, &one_each(REQUESTS), &|| false);
-    let timed_out = |fate: &Fate| match fate {
-        Fate::NotPersisted(Code::MessageTimedOut) => true,
-        Fate::Unknown(Code::MessageTimedOut) => false,
+    let timed_out = |delivery: &DeliveryOutcome| match delivery {
+        DeliveryOutcome::NotPersisted(Code::MessageTimedOut) => true,
+        DeliveryOutcome::Unknown(Code::MessageTimedOut) => false,
         other => panic!("{other:?}"),
     };
-    outcome.fates.iter().filter(|fate| timed_out(fate)).count()
+    outcome
+        .fates
+        .iter()
+        .filter(|delivery| timed_out(delivery))
+        .count()
 }
 
 #[test]
 fn what_waits_for_its_connection_has_not_left() {
     let waited = waiting(Duration::from_millis(1500), |_| ());
-    assert_eq!(waited, REQUESTS.len() - UNANSWERED);
+    assert_eq!(waited, REQUESTS.len() - IN_FLIGHT);
 }
 
 #[test]
@@ -157,16 +164,16 @@ fn what_is_called_back_from_a_connection_has_not_left() {
         }
     });
     // More, if the client learns of the next leader before it sends anything.
-    assert!(waited >= REQUESTS.len() - UNANSWERED, "{waited}");
+    assert!(waited >= REQUESTS.len() - IN_FLIGHT, "{waited}");
 }
 
 /// The outcome of a transaction of one message to `partition`, whose commit gets these errors.
-fn transaction(partition: i32, answers: &[RDKafkaRespErr]) -> (Kind, bool, Option<String>) {
+fn transaction(partition: i32, responses: &[RDKafkaRespErr]) -> (Kind, bool, Option<String>) {
     let cluster = cluster(1, 1);
     let settings = settings(&cluster.bootstrap_servers(), WITHIN);
     let mut producer = BatchProducer::transactional(&settings, "id").expect("a producer");
     producer.begin().expect("a transaction");
-    cluster.request_errors(RDKafkaApiKey::EndTxn, answers);
+    cluster.request_errors(RDKafkaApiKey::EndTxn, responses);
     let batch = one_each(partition..partition + 1);
     producer.send_batch(TOPIC, 7, &batch, &|| false);
     producer.commit()
@@ -179,8 +186,8 @@ fn a_transaction_without_one_of_its_messages_is_not_committed() {
 }
 
 #[test]
-fn no_answer_to_a_commit_proves_that_a_transaction_is_not_committed() {
-    for (kind, _, why) in ask_all(&errors(), |error| transaction(0, &[*error])) {
+fn no_error_of_a_commit_proves_that_a_transaction_is_not_committed() {
+    for (kind, _, why) in run_all(&errors(), |error| transaction(0, &[*error])) {
         assert!(matches!(kind, Kind::Ok | Kind::Info), "{kind:?}: {why:?}");
     }
 }

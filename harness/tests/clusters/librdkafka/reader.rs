@@ -2,13 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-use harness::clients::{
+use harness_base::history::Kind;
+use harness_base::payload;
+use harness_kafka::kafka::Conn;
+use harness_workload::clients::{
     BatchProducer, ClientSettings, LogReader, Outgoing, ReadError, ReadProblem, Received,
     code_name, code_text,
 };
-use harness::history::Kind;
-use harness::kafka::Conn;
-use harness::value;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{BrokerId, FetchRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
@@ -16,7 +16,7 @@ use rdkafka::mocking::MockCluster;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
 use rdkafka::types::RDKafkaErrorCode;
 
-use super::scripted::{Says, Scripted};
+use super::scripted::{Script, Scripted};
 use super::testing::{self, Silent};
 
 const TOPIC: &str = "t";
@@ -55,7 +55,7 @@ fn poll_until(reader: &mut LogReader, enough: impl Fn(&Received) -> bool) -> Rec
 }
 
 #[test]
-fn every_record_is_delivered_in_order_and_the_ends_are_told() {
+fn every_record_is_delivered_in_order_and_the_ends_are_reported() {
     let cluster = MockCluster::new(3).expect("mock cluster");
     cluster.create_topic(TOPIC, 2, 3).expect("topic");
     let settings = settings(&cluster.bootstrap_servers());
@@ -122,8 +122,8 @@ fn a_partition_is_started_once() {
 }
 
 #[test]
-fn an_error_that_nobody_knows_is_told_and_ends_nothing() {
-    let brokers = Scripted::start(&[Says::Code(120, -1)]);
+fn an_unknown_error_is_reported_and_not_fatal() {
+    let brokers = Scripted::start(&[Script::Code(120, -1)]);
     let settings = settings(&brokers.bootstrap);
     let mut reader = LogReader::start(&settings, TOPIC, RUN, &[(0, 0)]).expect("reader");
     let all = poll_until(&mut reader, |all| all.problems.len() >= 2);
@@ -153,8 +153,8 @@ async fn codec_in_log(bootstrap: &str) -> u8 {
         .with_session_epoch(-1)
         .with_topics(vec![topic]);
     let version = conn.version_of::<FetchRequest>(11).expect("a version");
-    let answer = conn.ask("Fetch", &request, version, within).await;
-    let partition = &answer.expect("an answer").responses[0].partitions[0];
+    let response = conn.ask("Fetch", &request, version, within).await;
+    let partition = &response.expect("an answer").responses[0].partitions[0];
     partition.records.as_ref().expect("a batch")[22] & 0b111
 }
 
@@ -173,13 +173,13 @@ fn a_reader_gets_on_with_every_codec() {
             .create()
             .expect("librdkafka has the codec");
         for value in 0..MESSAGES {
-            let identity = value::Identity {
+            let identity = payload::Identity {
                 run: RUN,
                 partition: 0,
                 value,
             };
             let mut payload = Vec::new();
-            value::encode(&mut payload, identity, value::MIN_BYTES);
+            payload::encode(&mut payload, identity, payload::MIN_BYTES);
             let record = BaseRecord::<(), _>::to(TOPIC)
                 .partition(0)
                 .payload(&payload);

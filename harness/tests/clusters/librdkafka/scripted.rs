@@ -26,7 +26,7 @@ pub const TOPIC: &str = "t";
 
 /// How a broker responds to Produce, after storing the records, or to Fetch.
 #[derive(Clone, Copy, Debug)]
-pub enum Says {
+pub enum Script {
     /// An error code, and a base offset.
     Code(i16, i64),
     /// A truncated successful response.
@@ -45,35 +45,35 @@ pub struct Scripted {
 }
 
 struct Cluster {
-    brokers: Vec<(u16, Says)>,
+    brokers: Vec<(u16, Script)>,
     /// Produce requests so far, which is also the number of earlier leaders.
     produced: AtomicUsize,
 }
 
 impl Scripted {
     /// Starts a broker for each script. It leads until it gets a Produce request.
-    pub fn start(brokers: &[Says]) -> Self {
+    pub fn start(brokers: &[Script]) -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()
             .build()
             .expect("a runtime");
-        let listen = |says: &Says| {
+        let listen = |script: &Script| {
             let listener = runtime.block_on(TcpListener::bind((Ipv4Addr::LOCALHOST, 0)));
             let listener = listener.expect("a port is left");
             let port = listener.local_addr().expect("it is bound").port();
-            (listener, (port, *says))
+            (listener, (port, *script))
         };
         let (listeners, brokers): (Vec<_>, Vec<_>) = brokers.iter().map(listen).unzip();
         let cluster = Arc::new(Cluster {
             brokers,
             produced: AtomicUsize::new(0),
         });
-        for (listener, (_, says)) in listeners.into_iter().zip(cluster.brokers.clone()) {
+        for (listener, (_, script)) in listeners.into_iter().zip(cluster.brokers.clone()) {
             let cluster = cluster.clone();
             runtime.spawn(async move {
                 while let Ok((stream, _)) = listener.accept().await {
-                    tokio::spawn(cluster.clone().serve(stream, says));
+                    tokio::spawn(cluster.clone().serve(stream, script));
                 }
             });
         }
@@ -91,7 +91,7 @@ impl Scripted {
 }
 
 impl Cluster {
-    async fn serve(self: Arc<Self>, mut stream: TcpStream, says: Says) {
+    async fn serve(self: Arc<Self>, mut stream: TcpStream, script: Script) {
         while let Ok(length) = stream.read_u32().await {
             let mut frame = vec![0; length as usize];
             if stream.read_exact(&mut frame).await.is_err() {
@@ -99,26 +99,26 @@ impl Cluster {
             }
             let short = |at: usize| i16::from_be_bytes([frame[at], frame[at + 1]]);
             let api = ApiKey::try_from(short(0)).expect("only what was offered is asked");
-            let mut answer = BytesMut::from(&frame[4..8]);
+            let mut response = BytesMut::from(&frame[4..8]);
             if api.response_header_version(short(2)) > 0 {
-                answer.extend_from_slice(&[0]);
+                response.extend_from_slice(&[0]);
             }
-            self.answer(api, short(2), says, &mut answer);
+            self.response(api, short(2), script, &mut response);
             if matches!(api, ApiKey::Produce | ApiKey::Fetch) {
-                match says {
-                    Says::Nothing => continue,
-                    Says::Half => answer.truncate(answer.len() / 2),
-                    Says::Code(..) => {}
+                match script {
+                    Script::Nothing => continue,
+                    Script::Half => response.truncate(response.len() / 2),
+                    Script::Code(..) => {}
                 }
             }
-            let framed = [&(answer.len() as u32).to_be_bytes()[..], &answer].concat();
+            let framed = [&(response.len() as u32).to_be_bytes()[..], &response].concat();
             if stream.write_all(&framed).await.is_err() {
                 return;
             }
         }
     }
 
-    fn answer(&self, api: ApiKey, version: i16, says: Says, into: &mut BytesMut) {
+    fn response(&self, api: ApiKey, version: i16, script: Script, into: &mut BytesMut) {
         let encoded = match api {
             ApiKey::ApiVersions => offered().encode(into, version),
             ApiKey::Metadata => self.metadata().encode(into, version),
@@ -127,9 +127,9 @@ impl Cluster {
                 .encode(into, version),
             ApiKey::Produce => {
                 self.produced.fetch_add(1, Ordering::AcqRel);
-                stored(says).encode(into, version)
+                stored(script).encode(into, version)
             }
-            ApiKey::Fetch => fetched(says).encode(into, version),
+            ApiKey::Fetch => fetched(script).encode(into, version),
             other => panic!("{other:?} was not offered"),
         };
         encoded.expect("plain answers encode");
@@ -179,23 +179,23 @@ fn offered() -> ApiVersionsResponse {
     ApiVersionsResponse::default().with_api_keys(each.collect())
 }
 
-fn said(says: Says) -> (i16, i64) {
-    match says {
-        Says::Code(code, base) => (code, base),
-        Says::Half | Says::Nothing => (0, 0),
+fn said(script: Script) -> (i16, i64) {
+    match script {
+        Script::Code(code, base) => (code, base),
+        Script::Half | Script::Nothing => (0, 0),
     }
 }
 
-fn fetched(says: Says) -> FetchResponse {
-    let partition = PartitionData::default().with_error_code(said(says).0);
+fn fetched(script: Script) -> FetchResponse {
+    let partition = PartitionData::default().with_error_code(said(script).0);
     let topic = FetchableTopicResponse::default()
         .with_topic(name())
         .with_partitions(vec![partition]);
     FetchResponse::default().with_responses(vec![topic])
 }
 
-fn stored(says: Says) -> ProduceResponse {
-    let (code, base) = said(says);
+fn stored(script: Script) -> ProduceResponse {
+    let (code, base) = said(script);
     let partition = PartitionProduceResponse::default()
         .with_error_code(code)
         .with_base_offset(base);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use harness::clients::{Acks, ClientSettings};
+use harness_workload::clients::{Acks, ClientSettings};
 use rdkafka::producer::{BaseProducer, DefaultProducerContext};
 
 use super::testing::{self, Silent};

@@ -6,9 +6,10 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use harness::clients::own::OwnProducer;
-use harness::clients::{
-    Acks, BatchOutcome, BatchProducer, ClientSettings, Library, Manners, Outgoing, Who,
+use harness_workload::clients::own::OwnProducer;
+use harness_workload::clients::{
+    Acks, BatchOutcome, BatchProducer, ClientIdentity, ClientOptions, ClientSettings, Library,
+    Outgoing,
 };
 use rdkafka::types::RDKafkaRespErr;
 
@@ -24,8 +25,8 @@ pub fn settings(bootstrap: &str, delivery_timeout: Duration) -> ClientSettings {
         delivery_timeout,
         tuning: Vec::new(),
         library: Library::Librdkafka,
-        manners: Manners::default(),
-        who: Who::default(),
+        manners: ClientOptions::default(),
+        who: ClientIdentity::default(),
     }
 }
 
@@ -85,19 +86,19 @@ pub fn errors() -> Vec<RDKafkaRespErr> {
 }
 
 /// Runs each case, many at once; the results are unordered.
-pub fn ask_all<Q: Sync, A: Send>(questions: &[Q], answer: impl Fn(&Q) -> A + Sync) -> Vec<A> {
+pub fn run_all<Q: Sync, A: Send>(cases: &[Q], response: impl Fn(&Q) -> A + Sync) -> Vec<A> {
     let next = AtomicUsize::new(0);
-    let answers = Mutex::new(Vec::new());
+    let responses = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
         for _ in 0..AT_A_TIME {
             scope.spawn(|| {
-                while let Some(question) = questions.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    let answer = answer(question);
-                    let mut answers = answers.lock().expect("nobody panics with it");
-                    answers.push(answer);
+                while let Some(case) = cases.get(next.fetch_add(1, Ordering::Relaxed)) {
+                    let response = response(case);
+                    let mut responses = responses.lock().expect("nobody panics with it");
+                    responses.push(response);
                 }
             });
         }
     });
-    answers.into_inner().expect("all threads are done")
+    responses.into_inner().expect("all threads are done")
 }

@@ -16,8 +16,8 @@ use serde::{Deserialize, Serialize};
 use super::native::{self, Event, Member, Queue};
 use super::outcome::code_of;
 use super::reader::{ReadProblem, Received};
-use super::sent::SentLog;
-use super::{Asked, ClientSettings};
+use super::request_log::RequestLog;
+use super::{ClientSettings, WriteKind};
 
 /// The most records that one poll returns.
 const BATCH: usize = 1000;
@@ -26,7 +26,7 @@ const COMMIT: &str = "OffsetCommit";
 
 /// Partitions that one rebalance assigned or revoked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Moved {
+pub struct AssignmentChange {
     /// True if assigned, false if revoked.
     pub assigned: bool,
     pub partitions: Vec<i32>,
@@ -55,11 +55,10 @@ impl NotCommitted {
     pub(super) fn after(tries: usize, code: Code) -> Self {
         Self {
             code: code as i32,
-            refused: tries <= 1 && Asked::Commit.is_refused_by(code),
+            refused: tries <= 1 && WriteKind::Commit.is_refused_by(code),
         }
     }
 
-    /// The last error.
     #[must_use]
     pub fn code(self) -> Code {
         code_of(self.code)
@@ -68,7 +67,7 @@ impl NotCommitted {
 
 /// Collects rebalance callbacks, on the polling thread.
 struct Rebalances {
-    moved: Mutex<Vec<Moved>>,
+    moved: Mutex<Vec<AssignmentChange>>,
 }
 
 impl ClientContext for Rebalances {
@@ -92,7 +91,7 @@ impl ConsumerContext for Rebalances {
         };
         let partitions = list.elements().iter().map(|one| one.partition()).collect();
         let mut moved = self.moved.lock().unwrap_or_else(PoisonError::into_inner);
-        moved.push(Moved {
+        moved.push(AssignmentChange {
             assigned,
             partitions,
         });
@@ -102,7 +101,7 @@ impl ConsumerContext for Rebalances {
 /// A member of a group. It is used by one thread at a time.
 pub struct GroupReader {
     /// Must be dropped before the consumer.
-    log: SentLog,
+    log: RequestLog,
     /// Likewise.
     events: Queue,
     consumer: Member<Rebalances>,
@@ -117,10 +116,10 @@ impl GroupReader {
             moved: Mutex::new(Vec::new()),
         };
         let mut config = settings.member(group);
-        SentLog::listen(&mut config);
+        RequestLog::listen(&mut config);
         let consumer: BaseConsumer<_> = config.create_with_context(rebalances)?;
         Ok(Self {
-            log: SentLog::of(consumer.client()),
+            log: RequestLog::of(consumer.client()),
             events: Queue::member(consumer.client()),
             consumer: Member::new(consumer),
             topic: topic.to_owned(),
@@ -128,7 +127,6 @@ impl GroupReader {
         })
     }
 
-    /// Joins the group.
     pub fn subscribe(&self) -> KafkaResult<()> {
         self.consumer.subscribe(&[&self.topic])
     }
@@ -149,14 +147,14 @@ impl GroupReader {
 
     /// Returns as soon as something is delivered, at the latest after `within`, with the changes of
     /// assignment in the meantime.
-    pub fn poll(&self, within: Duration) -> (Received, Vec<Moved>) {
+    pub fn poll(&self, within: Duration) -> (Received, Vec<AssignmentChange>) {
         // Drains the log, which would otherwise grow without bound.
         self.log.count(COMMIT);
         let mut received = Received::default();
         let deadline = Instant::now() + within;
-        let mut patience = within;
+        let mut timeout = within;
         while received.records.len() < BATCH {
-            let Some(event) = self.events.next(patience) else {
+            let Some(event) = self.events.next(timeout) else {
                 break;
             };
             match event.kind() {
@@ -172,7 +170,7 @@ impl GroupReader {
                 }
                 _ => {}
             }
-            patience = if received.records.is_empty() {
+            timeout = if received.records.is_empty() {
                 deadline.saturating_duration_since(Instant::now())
             } else {
                 Duration::ZERO
@@ -188,7 +186,7 @@ impl GroupReader {
 
     /// Applies a rebalance through the `rdkafka` crate.
     fn rebalance(&self, event: &Event) {
-        let asked = match event.error() {
+        let action = match event.error() {
             Code::AssignPartitions => RDKafkaRespErr::RD_KAFKA_RESP_ERR__ASSIGN_PARTITIONS,
             Code::RevokePartitions => RDKafkaRespErr::RD_KAFKA_RESP_ERR__REVOKE_PARTITIONS,
             // A rebalance event has no other code.
@@ -199,7 +197,7 @@ impl GroupReader {
             list.add_partition(&self.topic, partition);
         }
         let rebalances = self.consumer.context();
-        rebalances.rebalance(&self.consumer, asked, &mut list);
+        rebalances.rebalance(&self.consumer, action, &mut list);
     }
 }
 

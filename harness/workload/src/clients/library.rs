@@ -7,12 +7,11 @@
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use tokio::sync::oneshot;
 
-use super::apart::Apart;
 use super::own::{OwnMember, OwnProducer, OwnReader};
+use super::subprocess::SubprocessClient;
 use super::{
-    BatchOutcome, BatchProducer, ClientSettings, GroupReader, Library, LogReader, Moved,
+    AssignmentChange, BatchOutcome, BatchProducer, ClientSettings, GroupReader, Library, LogReader,
     NotCommitted, Outgoing, Received,
 };
 use harness_base::history::Kind;
@@ -22,7 +21,7 @@ use harness_kafka::kafka::Membership;
 pub enum Producer {
     Librdkafka(Box<BatchProducer>),
     Own(Box<OwnProducer>),
-    Apart(Box<Apart>),
+    Apart(Box<SubprocessClient>),
 }
 
 const NO_TRANSACTIONS: &str = "our own client has no transactions";
@@ -32,8 +31,8 @@ impl Producer {
     pub fn new(settings: &ClientSettings) -> Result<Self, String> {
         match (settings.library, &settings.who.place) {
             (Library::Own, _) => Ok(Self::Own(Box::new(OwnProducer::new(settings)))),
-            (Library::Librdkafka, Some(place)) => {
-                let producer = Apart::producer(place, settings, None)?;
+            (Library::Librdkafka, Some(slot)) => {
+                let producer = SubprocessClient::producer(slot, settings, None)?;
                 Ok(Self::Apart(Box::new(producer)))
             }
             (Library::Librdkafka, None) => match BatchProducer::new(settings) {
@@ -45,8 +44,8 @@ impl Producer {
 
     /// See [`BatchProducer::transactional`].
     pub fn transactional(settings: &ClientSettings, id: &str) -> Result<Self, String> {
-        if let Some(place) = &settings.who.place {
-            let producer = Apart::producer(place, settings, Some(id))?;
+        if let Some(slot) = &settings.who.place {
+            let producer = SubprocessClient::producer(slot, settings, Some(id))?;
             return Ok(Self::Apart(Box::new(producer)));
         }
         let producer = BatchProducer::transactional(settings, id);
@@ -115,7 +114,7 @@ impl Producer {
 pub enum Reader {
     Librdkafka(Box<LogReader>),
     Own(Box<OwnReader>),
-    Apart(Box<Apart>),
+    Apart(Box<SubprocessClient>),
 }
 
 impl Reader {
@@ -131,8 +130,8 @@ impl Reader {
                 let reader = OwnReader::start(settings, topic, run, from);
                 Ok(Self::Own(Box::new(reader)))
             }
-            (Library::Librdkafka, Some(place)) => {
-                let reader = Apart::reader(place, settings, topic, run, from)?;
+            (Library::Librdkafka, Some(slot)) => {
+                let reader = SubprocessClient::reader(slot, settings, topic, run, from)?;
                 Ok(Self::Apart(Box::new(reader)))
             }
             (Library::Librdkafka, None) => match LogReader::start(settings, topic, run, from) {
@@ -164,10 +163,9 @@ impl Reader {
 pub enum Member {
     /// librdkafka's, in this process.
     Here(Box<GroupReader>),
-    /// Ours.
     Own(Box<OwnMember>),
     /// librdkafka's, in a subprocess.
-    Apart(Box<Apart>),
+    Apart(Box<SubprocessClient>),
 }
 
 impl Member {
@@ -184,8 +182,8 @@ impl Member {
                 settings, group, topic, partitions, run,
             ))));
         }
-        if let Some(place) = &settings.who.place {
-            let member = Apart::member(place, settings, group, topic, run)?;
+        if let Some(slot) = &settings.who.place {
+            let member = SubprocessClient::member(slot, settings, group, topic, run)?;
             return Ok(Self::Apart(Box::new(member)));
         }
         let joined = GroupReader::new(settings, group, topic, run).and_then(|member| {
@@ -196,7 +194,7 @@ impl Member {
     }
 
     /// See [`GroupReader::poll`].
-    pub async fn poll(&mut self, within: Duration) -> (Received, Vec<Moved>) {
+    pub async fn poll(&mut self, within: Duration) -> (Received, Vec<AssignmentChange>) {
         match self {
             Self::Own(member) => member.poll(within).await,
             Self::Here(member) => member.poll(within),
@@ -232,14 +230,14 @@ impl Member {
 
 /// Evaluates a future over librdkafka's clients, which block instead of yielding. Panics if it
 /// yields: our own clients need a runtime.
-pub fn finished<T>(work: impl Future<Output = T>) -> T {
+pub fn expect_ready<T>(work: impl Future<Output = T>) -> T {
     let done = work.now_or_never();
     done.expect("librdkafka's clients block, they do not wait")
 }
 
 /// Runs work with clients of `library` without blocking the runtime: librdkafka's get a thread.
 /// Panics if the work panics or no thread can be spawned.
-pub async fn beside<T: Send + 'static>(
+pub async fn run_concurrently<T: Send + 'static>(
     library: Library,
     name: &str,
     work: impl Future<Output = T> + Send + 'static,
@@ -247,13 +245,5 @@ pub async fn beside<T: Send + 'static>(
     if library == Library::Own {
         return work.await;
     }
-    let (done, result) = oneshot::channel();
-    std::thread::Builder::new()
-        .name(name.to_owned())
-        .spawn(move || {
-            // Nobody waits any more only where the whole run is being torn down.
-            let _ = done.send(finished(work));
-        })
-        .expect("the system gives a thread");
-    result.await.expect("the work does not panic")
+    harness_base::threads::on_thread(name, move || expect_ready(work)).await
 }

@@ -10,27 +10,49 @@
 //! either these, or the same in a [`subprocess`] that can be killed and paused, or our [`own`]
 //! clients, which a simulation needs.
 
-pub mod apart;
 mod group;
 mod library;
-mod manners;
 mod native;
+mod options;
 mod outcome;
 pub mod own;
 mod producer;
 mod proof;
 mod reader;
 mod reports;
-mod sent;
+mod request_log;
 mod settings;
+pub mod subprocess;
 mod throttle;
 
-pub use apart::{Place, Places};
-pub use group::{GroupReader, Moved, NotCommitted};
-pub use library::{Member, Producer, Reader, beside, finished};
-pub use manners::{Breach, Breaches, Manners, OffsetReset};
-pub use outcome::{BatchOutcome, ErrorSummary, Fate, code_name, code_text, conclude};
+pub use group::{AssignmentChange, GroupReader, NotCommitted};
+pub use library::{Member, Producer, Reader, expect_ready, run_concurrently};
+pub use options::{ClientOptions, OffsetReset, ProtocolViolation, ProtocolViolations};
+pub use outcome::{BatchOutcome, DeliveryOutcome, ErrorSummary, code_name, code_text, conclude};
 pub use producer::{BatchProducer, Outgoing};
-pub use proof::Asked;
+pub use proof::WriteKind;
 pub use reader::{LogReader, ReadError, ReadProblem, Received};
-pub use settings::{Acks, ClientSettings, Library, Who};
+pub use settings::{Acks, ClientIdentity, ClientSettings, Library};
+pub use subprocess::{ClientSlot, ClientSlots};
+
+#[doc(hidden)]
+#[deprecated = "renamed to `ProtocolViolation`"]
+pub type Breach = ProtocolViolation;
+#[doc(hidden)]
+#[deprecated = "renamed to `ProtocolViolations`"]
+pub type Breaches = ProtocolViolations;
+#[doc(hidden)]
+#[deprecated = "renamed to `ClientOptions`"]
+pub type Manners = ClientOptions;
+#[doc(hidden)]
+#[deprecated = "renamed to `AssignmentChange`"]
+pub type Moved = AssignmentChange;
+#[doc(hidden)]
+#[deprecated = "renamed to `ClientIdentity`"]
+pub type Who = ClientIdentity;
+#[doc(hidden)]
+#[deprecated = "renamed to the name that it stands for"]
+pub use {
+    ClientSlot as Place, ClientSlots as Places, DeliveryOutcome as Fate, WriteKind as Asked,
+    expect_ready as finished, run_concurrently as beside, subprocess as apart,
+};

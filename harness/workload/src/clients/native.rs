@@ -152,7 +152,6 @@ impl Event {
         unsafe { rd_kafka_event_type(self.native) }
     }
 
-    /// The event's error code.
     pub fn error(&self) -> Code {
         // SAFETY: as above.
         code_of(unsafe { rd_kafka_event_error(self.native) })

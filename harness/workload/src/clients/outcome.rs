@@ -14,12 +14,10 @@ use tokio::time::Instant;
 
 use harness_base::history::Kind;
 
-/// The outcome of sending one message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum DeliveryOutcome {
     /// Acknowledged, at this offset if the broker gave one.
     Acknowledged(Option<i64>),
-    /// Definitely not persisted.
     NotPersisted(RDKafkaErrorCode),
     /// Indeterminate: it may have been persisted, or may still be.
     Unknown(RDKafkaErrorCode),
@@ -61,13 +59,12 @@ impl ErrorSummary {
     }
 }
 
-/// The outcome of a completed batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BatchOutcome {
     /// `ok`, `fail` or `info`.
     pub kind: Kind,
     /// One for each message, in the order in which they were sent.
-    pub fates: Vec<Fate>,
+    pub fates: Vec<DeliveryOutcome>,
     /// When each message was acknowledged, in the same order; empty if not measured.
     pub heard: Vec<Option<Instant>>,
     /// The errors of the messages that were not acknowledged.
@@ -79,17 +76,17 @@ pub struct BatchOutcome {
 /// The outcome of an operation: `ok` only if every message was acknowledged, `fail` only if every
 /// message definitely was not persisted, else `info`.
 #[must_use]
-pub fn conclude(fates: Vec<Fate>) -> BatchOutcome {
+pub fn conclude(fates: Vec<DeliveryOutcome>) -> BatchOutcome {
     let mut errors = ErrorSummary::default();
     let (mut acknowledged, mut refused) = (0, 0);
-    for fate in &fates {
-        match fate {
-            Fate::Acknowledged(_) => acknowledged += 1,
-            Fate::NotPersisted(code) => {
+    for delivery in &fates {
+        match delivery {
+            DeliveryOutcome::Acknowledged(_) => acknowledged += 1,
+            DeliveryOutcome::NotPersisted(code) => {
                 refused += 1;
                 errors.add(*code);
             }
-            Fate::Unknown(code) => errors.add(*code),
+            DeliveryOutcome::Unknown(code) => errors.add(*code),
         }
     }
     let kind = if acknowledged == fates.len() {
@@ -117,12 +114,10 @@ pub fn code_name(code: RDKafkaErrorCode) -> &'static str {
     match name.to_str().unwrap_or("_UNKNOWN") {
         // librdkafka still uses Kafka's former name.
         "NOT_LEADER_FOR_PARTITION" => "NOT_LEADER_OR_FOLLOWER",
-        "REQUEST_TIMED_OUT" => "REQUEST_TIMED_OUT",
         other => other,
     }
 }
 
-/// librdkafka's description of an error.
 #[must_use]
 pub fn code_text(code: RDKafkaErrorCode) -> String {
     // SAFETY: as above.
@@ -145,15 +140,16 @@ fn native(code: RDKafkaErrorCode) -> RDKafkaRespErr {
 mod tests {
     use super::*;
 
-    const ACKNOWLEDGED: Fate = Fate::Acknowledged(Some(4));
-    const REFUSED: Fate = Fate::NotPersisted(RDKafkaErrorCode::MessageTimedOut);
-    const UNKNOWN: Fate = Fate::Unknown(RDKafkaErrorCode::MessageTimedOut);
+    const ACKNOWLEDGED: DeliveryOutcome = DeliveryOutcome::Acknowledged(Some(4));
+    const REFUSED: DeliveryOutcome =
+        DeliveryOutcome::NotPersisted(RDKafkaErrorCode::MessageTimedOut);
+    const UNKNOWN: DeliveryOutcome = DeliveryOutcome::Unknown(RDKafkaErrorCode::MessageTimedOut);
 
     #[test]
     fn only_certainty_makes_ok_or_fail() {
-        let kind = |fates: &[Fate]| conclude(fates.to_vec()).kind;
+        let kind = |fates: &[DeliveryOutcome]| conclude(fates.to_vec()).kind;
         assert_eq!(kind(&[ACKNOWLEDGED, ACKNOWLEDGED]), Kind::Ok);
-        assert_eq!(kind(&[Fate::Acknowledged(None)]), Kind::Ok);
+        assert_eq!(kind(&[DeliveryOutcome::Acknowledged(None)]), Kind::Ok);
         assert_eq!(kind(&[REFUSED, REFUSED]), Kind::Fail);
         assert_eq!(kind(&[REFUSED, UNKNOWN]), Kind::Info);
         assert_eq!(kind(&[UNKNOWN]), Kind::Info);
@@ -182,7 +178,7 @@ mod tests {
         let outcome = conclude(vec![
             REFUSED,
             UNKNOWN,
-            Fate::Unknown(RDKafkaErrorCode::NotLeaderForPartition),
+            DeliveryOutcome::Unknown(RDKafkaErrorCode::NotLeaderForPartition),
             ACKNOWLEDGED,
         ]);
         let error = outcome.errors.to_json().expect("there were errors");

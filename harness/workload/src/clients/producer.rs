@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::reports::{Listener, Reports};
-use super::{Asked, BatchOutcome, ClientSettings, Fate, code_name, conclude};
+use super::{BatchOutcome, ClientSettings, DeliveryOutcome, WriteKind, code_name, conclude};
 use harness_base::history::Kind;
 use harness_base::payload::{self, Identity};
 
@@ -27,7 +27,6 @@ const REPORT_SLACK: Duration = Duration::from_secs(3);
 /// A coordinator may have to be elected first.
 const INIT_WITHIN: Duration = Duration::from_secs(10);
 
-/// A message to send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outgoing {
     pub partition: i32,
@@ -38,7 +37,7 @@ pub struct Outgoing {
 }
 
 /// A message's outcome, and when it was reported.
-type Heard = Option<(Fate, Instant)>;
+type Reported = Option<(DeliveryOutcome, Instant)>;
 
 /// The context that the `rdkafka` crate requires. A [`Listener`] receives the delivery reports; the
 /// crate gets only those that are left when the producer is dropped.
@@ -106,7 +105,6 @@ impl BatchProducer {
         self.reports.throttle.take()
     }
 
-    /// Begins a transaction.
     pub fn begin(&self) -> KafkaResult<()> {
         self.inner.begin_transaction()
     }
@@ -151,9 +149,9 @@ impl BatchProducer {
         batch: &[Outgoing],
         give_up: &(dyn Fn() -> bool + Send + Sync),
     ) -> BatchOutcome {
-        let mut fates: Vec<Heard> = vec![None; batch.len()];
+        let mut outcomes: Vec<Reported> = vec![None; batch.len()];
         // Caveats left over from an earlier batch must not apply to this one.
-        self.reports.take_doubts();
+        self.reports.take_caveats();
         let mut open = batch.len();
         let mut payload = Vec::new();
         for (i, message) in batch.iter().enumerate() {
@@ -163,30 +161,33 @@ impl BatchProducer {
                 value: message.value,
             };
             payload::encode(&mut payload, identity, message.bytes);
-            if let Err(fate) = self.enqueue(topic, message.partition, &payload, i, give_up) {
-                fates[i] = Some((fate, Instant::now()));
+            if let Err(delivery) = self.enqueue(topic, message.partition, &payload, i, give_up) {
+                outcomes[i] = Some((delivery, Instant::now()));
                 open -= 1;
             }
             if i % 256 == 255 {
-                open -= self.collect(&mut fates);
+                open -= self.collect(&mut outcomes);
             }
         }
-        self.await_reports(&mut fates, open, give_up);
+        self.await_reports(&mut outcomes, open, give_up);
         self.first_ticket += batch.len();
-        let unheard = Fate::Unknown(RDKafkaErrorCode::MessageTimedOut);
-        let acknowledged = |heard: &Heard| match heard {
-            Some((Fate::Acknowledged(_), at)) => Some(*at),
+        let unreported = DeliveryOutcome::Unknown(RDKafkaErrorCode::MessageTimedOut);
+        let acknowledged = |heard: &Reported| match heard {
+            Some((DeliveryOutcome::Acknowledged(_), at)) => Some(*at),
             _ => None,
         };
-        let heard = fates.iter().map(acknowledged).collect();
-        let doubts = self.reports.take_doubts();
-        let fates = fates.into_iter().zip(batch).map(|(heard, message)| {
-            doubts.weigh(message.partition, heard.map_or(unheard, |(fate, _)| fate))
+        let heard = outcomes.iter().map(acknowledged).collect();
+        let caveats = self.reports.take_caveats();
+        let outcomes = outcomes.into_iter().zip(batch).map(|(heard, message)| {
+            caveats.apply(
+                message.partition,
+                heard.map_or(unreported, |(delivery, _)| delivery),
+            )
         });
         BatchOutcome {
             heard,
-            epoch_bumped: doubts.epoch_bumped,
-            ..conclude(fates.collect())
+            epoch_bumped: caveats.epoch_bumped,
+            ..conclude(outcomes.collect())
         }
     }
 
@@ -198,7 +199,7 @@ impl BatchProducer {
         payload: &[u8],
         index: usize,
         give_up: &(dyn Fn() -> bool + Send + Sync),
-    ) -> Result<(), Fate> {
+    ) -> Result<(), DeliveryOutcome> {
         let deadline = Instant::now() + self.delivery_timeout;
         let ticket = self.first_ticket + index;
         let mut record = BaseRecord::<(), [u8], usize>::with_opaque_to(topic, ticket)
@@ -214,7 +215,7 @@ impl BatchProducer {
                 .unwrap_or(RDKafkaErrorCode::Unknown);
             // A message that was never enqueued was definitely never sent.
             if code != RDKafkaErrorCode::QueueFull || Instant::now() > deadline || give_up() {
-                return Err(Fate::NotPersisted(code));
+                return Err(DeliveryOutcome::NotPersisted(code));
             }
             let known = self.reports.count();
             self.reports.await_more(known, Duration::from_millis(10));
@@ -224,16 +225,16 @@ impl BatchProducer {
 
     fn await_reports(
         &self,
-        fates: &mut [Heard],
+        outcomes: &mut [Reported],
         mut open: usize,
         give_up: &(dyn Fn() -> bool + Send + Sync),
     ) {
         let mut deadline = Instant::now() + self.delivery_timeout + REPORT_SLACK;
         let mut purged = false;
-        open -= self.collect(fates);
+        open -= self.collect(outcomes);
         while open > 0 && Instant::now() < deadline {
             self.reports.await_more(0, Duration::from_millis(20));
-            open -= self.collect(fates);
+            open -= self.collect(outcomes);
             if !purged && give_up() {
                 purged = true;
                 self.inner.purge(PurgeConfig::default().queue().inflight());
@@ -243,15 +244,15 @@ impl BatchProducer {
     }
 
     /// Collects delivery reports, and returns how many belong to this batch.
-    fn collect(&self, fates: &mut [Heard]) -> usize {
+    fn collect(&self, outcomes: &mut [Reported]) -> usize {
         let mut mine = 0;
-        for (ticket, fate, at) in self.reports.take() {
+        for (ticket, delivery, at) in self.reports.take() {
             let Some(index) = ticket.checked_sub(self.first_ticket) else {
                 continue;
             };
-            if let Some(slot) = fates.get_mut(index) {
+            if let Some(slot) = outcomes.get_mut(index) {
                 assert!(slot.is_none(), "librdkafka reports each message once");
-                *slot = Some((fate, at));
+                *slot = Some((delivery, at));
                 mine += 1;
             }
         }
@@ -262,6 +263,6 @@ impl BatchProducer {
 /// Compares by name, because the crate cannot represent a code that librdkafka does not know.
 fn proves_refusal(error: &RDKafkaError) -> bool {
     let name = error.name();
-    let mut proofs = Asked::Transaction.refusals().iter();
+    let mut proofs = WriteKind::Transaction.refusals().iter();
     proofs.any(|code| code_name(*code) == name)
 }

@@ -13,7 +13,7 @@ use rdkafka::types::RDKafkaErrorCode as Code;
 
 /// The kind of write that a client requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Asked {
+pub enum WriteKind {
     /// Produce.
     Message,
     /// OffsetCommit.
@@ -73,7 +73,7 @@ const TRANSACTION: &[Code] = &[
     Code::Inconsistent,
 ];
 
-impl Asked {
+impl WriteKind {
     /// The codes that prove that the write had no effect.
     #[must_use]
     pub const fn refusals(self) -> &'static [Code] {

@@ -33,13 +33,10 @@ use harness_base::payload;
 /// Records taken from librdkafka at once.
 const BATCH: usize = 1000;
 
-/// Why a consumer could not be started.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// librdkafka refuses the configuration.
     #[error("librdkafka cannot be configured as a reader: {0}")]
     Config(#[from] KafkaError),
-    /// librdkafka refuses the partition.
     #[error("librdkafka cannot read {topic}-{partition} from offset {offset}")]
     Start {
         topic: String,
@@ -55,7 +52,6 @@ pub struct ReadProblem {
     pub partition: Option<i32>,
     /// librdkafka's or Kafka's name of the error.
     pub code: Cow<'static, str>,
-    /// Its description.
     pub message: String,
     /// Whether this consumer cannot continue in that partition.
     pub ends: bool,

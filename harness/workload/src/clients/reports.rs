@@ -24,33 +24,33 @@ use tokio::time::Instant;
 
 use super::native::{Event, Message, Queue};
 use super::throttle::{STATISTICS_INTERVAL_MS, Throttle};
-use super::{Asked, Fate, code_text};
+use super::{DeliveryOutcome, WriteKind, code_text};
 
 /// How often the listener checks whether to stop.
-const PATIENCE: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A message's ticket, its outcome, and when that was reported.
-pub(super) type Report = (usize, Fate, Instant);
+pub(super) type Report = (usize, DeliveryOutcome, Instant);
 
 /// The delivery reports so far, and the caveats that apply to them.
 #[derive(Default)]
 pub(super) struct Reports {
-    told: Mutex<Told>,
+    pending: Mutex<Pending>,
     /// Signalled after each event.
     news: Condvar,
     pub throttle: Throttle,
 }
 
 #[derive(Default)]
-struct Told {
+struct Pending {
     reports: Vec<Report>,
     offsets: Offsets,
-    doubts: Doubts,
+    caveats: Caveats,
 }
 
 /// What the log has revealed since the batch began that the reports omit.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Doubts {
+pub(super) struct Caveats {
     /// Partitions where a rejected batch may have been stored anyway.
     stored: BTreeSet<i32>,
     /// Partitions where a batch was a duplicate, so that the response's offset is meaningless.
@@ -60,19 +60,23 @@ pub(super) struct Doubts {
     pub epoch_bumped: bool,
 }
 
-impl Doubts {
+impl Caveats {
     /// Weakens the reported outcome of a message in `partition` to what is certain.
-    pub fn weigh(&self, partition: i32, fate: Fate) -> Fate {
-        match fate {
-            Fate::NotPersisted(code) if self.stored.contains(&partition) => Fate::Unknown(code),
-            Fate::Acknowledged(_) if self.offsets.contains(&partition) => Fate::Acknowledged(None),
-            fate => fate,
+    pub fn apply(&self, partition: i32, delivery: DeliveryOutcome) -> DeliveryOutcome {
+        match delivery {
+            DeliveryOutcome::NotPersisted(code) if self.stored.contains(&partition) => {
+                DeliveryOutcome::Unknown(code)
+            }
+            DeliveryOutcome::Acknowledged(_) if self.offsets.contains(&partition) => {
+                DeliveryOutcome::Acknowledged(None)
+            }
+            delivery => delivery,
         }
     }
 
     /// Parses a line of librdkafka's log: `... orders [3]: MessageSet with 20 message(s) (...)
     /// encountered error: Broker: Not leader for partition (actions Refresh,MsgNotPersisted)`.
-    fn hear(&mut self, facility: &str, line: &str) -> Option<()> {
+    fn handle(&mut self, facility: &str, line: &str) -> Option<()> {
         self.epoch_bumped |= facility == "DRAIN" && line.contains("Beginning partition drain");
         let (head, error) = line.split_once(" encountered error: ")?;
         let (error, actions) = error.rsplit_once(" (actions ")?;
@@ -84,13 +88,13 @@ impl Doubts {
         if error == code_text(Code::DuplicateSequenceNumber) {
             self.offsets.insert(partition);
         }
-        let proofs = Asked::Message.refusals();
+        let proofs = WriteKind::Message.refusals();
         let proven = proofs.iter().any(|code| error == code_text(*code));
         // The reports already mark what librdkafka considers possibly persisted, except for a batch
         // rejected because of its predecessor, which it reclassifies after this line.
-        let told = actions.contains("MsgPossiblyPersisted")
+        let reported = actions.contains("MsgPossiblyPersisted")
             && error != code_text(Code::OutOfOrderSequenceNumber);
-        if !proven && !told {
+        if !proven && !reported {
             self.stored.insert(partition);
         }
         Some(())
@@ -127,60 +131,59 @@ impl Reports {
             .set_log_level(RDKafkaLogLevel::Debug);
     }
 
-    fn told(&self) -> MutexGuard<'_, Told> {
-        self.told.lock().unwrap_or_else(PoisonError::into_inner)
+    fn pending(&self) -> MutexGuard<'_, Pending> {
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The number of pending reports.
     pub fn count(&self) -> usize {
-        self.told().reports.len()
+        self.pending().reports.len()
     }
 
     /// Waits up to `within` until more than `known` reports are pending.
     pub fn await_more(&self, known: usize, within: Duration) {
         let more = self
             .news
-            .wait_timeout_while(self.told(), within, |told| told.reports.len() <= known);
+            .wait_timeout_while(self.pending(), within, |pending| {
+                pending.reports.len() <= known
+            });
         drop(more);
     }
 
-    /// Removes and returns the pending reports.
     pub fn take(&self) -> Vec<Report> {
-        std::mem::take(&mut self.told().reports)
+        std::mem::take(&mut self.pending().reports)
     }
 
-    /// Removes and returns the caveats.
-    pub fn take_doubts(&self) -> Doubts {
-        std::mem::take(&mut self.told().doubts)
+    pub fn take_caveats(&self) -> Caveats {
+        std::mem::take(&mut self.pending().caveats)
     }
 
-    fn hear(&self, event: &Event) {
+    fn handle(&self, event: &Event) {
         if let Some(statistics) = event.statistics() {
             return self.throttle.read(&statistics);
         }
-        let mut told = self.told();
+        let mut pending = self.pending();
         if let Some((facility, line)) = event.line() {
-            told.doubts.hear(&facility, &line);
+            pending.caveats.handle(&facility, &line);
             tracing::debug!("librdkafka: {line}");
         }
         let now = Instant::now();
         for message in event.messages() {
-            let fate = told.fate(message);
-            told.reports.push((message.ticket(), fate, now));
+            let delivery = pending.delivery(message);
+            pending.reports.push((message.ticket(), delivery, now));
         }
-        drop(told);
+        drop(pending);
         self.news.notify_one();
     }
 }
 
-impl Told {
-    fn fate(&mut self, message: Message<'_>) -> Fate {
+impl Pending {
+    fn delivery(&mut self, message: Message<'_>) -> DeliveryOutcome {
         match message.error() {
             None => {
                 let (partition, offset) = (message.partition(), message.offset());
-                Fate::Acknowledged(self.offsets.given(partition, offset))
+                DeliveryOutcome::Acknowledged(self.offsets.given(partition, offset))
             }
-            Some(code) => fate_of(message.status(), code),
+            Some(code) => outcome_of(message.status(), code),
         }
     }
 }
@@ -198,8 +201,8 @@ impl Listener {
         let stop = over.clone();
         let listen = move || {
             while !stop.load(Ordering::Relaxed) {
-                if let Some(event) = queue.next(PATIENCE) {
-                    reports.hear(&event);
+                if let Some(event) = queue.next(POLL_INTERVAL) {
+                    reports.handle(&event);
                 }
             }
         };
@@ -219,15 +222,15 @@ impl Drop for Listener {
     }
 }
 
-fn fate_of(status: rd_kafka_msg_status_t, code: Code) -> Fate {
+fn outcome_of(status: rd_kafka_msg_status_t, code: Code) -> DeliveryOutcome {
     match status {
         rd_kafka_msg_status_t::RD_KAFKA_MSG_STATUS_NOT_PERSISTED
-            if Asked::Message.is_refused_by(code) =>
+            if WriteKind::Message.is_refused_by(code) =>
         {
-            Fate::NotPersisted(code)
+            DeliveryOutcome::NotPersisted(code)
         }
         // Persisted, but reported with an error: the offset is unknown all the same.
-        _ => Fate::Unknown(code),
+        _ => DeliveryOutcome::Unknown(code),
     }
 }
 

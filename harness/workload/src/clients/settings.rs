@@ -12,10 +12,9 @@ use rdkafka::error::KafkaError;
 use rdkafka::producer::BaseProducer;
 use serde::{Deserialize, Serialize};
 
-use super::Manners;
-use super::apart::Place;
+use super::ClientOptions;
+use super::subprocess::ClientSlot;
 
-/// The client library.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Library {
     /// librdkafka, the standard client.
@@ -61,12 +60,12 @@ impl FromStr for Acks {
 
 /// Identifies a client of the workload's main phase; empty for other clients.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Who {
+pub struct ClientIdentity {
     /// Its name, which is also its `client.id`.
     pub client: Option<Client>,
     /// Its slot, if it runs in a subprocess.
     #[serde(skip)]
-    pub place: Option<Arc<Place>>,
+    pub place: Option<Arc<ClientSlot>>,
 }
 
 /// The settings that a run's producers and consumers share, and the identity of one of them.
@@ -83,8 +82,8 @@ pub struct ClientSettings {
     #[serde(skip)]
     pub library: Library,
     #[serde(skip)]
-    pub manners: Manners,
-    pub who: Who,
+    pub manners: ClientOptions,
+    pub who: ClientIdentity,
 }
 
 /// A leader that cannot commit holds a request for this long; then the client refreshes metadata.
@@ -153,7 +152,6 @@ impl ClientSettings {
         }
     }
 
-    /// The configuration of a transactional producer.
     pub(super) fn transactional(&self, id: &str) -> ClientConfig {
         let timeout = (self.delivery_timeout + TRANSACTION_SLACK).as_millis();
         let mut config = self.producer();
@@ -188,7 +186,6 @@ impl ClientSettings {
         Ok(())
     }
 
-    /// The configuration of a producer.
     #[must_use]
     pub fn producer(&self) -> ClientConfig {
         let mut config = self.common();
@@ -275,8 +272,8 @@ mod tests {
             delivery_timeout: Duration::from_secs(30),
             tuning: tuning.iter().map(owned).collect(),
             library: Library::Librdkafka,
-            manners: Manners::default(),
-            who: Who::default(),
+            manners: ClientOptions::default(),
+            who: ClientIdentity::default(),
         }
     }
 

@@ -7,7 +7,6 @@ use rdkafka::ClientContext;
 use rdkafka::consumer::ConsumerContext;
 use rdkafka::error::KafkaError;
 
-/// How often librdkafka emits statistics.
 pub(super) const STATISTICS_INTERVAL_MS: &str = "1000";
 
 /// The longest throttle time that one client was given since it was last taken.

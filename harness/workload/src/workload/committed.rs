@@ -14,7 +14,7 @@ use super::Clients;
 use harness_base::history::{Event, Kind, Process, Value};
 use harness_kafka::kafka::{Coordinator, GroupError, Membership};
 
-const ANSWER_WITHIN: Duration = Duration::from_secs(6);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
 /// A new group has a coordinator within this time.
 const BEGUN_WITHIN: Duration = Duration::from_secs(60);
 /// Short, so that requests reach a coordinator while it is still loading its offsets.
@@ -52,7 +52,7 @@ pub async fn begin(clients: &Clients, enough: &(dyn Fn() -> bool + Sync)) -> Res
     let beginning: Vec<(i32, i64)> = (0..clients.partitions).map(|p| (p, 0)).collect();
     loop {
         // Fetch first: an indeterminate commit of offset 0 would excuse every later rewind to it.
-        patiently(clients, &mut coordinator, &over)
+        fetch_with_retries(clients, &mut coordinator, &over)
             .await
             .map_err(refused)?;
         let process = clients.new_process();
@@ -64,7 +64,7 @@ pub async fn begin(clients: &Clients, enough: &(dyn Fn() -> bool + Sync)) -> Res
         };
         clients
             .recorder
-            .record(event(Kind::Info).with_error(Some(told(&error))));
+            .record(event(Kind::Info).with_error(Some(error_json(&error))));
         if over() {
             return Err(refused(error));
         }
@@ -75,8 +75,8 @@ pub async fn begin(clients: &Clients, enough: &(dyn Fn() -> bool + Sync)) -> Res
 /// Fetches the group's offsets, retrying until `over`, as one recorded operation.
 pub async fn read_back(clients: &Clients, over: &(dyn Fn() -> bool + Sync)) -> Result<(), String> {
     let mut coordinator = coordinator(clients);
-    let asking = patiently(clients, &mut coordinator, over);
-    match fetch(clients, clients.new_process(), asking).await {
+    let fetching = fetch_with_retries(clients, &mut coordinator, over);
+    match fetch(clients, clients.new_process(), fetching).await {
         None => Ok(()),
         Some(error) => Err(format!(
             "the offsets of group {} cannot be read: {error}",
@@ -89,17 +89,17 @@ pub async fn read_back(clients: &Clients, over: &(dyn Fn() -> bool + Sync)) -> R
 pub(super) async fn fetch(
     clients: &Clients,
     process: Process,
-    asking: impl Future<Output = Fetched>,
+    fetching: impl Future<Output = Fetched>,
 ) -> Option<GroupError> {
     let bare = |kind| Event::new(process, kind, "fetch-offsets", Value::Json(Json::Null));
     clients.recorder.record(bare(Kind::Invoke));
-    let fetched = asking.await;
+    let fetched = fetching.await;
     clients.recorder.record(match &fetched {
         Ok(offsets) => Event {
             value: value(clients, offsets),
             ..bare(Kind::Ok)
         },
-        Err(error) => bare(Kind::Fail).with_error(Some(told(error))),
+        Err(error) => bare(Kind::Fail).with_error(Some(error_json(error))),
     });
     fetched.err()
 }
@@ -109,11 +109,11 @@ fn coordinator(clients: &Clients) -> Coordinator {
         &clients.settings.bootstrap,
         &group_of(&clients.topic),
         &clients.topic,
-        ANSWER_WITHIN,
+        REQUEST_TIMEOUT,
     )
 }
 
-async fn patiently(
+async fn fetch_with_retries(
     clients: &Clients,
     coordinator: &mut Coordinator,
     over: &(dyn Fn() -> bool + Sync),
@@ -131,7 +131,7 @@ async fn patiently(
     }
 }
 
-fn told(error: &GroupError) -> Json {
+fn error_json(error: &GroupError) -> Json {
     let code = match error {
         GroupError::NoCoordinator => "COORDINATOR_NOT_AVAILABLE".to_owned(),
         GroupError::Request(error) => error.code().to_owned(),

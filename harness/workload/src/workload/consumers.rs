@@ -14,7 +14,7 @@ use serde_json::{Value as Json, json};
 
 use super::throttling::Api;
 use super::{Clients, threads};
-use crate::clients::{ReadProblem, Reader, Received, finished};
+use crate::clients::{ReadProblem, Reader, Received, expect_ready};
 use harness_base::history::{Event, Kind, Process, Value};
 
 /// The poll timeout; a full poll returns sooner.
@@ -46,7 +46,7 @@ pub fn spawn(
     pause: Duration,
 ) -> std::io::Result<JoinHandle<()>> {
     threads::spawn(clients, Client::Consumer { number }, move |clients| {
-        finished(run(clients, &partitions, pause));
+        expect_ready(run(clients, &partitions, pause));
     })
 }
 
@@ -107,7 +107,6 @@ pub fn assign(clients: &Clients, process: Process, from: &[(i32, i64)]) -> Optio
     }
 }
 
-/// Counts corrupt records.
 pub(super) fn note_corrupt(clients: &Clients, received: &Received) {
     let corrupt = received.records.iter().filter(|r| r.value.is_err()).count();
     let counter = &clients.stats.corrupt;

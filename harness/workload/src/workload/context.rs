@@ -9,8 +9,8 @@ use serde_json::Value as Json;
 use tokio::sync::Notify;
 
 use super::throttling::{Api, Throttling};
-use crate::clients::apart::Tenant;
-use crate::clients::{ClientSettings, Library, Places};
+use crate::clients::subprocess::SlotOccupant;
+use crate::clients::{ClientSettings, ClientSlots, Library};
 use harness_base::history::{Event, Kind, Process, Recorder, Value};
 
 /// Counters for progress and for the end of the main phase; the verdict never rests on them.
@@ -18,7 +18,6 @@ use harness_base::history::{Event, Kind, Process, Recorder, Value};
 pub struct Stats {
     /// Messages whose send was invoked.
     pub invoked: AtomicU64,
-    /// Messages acknowledged.
     pub acknowledged: AtomicU64,
     /// Producers that have had a whole batch acknowledged.
     pub begun: AtomicU32,
@@ -51,7 +50,6 @@ impl Stats {
 #[derive(Clone)]
 pub struct Clients {
     pub recorder: Recorder,
-    /// The client configuration.
     pub settings: ClientSettings,
     /// The topic, fresh in this run.
     pub topic: Arc<str>,
@@ -60,7 +58,7 @@ pub struct Clients {
     pub run: u64,
     pub stats: Arc<Stats>,
     /// Set if each client runs in a subprocess, to be killed and paused.
-    pub places: Option<Arc<Places>>,
+    pub places: Option<Arc<ClientSlots>>,
     /// Until when brokers throttle them.
     pub throttling: Arc<Throttling>,
     /// Operations of the main phase's producers that failed or are indeterminate.
@@ -86,7 +84,7 @@ struct Control {
     waiting: Mutex<()>,
     stopped: Condvar,
     /// Like `stopped`, for asynchronous waiters.
-    told: Notify,
+    notified: Notify,
 }
 
 fn from_zero(partitions: i32) -> Arc<Vec<AtomicI64>> {
@@ -145,7 +143,7 @@ impl Clients {
 
     /// Runs each client in a subprocess, if there are slots.
     #[must_use]
-    pub fn apart(self, places: Option<Arc<Places>>) -> Self {
+    pub fn in_subprocesses(self, places: Option<Arc<ClientSlots>>) -> Self {
         Self { places, ..self }
     }
 
@@ -159,10 +157,10 @@ impl Clients {
 
     /// A copy for the current occupant of a slot.
     #[must_use]
-    pub fn of(&self, tenant: &Tenant) -> Self {
+    pub fn of(&self, occupant: &SlotOccupant) -> Self {
         let mut one = self.clone();
-        one.settings.who.place = Some(tenant.place());
-        one.retired = tenant.retired();
+        one.settings.who.place = Some(occupant.slot());
+        one.retired = occupant.retired();
         one
     }
 
@@ -209,7 +207,7 @@ impl Clients {
             .unwrap_or_else(PoisonError::into_inner);
         self.control.stop.store(true, Ordering::Release);
         self.control.stopped.notify_all();
-        self.control.told.notify_waiters();
+        self.control.notified.notify_waiters();
     }
 
     /// Like [`Clients::stop`], and abandons the operations in flight.
@@ -236,10 +234,10 @@ impl Clients {
         if self.settings.library == Library::Librdkafka {
             return self.block(pause);
         }
-        let told = self.control.told.notified();
+        let notified = self.control.notified.notified();
         if !self.stopping() && !pause.is_zero() {
             // An error means that the pause has elapsed.
-            let _ = tokio::time::timeout(pause, told).await;
+            let _ = tokio::time::timeout(pause, notified).await;
         }
         self.stopping()
     }
@@ -295,5 +293,13 @@ impl Clients {
         if is_new {
             self.stats.polled.fetch_add(1, Ordering::Relaxed);
         }
+    }
+}
+
+impl Clients {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `in_subprocesses`"]
+    pub fn apart(self, places: Option<Arc<ClientSlots>>) -> Self {
+        self.in_subprocesses(places)
     }
 }

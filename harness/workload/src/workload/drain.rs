@@ -21,11 +21,11 @@ use tokio::time::Instant;
 use super::Clients;
 use super::consumers::{POLL, assign, poll};
 use super::throttling::Api;
-use crate::clients::{Library, OffsetReset, ReadProblem, Received, beside};
+use crate::clients::{Library, OffsetReset, ReadProblem, Received, run_concurrently};
 use harness_base::history::{Event, Kind, Process, Value};
 
 /// The most partitions that the error of an incomplete drain lists.
-const TOLD: usize = 3;
+const LISTED_MAX: usize = 3;
 /// librdkafka's logical offset for the current log start offset.
 const LOG_START: i64 = rdkafka::bindings::RD_KAFKA_OFFSET_BEGINNING as i64;
 /// How often a consumer restarts there, per partition, after retention has overtaken it.
@@ -38,10 +38,8 @@ const THROTTLED_AT_MOST: Duration = Duration::from_secs(120);
 /// Each partition's log start offset and high watermark, according to its leader.
 pub type Ranges = BTreeMap<i32, (i64, i64)>;
 
-/// The result of a drain.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Drained {
-    /// Records read.
     pub records: u64,
     /// Payload bytes read.
     pub bytes: u64,
@@ -87,7 +85,7 @@ pub async fn drain(clients: &Clients, ranges: &Ranges, consumers: u32, waits: Wa
     let workers = shares.filter(|share| !share.is_empty()).map(|share| {
         let (library, clients) = (clients.settings.library, clients.clone());
         let work = async move { drain_share(&clients, &share, waits).await };
-        beside(library, "drain", work)
+        run_concurrently(library, "drain", work)
     });
     let mut total = Drained::default();
     for drained in join_all(workers).await {
@@ -245,13 +243,13 @@ async fn read(
     let mut last_progress = Instant::now();
     loop {
         let wanted = positions.values().map(Position::wanted).max();
-        let patience = match wanted.unwrap_or(Wanted::Nothing) {
+        let timeout = match wanted.unwrap_or(Wanted::Nothing) {
             Wanted::Nothing => return false,
             Wanted::Acknowledged => waits.acknowledged,
             Wanted::Named => waits.named,
         };
         let throttled_until = clients.throttling.until(Api::Fetch, last_progress);
-        if throttled_until.unwrap_or(last_progress).elapsed() > patience || clients.abandoned() {
+        if throttled_until.unwrap_or(last_progress).elapsed() > timeout || clients.abandoned() {
             return false;
         }
         if throttled_until.is_some() && last_progress.elapsed() > THROTTLED_AT_MOST {
@@ -335,9 +333,9 @@ fn record_end(
     let short = positions.iter().filter(|(_, at)| at.is_incomplete());
     let short: Vec<String> = short.map(|(one, at)| shortfall(*one, at)).collect();
     let error = (!short.is_empty()).then(|| {
-        let mut message = short[..short.len().min(TOLD)].join("; ");
-        if short.len() > TOLD {
-            message += &format!("; and {} more partitions", short.len() - TOLD);
+        let mut message = short[..short.len().min(LISTED_MAX)].join("; ");
+        if short.len() > LISTED_MAX {
+            message += &format!("; and {} more partitions", short.len() - LISTED_MAX);
         }
         let code = if throttled { THROTTLED_CODE } else { "_SHORT" };
         json!({"code": code, "message": message})

@@ -20,7 +20,6 @@ pub struct LargeBatch {
     pub topic: String,
     /// Messages handed to the producer.
     pub produced: u64,
-    /// Messages acknowledged.
     pub acknowledged: u64,
     /// Distinct acknowledged messages that the consumer got.
     pub consumed: u64,
@@ -66,7 +65,7 @@ impl fmt::Display for LargeBatch {
 }
 
 /// Sends one batch and consumes it. The consumer gives up after `timeout` without progress.
-pub async fn run_once(clients: &Clients, plan: &mut Plan, patience: Duration) -> LargeBatch {
+pub async fn run_once(clients: &Clients, plan: &mut Plan, timeout: Duration) -> LargeBatch {
     let batch = plan.next_batch();
     let began = Instant::now();
     let process = clients.new_process();
@@ -76,7 +75,7 @@ pub async fn run_once(clients: &Clients, plan: &mut Plan, patience: Duration) ->
         .stats
         .acknowledged
         .load(std::sync::atomic::Ordering::Relaxed);
-    let consumed = read(clients, acknowledged, patience).await;
+    let consumed = read(clients, acknowledged, timeout).await;
     LargeBatch {
         topic: clients.topic.to_string(),
         produced: batch.len() as u64,
@@ -88,7 +87,7 @@ pub async fn run_once(clients: &Clients, plan: &mut Plan, patience: Duration) ->
     }
 }
 
-async fn read(clients: &Clients, wanted: u64, patience: Duration) -> u64 {
+async fn read(clients: &Clients, wanted: u64, timeout: Duration) -> u64 {
     let process = clients.new_process();
     let from: Vec<(i32, i64)> = (0..clients.partitions).map(|p| (p, 0)).collect();
     let Some(mut reader) = assign(clients, process, &from) else {
@@ -96,7 +95,7 @@ async fn read(clients: &Clients, wanted: u64, patience: Duration) -> u64 {
     };
     let mut seen = BTreeSet::new();
     let mut last_progress = Instant::now();
-    while (seen.len() as u64) < wanted && last_progress.elapsed() < patience {
+    while (seen.len() as u64) < wanted && last_progress.elapsed() < timeout {
         let received = poll(clients, process, &mut reader, POLL / 4).await;
         for record in &received.records {
             clients.note_polled(record.partition, record.offset);

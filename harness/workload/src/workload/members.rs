@@ -20,7 +20,7 @@ pub use super::committed::group_of;
 use super::consumers::POLL;
 use super::{Clients, threads};
 use crate::clients::own::SESSION;
-use crate::clients::{Member, Moved, ReadProblem, code_name, code_text, finished};
+use crate::clients::{AssignmentChange, Member, ReadProblem, code_name, code_text, expect_ready};
 use harness_base::history::{Event, Kind, Process, Value};
 use harness_kafka::kafka::Membership;
 
@@ -31,19 +31,19 @@ const STEADY_MS: std::ops::Range<u64> = 2_000..14_000;
 
 /// Schedules when a member leaves, crashes or pauses on its own. A simulation has no processes for
 /// the nemesis to kill or pause, and a group that never rebalances proves little.
-pub struct Whims {
+pub struct MemberChurn {
     rng: ChaCha8Rng,
     next: Instant,
 }
 
 #[derive(Clone, Copy)]
-enum Whim {
+enum Disruption {
     Leave,
     Crash,
-    StandStill,
+    Pause,
 }
 
-impl Whims {
+impl MemberChurn {
     /// The whole schedule is drawn from `rng`.
     #[must_use]
     pub fn new(mut rng: ChaCha8Rng) -> Self {
@@ -51,29 +51,34 @@ impl Whims {
         Self { rng, next }
     }
 
-    fn due(&mut self) -> Option<Whim> {
+    fn due(&mut self) -> Option<Disruption> {
         if Instant::now() < self.next {
             return None;
         }
         self.next =
             Instant::now() + SESSION * 2 + Duration::from_millis(self.rng.random_range(STEADY_MS));
         // Only a paused member comes back as a zombie.
-        let whims = [Whim::Leave, Whim::Crash, Whim::StandStill, Whim::StandStill];
-        Some(whims[self.rng.random_range(0..whims.len())])
+        let churn = [
+            Disruption::Leave,
+            Disruption::Crash,
+            Disruption::Pause,
+            Disruption::Pause,
+        ];
+        Some(churn[self.rng.random_range(0..churn.len())])
     }
 }
 
 /// Spawns a thread for a member, which polls until the clients are stopped.
 pub fn spawn(clients: &Clients, number: u32, pause: Duration) -> std::io::Result<JoinHandle<()>> {
     threads::spawn(clients, Client::Consumer { number }, move |clients| {
-        finished(run(clients, pause, None));
+        expect_ready(run(clients, pause, None));
     })
 }
 
 /// Runs a member, replacing it whenever it ends, until the clients are stopped.
-pub async fn run(clients: &Clients, pause: Duration, mut whims: Option<Whims>) {
+pub async fn run(clients: &Clients, pause: Duration, mut churn: Option<MemberChurn>) {
     while !clients.stopping() {
-        run_one(clients, pause, &mut whims).await;
+        run_one(clients, pause, &mut churn).await;
         if clients.wait(BACKOFF).await {
             return;
         }
@@ -81,7 +86,7 @@ pub async fn run(clients: &Clients, pause: Duration, mut whims: Option<Whims>) {
 }
 
 /// One process, until it cannot go on or is stopped.
-async fn run_one(clients: &Clients, pause: Duration, whims: &mut Option<Whims>) {
+async fn run_one(clients: &Clients, pause: Duration, churn: &mut Option<MemberChurn>) {
     let process = clients.new_process();
     let Some(mut reader) = subscribe(clients, process) else {
         return;
@@ -94,14 +99,14 @@ async fn run_one(clients: &Clients, pause: Duration, whims: &mut Option<Whims>) 
         }
         let (next, ends) = poll(clients, process, &mut reader).await;
         // Between the poll and its commit, where a disruption matters most.
-        match whims
+        match churn
             .as_mut()
             .filter(|_| !next.is_empty())
-            .and_then(Whims::due)
+            .and_then(MemberChurn::due)
         {
-            Some(Whim::Leave) => break,
-            Some(Whim::Crash) => return clients.record_crash(process),
-            Some(Whim::StandStill) => _ = clients.wait(SESSION * 2).await,
+            Some(Disruption::Leave) => break,
+            Some(Disruption::Crash) => return clients.record_crash(process),
+            Some(Disruption::Pause) => _ = clients.wait(SESSION * 2).await,
             None => {}
         }
         // An indeterminate commit ends a process of the history.
@@ -150,12 +155,12 @@ fn subscribe(clients: &Clients, process: Process) -> Option<Member> {
 }
 
 /// Adds the group to an event, and the member id and generation if they are known.
-fn in_group(clients: &Clients, who: Option<&Membership>, mut event: Event) -> Event {
+fn in_group(clients: &Clients, membership: Option<&Membership>, mut event: Event) -> Event {
     let mut add = |name: &str, value| event.beside.insert(name.to_owned(), value);
     add("group", json!(group_of(&clients.topic)));
-    if let Some(who) = who {
-        add("member", json!(who.member.as_str()));
-        add("generation", json!(who.generation));
+    if let Some(membership) = membership {
+        add("member", json!(membership.member.as_str()));
+        add("generation", json!(membership.generation));
     }
     event
 }
@@ -185,7 +190,7 @@ async fn poll(clients: &Clients, process: Process, reader: &mut Member) -> (Vec<
     let event = Event::new(process, kind, "poll", value).with_error(error);
     let mut event = in_group(clients, reader.membership(), event);
     if !moved.is_empty() {
-        let log = moved.iter().map(|moved| told(clients, moved));
+        let log = moved.iter().map(|moved| rebalance_json(clients, moved));
         let log: Vec<Json> = log.collect();
         event.beside.insert("rebalance-log".to_owned(), json!(log));
     }
@@ -193,7 +198,7 @@ async fn poll(clients: &Clients, process: Process, reader: &mut Member) -> (Vec<
     (next.into_iter().collect(), ends)
 }
 
-fn told(clients: &Clients, moved: &Moved) -> Json {
+fn rebalance_json(clients: &Clients, moved: &AssignmentChange) -> Json {
     let keys: Vec<String> = moved.partitions.iter().map(|p| clients.key(*p)).collect();
     json!({"keys": keys, "assigned": moved.assigned})
 }
@@ -205,14 +210,14 @@ async fn commit(
     reader: &mut Member,
     next: &[(i32, i64)],
 ) -> Kind {
-    let (value, who) = (
+    let (value, membership) = (
         committed::value(clients, next),
         reader.membership().cloned(),
     );
     let event = |kind| {
         in_group(
             clients,
-            who.as_ref(),
+            membership.as_ref(),
             Event::new(process, kind, "commit-offsets", value.clone()),
         )
     };
@@ -234,3 +239,7 @@ async fn commit(
     clients.recorder.record(event(kind).with_error(error));
     kind
 }
+
+#[doc(hidden)]
+#[deprecated = "renamed to `MemberChurn`"]
+pub type Whims = MemberChurn;

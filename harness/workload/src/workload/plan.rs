@@ -19,7 +19,6 @@ pub struct PlanSpec {
     pub seed: u64,
     /// The number of producers, including probes, which is the stride of each one's values.
     pub writers: u32,
-    /// Partitions of the topic.
     pub partitions: i32,
     /// Messages of a batch.
     pub batch: usize,
@@ -49,7 +48,6 @@ pub struct Plan {
     first: bool,
     /// The one partition that it writes to, if it is bound to one.
     home: Option<i32>,
-    /// The hot partition, if there is one.
     hot: Option<i32>,
 }
 

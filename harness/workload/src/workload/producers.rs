@@ -13,7 +13,7 @@ use super::pace::Pace;
 use super::plan::Plan;
 use super::throttling::Api;
 use super::{Clients, threads};
-use crate::clients::{BatchOutcome, Fate, Outgoing, Producer, finished};
+use crate::clients::{BatchOutcome, DeliveryOutcome, Outgoing, Producer, expect_ready};
 use harness_base::history::{Event, Kind, Process, Recorder, Sent, Value};
 
 /// Backoff after an unsuccessful batch, so that a failing cluster is not hammered.
@@ -29,19 +29,18 @@ pub fn spawn(
 ) -> std::io::Result<JoinHandle<()>> {
     let task = Task::new(plan, pace, start);
     threads::spawn(clients, Client::Producer { number }, move |clients| {
-        finished(carry_on(clients, &task));
+        expect_ready(resume(clients, &task));
     })
 }
 
 /// One producer, until the clients are stopped.
 pub async fn run(clients: &Clients, plan: Plan, pace: Pace, start: Instant) {
-    carry_on(clients, &Task::new(plan, pace, start)).await;
+    resume(clients, &Task::new(plan, pace, start)).await;
 }
 
 /// A producer's remaining work, which each occupant of its slot resumes.
 struct Task {
     plan: Mutex<Plan>,
-    /// Number of the next batch.
     next: AtomicU32,
     pace: Pace,
     start: Instant,
@@ -60,7 +59,6 @@ impl Task {
         }
     }
 
-    /// Until the next batch is due.
     fn until_due(&self) -> Duration {
         let due = self.pace.due(self.next.load(Ordering::Relaxed));
         due.saturating_sub(self.start.elapsed())
@@ -73,7 +71,7 @@ impl Task {
     }
 }
 
-async fn carry_on(clients: &Clients, task: &Task) {
+async fn resume(clients: &Clients, task: &Task) {
     let mut process = clients.new_process();
     let mut producer: Option<Producer> = None;
     // A replacement sends at once, to show that it works.
@@ -140,7 +138,7 @@ pub fn invoked(clients: &Clients, batch: &[Outgoing]) -> Vec<Sent> {
     batch.iter().map(|message| sent(message, None)).collect()
 }
 
-fn sent(message: &Outgoing, offset: Option<i64>) -> Sent {
+pub(super) fn sent(message: &Outgoing, offset: Option<i64>) -> Sent {
     Sent {
         partition: message.partition,
         value: message.value,
@@ -152,20 +150,20 @@ fn sent(message: &Outgoing, offset: Option<i64>) -> Sent {
 pub fn concluded(clients: &Clients, batch: &[Outgoing], outcome: &BatchOutcome) -> Vec<Sent> {
     let (mut acknowledged, mut failed, mut unknown) = (0, 0, 0);
     let mut completed = Vec::with_capacity(batch.len());
-    for (message, fate) in batch.iter().zip(&outcome.fates) {
-        let offset = match fate {
-            Fate::Acknowledged(offset) => {
+    for (message, delivery) in batch.iter().zip(&outcome.fates) {
+        let offset = match delivery {
+            DeliveryOutcome::Acknowledged(offset) => {
                 acknowledged += 1;
                 if let Some(offset) = offset {
                     clients.note_acknowledged(message.partition, *offset);
                 }
                 *offset
             }
-            Fate::NotPersisted(_) => {
+            DeliveryOutcome::NotPersisted(_) => {
                 failed += 1;
                 None
             }
-            Fate::Unknown(_) => {
+            DeliveryOutcome::Unknown(_) => {
                 unknown += 1;
                 None
             }

@@ -18,17 +18,17 @@ pub fn spawn(
 ) -> io::Result<JoinHandle<()>> {
     let thread = Builder::new().name(client.to_string());
     let clients = clients.named(client);
-    let Some(place) = clients.places.as_ref().map(|places| places.open(client)) else {
+    let Some(slot) = clients.places.as_ref().map(|places| places.open(client)) else {
         return thread.spawn(move || work(&clients));
     };
     thread.spawn(move || {
         scope(|scope| {
-            while let Some(tenant) = place.next_tenant() {
-                let (mine, work) = (clients.of(&tenant), &work);
+            while let Some(occupant) = slot.next_occupant() {
+                let (mine, work) = (clients.of(&occupant), &work);
                 let thread = Builder::new().name(client.to_string());
                 let begun = thread.spawn_scoped(scope, move || {
                     work(&mine);
-                    drop(tenant);
+                    drop(occupant);
                 });
                 if let Err(error) = begun {
                     // Dropping the occupant has closed the slot, so the nemesis finds no target.

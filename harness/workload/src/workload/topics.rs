@@ -23,7 +23,7 @@ const TOPICS: u32 = 40;
 const PAUSE: Duration = Duration::from_millis(500);
 const WITHIN: Duration = Duration::from_secs(3);
 /// A broker that disagrees is polled for longer than the checker's grace period.
-const PATIENCE: Duration = Duration::from_secs(15);
+const CONVERGED_WITHIN: Duration = Duration::from_secs(15);
 
 /// By topic, its last change, unless that is indeterminate.
 pub type Changed = BTreeMap<String, Option<TopicState>>;
@@ -99,7 +99,7 @@ async fn apply(clients: &Clients, conn: &mut Conn, step: &TopicState, replicas: 
     let kind = if done.is_ok() { Kind::Ok } else { Kind::Info };
     clients
         .recorder
-        .record(event(kind).with_error(done.as_ref().err().map(told)));
+        .record(event(kind).with_error(done.as_ref().err().map(error_json)));
     done.is_ok()
 }
 
@@ -110,7 +110,7 @@ pub async fn inspect(
     brokers: &Brokers,
     changed: &Changed,
 ) -> Result<(), String> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + CONVERGED_WITHIN;
     let process = clients.new_process();
     let event = |kind, value| Event::new(process, kind, "inspect-topic", Value::Json(value));
     let mut open = Vec::new();
@@ -120,16 +120,16 @@ pub async fn inspect(
     loop {
         for (broker, wanted) in std::mem::take(&mut open) {
             clients.recorder.record(event(Kind::Invoke, Json::Null));
-            let answer = ask(brokers, broker, &wanted.topic).await;
-            clients.recorder.record(match &answer {
+            let response = describe(brokers, broker, &wanted.topic).await;
+            clients.recorder.record(match &response {
                 Ok(state) => event(Kind::Ok, json!(state)),
-                Err(error) => event(Kind::Fail, Json::Null).with_error(Some(told(error))),
+                Err(error) => event(Kind::Fail, Json::Null).with_error(Some(error_json(error))),
             });
             let agrees = |is: TopicState| match wanted.exists {
                 Some(_) => is.exists == wanted.exists,
                 None => is.settings == wanted.settings,
             };
-            if !answer.is_ok_and(agrees) {
+            if !response.is_ok_and(agrees) {
                 open.push((broker, wanted));
             }
         }
@@ -137,7 +137,7 @@ pub async fn inspect(
             None => return Ok(()),
             Some(((id, _), wanted)) if Instant::now() >= deadline => {
                 return Err(format!(
-                    "for {PATIENCE:?} broker {id} did not confirm the last change of topic {}",
+                    "for {CONVERGED_WITHIN:?} broker {id} did not confirm the last change of topic {}",
                     wanted.topic
                 ));
             }
@@ -146,7 +146,7 @@ pub async fn inspect(
     }
 }
 
-async fn ask(
+async fn describe(
     brokers: &Brokers,
     (id, address): (i32, &str),
     topic: &str,
@@ -165,6 +165,6 @@ async fn ask(
     })
 }
 
-fn told(error: &RequestError) -> Json {
+fn error_json(error: &RequestError) -> Json {
     json!({"code": error.code(), "message": error.to_string()})
 }

@@ -17,9 +17,10 @@ use tokio::time::Instant;
 
 use super::pace::Pace;
 use super::plan::Plan;
+use super::producers::{invoked, sent};
 use super::throttling::Api;
 use super::{Clients, threads};
-use crate::clients::{Fate, Outgoing, Producer, finished};
+use crate::clients::{DeliveryOutcome, Outgoing, Producer, expect_ready};
 use harness_base::history::{Event, Kind, Process, Sent, Value};
 use harness_base::seed::{self, Use};
 
@@ -34,7 +35,6 @@ pub struct Writer {
     pub plan: Plan,
     pub pace: Pace,
     aborts: ChaCha8Rng,
-    /// Number of the next transaction.
     next: u32,
     /// One of them was committed.
     begun: bool,
@@ -75,7 +75,7 @@ pub fn spawn(clients: &Clients, writer: Writer, start: Instant) -> std::io::Resu
     let number = writer.number;
     let writer = Mutex::new(writer);
     threads::spawn(clients, Client::Producer { number }, move |clients| {
-        finished(run(clients, &writer, start));
+        expect_ready(run(clients, &writer, start));
     })
 }
 
@@ -135,15 +135,11 @@ fn transact(
     batch: &[Outgoing],
     abort: bool,
 ) -> (Kind, bool) {
-    let sending = batch.iter().map(|message| sent(message, None)).collect();
-    let value = Value::Sending(clients.topic.clone(), sending);
+    let value = Value::Sending(clients.topic.clone(), invoked(clients, batch));
     clients
         .recorder
         .record(event(process, Kind::Invoke, id, value));
     let stats = &clients.stats;
-    stats
-        .invoked
-        .fetch_add(batch.len() as u64, Ordering::Relaxed);
     let refused = |why: String| {
         let value = Value::Sent(clients.topic.clone(), offsets(batch, &[]));
         let error = json!({"code": "_TRANSACTION", "message": why});
@@ -165,7 +161,7 @@ fn transact(
         return refused(why);
     }
     let give_up = || clients.abandoned();
-    let outcome = finished(producer.send_batch(&clients.topic, clients.run, batch, &give_up));
+    let outcome = expect_ready(producer.send_batch(&clients.topic, clients.run, batch, &give_up));
     let whole = outcome.kind == Kind::Ok;
     let (kind, clean, why) = if whole && !abort {
         producer.commit()
@@ -189,7 +185,7 @@ fn transact(
 }
 
 /// Updates the progress counters, and the offsets that must be visible from now on.
-fn count(clients: &Clients, kind: Kind, batch: &[Outgoing], fates: &[Fate]) {
+fn count(clients: &Clients, kind: Kind, batch: &[Outgoing], fates: &[DeliveryOutcome]) {
     let stats = &clients.stats;
     let counter = match kind {
         Kind::Ok => &stats.acknowledged,
@@ -200,8 +196,8 @@ fn count(clients: &Clients, kind: Kind, batch: &[Outgoing], fates: &[Fate]) {
     if kind != Kind::Ok {
         return;
     }
-    for (message, fate) in batch.iter().zip(fates) {
-        if let Fate::Acknowledged(Some(offset)) = fate {
+    for (message, delivery) in batch.iter().zip(fates) {
+        if let DeliveryOutcome::Acknowledged(Some(offset)) = delivery {
             clients.note_acknowledged(message.partition, *offset);
         }
     }
@@ -215,21 +211,13 @@ fn event(process: Process, kind: Kind, id: &str, value: Value) -> Event {
     event
 }
 
-fn sent(message: &Outgoing, offset: Option<i64>) -> Sent {
-    Sent {
-        partition: message.partition,
-        value: message.value,
-        offset,
-    }
-}
-
 /// Each message with its offset, if known.
-fn offsets(batch: &[Outgoing], fates: &[Fate]) -> Vec<Sent> {
+fn offsets(batch: &[Outgoing], fates: &[DeliveryOutcome]) -> Vec<Sent> {
     let fates = fates.iter().map(Some).chain(std::iter::repeat(None));
     let pairs = batch.iter().zip(fates);
     pairs
-        .map(|(message, fate)| match fate {
-            Some(Fate::Acknowledged(offset)) => sent(message, *offset),
+        .map(|(message, delivery)| match delivery {
+            Some(DeliveryOutcome::Acknowledged(offset)) => sent(message, *offset),
             _ => sent(message, None),
         })
         .collect()

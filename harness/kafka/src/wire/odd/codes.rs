@@ -5,7 +5,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::{ApiKey, FetchResponse, ListOffsetsResponse, ProduceResponse};
 use rand::Rng;
 
-use crate::wire::frame::Head;
+use crate::wire::frame::RequestHead;
 use crate::wire::shapes::{decode, encode};
 
 /// The share of responses that get an error.
@@ -23,42 +23,44 @@ fn draw<const N: usize>(codes: [i16; N], rng: &mut impl Rng) -> i16 {
 }
 
 /// Injects per-partition errors into some responses.
-pub fn told(head: Head, answer: &Bytes, rng: &mut impl Rng) -> Option<Bytes> {
+pub fn rewrite(head: RequestHead, encoded: &Bytes, rng: &mut impl Rng) -> Option<Bytes> {
     let api = head.api()?;
     let meant = [ApiKey::Produce, ApiKey::Fetch, ApiKey::ListOffsets].contains(&api);
     if !meant || rng.random_range(0..100) >= PERCENT {
         return None;
     }
-    let at = head.answer_head().filter(|at| *at <= answer.len())?;
-    let (version, front, body) = (head.version, &answer[..at], answer.slice(at..));
+    let at = head
+        .response_header_len()
+        .filter(|at| *at <= encoded.len())?;
+    let (version, header, body) = (head.version, &encoded[..at], encoded.slice(at..));
     match api {
         ApiKey::Produce => {
             let mut response: ProduceResponse = decode(version, &body)?;
             let topics = response.responses.iter_mut();
-            let told = topics.flat_map(|topic| &mut topic.partition_responses);
-            for told in told.filter(|told| told.error_code == 0) {
-                (told.error_code, told.base_offset) = (draw(STORED, rng), -1);
+            let reported = topics.flat_map(|topic| &mut topic.partition_responses);
+            for reported in reported.filter(|reported| reported.error_code == 0) {
+                (reported.error_code, reported.base_offset) = (draw(STORED, rng), -1);
             }
-            encode(version, front, &response)
+            encode(version, header, &response)
         }
         ApiKey::Fetch => {
             let mut response: FetchResponse = decode(version, &body)?;
             let topics = response.responses.iter_mut();
-            let told = topics.flat_map(|topic| &mut topic.partitions);
-            for told in told.filter(|told| told.error_code == 0) {
-                told.error_code = draw(READ, rng);
-                told.records = Some(Bytes::new());
-                (told.high_watermark, told.last_stable_offset) = (-1, -1);
+            let reported = topics.flat_map(|topic| &mut topic.partitions);
+            for reported in reported.filter(|reported| reported.error_code == 0) {
+                reported.error_code = draw(READ, rng);
+                reported.records = Some(Bytes::new());
+                (reported.high_watermark, reported.last_stable_offset) = (-1, -1);
             }
-            encode(version, front, &response)
+            encode(version, header, &response)
         }
         _ => {
             let mut response: ListOffsetsResponse = decode(version, &body)?;
             let topics = response.topics.iter_mut();
-            for told in topics.flat_map(|topic| &mut topic.partitions) {
-                (told.error_code, told.offset) = (draw(READ, rng), -1);
+            for reported in topics.flat_map(|topic| &mut topic.partitions) {
+                (reported.error_code, reported.offset) = (draw(READ, rng), -1);
             }
-            encode(version, front, &response)
+            encode(version, header, &response)
         }
     }
 }

@@ -9,25 +9,30 @@ use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use rand::Rng;
 use tokio::time::Instant;
 
-use super::Place;
-use crate::wire::frame::Head;
+use super::PartitionKey;
+use crate::wire::frame::RequestHead;
 use crate::wire::shapes::{decode, encode};
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
 /// The requested timestamp of each partition.
-pub type Sought = BTreeMap<Place, i64>;
+pub type Timestamps = BTreeMap<PartitionKey, i64>;
 
 /// Extracts the timestamps from a ListOffsets request.
-pub fn sought(head: Head, frame: &Bytes) -> Option<Sought> {
+pub fn timestamps(head: RequestHead, frame: &Bytes) -> Option<Timestamps> {
     let at = head.body_at(frame)?;
     let request: ListOffsetsRequest = decode(head.version, &frame.slice(at..))?;
     let topics = request.topics.into_iter();
     let all = topics.flat_map(|topic| {
         let name = topic.name.to_string();
         let partitions = topic.partitions.into_iter();
-        partitions.map(move |asked| ((name.clone(), asked.partition_index), asked.timestamp))
+        partitions.map(move |requested| {
+            (
+                (name.clone(), requested.partition_index),
+                requested.timestamp,
+            )
+        })
     });
     Some(all.collect())
 }
@@ -45,11 +50,10 @@ enum Lag {
 pub struct Ends {
     lag: Lag,
     /// By partition, each offset with the time when it was first reported, newest last.
-    seen: BTreeMap<Place, VecDeque<(Instant, i64)>>,
+    seen: BTreeMap<PartitionKey, VecDeque<(Instant, i64)>>,
 }
 
 impl Ends {
-    /// Draws the lag.
     pub fn draw(rng: &mut impl Rng) -> Self {
         let lag = match rng.random() {
             true => Lag::Time(Duration::from_millis(rng.random_range(200..5_000))),
@@ -60,43 +64,45 @@ impl Ends {
     }
 
     /// Returns the response with distorted offsets.
-    pub fn told(
+    pub fn rewrite(
         &mut self,
-        head: Head,
-        sought: &Sought,
-        answer: &Bytes,
+        head: RequestHead,
+        timestamps: &Timestamps,
+        encoded: &Bytes,
         (lagging, moving): (bool, bool),
         rng: &mut impl Rng,
     ) -> Option<Bytes> {
-        let at = head.answer_head().filter(|at| *at <= answer.len())?;
-        let mut response: ListOffsetsResponse = decode(head.version, &answer.slice(at..))?;
+        let at = head
+            .response_header_len()
+            .filter(|at| *at <= encoded.len())?;
+        let mut response: ListOffsetsResponse = decode(head.version, &encoded.slice(at..))?;
         for topic in &mut response.topics {
-            for told in &mut topic.partitions {
-                let place = (topic.name.to_string(), told.partition_index);
-                let asked = sought.get(&place).copied();
-                if told.error_code != 0 {
+            for reported in &mut topic.partitions {
+                let key = (topic.name.to_string(), reported.partition_index);
+                let requested = timestamps.get(&key).copied();
+                if reported.error_code != 0 {
                     continue;
                 }
-                told.offset = match asked {
+                reported.offset = match requested {
                     Some(LATEST) => {
-                        let behind = self.behind(place, told.offset, Instant::now());
-                        if lagging { behind } else { told.offset }
+                        let behind = self.behind(key, reported.offset, Instant::now());
+                        if lagging { behind } else { reported.offset }
                     }
                     Some(EARLIEST) if moving && rng.random_ratio(1, 4) => {
-                        let last = self.seen.get(&place).and_then(VecDeque::back);
-                        let end = last.map_or(0, |(_, end)| *end).max(told.offset);
-                        rng.random_range(told.offset..=end)
+                        let last = self.seen.get(&key).and_then(VecDeque::back);
+                        let end = last.map_or(0, |(_, end)| *end).max(reported.offset);
+                        rng.random_range(reported.offset..=end)
                     }
-                    _ => told.offset,
+                    _ => reported.offset,
                 };
             }
         }
-        encode(head.version, &answer[..at], &response)
+        encode(head.version, &encoded[..at], &response)
     }
 
     /// The offset to report for a log that now ends at `end`. It regresses only if the log does.
-    fn behind(&mut self, place: Place, end: i64, now: Instant) -> i64 {
-        let seen = self.seen.entry(place).or_default();
+    fn behind(&mut self, key: PartitionKey, end: i64, now: Instant) -> i64 {
+        let seen = self.seen.entry(key).or_default();
         if seen.back().is_none_or(|(_, last)| end > *last) {
             seen.push_back((now, end));
         }
@@ -115,21 +121,24 @@ impl Ends {
 mod tests {
     use super::*;
 
-    fn told(lag: Lag) -> Vec<i64> {
+    fn reported(lag: Lag) -> Vec<i64> {
         let mut ends = Ends {
             lag,
             seen: BTreeMap::new(),
         };
         let start = Instant::now();
-        let place = || ("t".to_owned(), 0);
+        let key = || ("t".to_owned(), 0);
         [(0, 0), (1, 10), (2, 20), (3, 20), (9, 20)]
-            .map(|(at, end)| ends.behind(place(), end, start + Duration::from_secs(at)))
+            .map(|(at, end)| ends.behind(key(), end, start + Duration::from_secs(at)))
             .to_vec()
     }
 
     #[test]
-    fn an_end_is_told_later_or_when_there_is_another() {
-        assert_eq!(told(Lag::Time(Duration::from_secs(2))), [0, 0, 0, 10, 20]);
-        assert_eq!(told(Lag::Change), [0, 0, 10, 10, 10]);
+    fn the_latest_offset_lags_by_time_or_by_one_change() {
+        assert_eq!(
+            reported(Lag::Time(Duration::from_secs(2))),
+            [0, 0, 0, 10, 20]
+        );
+        assert_eq!(reported(Lag::Change), [0, 0, 10, 10, 10]);
     }
 }

@@ -8,21 +8,20 @@ use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{FetchResponse, ProduceRequest};
 
 use crate::kafka::{Batch, batch_of};
-use crate::wire::frame::Head;
+use crate::wire::frame::RequestHead;
 use crate::wire::shapes::{decode, encode};
 
 const FILLER: &[u8] = b"an offset that nobody reads";
 /// The header count that follows the last record's value.
 const NO_HEADERS: u8 = 0;
 
-/// Whether a record's value is a filler's.
 #[must_use]
 pub fn is_filler(value: &[u8]) -> bool {
     value == FILLER
 }
 
 /// The same request with a filler batch in place of each of the client's.
-pub fn filler(head: Head, frame: &Bytes) -> Option<Bytes> {
+pub fn filler(head: RequestHead, frame: &Bytes) -> Option<Bytes> {
     let at = head.body_at(frame)?;
     let mut request: ProduceRequest = decode(head.version, &frame.slice(at..))?;
     if request.transactional_id.is_some() {
@@ -36,14 +35,16 @@ pub fn filler(head: Head, frame: &Bytes) -> Option<Bytes> {
 }
 
 /// Empties the filler batches in a Fetch response.
-pub fn emptied(head: Head, answer: &Bytes) -> Option<Bytes> {
-    let at = head.answer_head().filter(|at| *at <= answer.len())?;
-    let mut response: FetchResponse = decode(head.version, &answer.slice(at..))?;
+pub fn emptied(head: RequestHead, encoded: &Bytes) -> Option<Bytes> {
+    let at = head
+        .response_header_len()
+        .filter(|at| *at <= encoded.len())?;
+    let mut response: FetchResponse = decode(head.version, &encoded.slice(at..))?;
     let topics = response.responses.iter_mut();
-    for told in topics.flat_map(|topic| &mut topic.partitions) {
-        told.records = told.records.take().map(without_fillers);
+    for reported in topics.flat_map(|topic| &mut topic.partitions) {
+        reported.records = reported.records.take().map(without_fillers);
     }
-    encode(head.version, &answer[..at], &response)
+    encode(head.version, &encoded[..at], &response)
 }
 
 fn without_fillers(mut records: Bytes) -> Bytes {

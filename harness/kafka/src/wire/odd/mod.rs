@@ -27,9 +27,9 @@ use rand::Rng as _;
 use rand_chacha::ChaCha8Rng;
 use tokio::time::Instant;
 
-use super::answer;
-use super::frame::Head;
-use super::memory::{Memory, Question};
+use super::frame::RequestHead;
+use super::metadata_cache::{CacheKey, MetadataCache};
+use super::response;
 use harness_base::seed::{self, Use};
 
 pub use gaps::is_filler;
@@ -43,7 +43,7 @@ const LOST_PERCENT: u32 = 12;
 const LATE_MS: [std::ops::Range<u64>; 4] = [20..200, 20..200, 200..2_000, 2_000..8_000];
 
 /// A partition, by topic name, or by topic id in versions that use ids.
-type Place = (String, i32);
+type PartitionKey = (String, i32);
 
 /// The oddities of a cluster's brokers, and their state.
 pub struct Odd {
@@ -59,18 +59,17 @@ struct State {
 }
 
 /// What has to be remembered of a request until its response arrives.
-pub enum Asked {
+pub enum RequestInfo {
     /// ListOffsets.
-    Offsets(ends::Sought),
+    Offsets(ends::Timestamps),
     /// Produce.
-    Batches(Vec<(Place, crate::kafka::Sequence)>),
+    Batches(Vec<(PartitionKey, crate::kafka::Sequence)>),
     /// Metadata.
-    Metadata(Question),
+    Metadata(CacheKey),
 }
 
 /// A response, and how it is delivered to the client.
-pub struct Telling {
-    /// The response.
+pub struct Delivery {
     pub answer: Bytes,
     /// The delay before it is sent.
     pub late: Duration,
@@ -80,12 +79,12 @@ pub struct Telling {
     pub cut_at: Option<usize>,
 }
 
-impl Telling {
+impl Delivery {
     /// Immediate, complete, and once.
     #[must_use]
-    pub fn plain(answer: Bytes) -> Self {
+    pub fn plain(response: Bytes) -> Self {
         Self {
-            answer,
+            answer: response,
             late: Duration::ZERO,
             times: 1,
             cut_at: None,
@@ -127,7 +126,7 @@ impl Odd {
     }
 
     /// A filler request to send before this one. Its response is discarded.
-    pub fn goes_before(&self, head: Head, frame: &Bytes) -> Option<Bytes> {
+    pub fn goes_before(&self, head: RequestHead, frame: &Bytes) -> Option<Bytes> {
         let wanted = self.is(Oddity::Gaps) && head.api() == Some(ApiKey::Produce);
         if !wanted || !self.state().rng.random_ratio(1, 6) {
             return None;
@@ -136,62 +135,67 @@ impl Odd {
     }
 
     /// Extracts from a request what [`Odd::on_response`] will need.
-    pub fn hears(&self, head: Head, frame: &Bytes) -> Option<Asked> {
+    pub fn on_request(&self, head: RequestHead, frame: &Bytes) -> Option<RequestInfo> {
         match head.api()? {
             ApiKey::ListOffsets if self.is(Oddity::LaggingEnds) || self.is(Oddity::MovingStart) => {
-                ends::sought(head, frame).map(Asked::Offsets)
+                ends::timestamps(head, frame).map(RequestInfo::Offsets)
             }
             ApiKey::Produce if self.is(Oddity::DuplicateWithoutOffset) => {
-                stored::batches(head, frame).map(Asked::Batches)
+                stored::batches(head, frame).map(RequestInfo::Batches)
             }
             ApiKey::Metadata if self.is(Oddity::OldMetadata) => {
-                Memory::question(head, frame).map(Asked::Metadata)
+                MetadataCache::cache_key(head, frame).map(RequestInfo::Metadata)
             }
             _ => None,
         }
     }
 
     /// Decides what the client receives for the broker's response.
-    pub fn tells(&self, head: Head, asked: Option<Asked>, answer: Bytes) -> Telling {
+    pub fn on_response(
+        &self,
+        head: RequestHead,
+        info: Option<RequestInfo>,
+        response: Bytes,
+    ) -> Delivery {
         let mut state = self.state();
-        let changed = self.changed(&mut state, head, asked, &answer);
-        let mut telling = Telling::plain(changed.unwrap_or(answer));
+        let changed = self.changed(&mut state, head, info, &response);
+        let mut delivery = Delivery::plain(changed.unwrap_or(response));
         let rng = &mut state.rng;
         // A client that cannot negotiate versions does nothing that could be checked.
         if head.api() == Some(ApiKey::ApiVersions) {
-            return telling;
+            return delivery;
         }
         if self.is(Oddity::DuplicateWithoutOffset)
             && head.api() == Some(ApiKey::Produce)
             && rng.random_range(0..100) < LOST_PERCENT
         {
-            telling.cut_at = Some(0);
+            delivery.cut_at = Some(0);
         }
         let mut one_in_some = |way| self.is(way) && rng.random_range(0..100) < PERCENT;
         let [late, cut, twice] = [Oddity::Late, Oddity::Cut, Oddity::Twice].map(&mut one_in_some);
         if late {
             let range = &LATE_MS[rng.random_range(0..LATE_MS.len())];
-            telling.late = Duration::from_millis(rng.random_range(range.clone()));
+            delivery.late = Duration::from_millis(rng.random_range(range.clone()));
         }
         if cut {
             // The connection ends here, so a truncated frame is never taken for a response.
-            let whole = telling.answer.len();
-            telling.cut_at = Some(rng.random_range(0..whole + 4));
+            let whole = delivery.answer.len();
+            delivery.cut_at = Some(rng.random_range(0..whole + 4));
         }
         // Nothing can follow a truncated response.
-        if twice && telling.cut_at.is_none() {
-            telling.times = 2;
+        if twice && delivery.cut_at.is_none() {
+            delivery.times = 2;
         }
-        telling
+        delivery
     }
 
     /// A replacement for the broker's response, if any.
     fn changed(
         &self,
         state: &mut State,
-        head: Head,
-        asked: Option<Asked>,
-        answer: &Bytes,
+        head: RequestHead,
+        info: Option<RequestInfo>,
+        response: &Bytes,
     ) -> Option<Bytes> {
         let State {
             rng,
@@ -199,28 +203,49 @@ impl Odd {
             stored,
             past,
         } = state;
-        let changed = match asked {
-            Some(Asked::Offsets(sought)) => {
+        let changed = match info {
+            Some(RequestInfo::Offsets(timestamps)) => {
                 let lagging = self.is(Oddity::LaggingEnds);
                 let moving = self.is(Oddity::MovingStart);
-                ends.told(head, &sought, answer, (lagging, moving), rng)
+                ends.rewrite(head, &timestamps, response, (lagging, moving), rng)
             }
-            Some(Asked::Batches(batches)) => stored.told(head, &batches, answer),
-            Some(Asked::Metadata(question)) => {
-                let at = head.answer_head().filter(|at| *at <= answer.len())?;
-                let old = past.told(question, answer.slice(at..), Instant::now(), rng)?;
-                answer::repeated(head, &old)
+            Some(RequestInfo::Batches(batches)) => stored.rewrite(head, &batches, response),
+            Some(RequestInfo::Metadata(cache_key)) => {
+                let at = head
+                    .response_header_len()
+                    .filter(|at| *at <= response.len())?;
+                let old = past.rewrite(cache_key, response.slice(at..), Instant::now(), rng)?;
+                response::repeated(head, &old)
             }
             None => None,
         };
         if self.is(Oddity::Gaps) && head.api() == Some(ApiKey::Fetch) {
-            return gaps::emptied(head, answer);
+            return gaps::emptied(head, response);
         }
         if self.is(Oddity::OtherCodes) {
-            let latest = changed.as_ref().unwrap_or(answer);
-            return codes::told(head, latest, rng).or(changed);
+            let latest = changed.as_ref().unwrap_or(response);
+            return codes::rewrite(head, latest, rng).or(changed);
         }
         changed
+    }
+}
+
+#[doc(hidden)]
+#[deprecated = "renamed to `Delivery`"]
+pub type Telling = Delivery;
+#[doc(hidden)]
+#[deprecated = "renamed to `RequestInfo`"]
+pub use RequestInfo as Asked;
+impl Odd {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `on_request`"]
+    pub fn hears(&self, head: RequestHead, frame: &Bytes) -> Option<RequestInfo> {
+        self.on_request(head, frame)
+    }
+    #[doc(hidden)]
+    #[deprecated = "renamed to `on_response`"]
+    pub fn tells(&self, head: RequestHead, info: Option<RequestInfo>, response: Bytes) -> Delivery {
+        self.on_response(head, info, response)
     }
 }
 

@@ -30,7 +30,7 @@ fn topic() -> TopicName {
     TopicName(StrBytes::from_static_str("t"))
 }
 
-fn request(api: ApiKey, body: &impl Encodable) -> (Head, Bytes) {
+fn request(api: ApiKey, body: &impl Encodable) -> (RequestHead, Bytes) {
     let mut frame = BytesMut::new();
     let header = RequestHeader::default()
         .with_request_api_key(api as i16)
@@ -40,18 +40,22 @@ fn request(api: ApiKey, body: &impl Encodable) -> (Head, Bytes) {
         .encode(&mut frame, api.request_header_version(VERSION))
         .unwrap();
     body.encode(&mut frame, VERSION).unwrap();
-    (Head::of(&frame).unwrap(), frame.freeze())
+    (RequestHead::of(&frame).unwrap(), frame.freeze())
 }
 
-fn answer(head: Head, body: &impl Encodable) -> Bytes {
+fn response(head: RequestHead, body: &impl Encodable) -> Bytes {
     let mut frame = BytesMut::from(&CORRELATION[..]);
-    frame.resize(head.answer_head().unwrap(), 0);
+    frame.resize(head.response_header_len().unwrap(), 0);
     body.encode(&mut frame, VERSION).unwrap();
     frame.freeze()
 }
 
-fn read<M: Shaped>(head: Head, answer: &Bytes) -> M {
-    decode(VERSION, &answer.slice(head.answer_head().unwrap()..)).expect("an answer")
+fn read<M: Shaped>(head: RequestHead, response: &Bytes) -> M {
+    decode(
+        VERSION,
+        &response.slice(head.response_header_len().unwrap()..),
+    )
+    .expect("an answer")
 }
 
 /// A batch of two records of one producer, as the log has it at that offset.
@@ -80,7 +84,7 @@ fn batch(sequence: i32, offset: i64) -> Bytes {
     bytes.freeze()
 }
 
-fn produce(records: Bytes) -> (Head, Bytes) {
+fn produce(records: Bytes) -> (RequestHead, Bytes) {
     let data = PartitionProduceData::default().with_records(Some(records));
     let data = TopicProduceData::default()
         .with_name(topic())
@@ -91,32 +95,32 @@ fn produce(records: Bytes) -> (Head, Bytes) {
     request(ApiKey::Produce, &body)
 }
 
-fn stored_at(head: Head, offset: i64) -> Bytes {
+fn stored_at(head: RequestHead, offset: i64) -> Bytes {
     let told = PartitionProduceResponse::default().with_base_offset(offset);
     let told = TopicProduceResponse::default()
         .with_name(topic())
         .with_partition_responses(vec![told]);
-    answer(head, &ProduceResponse::default().with_responses(vec![told]))
+    response(head, &ProduceResponse::default().with_responses(vec![told]))
 }
 
 /// The error code and offset that a producer gets for a batch that is stored at `offset`.
 fn told(odd: &Odd, sequence: i32, offset: i64) -> (i16, i64) {
     let (head, frame) = produce(batch(sequence, 0));
-    let telling = odd.tells(head, odd.hears(head, &frame), stored_at(head, offset));
-    let response: ProduceResponse = read(head, &telling.answer);
+    let delivery = odd.on_response(head, odd.on_request(head, &frame), stored_at(head, offset));
+    let response: ProduceResponse = read(head, &delivery.answer);
     let told = &response.responses[0].partition_responses[0];
     (told.error_code, told.base_offset)
 }
 
 #[test]
-fn who_sends_a_batch_again_is_told_no_offset() {
+fn a_retried_batch_gets_no_offset() {
     let odd = odd(Oddity::DuplicateWithoutOffset);
     let heard = [(0, 4), (2, 6), (0, 4), (2, 6), (4, 8)].map(|(at, to)| told(&odd, at, to));
     assert_eq!(heard, [(0, 4), (0, 6), (46, -1), (46, -1), (0, 8)]);
 }
 
 #[test]
-fn a_batch_is_stored_and_an_error_told() {
+fn a_stored_batch_gets_an_error() {
     let odd = odd(Oddity::OtherCodes);
     let heard: Vec<(i16, i64)> = (0..400).map(|at| told(&odd, at * 2, 4)).collect();
     let errors = heard.iter().filter(|(code, _)| *code != 0);
@@ -125,32 +129,32 @@ fn a_batch_is_stored_and_an_error_told() {
 }
 
 #[test]
-fn an_end_is_told_when_it_is_one_no_more() {
-    let asked = ListOffsetsPartition::default().with_timestamp(-1);
-    let asked = ListOffsetsTopic::default()
+fn the_latest_offset_is_reported_once_it_is_stale() {
+    let info = ListOffsetsPartition::default().with_timestamp(-1);
+    let info = ListOffsetsTopic::default()
         .with_name(topic())
-        .with_partitions(vec![asked]);
-    let asked = ListOffsetsRequest::default().with_topics(vec![asked]);
-    let (head, frame) = request(ApiKey::ListOffsets, &asked);
+        .with_partitions(vec![info]);
+    let info = ListOffsetsRequest::default().with_topics(vec![info]);
+    let (head, frame) = request(ApiKey::ListOffsets, &info);
     let odd = odd(Oddity::LaggingEnds);
     let heard = [0, 10, 20].map(|end| {
         let told = ListOffsetsPartitionResponse::default().with_offset(end);
         let told = ListOffsetsTopicResponse::default()
             .with_name(topic())
             .with_partitions(vec![told]);
-        let told = answer(
+        let told = response(
             head,
             &ListOffsetsResponse::default().with_topics(vec![told]),
         );
-        let telling = odd.tells(head, odd.hears(head, &frame), told);
-        let told: ListOffsetsResponse = read(head, &telling.answer);
+        let delivery = odd.on_response(head, odd.on_request(head, &frame), told);
+        let told: ListOffsetsResponse = read(head, &delivery.answer);
         told.topics[0].partitions[0].offset
     });
     assert!(heard.is_sorted() && heard[2] < 20, "{heard:?}");
 }
 
 #[test]
-fn some_offsets_are_nobodys_and_the_records_around_them_are_whole() {
+fn offsets_have_gaps_and_the_records_around_them_are_intact() {
     let odd = odd(Oddity::Gaps);
     let (head, frame) = produce(batch(0, 0));
     let before = (0..100).find_map(|_| odd.goes_before(head, &frame));
@@ -168,12 +172,12 @@ fn some_offsets_are_nobodys_and_the_records_around_them_are_whole() {
         .with_topic(topic())
         .with_partitions(vec![data]);
     let body = FetchResponse::default().with_responses(vec![data]);
-    let head = Head {
+    let head = RequestHead {
         key: ApiKey::Fetch as i16,
         ..head
     };
-    let telling = odd.tells(head, None, answer(head, &body));
-    let response: FetchResponse = read(head, &telling.answer);
+    let delivery = odd.on_response(head, None, response(head, &body));
+    let response: FetchResponse = read(head, &delivery.answer);
     let mut records = response.responses[0].partitions[0].records.clone().unwrap();
     let sets = RecordBatchDecoder::decode_all(&mut records).expect("checksums hold");
     let offsets = sets
@@ -184,16 +188,16 @@ fn some_offsets_are_nobodys_and_the_records_around_them_are_whole() {
 }
 
 #[test]
-fn some_answers_are_late_or_cut_or_come_twice() {
+fn some_responses_are_delayed_truncated_or_duplicated() {
     let (head, _) = produce(batch(0, 0));
     let whole = stored_at(head, 4);
     for way in [Oddity::Late, Oddity::Cut, Oddity::Twice] {
         let odd = odd(way);
         let is_odd = |_: &i32| {
-            let telling = odd.tells(head, None, whole.clone());
-            assert_eq!(telling.answer, whole);
-            let cut = telling.cut_at.is_some();
-            let seen = [telling.late > Duration::ZERO, cut, telling.times == 2];
+            let delivery = odd.on_response(head, None, whole.clone());
+            assert_eq!(delivery.answer, whole);
+            let cut = delivery.cut_at.is_some();
+            let seen = [delivery.late > Duration::ZERO, cut, delivery.times == 2];
             let wanted = [Oddity::Late, Oddity::Cut, Oddity::Twice].map(|one| one == way);
             assert!(seen == wanted || seen == [false; 3], "{way:?}: {seen:?}");
             seen == wanted

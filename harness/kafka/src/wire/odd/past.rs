@@ -7,45 +7,51 @@ use bytes::Bytes;
 use rand::Rng;
 use tokio::time::Instant;
 
-use crate::wire::memory::Question;
+use crate::wire::metadata_cache::CacheKey;
 
 /// The maximum age of a stale response.
 const OLDEST: Duration = Duration::from_secs(60);
 /// Distinct requests that are cached; clients repeat the same few.
-const QUESTIONS_MAX: usize = 64;
+const REQUESTS_MAX: usize = 64;
 
 /// The responses to each request, with the time when each was first seen.
 #[derive(Default)]
 pub struct Past {
-    told: BTreeMap<Question, VecDeque<(Instant, Bytes)>>,
+    responses: BTreeMap<CacheKey, VecDeque<(Instant, Bytes)>>,
 }
 
 impl Past {
     /// Records a response, and half of the time returns an older one instead.
-    pub fn told(
+    pub fn rewrite(
         &mut self,
-        question: Question,
-        answer: Bytes,
+        cache_key: CacheKey,
+        response: Bytes,
         now: Instant,
         rng: &mut impl Rng,
     ) -> Option<Bytes> {
-        if self.told.len() >= QUESTIONS_MAX && !self.told.contains_key(&question) {
+        if self.responses.len() >= REQUESTS_MAX && !self.responses.contains_key(&cache_key) {
             return None;
         }
-        let told = self.told.entry(question).or_default();
-        if told.back().is_none_or(|(_, last)| *last != answer) {
+        let responses = self.responses.entry(cache_key).or_default();
+        if responses.back().is_none_or(|(_, last)| *last != response) {
             // Copied, because the response may be a slice of a large buffer.
-            told.push_back((now, Bytes::copy_from_slice(&answer)));
+            responses.push_back((now, Bytes::copy_from_slice(&response)));
         }
-        while told.get(1).is_some_and(|(since, _)| *since + OLDEST <= now) {
-            told.pop_front();
+        while responses
+            .get(1)
+            .is_some_and(|(since, _)| *since + OLDEST <= now)
+        {
+            responses.pop_front();
         }
         if rng.random() {
             return None;
         }
         let age = OLDEST.mul_f64(rng.random_range(0.0..1.0));
-        let then = told.iter().rev().find(|(since, _)| *since + age <= now);
-        then.or(told.front()).map(|(_, old)| old.clone())
+        let then = responses
+            .iter()
+            .rev()
+            .find(|(since, _)| *since + age <= now);
+        then.or(responses.front()).map(|(_, old)| old.clone())
     }
 }
 
@@ -56,15 +62,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_told_was_true_within_a_minute() {
+    fn metadata_is_at_most_a_minute_old() {
         let mut rng = rand_chacha::ChaCha8Rng::seed_from_u64(1);
         let (mut past, start) = (Past::default(), Instant::now());
         let mut heard = Vec::new();
         for second in 0..200_u64 {
-            let answer = Bytes::from(second.to_string());
+            let response = Bytes::from(second.to_string());
             let now = start + Duration::from_secs(second);
-            let question = (1, Bytes::new());
-            if let Some(old) = past.told(question, answer, now, &mut rng) {
+            let cache_key = (1, Bytes::new());
+            if let Some(old) = past.rewrite(cache_key, response, now, &mut rng) {
                 let old: u64 = std::str::from_utf8(&old).unwrap().parse().unwrap();
                 heard.push(second - old);
             }

@@ -7,16 +7,16 @@ use bytes::Bytes;
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse, TopicName};
 use uuid::Uuid;
 
-use super::Place;
+use super::PartitionKey;
 use crate::kafka::{Batch, Sequence};
-use crate::wire::frame::Head;
+use crate::wire::frame::RequestHead;
 use crate::wire::shapes::{decode, encode};
 
 const DUPLICATE_SEQUENCE_NUMBER: i16 = 46;
 /// Batches remembered per producer and partition, as in Apache Kafka.
 const REMEMBERED: usize = 5;
 
-fn place(name: &TopicName, id: Uuid, partition: i32) -> Place {
+fn key(name: &TopicName, id: Uuid, partition: i32) -> PartitionKey {
     let topic = match name.is_empty() {
         true => id.to_string(),
         false => name.to_string(),
@@ -25,7 +25,7 @@ fn place(name: &TopicName, id: Uuid, partition: i32) -> Place {
 }
 
 /// The batches of a request that come from idempotent producers.
-pub fn batches(head: Head, frame: &Bytes) -> Option<Vec<(Place, Sequence)>> {
+pub fn batches(head: RequestHead, frame: &Bytes) -> Option<Vec<(PartitionKey, Sequence)>> {
     let at = head.body_at(frame)?;
     let request: ProduceRequest = decode(head.version, &frame.slice(at..))?;
     let mut all = Vec::new();
@@ -36,7 +36,7 @@ pub fn batches(head: Head, frame: &Bytes) -> Option<Vec<(Place, Sequence)>> {
                 .and_then(|mut records| Batch::take(&mut records));
             let sequence = batch.map(|batch| batch.sequence());
             if let Some(sequence) = sequence.filter(|sequence| sequence.producer >= 0) {
-                all.push((place(&topic.name, topic.topic_id, data.index), sequence));
+                all.push((key(&topic.name, topic.topic_id, data.index), sequence));
             }
         }
     }
@@ -47,41 +47,43 @@ pub fn batches(head: Head, frame: &Bytes) -> Option<Vec<(Place, Sequence)>> {
 #[derive(Default)]
 pub struct Stored {
     /// Base sequences, by partition, producer and epoch.
-    known: BTreeMap<(Place, i64, i16), VecDeque<i32>>,
+    known: BTreeMap<(PartitionKey, i64, i16), VecDeque<i32>>,
 }
 
 impl Stored {
     /// Removes the offsets of already acknowledged batches from a response.
-    pub fn told(
+    pub fn rewrite(
         &mut self,
-        head: Head,
-        batches: &[(Place, Sequence)],
-        answer: &Bytes,
+        head: RequestHead,
+        batches: &[(PartitionKey, Sequence)],
+        encoded: &Bytes,
     ) -> Option<Bytes> {
-        let at = head.answer_head().filter(|at| *at <= answer.len())?;
-        let mut response: ProduceResponse = decode(head.version, &answer.slice(at..))?;
+        let at = head
+            .response_header_len()
+            .filter(|at| *at <= encoded.len())?;
+        let mut response: ProduceResponse = decode(head.version, &encoded.slice(at..))?;
         for topic in &mut response.responses {
-            for told in &mut topic.partition_responses {
-                let here = place(&topic.name, topic.topic_id, told.index);
-                let sent = batches.iter().find(|(place, _)| *place == here);
-                if let Some((_, sequence)) = sent.filter(|_| told.error_code == 0)
-                    && self.knows(here, *sequence)
+            for reported in &mut topic.partition_responses {
+                let here = key(&topic.name, topic.topic_id, reported.index);
+                let sent = batches.iter().find(|(key, _)| *key == here);
+                if let Some((_, sequence)) = sent.filter(|_| reported.error_code == 0)
+                    && self.record(here, *sequence)
                 {
-                    (told.error_code, told.base_offset) = (DUPLICATE_SEQUENCE_NUMBER, -1);
+                    (reported.error_code, reported.base_offset) = (DUPLICATE_SEQUENCE_NUMBER, -1);
                 }
             }
         }
-        encode(head.version, &answer[..at], &response)
+        encode(head.version, &encoded[..at], &response)
     }
 
     /// Records the batch as acknowledged, and returns whether it was before.
-    fn knows(&mut self, place: Place, sequence: Sequence) -> bool {
+    fn record(&mut self, key: PartitionKey, sequence: Sequence) -> bool {
         let Sequence {
             producer,
             epoch,
             first,
         } = sequence;
-        let known = self.known.entry((place, producer, epoch)).or_default();
+        let known = self.known.entry((key, producer, epoch)).or_default();
         if known.contains(&first) {
             return true;
         }

@@ -5,9 +5,8 @@
 
 use rdkafka::types::{RDKafkaErrorCode as Code, RDKafkaRespErr};
 
-use crate::clients::Asked;
+use crate::clients::WriteKind;
 
-/// What to do next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
     /// The batch is in the log, at an unknown offset.
@@ -49,12 +48,12 @@ pub fn produce_error(code: Code) -> Meaning {
     };
     Meaning {
         next,
-        possibly_stored: !Asked::Message.is_refused_by(code),
+        possibly_stored: !WriteKind::Message.is_refused_by(code),
     }
 }
 
 /// There was no response: the connection broke or timed out.
-pub const NO_ANSWER: Meaning = Meaning {
+pub const NO_RESPONSE: Meaning = Meaning {
     next: Next::Retry,
     possibly_stored: true,
 };
@@ -62,6 +61,10 @@ pub const NO_ANSWER: Meaning = Meaning {
 /// Converts a protocol error code to librdkafka's. Negative codes are librdkafka's local errors.
 #[must_use]
 pub fn code_of(code: i16) -> Code {
-    let known = RDKafkaRespErr::try_from(i32::from(code)).map(Code::from);
-    known.ok().filter(|_| code >= 0).unwrap_or(Code::Unknown)
+    let metadata = RDKafkaRespErr::try_from(i32::from(code)).map(Code::from);
+    metadata.ok().filter(|_| code >= 0).unwrap_or(Code::Unknown)
 }
+
+#[doc(hidden)]
+#[deprecated = "renamed to `NO_RESPONSE`"]
+pub use NO_RESPONSE as NO_ANSWER;

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use super::classify::code_of;
 use super::reader::OwnReader;
 use crate::clients::{
-    Asked, ClientSettings, Moved, NotCommitted, OffsetReset, ReadProblem, Received,
+    AssignmentChange, ClientSettings, NotCommitted, OffsetReset, ReadProblem, Received, WriteKind,
 };
 use harness_kafka::kafka::{Coordinator, GroupError, Membership};
 
@@ -20,7 +20,7 @@ use harness_kafka::kafka::{Coordinator, GroupError, Membership};
 /// members keep their generation under a new coordinator, and some lose it.
 pub const SESSION: Duration = Duration::from_secs(3);
 const HEARTBEAT: Duration = Duration::from_millis(500);
-const ANSWER_WITHIN: Duration = Duration::from_millis(2500);
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(2500);
 
 enum State {
     Joining,
@@ -42,11 +42,11 @@ pub struct OwnMember {
     partitions: i32,
     run: u64,
     coordinator: Coordinator,
-    who: Membership,
+    membership: Membership,
     owned: Vec<i32>,
     state: State,
     /// When the coordinator last confirmed its membership.
-    heard: Instant,
+    confirmed_at: Instant,
 }
 
 impl OwnMember {
@@ -64,28 +64,28 @@ impl OwnMember {
         settings.manners.reset = OffsetReset::Error;
         settings.manners.seeks_by_time = false;
         Self {
-            coordinator: Coordinator::new(&settings.bootstrap, group, topic, ANSWER_WITHIN),
+            coordinator: Coordinator::new(&settings.bootstrap, group, topic, REQUEST_TIMEOUT),
             settings,
             topic: topic.to_owned(),
             partitions,
             run,
-            who: Membership::none(),
+            membership: Membership::none(),
             owned: Vec::new(),
             state: State::Joining,
-            heard: Instant::now(),
+            confirmed_at: Instant::now(),
         }
     }
 
     /// Its member id and generation, which may be stale.
     #[must_use]
     pub fn membership(&self) -> &Membership {
-        &self.who
+        &self.membership
     }
 
     /// Returns records or changes of assignment. Requests to the coordinator may outlast `within`.
-    pub async fn poll(&mut self, within: Duration) -> (Received, Vec<Moved>) {
+    pub async fn poll(&mut self, within: Duration) -> (Received, Vec<AssignmentChange>) {
         if matches!(self.state, State::Reading(_) | State::Idle)
-            && self.heard.elapsed() >= HEARTBEAT
+            && self.confirmed_at.elapsed() >= HEARTBEAT
         {
             self.heartbeat().await;
         }
@@ -98,27 +98,27 @@ impl OwnMember {
                 .push(ReadProblem::of(Some(*partition), Code::AutoOffsetReset)),
             State::Revoked => {
                 self.state = State::Joining;
-                moved.push(Moved {
+                moved.push(AssignmentChange {
                     assigned: false,
                     partitions: std::mem::take(&mut self.owned),
                 });
             }
             State::Joining => match self
                 .coordinator
-                .join(&mut self.who, self.partitions, SESSION)
+                .join(&mut self.membership, self.partitions, SESSION)
                 .await
             {
-                Ok(share) => {
-                    self.heard = Instant::now();
-                    self.owned.clone_from(&share.partitions);
+                Ok(assignment) => {
+                    self.confirmed_at = Instant::now();
+                    self.owned.clone_from(&assignment.partitions);
                     self.state = if self.owned.is_empty() {
                         State::Idle
                     } else {
                         State::Assigned
                     };
-                    moved.push(Moved {
+                    moved.push(AssignmentChange {
                         assigned: true,
-                        partitions: share.partitions,
+                        partitions: assignment.partitions,
                     });
                 }
                 Err(error) => {
@@ -131,12 +131,12 @@ impl OwnMember {
     }
 
     async fn heartbeat(&mut self) {
-        let Err(error) = self.coordinator.heartbeat(&self.who).await else {
-            self.heard = Instant::now();
+        let Err(error) = self.coordinator.heartbeat(&self.membership).await else {
+            self.confirmed_at = Instant::now();
             return;
         };
         // The errors that reject a commit also mean here that the generation has ended.
-        if Asked::Commit.is_refused_by(code(&error)) || self.heard.elapsed() > SESSION {
+        if WriteKind::Commit.is_refused_by(code(&error)) || self.confirmed_at.elapsed() > SESSION {
             self.state = State::Revoked;
         }
     }
@@ -171,11 +171,11 @@ impl OwnMember {
         let (began, mut tries) = (Instant::now(), 0);
         loop {
             tries += 1;
-            let Err(error) = self.coordinator.commit(&self.who, next).await else {
+            let Err(error) = self.coordinator.commit(&self.membership, next).await else {
                 return Ok(());
             };
             let code = code(&error);
-            if Asked::Commit.is_refused_by(code) || began.elapsed() > SESSION {
+            if WriteKind::Commit.is_refused_by(code) || began.elapsed() > SESSION {
                 self.state = State::Revoked;
                 return Err(NotCommitted::after(tries, code));
             }
@@ -185,7 +185,7 @@ impl OwnMember {
 
     /// Leaves the group, best effort.
     pub async fn leave(&mut self) {
-        if let Err(error) = self.coordinator.leave(&self.who).await {
+        if let Err(error) = self.coordinator.leave(&self.membership).await {
             tracing::debug!("a member leaves unheard: {error}");
         }
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use harness_kafka::kafka::{Conn, describe_cluster};
 
 /// The timeout for connecting, and for a Metadata request.
-pub const ASK_WITHIN: Duration = Duration::from_millis(1000);
+pub const METADATA_TIMEOUT: Duration = Duration::from_millis(1000);
 
 /// A partition's last known leader and leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,7 +16,7 @@ pub struct Leader {
 }
 
 /// A client's view of the cluster.
-pub struct Known {
+pub struct ClusterMetadata {
     bootstrap: Vec<String>,
     topic: String,
     addresses: BTreeMap<i32, String>,
@@ -27,7 +27,7 @@ pub struct Known {
     stale: bool,
 }
 
-impl Known {
+impl ClusterMetadata {
     /// Starts with only the bootstrap servers.
     #[must_use]
     pub fn new(bootstrap: &str, topic: &str) -> Self {
@@ -42,8 +42,7 @@ impl Known {
         }
     }
 
-    /// Marks the metadata as stale.
-    pub fn doubt(&mut self) {
+    pub fn mark_stale(&mut self) {
         self.stale = true;
     }
 
@@ -55,13 +54,13 @@ impl Known {
         }
         let address = self.bootstrap[self.turn % self.bootstrap.len()].clone();
         self.turn += 1;
-        let asked = async {
-            let mut conn = Conn::open(&address, ASK_WITHIN).await.ok()?;
-            describe_cluster(&mut conn, Some(&self.topic), ASK_WITHIN)
+        let query = async {
+            let mut conn = Conn::open(&address, METADATA_TIMEOUT).await.ok()?;
+            describe_cluster(&mut conn, Some(&self.topic), METADATA_TIMEOUT)
                 .await
                 .ok()
         };
-        let Some(view) = asked.await else {
+        let Some(view) = query.await else {
             return false;
         };
         for broker in view.brokers {
@@ -86,14 +85,14 @@ impl Known {
     }
 
     /// Checks out the connection to broker `id` for one request.
-    pub fn take(&mut self, id: i32) -> Option<Line> {
+    pub fn take(&mut self, id: i32) -> Option<Checkout> {
         let open = self.conns.remove(&id);
         let address = self.addresses.get(&id)?.clone();
-        Some(Line { open, address })
+        Some(Checkout { open, address })
     }
 
     /// Checks out a connection to any broker.
-    pub fn take_any(&mut self) -> Option<(i32, Line)> {
+    pub fn take_any(&mut self) -> Option<(i32, Checkout)> {
         let ids: Vec<i32> = self.addresses.keys().copied().collect();
         let id = *ids.get(self.turn % ids.len().max(1))?;
         self.turn += 1;
@@ -109,17 +108,17 @@ impl Known {
 }
 
 /// An open connection, or the address at which to open one.
-pub struct Line {
+pub struct Checkout {
     open: Option<Conn>,
     address: String,
 }
 
-impl Line {
+impl Checkout {
     /// Connects if necessary; `None` if that fails or times out.
     pub async fn conn(self) -> Option<Conn> {
         match self.open {
             Some(conn) => Some(conn),
-            None => Conn::open(&self.address, ASK_WITHIN).await.ok(),
+            None => Conn::open(&self.address, METADATA_TIMEOUT).await.ok(),
         }
     }
 }

@@ -24,9 +24,10 @@ use rdkafka::types::RDKafkaErrorCode as Code;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::classify::{self, Meaning, Next};
-use super::metadata::{ASK_WITHIN, Known, Line};
+use super::metadata::{Checkout, ClusterMetadata, METADATA_TIMEOUT};
 use crate::clients::{
-    Acks, BatchOutcome, Breaches, ClientSettings, Fate, Manners, Outgoing, conclude,
+    Acks, BatchOutcome, ClientOptions, ClientSettings, DeliveryOutcome, Outgoing,
+    ProtocolViolations, conclude,
 };
 use harness_base::payload::{self, Identity};
 use harness_kafka::kafka::{Conn, RequestError};
@@ -36,7 +37,7 @@ const CHUNK_MESSAGES: usize = 100;
 const CHUNK_BYTES: usize = 128 << 10;
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(3000);
 /// The timeout of InitProducerId.
-const ANSWER_WITHIN: Duration = Duration::from_millis(4000);
+const INIT_TIMEOUT: Duration = Duration::from_millis(4000);
 const BACKOFF: Duration = Duration::from_millis(100);
 const PRODUCE_VERSION_MAX: i16 = 9;
 const INIT_VERSION_MAX: i16 = 4;
@@ -44,7 +45,7 @@ const INIT_VERSION_MAX: i16 = 4;
 /// One producer, used by one process of the history.
 pub struct OwnProducer {
     settings: ClientSettings,
-    known: Option<Known>,
+    metadata: Option<ClusterMetadata>,
     /// Producer id and epoch, once granted.
     identity: Option<(i64, i16)>,
     /// By partition, the next sequence number.
@@ -66,23 +67,23 @@ struct Chunk {
 struct Sending {
     /// By partition, in order.
     queues: BTreeMap<i32, VecDeque<Chunk>>,
-    fates: Vec<Option<(Fate, Instant)>>,
+    outcomes: Vec<Option<(DeliveryOutcome, Instant)>>,
     /// Brokers with requests in flight.
     busy: Vec<i32>,
     /// Where to report a batch that is rejected for its sequence number.
-    breaches: Option<Breaches>,
+    violations: Option<ProtocolViolations>,
 }
 
 /// The contents of one request: one record batch per partition.
 type Layer = Vec<(i32, Bytes)>;
 
 /// The results of pipelined requests to one broker.
-struct Answered {
+struct Completed {
     broker: i32,
     /// The partitions of each request.
     layers: Vec<Vec<i32>>,
     conn: Option<Conn>,
-    answers: Vec<Result<ProduceResponse, Meaning>>,
+    responses: Vec<Result<ProduceResponse, Meaning>>,
 }
 
 impl OwnProducer {
@@ -91,13 +92,12 @@ impl OwnProducer {
     pub fn new(settings: &ClientSettings) -> Self {
         Self {
             settings: settings.clone(),
-            known: None,
+            metadata: None,
             identity: None,
             sequences: BTreeMap::new(),
         }
     }
 
-    /// The producer id and epoch, once granted.
     #[must_use]
     pub fn identity(&self) -> Option<(i64, i16)> {
         self.identity
@@ -106,9 +106,9 @@ impl OwnProducer {
     /// Obtains a producer id without sending anything. Returns whether that succeeded.
     pub async fn introduce(&mut self, topic: &str) -> bool {
         let deadline = Instant::now() + self.settings.delivery_timeout;
-        let mut known = Known::new(&self.settings.bootstrap, topic);
-        let granted = self.granted(&mut known, deadline, &|| false).await;
-        self.known = Some(known);
+        let mut metadata = ClusterMetadata::new(&self.settings.bootstrap, topic);
+        let granted = self.granted(&mut metadata, deadline, &|| false).await;
+        self.metadata = Some(metadata);
         granted
     }
 
@@ -132,32 +132,32 @@ impl OwnProducer {
     ) -> BatchOutcome {
         let deadline = Instant::now() + self.settings.delivery_timeout;
         let bootstrap = self.settings.bootstrap.clone();
-        let known = self.known.take();
-        let mut known = known.unwrap_or_else(|| Known::new(&bootstrap, topic));
-        let granted = self.granted(&mut known, deadline, give_up).await;
+        let metadata = self.metadata.take();
+        let mut metadata = metadata.unwrap_or_else(|| ClusterMetadata::new(&bootstrap, topic));
+        let granted = self.granted(&mut metadata, deadline, give_up).await;
         let mut sending = Sending {
             queues: BTreeMap::new(),
-            fates: vec![None; batch.len()],
+            outcomes: vec![None; batch.len()],
             busy: Vec::new(),
             // Without idempotence there are no sequence numbers to violate.
-            breaches: (self.settings.idempotence).then(|| self.settings.manners.breaches.clone()),
+            violations: (self.settings.idempotence).then(|| self.settings.manners.breaches.clone()),
         };
         if granted {
-            self.cut_up(run, batch, &mut sending);
+            self.split_into_chunks(run, batch, &mut sending);
             let flights = FuturesUnordered::new();
             let how = (self.settings.acks, self.settings.manners.clone());
-            let over = deliver(topic, how, &mut known, &mut sending, flights, give_up);
+            let over = deliver(topic, how, &mut metadata, &mut sending, flights, give_up);
             // Whatever is in flight at the deadline may have been stored.
             let _ = timeout_at(deadline, over).await;
         }
-        self.known = Some(known);
+        self.metadata = Some(metadata);
         sending.outcome()
     }
 
     /// Obtains a producer id, if one is needed.
     async fn granted(
         &mut self,
-        known: &mut Known,
+        metadata: &mut ClusterMetadata,
         deadline: Instant,
         give_up: &(dyn Fn() -> bool + Send + Sync),
     ) -> bool {
@@ -165,22 +165,22 @@ impl OwnProducer {
             if Instant::now() >= deadline || give_up() {
                 return false;
             }
-            if known.refresh().await
-                && let Some((id, line)) = known.take_any()
-                && let Some(mut conn) = line.conn().await
+            if metadata.refresh().await
+                && let Some((id, checkout)) = metadata.take_any()
+                && let Some(mut conn) = checkout.conn().await
             {
-                self.identity = ask_identity(&mut conn).await;
-                known.give_back(id, Some(conn));
+                self.identity = init_producer_id(&mut conn).await;
+                metadata.give_back(id, Some(conn));
             }
             if self.identity.is_none() {
-                known.doubt();
+                metadata.mark_stale();
                 sleep(BACKOFF).await;
             }
         }
         true
     }
 
-    fn cut_up(&mut self, run: u64, batch: &[Outgoing], sending: &mut Sending) {
+    fn split_into_chunks(&mut self, run: u64, batch: &[Outgoing], sending: &mut Sending) {
         let mut by_partition: BTreeMap<i32, Vec<usize>> = BTreeMap::new();
         for (at, message) in batch.iter().enumerate() {
             by_partition.entry(message.partition).or_default().push(at);
@@ -264,7 +264,7 @@ impl OwnProducer {
     }
 }
 
-async fn ask_identity(conn: &mut Conn) -> Option<(i64, i16)> {
+async fn init_producer_id(conn: &mut Conn) -> Option<(i64, i16)> {
     let version = conn
         .version_of::<InitProducerIdRequest>(INIT_VERSION_MAX)
         .ok()?;
@@ -273,53 +273,53 @@ async fn ask_identity(conn: &mut Conn) -> Option<(i64, i16)> {
         .with_transaction_timeout_ms(0)
         .with_producer_id(ProducerId(-1))
         .with_producer_epoch(-1);
-    let asked = conn.ask("InitProducerId", &request, version, ANSWER_WITHIN);
-    let answer = asked.await.ok()?;
-    (answer.error_code == 0).then_some((answer.producer_id.0, answer.producer_epoch))
+    let pending = conn.request("InitProducerId", &request, version, INIT_TIMEOUT);
+    let response = pending.await.ok()?;
+    (response.error_code == 0).then_some((response.producer_id.0, response.producer_epoch))
 }
 
-type Flights = FuturesUnordered<BoxFuture<'static, Answered>>;
+type Flights = FuturesUnordered<BoxFuture<'static, Completed>>;
 
 /// Sends and retries until every message has an outcome.
 async fn deliver(
     topic: &str,
-    (acks, manners): (Acks, Manners),
-    known: &mut Known,
+    (acks, options): (Acks, ClientOptions),
+    metadata: &mut ClusterMetadata,
     sending: &mut Sending,
     mut flights: Flights,
     give_up: &(dyn Fn() -> bool + Send + Sync),
 ) {
     while !sending.is_done() && !give_up() {
-        let fresh = known.refresh().await;
-        for (broker, layers) in sending.requests(known, manners.pipeline) {
-            let Some(line) = known.take(broker) else {
-                known.doubt();
+        let fresh = metadata.refresh().await;
+        for (broker, layers) in sending.requests(metadata, options.pipeline) {
+            let Some(checkout) = metadata.take(broker) else {
+                metadata.mark_stale();
                 sending.not_sent(&layers);
                 continue;
             };
             sending.busy.push(broker);
             flights.push(Box::pin(flight(
                 topic.to_owned(),
-                (acks, manners.clone()),
+                (acks, options.clone()),
                 broker,
-                line,
+                checkout,
                 layers,
             )));
         }
         let next = timeout_at(Instant::now() + BACKOFF, flights.next());
         match next.await {
-            Ok(Some(answered)) => {
-                if sending.take(answered, known) {
-                    known.doubt();
+            Ok(Some(completed)) => {
+                if sending.take(completed, metadata) {
+                    metadata.mark_stale();
                     sleep(BACKOFF).await;
                 }
             }
             Ok(None) => {
                 // There is no leader to send to.
-                known.doubt();
+                metadata.mark_stale();
                 sleep(BACKOFF).await;
             }
-            Err(_) if !fresh => known.doubt(),
+            Err(_) if !fresh => metadata.mark_stale(),
             Err(_) => {}
         }
     }
@@ -328,66 +328,68 @@ async fn deliver(
 /// Pipelines requests to one broker, and collects the responses.
 async fn flight(
     topic: String,
-    (acks, manners): (Acks, Manners),
+    (acks, options): (Acks, ClientOptions),
     broker: i32,
-    line: Line,
+    checkout: Checkout,
     layers: Vec<Layer>,
-) -> Answered {
+) -> Completed {
     let requests: Vec<_> = layers
         .iter()
         .map(|layer| produce_request(&topic, acks, layer))
         .collect();
     let of_layer = |layer: &Layer| layer.iter().map(|(partition, _)| *partition).collect();
     let partitions = layers.iter().map(of_layer).collect();
-    let (conn, answers) = match line.conn().await {
+    let (conn, responses) = match checkout.conn().await {
         // Nothing was sent, so this attempt stored nothing.
         None => {
             let unsent = Meaning {
                 possibly_stored: false,
-                ..classify::NO_ANSWER
+                ..classify::NO_RESPONSE
             };
             (None, vec![Err(unsent); requests.len()])
         }
-        Some(conn) => ask(conn, &requests, acks, &manners).await,
+        Some(conn) => send_requests(conn, &requests, acks, &options).await,
     };
-    Answered {
+    Completed {
         broker,
         layers: partitions,
         conn,
-        answers,
+        responses,
     }
 }
 
 /// Returns a result for each request. After the first missing response, all are missing.
-async fn ask(
+async fn send_requests(
     mut conn: Conn,
     requests: &[ProduceRequest],
     acks: Acks,
-    manners: &Manners,
+    options: &ClientOptions,
 ) -> (Option<Conn>, Vec<Result<ProduceResponse, Meaning>>) {
-    let mut answers = Vec::with_capacity(requests.len());
+    let mut responses = Vec::with_capacity(requests.len());
     let Ok(version) = conn.version_of::<ProduceRequest>(PRODUCE_VERSION_MAX) else {
-        answers.resize(requests.len(), Err(classify::NO_ANSWER));
-        return (None, answers);
+        responses.resize(requests.len(), Err(classify::NO_RESPONSE));
+        return (None, responses);
     };
     if acks == Acks::Zero {
         for request in requests {
-            let sent = conn.tell("Produce", request, version, ASK_WITHIN).await;
-            let answer = sent.map(|()| ProduceResponse::default());
-            answers.push(answer.map_err(|_| classify::NO_ANSWER));
+            let sent = conn
+                .send_oneway("Produce", request, version, METADATA_TIMEOUT)
+                .await;
+            let response = sent.map(|()| ProduceResponse::default());
+            responses.push(response.map_err(|_| classify::NO_RESPONSE));
         }
-        return (Some(conn), answers);
+        return (Some(conn), responses);
     }
-    let within = manners.answer_within;
-    let told = conn.ask_all("Produce", requests, version, within).await;
-    for answer in told {
-        if let Err(error @ RequestError::Protocol { .. }) = &answer {
-            manners.breaches.note("answers-mixed-up", error.to_string());
+    let within = options.answer_within;
+    let results = conn.request_all("Produce", requests, version, within).await;
+    for response in results {
+        if let Err(error @ RequestError::Protocol { .. }) = &response {
+            options.breaches.note("answers-mixed-up", error.to_string());
         }
-        answers.push(answer.map_err(|_| classify::NO_ANSWER));
+        responses.push(response.map_err(|_| classify::NO_RESPONSE));
     }
-    answers.resize(requests.len(), Err(classify::NO_ANSWER));
-    (Some(conn), answers)
+    responses.resize(requests.len(), Err(classify::NO_RESPONSE));
+    (Some(conn), responses)
 }
 
 fn produce_request(topic: &str, acks: Acks, chunks: &[(i32, Bytes)]) -> ProduceRequest {
@@ -411,11 +413,11 @@ fn produce_request(topic: &str, acks: Acks, chunks: &[(i32, Bytes)]) -> ProduceR
 }
 
 /// By partition, error code and base offset.
-fn offsets_by_partition(answer: ProduceResponse) -> BTreeMap<i32, (i16, i64)> {
-    let topics = answer.responses.into_iter();
+fn offsets_by_partition(response: ProduceResponse) -> BTreeMap<i32, (i16, i64)> {
+    let topics = response.responses.into_iter();
     let partitions = topics.flat_map(|topic| topic.partition_responses);
     partitions
-        .map(|told| (told.index, (told.error_code, told.base_offset)))
+        .map(|results| (results.index, (results.error_code, results.base_offset)))
         .collect()
 }
 
@@ -425,10 +427,10 @@ impl Sending {
     }
 
     /// Marks up to `depth` chunks of each partition as in flight, and groups them by idle leader.
-    fn requests(&mut self, known: &Known, depth: usize) -> BTreeMap<i32, Vec<Layer>> {
+    fn requests(&mut self, metadata: &ClusterMetadata, depth: usize) -> BTreeMap<i32, Vec<Layer>> {
         let mut requests: BTreeMap<i32, Vec<Layer>> = BTreeMap::new();
         for (partition, queue) in &mut self.queues {
-            let Some(leader) = known.leader(*partition) else {
+            let Some(leader) = metadata.leader(*partition) else {
                 continue;
             };
             if self.busy.contains(&leader.id) || queue.iter().any(|chunk| chunk.in_flight) {
@@ -456,31 +458,31 @@ impl Sending {
     }
 
     /// Handles responses, and returns whether anything has to be retried.
-    fn take(&mut self, answered: Answered, known: &mut Known) -> bool {
-        let Answered {
+    fn take(&mut self, completed: Completed, metadata: &mut ClusterMetadata) -> bool {
+        let Completed {
             broker,
             layers,
             conn,
-            answers,
-        } = answered;
+            responses,
+        } = completed;
         self.busy.retain(|busy| *busy != broker);
-        known.give_back(broker, conn);
+        metadata.give_back(broker, conn);
         // By partition, the number of chunks from earlier requests that await a retry.
         let mut kept: BTreeMap<i32, usize> = BTreeMap::new();
         let mut again = false;
-        for (partitions, answer) in layers.into_iter().zip(answers) {
-            let told = answer.map(offsets_by_partition);
+        for (partitions, response) in layers.into_iter().zip(responses) {
+            let results = response.map(offsets_by_partition);
             for partition in partitions {
                 let at = kept.entry(partition).or_default();
-                let done = match &told {
+                let done = match &results {
                     Err(meaning) => {
                         again = true;
                         self.failed(partition, *at, *meaning, Code::BrokerTransportFailure)
                     }
-                    Ok(told) => {
+                    Ok(results) => {
                         // With acks=0 the response is empty.
-                        let (code, base) = told.get(&partition).copied().unwrap_or((0, -1));
-                        let done = self.answered(partition, *at, code, base);
+                        let (code, base) = results.get(&partition).copied().unwrap_or((0, -1));
+                        let done = self.on_response(partition, *at, code, base);
                         again |= !done;
                         done
                     }
@@ -492,7 +494,7 @@ impl Sending {
     }
 
     /// Handles a partition's response. Returns whether the chunk at `at` now has an outcome.
-    fn answered(&mut self, partition: i32, at: usize, code: i16, base: i64) -> bool {
+    fn on_response(&mut self, partition: i32, at: usize, code: i16, base: i64) -> bool {
         if code == 0 {
             self.stored(partition, at, base);
             return true;
@@ -503,12 +505,12 @@ impl Sending {
             if at > 0 {
                 // Its predecessor was not stored; it will be in sequence once that is retried.
                 meaning.next = Next::Retry;
-            } else if let Some(breaches) = &self.breaches {
+            } else if let Some(violations) = &self.violations {
                 let what = format!(
                     "partition {partition}: a batch that is next in order, or was \
                      stored before, is refused for its sequence number"
                 );
-                breaches.note("sequence-refused", what);
+                violations.note("sequence-refused", what);
             }
         }
         self.failed(partition, at, meaning, code)
@@ -519,7 +521,7 @@ impl Sending {
         if let Some(chunk) = self.remove(partition, at) {
             for (member, number) in chunk.members.iter().zip(0_i64..) {
                 let offset = (base >= 0).then_some(base + number);
-                self.fates[*member] = Some((Fate::Acknowledged(offset), now));
+                self.outcomes[*member] = Some((DeliveryOutcome::Acknowledged(offset), now));
             }
         }
     }
@@ -556,12 +558,12 @@ impl Sending {
     }
 
     fn given_up(&mut self, chunk: &Chunk, code: Code) {
-        let fate = match chunk.possibly_stored || chunk.in_flight {
-            true => Fate::Unknown(code),
-            false => Fate::NotPersisted(code),
+        let delivery = match chunk.possibly_stored || chunk.in_flight {
+            true => DeliveryOutcome::Unknown(code),
+            false => DeliveryOutcome::NotPersisted(code),
         };
         for member in &chunk.members {
-            self.fates[*member] = Some((fate, Instant::now()));
+            self.outcomes[*member] = Some((delivery, Instant::now()));
         }
     }
 
@@ -570,17 +572,18 @@ impl Sending {
         for chunk in std::mem::take(&mut self.queues).into_values().flatten() {
             self.given_up(&chunk, Code::MessageTimedOut);
         }
-        let never_sent = Fate::NotPersisted(Code::MessageTimedOut);
-        let acknowledged = |fate: &Option<(Fate, Instant)>| match fate {
-            Some((Fate::Acknowledged(_), at)) => Some(*at),
+        let never_sent = DeliveryOutcome::NotPersisted(Code::MessageTimedOut);
+        let acknowledged = |delivery: &Option<(DeliveryOutcome, Instant)>| match delivery {
+            Some((DeliveryOutcome::Acknowledged(_), at)) => Some(*at),
             _ => None,
         };
-        let heard = self.fates.iter().map(acknowledged).collect();
-        let fates = self.fates.iter();
-        let fates = fates.map(|fate| fate.map_or(never_sent, |(fate, _)| fate));
+        let heard = self.outcomes.iter().map(acknowledged).collect();
+        let outcomes = self.outcomes.iter();
+        let outcomes =
+            outcomes.map(|delivery| delivery.map_or(never_sent, |(delivery, _)| delivery));
         BatchOutcome {
             heard,
-            ..conclude(fates.collect())
+            ..conclude(outcomes.collect())
         }
     }
 }

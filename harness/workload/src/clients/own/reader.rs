@@ -22,16 +22,16 @@ use rdkafka::types::RDKafkaErrorCode as Code;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::classify;
-use super::metadata::Known;
+use super::metadata::ClusterMetadata;
 use crate::clients::outcome::{code_name, code_text};
-use crate::clients::{ClientSettings, Manners, OffsetReset, ReadProblem, Received};
+use crate::clients::{ClientOptions, ClientSettings, OffsetReset, ReadProblem, Received};
 use harness_base::history::Polled;
 use harness_base::payload;
-use harness_kafka::kafka::{Batch, Conn, RequestError, Sought, offset_at};
+use harness_kafka::kafka::{Batch, Conn, OffsetSpec, RequestError, offset_at};
 
 const FETCH_VERSION_MAX: i16 = 12;
 /// The timeout of a fetch, on top of its maximum wait.
-const ANSWER_WITHIN: Duration = Duration::from_millis(1800);
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(1800);
 /// A consumer that seeks by time does so on every nth response that has several batches.
 const SEEK_EVERY: u32 = 4;
 const BACKOFF: Duration = Duration::from_millis(50);
@@ -45,33 +45,32 @@ struct Position {
     /// The next fetch offset, which is below `next` only after a seek by time.
     at: i64,
     /// An offset to look up before the next fetch.
-    sought: Option<Sought>,
+    lookup: Option<OffsetSpec>,
     /// Responses with several batches so far.
     deliveries: u32,
     /// Leader epoch of the last record, or -1.
     epoch: i32,
     /// The end offset that was last reported to the caller.
-    told_end: Option<i64>,
+    reported_end: Option<i64>,
     /// It is in a fetch that has no response yet.
     in_flight: bool,
     ended: bool,
 }
 
-struct Answered {
+struct Completed {
     broker: i32,
     partitions: Vec<i32>,
     conn: Option<Conn>,
-    answer: Result<FetchResponse, RequestError>,
+    response: Result<FetchResponse, RequestError>,
 }
 
-/// Reads one topic.
 pub struct OwnReader {
-    known: Known,
+    metadata: ClusterMetadata,
     topic: String,
     run: u64,
-    manners: Manners,
+    options: ClientOptions,
     positions: BTreeMap<i32, Position>,
-    flights: FuturesUnordered<BoxFuture<'static, Answered>>,
+    flights: FuturesUnordered<BoxFuture<'static, Completed>>,
     /// Brokers with a fetch in flight.
     busy: BTreeSet<i32>,
     /// The end of the backoff after an error.
@@ -85,18 +84,18 @@ impl OwnReader {
         let position = |next| Position {
             next,
             at: next,
-            sought: None,
+            lookup: None,
             deliveries: 0,
             epoch: -1,
-            told_end: None,
+            reported_end: None,
             in_flight: false,
             ended: false,
         };
         Self {
-            known: Known::new(&settings.bootstrap, topic),
+            metadata: ClusterMetadata::new(&settings.bootstrap, topic),
             topic: topic.to_owned(),
             run,
-            manners: settings.manners.clone(),
+            options: settings.manners.clone(),
             positions: from.iter().map(|(p, at)| (*p, position(*at))).collect(),
             flights: FuturesUnordered::new(),
             busy: BTreeSet::new(),
@@ -116,16 +115,16 @@ impl OwnReader {
     async fn receive(&mut self, received: &mut Received) {
         loop {
             sleep_until(self.not_before).await;
-            if !self.known.refresh().await {
+            if !self.metadata.refresh().await {
                 self.not_before = Instant::now() + BACKOFF;
                 continue;
             }
             self.seek().await;
-            self.ask();
+            self.send_fetches();
             match self.flights.next().await {
-                Some(answered) => self.take(answered, received),
+                Some(completed) => self.take(completed, received),
                 None => {
-                    self.known.doubt();
+                    self.metadata.mark_stale();
                     self.not_before = Instant::now() + BACKOFF;
                 }
             }
@@ -140,50 +139,50 @@ impl OwnReader {
 
     /// Performs the pending offset lookups; those that fail are retried later.
     async fn seek(&mut self) {
-        let sought: Vec<(i32, Sought)> = self
+        let lookup: Vec<(i32, OffsetSpec)> = self
             .positions
             .iter()
             .filter(|(_, position)| !position.in_flight && !position.ended)
-            .filter_map(|(partition, position)| Some((*partition, position.sought?)))
+            .filter_map(|(partition, position)| Some((*partition, position.lookup?)))
             .collect();
-        for (partition, sought) in sought {
-            let Some(leader) = self.known.leader(partition) else {
+        for (partition, lookup) in lookup {
+            let Some(leader) = self.metadata.leader(partition) else {
                 continue;
             };
-            let Some(line) = self.known.take(leader.id) else {
-                self.known.doubt();
+            let Some(checkout) = self.metadata.take(leader.id) else {
+                self.metadata.mark_stale();
                 continue;
             };
-            let Some(mut conn) = line.conn().await else {
-                self.again();
+            let Some(mut conn) = checkout.conn().await else {
+                self.back_off();
                 continue;
             };
-            let found = offset_at(&mut conn, &self.topic, partition, sought, ANSWER_WITHIN).await;
-            self.known.give_back(leader.id, Some(conn));
+            let found = offset_at(&mut conn, &self.topic, partition, lookup, REQUEST_TIMEOUT).await;
+            self.metadata.give_back(leader.id, Some(conn));
             let Ok(Some(offset)) = found else {
-                self.again();
+                self.back_off();
                 continue;
             };
             if let Some(position) = self.positions.get_mut(&partition) {
-                position.sought = None;
+                position.lookup = None;
                 position.at = offset;
-                position.next = match sought {
+                position.next = match lookup {
                     // A reset continues at whatever offset the broker returns.
-                    Sought::Earliest | Sought::Latest => offset,
-                    Sought::Time(_) => position.next.max(offset),
+                    OffsetSpec::Earliest | OffsetSpec::Latest => offset,
+                    OffsetSpec::Time(_) => position.next.max(offset),
                 };
             }
         }
     }
 
     /// Sends a fetch to each leader that has none in flight.
-    fn ask(&mut self) {
+    fn send_fetches(&mut self) {
         let mut by_leader: BTreeMap<i32, Vec<FetchPartition>> = BTreeMap::new();
         for (partition, position) in &mut self.positions {
-            let Some(leader) = self.known.leader(*partition) else {
+            let Some(leader) = self.metadata.leader(*partition) else {
                 continue;
             };
-            let waits = position.ended || position.in_flight || position.sought.is_some();
+            let waits = position.ended || position.in_flight || position.lookup.is_some();
             if waits || self.busy.contains(&leader.id) {
                 continue;
             }
@@ -197,68 +196,71 @@ impl OwnReader {
                     .with_partition_max_bytes(PARTITION_BYTES),
             );
         }
-        for (broker, asked) in by_leader {
-            let partitions: Vec<i32> = asked.iter().map(|asked| asked.partition).collect();
-            let Some(line) = self.known.take(broker) else {
-                self.known.doubt();
-                self.land(&partitions);
+        for (broker, requested) in by_leader {
+            let partitions: Vec<i32> = requested
+                .iter()
+                .map(|requested| requested.partition)
+                .collect();
+            let Some(checkout) = self.metadata.take(broker) else {
+                self.metadata.mark_stale();
+                self.clear_in_flight(&partitions);
                 continue;
             };
             self.busy.insert(broker);
-            let wait = self.manners.fetch_wait;
-            let request = request(&self.topic, asked, wait);
+            let wait = self.options.fetch_wait;
+            let request = request(&self.topic, requested, wait);
             self.flights.push(Box::pin(async move {
-                let mut conn = line.conn().await;
-                let answer = match &mut conn {
-                    Some(conn) => fetch(conn, &request, wait + ANSWER_WITHIN).await,
+                let mut conn = checkout.conn().await;
+                let response = match &mut conn {
+                    Some(conn) => fetch(conn, &request, wait + REQUEST_TIMEOUT).await,
                     None => Err(RequestError::Unreachable {
                         address: broker.to_string(),
                         why: "no connection".to_owned(),
                     }),
                 };
-                Answered {
+                Completed {
                     broker,
                     partitions,
                     conn,
-                    answer,
+                    response,
                 }
             }));
         }
     }
 
-    fn take(&mut self, answered: Answered, received: &mut Received) {
-        let Answered {
+    fn take(&mut self, completed: Completed, received: &mut Received) {
+        let Completed {
             broker,
             partitions,
             conn,
-            answer,
-        } = answered;
+            response,
+        } = completed;
         self.busy.remove(&broker);
-        self.known.give_back(broker, conn);
-        self.land(&partitions);
-        let answer = match answer {
-            Ok(answer) => answer,
+        self.metadata.give_back(broker, conn);
+        self.clear_in_flight(&partitions);
+        let response = match response {
+            Ok(response) => response,
             Err(error) => {
                 if let RequestError::Protocol { .. } = &error {
-                    let breaches = &self.manners.breaches;
+                    let breaches = &self.options.breaches;
                     breaches.note("answers-mixed-up", error.to_string());
                 }
-                self.again();
+                self.back_off();
                 return;
             }
         };
-        for told in answer
+        for data in response
             .responses
             .into_iter()
             .flat_map(|topic| topic.partitions)
         {
-            if partitions.contains(&told.partition_index) {
-                self.take_one(told, received);
+            if partitions.contains(&data.partition_index) {
+                self.take_one(data, received);
             }
         }
     }
 
-    fn land(&mut self, partitions: &[i32]) {
+    fn clear_in_flight(&mut self, partitions: &[i32]) {
         for partition in partitions {
             if let Some(position) = self.positions.get_mut(partition) {
                 position.in_flight = false;
@@ -266,54 +268,55 @@ impl OwnReader {
         }
     }
 
-    fn again(&mut self) {
-        self.known.doubt();
+    fn back_off(&mut self) {
+        self.metadata.mark_stale();
         self.not_before = Instant::now() + BACKOFF;
     }
 
-    fn take_one(&mut self, told: PartitionData, received: &mut Received) {
-        let partition = told.partition_index;
-        if told.error_code != 0 {
-            match classify::code_of(told.error_code) {
+    fn take_one(&mut self, data: PartitionData, received: &mut Received) {
+        let partition = data.partition_index;
+        if data.error_code != 0 {
+            match classify::code_of(data.error_code) {
                 Code::OffsetOutOfRange => self.reset(partition, received),
                 Code::TopicAuthorizationFailed => {
                     self.end(partition, Code::TopicAuthorizationFailed, received);
                 }
-                _ => self.again(),
+                _ => self.back_off(),
             }
             return;
         }
-        if told.diverging_epoch.epoch >= 0 {
+        if data.diverging_epoch.epoch >= 0 {
             self.end(partition, Code::LogTruncation, received);
             return;
         }
-        let end = told.last_stable_offset.min(told.high_watermark);
+        let end = data.last_stable_offset.min(data.high_watermark);
         let run = self.run;
         let Some(position) = self.positions.get_mut(&partition) else {
             return;
         };
         let before = position.next;
-        let seeks = self.manners.seeks_by_time;
-        if !deliver(position, told, (run, seeks), received) {
+        let seeks = self.options.seeks_by_time;
+        if !deliver(position, data, (run, seeks), received) {
             self.end(partition, Code::BadMessage, received);
             return;
         }
-        if position.next == before && position.next >= end && position.told_end != Some(before) {
-            position.told_end = Some(before);
+        if position.next == before && position.next >= end && position.reported_end != Some(before)
+        {
+            position.reported_end = Some(before);
             received.ends.push((partition, before));
         }
     }
 
     /// Handles OFFSET_OUT_OF_RANGE.
     fn reset(&mut self, partition: i32, received: &mut Received) {
-        let sought = match self.manners.reset {
+        let lookup = match self.options.reset {
             // librdkafka's error for `auto.offset.reset=error`.
             OffsetReset::Error => return self.end(partition, Code::AutoOffsetReset, received),
-            OffsetReset::Earliest => Sought::Earliest,
-            OffsetReset::Latest => Sought::Latest,
+            OffsetReset::Earliest => OffsetSpec::Earliest,
+            OffsetReset::Latest => OffsetSpec::Latest,
         };
         if let Some(position) = self.positions.get_mut(&partition) {
-            position.sought = Some(sought);
+            position.lookup = Some(lookup);
             position.epoch = -1;
         }
     }
@@ -335,12 +338,12 @@ impl OwnReader {
 /// consumer that seeks by time may withhold the last batch.
 fn deliver(
     position: &mut Position,
-    told: PartitionData,
+    data: PartitionData,
     (run, seeks): (u64, bool),
     received: &mut Received,
 ) -> bool {
-    let partition = told.partition_index;
-    let mut records: Bytes = told.records.unwrap_or_default();
+    let partition = data.partition_index;
+    let mut records: Bytes = data.records.unwrap_or_default();
     if records.is_empty() {
         return true;
     }
@@ -355,7 +358,7 @@ fn deliver(
         if let Some(time) = new.map(|record| record.timestamp)
             && position.deliveries.is_multiple_of(SEEK_EVERY)
         {
-            position.sought = Some(Sought::Time(time));
+            position.lookup = Some(OffsetSpec::Time(time));
             sets.pop();
             last = None;
         }
@@ -407,5 +410,5 @@ async fn fetch(
     within: Duration,
 ) -> Result<FetchResponse, RequestError> {
     let version = conn.version_of::<FetchRequest>(FETCH_VERSION_MAX)?;
-    conn.ask("Fetch", request, version, within).await
+    conn.request("Fetch", request, version, within).await
 }

@@ -11,12 +11,11 @@ use rdkafka::config::RDKafkaLogLevel;
 
 use super::native::Queue;
 
-/// The log of one client.
-pub(super) struct SentLog {
+pub(super) struct RequestLog {
     queue: Queue,
 }
 
-impl SentLog {
+impl RequestLog {
     /// Makes librdkafka log each request.
     pub fn listen(config: &mut ClientConfig) {
         config

@@ -5,14 +5,14 @@ use std::io::{self, BufRead as _, Write as _};
 
 use rdkafka::error::KafkaResult;
 
-use super::talk::{Answer, Order, encode};
+use super::protocol::{Command, Response, encode};
 use crate::clients::{BatchProducer, GroupReader, LogReader};
 use harness_base::exit::Exit;
 
 /// The client that this process hosts.
-enum Being {
+enum Hosted {
     /// Before the first command.
-    Nobody,
+    Empty,
     Producer(Box<BatchProducer>),
     Reader(Box<LogReader>),
     Member(Box<GroupReader>),
@@ -21,20 +21,20 @@ enum Being {
 /// Executes commands from standard input, and responds on standard output.
 #[must_use]
 pub fn serve() -> Exit {
-    let mut being = Being::Nobody;
+    let mut hosted = Hosted::Empty;
     for line in io::stdin().lock().lines() {
         let Ok(line) = line else {
             return Exit::Internal;
         };
-        let order: Order = match serde_json::from_str(&line) {
-            Ok(order) => order,
+        let command: Command = match serde_json::from_str(&line) {
+            Ok(command) => command,
             Err(error) => {
                 notice!("error: `harness client` is started by the harness, to be told: {error}");
                 return Exit::Usage;
             }
         };
-        let answer = being.obey(order);
-        let mut line = serde_json::to_vec(&answer).expect("an answer is plain data");
+        let response = hosted.execute(command);
+        let mut line = serde_json::to_vec(&response).expect("an answer is plain data");
         line.push(b'\n');
         let mut out = io::stdout().lock();
         if out.write_all(&line).and_then(|()| out.flush()).is_err() {
@@ -45,30 +45,30 @@ pub fn serve() -> Exit {
     Exit::Valid
 }
 
-fn done<E: std::fmt::Display>(result: Result<(), E>) -> Answer {
+fn done<E: std::fmt::Display>(result: Result<(), E>) -> Response {
     match result {
-        Ok(()) => Answer::Done,
-        Err(error) => Answer::Refused(error.to_string()),
+        Ok(()) => Response::Done,
+        Err(error) => Response::Refused(error.to_string()),
     }
 }
 
-impl Being {
+impl Hosted {
     /// Installs a new client, if creating it succeeded.
-    fn become_it<E: std::fmt::Display>(&mut self, made: Result<Self, E>) -> Answer {
-        done(made.map(|being| *self = being))
+    fn install<E: std::fmt::Display>(&mut self, made: Result<Self, E>) -> Response {
+        done(made.map(|hosted| *self = hosted))
     }
 
-    fn obey(&mut self, order: Order) -> Answer {
-        match (order, &mut *self) {
-            (Order::Produce { settings, id }, _) => {
+    fn execute(&mut self, command: Command) -> Response {
+        match (command, &mut *self) {
+            (Command::Produce { settings, id }, _) => {
                 let made = match id {
                     Some(id) => BatchProducer::transactional(&settings, &id),
                     None => BatchProducer::new(&settings),
                 };
-                self.become_it(made.map(|producer| Self::Producer(Box::new(producer))))
+                self.install(made.map(|producer| Self::Producer(Box::new(producer))))
             }
             (
-                Order::Read {
+                Command::Read {
                     settings,
                     topic,
                     run,
@@ -77,10 +77,10 @@ impl Being {
                 _,
             ) => {
                 let made = LogReader::start(&settings, &topic, run, &from);
-                self.become_it(made.map(|reader| Self::Reader(Box::new(reader))))
+                self.install(made.map(|reader| Self::Reader(Box::new(reader))))
             }
             (
-                Order::Join {
+                Command::Join {
                     settings,
                     group,
                     topic,
@@ -93,41 +93,41 @@ impl Being {
                         member.subscribe()?;
                         Ok(Self::Member(Box::new(member)))
                     });
-                self.become_it(joined)
+                self.install(joined)
             }
-            (order, Self::Producer(producer)) => produce(producer, order),
-            (Order::Poll { within }, Self::Reader(reader)) => {
-                Answer::Received(reader.poll(within), Vec::new())
+            (command, Self::Producer(producer)) => produce(producer, command),
+            (Command::Poll { within }, Self::Reader(reader)) => {
+                Response::Received(reader.poll(within), Vec::new())
             }
-            (Order::Poll { within }, Self::Member(member)) => {
+            (Command::Poll { within }, Self::Member(member)) => {
                 let (received, moved) = member.poll(within);
-                Answer::Received(received, moved)
+                Response::Received(received, moved)
             }
-            (Order::CommitOffsets { next }, Self::Member(member)) => {
-                Answer::Offsets(member.commit(&next).err())
+            (Command::CommitOffsets { next }, Self::Member(member)) => {
+                Response::Offsets(member.commit(&next).err())
             }
-            (order, _) => misled(&order),
+            (command, _) => unsupported(&command),
         }
     }
 }
 
-fn produce(producer: &mut BatchProducer, order: Order) -> Answer {
-    match order {
-        Order::Begin => done(producer.begin()),
-        Order::Send { topic, run, batch } => {
+fn produce(producer: &mut BatchProducer, command: Command) -> Response {
+    match command {
+        Command::Begin => done(producer.begin()),
+        Command::Send { topic, run, batch } => {
             // The parent gives up by killing this process.
             let outcome = producer.send_batch(&topic, run, &batch, &|| false);
-            Answer::Sent(encode(&outcome), outcome.epoch_bumped)
+            Response::Sent(encode(&outcome), outcome.epoch_bumped)
         }
-        Order::Commit => {
+        Command::Commit => {
             let (kind, clean, why) = producer.commit();
-            Answer::Committed(kind, clean, why)
+            Response::Committed(kind, clean, why)
         }
-        Order::Abort => done(producer.abort()),
-        other => misled(&other),
+        Command::Abort => done(producer.abort()),
+        other => unsupported(&other),
     }
 }
 
-fn misled(order: &Order) -> Answer {
-    Answer::Refused(format!("not a thing that this client does: {order:?}"))
+fn unsupported(command: &Command) -> Response {
+    Response::Refused(format!("not a thing that this client does: {command:?}"))
 }

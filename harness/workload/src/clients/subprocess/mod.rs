@@ -8,11 +8,24 @@
 //! The child encodes and decodes payloads; only values and offsets cross the pipe.
 
 mod child;
-mod line;
-mod place;
-mod talk;
+mod parent;
+mod protocol;
+mod slot;
 mod work;
 
 pub use child::{serve, serve as obey_orders};
-pub use line::Apart;
-pub use place::{Place, Places, Tenant};
+pub use parent::SubprocessClient;
+pub use slot::{ClientSlot, ClientSlots, SlotOccupant};
+
+#[doc(hidden)]
+#[deprecated = "renamed to `SubprocessClient`"]
+pub type Apart = SubprocessClient;
+#[doc(hidden)]
+#[deprecated = "renamed to `ClientSlot`"]
+pub type Place = ClientSlot;
+#[doc(hidden)]
+#[deprecated = "renamed to `ClientSlots`"]
+pub type Places = ClientSlots;
+#[doc(hidden)]
+#[deprecated = "renamed to `SlotOccupant`"]
+pub type Tenant = SlotOccupant;

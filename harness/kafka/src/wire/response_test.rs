@@ -13,7 +13,7 @@ fn name(name: &'static str) -> TopicName {
 }
 
 /// A Produce request for these partitions of a topic.
-fn request(version: i16, acks: i16, partitions: &[i32]) -> (Head, Bytes) {
+fn request(version: i16, acks: i16, partitions: &[i32]) -> (RequestHead, Bytes) {
     let data = partitions.iter().map(|index| {
         PartitionProduceData::default()
             .with_index(*index)
@@ -41,13 +41,13 @@ fn request(version: i16, acks: i16, partitions: &[i32]) -> (Head, Bytes) {
         .unwrap();
     body.encode(&mut frame, version).unwrap();
     let frame = frame.freeze();
-    (Head::of(&frame).unwrap(), frame)
+    (RequestHead::of(&frame).unwrap(), frame)
 }
 
-fn produced(head: Head, answer: &Bytes) -> Vec<(i32, i16)> {
-    let at = head.answer_head().unwrap();
-    assert_eq!(answer[..4], CORRELATION.to_be_bytes());
-    let response: ProduceResponse = decode(head.version, &answer.slice(at..)).unwrap();
+fn produced(head: RequestHead, response: &Bytes) -> Vec<(i32, i16)> {
+    let at = head.response_header_len().unwrap();
+    assert_eq!(response[..4], CORRELATION.to_be_bytes());
+    let response: ProduceResponse = decode(head.version, &response.slice(at..)).unwrap();
     let partitions = response
         .responses
         .iter()
@@ -56,13 +56,13 @@ fn produced(head: Head, answer: &Bytes) -> Vec<(i32, i16)> {
 }
 
 #[test]
-fn a_lie_about_one_partition_leaves_the_others_to_the_broker() {
+fn an_error_for_one_partition_leaves_the_others_to_the_broker() {
     for version in ProduceRequest::VERSIONS.min..=ProduceRequest::VERSIONS.max {
         let (head, frame) = request(version, -1, &[0, 1, 2]);
         assert!(split(head, &frame, Some(5), Lie::NotLeader).is_none());
         let split = split(head, &frame, Some(1), Lie::NotLeader).unwrap();
         let rest = split.rest.expect("two partitions are left");
-        let rest_head = Head::of(&rest).unwrap();
+        let rest_head = RequestHead::of(&rest).unwrap();
         assert_eq!(rest_head, head);
         let body = rest.slice(rest_head.body_at(&rest).unwrap()..);
         let left: ProduceRequest = decode(version, &body).unwrap();
@@ -70,15 +70,15 @@ fn a_lie_about_one_partition_leaves_the_others_to_the_broker() {
         assert_eq!(left.collect::<Vec<_>>(), [0, 2]);
         // As if the broker had stored them.
         let all = super::split(head, &rest, None, Lie::NotLeader).unwrap();
-        let mut answer = all.instead;
-        for topic in &mut answer.responses {
+        let mut response = all.instead;
+        for topic in &mut response.responses {
             topic
                 .partition_responses
                 .iter_mut()
                 .for_each(|p| p.error_code = 0);
         }
-        let answer = whole(head, &answer).unwrap();
-        let joined = joined(head, &answer, split.instead).unwrap();
+        let response = whole(head, &response).unwrap();
+        let joined = joined(head, &response, split.instead).unwrap();
         assert_eq!(
             produced(head, &joined),
             [(0, 0), (2, 0), (1, 6)],
@@ -88,32 +88,32 @@ fn a_lie_about_one_partition_leaves_the_others_to_the_broker() {
 }
 
 #[test]
-fn a_lie_about_all_partitions_is_a_whole_answer() {
+fn an_error_for_all_partitions_is_a_whole_response() {
     let (head, frame) = request(9, -1, &[3]);
     let split = split(head, &frame, None, Lie::NotLeader).unwrap();
     assert!(split.rest.is_none());
-    let answer = whole(head, &split.instead).unwrap();
-    assert_eq!(produced(head, &answer), [(3, 6)]);
+    let response = whole(head, &split.instead).unwrap();
+    assert_eq!(produced(head, &response), [(3, 6)]);
 }
 
 #[test]
-fn what_the_broker_said_is_replaced_and_its_own_errors_stay() {
+fn successes_are_replaced_and_the_brokers_own_errors_stay() {
     let (head, frame) = request(7, -1, &[0, 1, 2]);
     let mut said = split(head, &frame, None, Lie::NotLeader).unwrap().instead;
     for p in &mut said.responses[0].partition_responses {
         p.error_code = if p.index == 2 { 3 } else { 0 };
     }
-    let answer = whole(head, &said).unwrap();
-    let lie = falsified(head, &answer, None, Lie::TimedOut).unwrap();
+    let response = whole(head, &said).unwrap();
+    let lie = with_error(head, &response, None, Lie::TimedOut).unwrap();
     assert_eq!(produced(head, &lie), [(0, 7), (1, 7), (2, 3)]);
-    let lie = falsified(head, &answer, Some(1), Lie::TooFewReplicas).unwrap();
+    let lie = with_error(head, &response, Some(1), Lie::TooFewReplicas).unwrap();
     assert_eq!(produced(head, &lie), [(0, 0), (1, 20), (2, 3)]);
-    assert!(falsified(head, &answer, Some(9), Lie::TimedOut).is_none());
+    assert!(with_error(head, &response, Some(9), Lie::TimedOut).is_none());
 }
 
 #[test]
 fn what_was_fetched_is_kept_from_the_client() {
-    let head = Head {
+    let head = RequestHead {
         key: ApiKey::Fetch as i16,
         version: 12,
         correlation: CORRELATION,
@@ -125,8 +125,8 @@ fn what_was_fetched_is_kept_from_the_client() {
         .with_topic(name("t"))
         .with_partitions(vec![partition]);
     let response = FetchResponse::default().with_responses(vec![topic]);
-    let answer = encode(12, &head_of(head).unwrap(), &response).unwrap();
-    let lie = falsified(head, &answer, Some(4), Lie::NotLeader).unwrap();
+    let response = encode(12, &response_header(head).unwrap(), &response).unwrap();
+    let lie = with_error(head, &response, Some(4), Lie::NotLeader).unwrap();
     let told: FetchResponse = decode(12, &lie.slice(5..)).unwrap();
     let told = &told.responses[0].partitions[0];
     assert_eq!(
@@ -136,12 +136,12 @@ fn what_was_fetched_is_kept_from_the_client() {
 }
 
 #[test]
-fn only_acks_0_has_no_answer() {
+fn only_acks_0_has_no_response() {
     for version in ProduceRequest::VERSIONS.min..=ProduceRequest::VERSIONS.max {
         for acks in [-1, 0, 1] {
             let (head, frame) = request(version, acks, &[0]);
             assert_eq!(
-                wants_answer(head, &frame),
+                expects_response(head, &frame),
                 acks != 0,
                 "v{version}, acks {acks}"
             );
@@ -160,10 +160,10 @@ proptest! {
         bytes[..2].copy_from_slice(&key.to_be_bytes());
         bytes[2..4].copy_from_slice(&version.to_be_bytes());
         let frame = Bytes::from(bytes);
-        let head = Head::of(&frame).unwrap();
-        wants_answer(head, &frame);
+        let head = RequestHead::of(&frame).unwrap();
+        expects_response(head, &frame);
         split(head, &frame, Some(0), Lie::NotLeader);
-        falsified(head, &frame, None, Lie::TimedOut);
+        with_error(head, &frame, None, Lie::TimedOut);
         joined(head, &frame, ProduceResponse::default());
         repeated(head, &frame);
     }
@@ -178,8 +178,8 @@ proptest! {
         let at = 8 + at.index(bytes.len() - 8);
         bytes[at] = byte;
         let frame = Bytes::from(bytes);
-        wants_answer(head, &frame);
+        expects_response(head, &frame);
         split(head, &frame, Some(0), Lie::NotLeader);
-        falsified(head, &frame, None, Lie::TimedOut);
+        with_error(head, &frame, None, Lie::TimedOut);
     }
 }

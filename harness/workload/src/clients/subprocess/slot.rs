@@ -34,35 +34,33 @@ struct Host {
 }
 
 /// One position in the workload, such as producer 2.
-pub struct Place {
+pub struct ClientSlot {
     host: Arc<Host>,
-    now: Mutex<Now>,
+    state: Mutex<SlotState>,
     changed: Condvar,
 }
 
-struct Now {
+struct SlotState {
     /// The occupant's process, once it has one.
     work: Option<Arc<Work>>,
     /// Set when the occupant is replaced.
     retired: Arc<AtomicBool>,
-    /// There is no occupant.
     vacant: bool,
     /// There will be no further occupant.
     closed: bool,
-    /// Successful operations in this slot.
     successes: u64,
 }
 
 /// The current holder of a slot. Dropping it closes the slot, unless it has been replaced.
-pub struct Tenant {
-    place: Arc<Place>,
+pub struct SlotOccupant {
+    slot: Arc<ClientSlot>,
     retired: Arc<AtomicBool>,
 }
 
-impl Tenant {
+impl SlotOccupant {
     #[must_use]
-    pub fn place(&self) -> Arc<Place> {
-        self.place.clone()
+    pub fn slot(&self) -> Arc<ClientSlot> {
+        self.slot.clone()
     }
 
     /// A flag that is set when this occupant is replaced.
@@ -72,26 +70,26 @@ impl Tenant {
     }
 }
 
-impl Drop for Tenant {
+impl Drop for SlotOccupant {
     fn drop(&mut self) {
-        let mut now = self.place.now();
+        let mut state = self.slot.state();
         if !self.retired.load(Ordering::Acquire) {
-            now.closed = true;
+            state.closed = true;
         }
-        drop(now);
-        self.place.changed.notify_all();
+        drop(state);
+        self.slot.changed.notify_all();
     }
 }
 
-impl fmt::Debug for Place {
+impl fmt::Debug for ClientSlot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Place").finish_non_exhaustive()
     }
 }
 
-impl Place {
+impl ClientSlot {
     fn new(host: Arc<Host>) -> Self {
-        let now = Now {
+        let state = SlotState {
             work: None,
             retired: Arc::default(),
             vacant: true,
@@ -100,41 +98,41 @@ impl Place {
         };
         Self {
             host,
-            now: Mutex::new(now),
+            state: Mutex::new(state),
             changed: Condvar::new(),
         }
     }
 
-    fn now(&self) -> MutexGuard<'_, Now> {
-        self.now.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, SlotState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Waits until the slot is vacant, and occupies it; `None` if the slot is closed.
     #[must_use]
-    pub fn next_tenant(self: &Arc<Self>) -> Option<Tenant> {
-        let waiting = |now: &mut Now| !now.vacant && !now.closed;
-        let mut now = self
+    pub fn next_occupant(self: &Arc<Self>) -> Option<SlotOccupant> {
+        let waiting = |state: &mut SlotState| !state.vacant && !state.closed;
+        let mut state = self
             .changed
-            .wait_while(self.now(), waiting)
+            .wait_while(self.state(), waiting)
             .unwrap_or_else(PoisonError::into_inner);
-        if !now.vacant {
+        if !state.vacant {
             return None;
         }
-        now.vacant = false;
-        now.retired = Arc::default();
-        Some(Tenant {
-            place: self.clone(),
-            retired: now.retired.clone(),
+        state.vacant = false;
+        state.retired = Arc::default();
+        Some(SlotOccupant {
+            slot: self.clone(),
+            retired: state.retired.clone(),
         })
     }
 
     /// Retires the occupant, so that a replacement starts.
     fn vacate(&self) {
-        let mut now = self.now();
-        now.retired.store(true, Ordering::Release);
-        now.work = None;
-        now.vacant = true;
-        drop(now);
+        let mut state = self.state();
+        state.retired.store(true, Ordering::Release);
+        state.work = None;
+        state.vacant = true;
+        drop(state);
         self.changed.notify_all();
     }
 
@@ -142,22 +140,22 @@ impl Place {
     pub(super) fn start_process(&self) -> io::Result<(Arc<Work>, ChildStdin, ChildStdout)> {
         let mut command = Command::new(&self.host.program);
         command.arg("client");
-        let (process, orders, answers) = self.host.spawner.spoken_to(command)?;
+        let (process, commands, responses) = self.host.spawner.spawn_piped(command)?;
         let work = Arc::new(Work::of(process));
-        self.now().work = Some(work.clone());
-        Ok((work, orders, answers))
+        self.state().work = Some(work.clone());
+        Ok((work, commands, responses))
     }
 
     /// Counts a successful operation, if it is the current occupant's.
     pub(super) fn succeeded(&self, work: &Arc<Work>) {
-        let mut now = self.now();
-        let current = now.work.as_ref().is_some_and(|it| Arc::ptr_eq(it, work));
-        now.successes += u64::from(current);
+        let mut state = self.state();
+        let current = state.work.as_ref().is_some_and(|it| Arc::ptr_eq(it, work));
+        state.successes += u64::from(current);
     }
 
     /// The occupant's process and operation number, if an operation is in flight.
-    fn at_work(&self) -> Option<(Arc<Work>, u64)> {
-        let work = self.now().work.clone()?;
+    fn in_flight(&self) -> Option<(Arc<Work>, u64)> {
+        let work = self.state().work.clone()?;
         let operation = work.operation()?;
         (work.process.ended().is_none()).then_some((work, operation))
     }
@@ -167,7 +165,7 @@ impl Place {
 #[derive(Clone)]
 struct Hit {
     client: Client,
-    place: Arc<Place>,
+    slot: Arc<ClientSlot>,
     work: Arc<Work>,
     operation: u64,
     /// The slot's successful operations before the fault.
@@ -175,13 +173,13 @@ struct Hit {
 }
 
 /// All client slots of a run.
-pub struct Places {
+pub struct ClientSlots {
     host: Arc<Host>,
-    places: Mutex<BTreeMap<Client, Arc<Place>>>,
+    slots: Mutex<BTreeMap<Client, Arc<ClientSlot>>>,
     hits: Mutex<BTreeMap<String, Hit>>,
 }
 
-impl Places {
+impl ClientSlots {
     /// Subprocesses will run `program`, the harness's executable.
     #[must_use]
     pub fn new(program: impl Into<PathBuf>) -> Self {
@@ -191,23 +189,22 @@ impl Places {
         };
         Self {
             host: Arc::new(host),
-            places: Mutex::default(),
+            slots: Mutex::default(),
             hits: Mutex::default(),
         }
     }
 
-    /// Creates the slot of `client`.
-    pub fn open(&self, client: Client) -> Arc<Place> {
-        let place = Arc::new(Place::new(self.host.clone()));
-        let mut places = self.places.lock().unwrap_or_else(PoisonError::into_inner);
-        places.insert(client, place.clone());
-        place
+    pub fn open(&self, client: Client) -> Arc<ClientSlot> {
+        let slot = Arc::new(ClientSlot::new(self.host.clone()));
+        let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        slots.insert(client, slot.clone());
+        slot
     }
 
-    fn place_of(&self, client: Client) -> Option<(Client, Arc<Place>)> {
-        let places = self.places.lock().unwrap_or_else(PoisonError::into_inner);
-        let client = client.among(places.keys().copied())?;
-        Some((client, places.get(&client)?.clone()))
+    fn slot_of(&self, client: Client) -> Option<(Client, Arc<ClientSlot>)> {
+        let slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        let client = client.among(slots.keys().copied())?;
+        Some((client, slots.get(&client)?.clone()))
     }
 
     fn note(&self, tag: &str, hit: Hit) {
@@ -222,11 +219,11 @@ impl Places {
 }
 
 /// Pauses the occupant `after_ms` into an operation; `None` if no operation was caught in time.
-async fn stopped_at_work(place: &Place, after_ms: u32) -> io::Result<Option<(Arc<Work>, u64)>> {
+async fn pause_in_flight(slot: &ClientSlot, after_ms: u32) -> io::Result<Option<(Arc<Work>, u64)>> {
     let deadline = Instant::now() + WORK_WITHIN;
     let mut after = Duration::from_millis(after_ms.into());
     while Instant::now() < deadline {
-        let Some((work, operation)) = place.at_work() else {
+        let Some((work, operation)) = slot.in_flight() else {
             sleep(PAUSE).await;
             continue;
         };
@@ -246,7 +243,7 @@ async fn stopped_at_work(place: &Place, after_ms: u32) -> io::Result<Option<(Arc
 }
 
 #[async_trait]
-impl Clientele for Places {
+impl Clientele for ClientSlots {
     async fn strike(
         &self,
         tag: &str,
@@ -254,18 +251,18 @@ impl Clientele for Places {
         blow: Blow,
         after_ms: u32,
     ) -> Result<bool, String> {
-        let Some((client, place)) = self.place_of(client) else {
+        let Some((client, slot)) = self.slot_of(client) else {
             return Ok(false);
         };
-        let stopped = stopped_at_work(&place, after_ms).await;
+        let stopped = pause_in_flight(&slot, after_ms).await;
         let refused = |error: io::Error| format!("{client} cannot be stopped: {error}");
         let Some((work, operation)) = stopped.map_err(refused)? else {
             return Ok(false);
         };
         let hit = Hit {
             client,
-            successes: place.now().successes,
-            place: place.clone(),
+            successes: slot.state().successes,
+            slot: slot.clone(),
             work: work.clone(),
             operation,
         };
@@ -275,7 +272,7 @@ impl Clientele for Places {
                 signals::send(&work.process, Signal::SIGKILL).map_err(refused)?;
                 work.process.wait().await;
             }
-            Blow::Freeze => place.vacate(),
+            Blow::Freeze => slot.vacate(),
         }
         Ok(true)
     }
@@ -290,12 +287,27 @@ impl Clientele for Places {
 
     async fn struck(&self, tag: &str) -> Option<Struck> {
         let hit = self.hit(tag)?;
-        let successes = hit.place.now().successes;
+        let successes = hit.slot.state().successes;
         Some(Struck {
             client: hit.client,
             state: signals::state_of(&hit.work.process),
             answered: hit.work.has_ended(hit.operation),
             successes: successes.saturating_sub(hit.successes),
         })
+    }
+}
+
+impl ClientSlot {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `next_occupant`"]
+    pub fn next_tenant(self: &Arc<Self>) -> Option<SlotOccupant> {
+        self.next_occupant()
+    }
+}
+impl SlotOccupant {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `slot`"]
+    pub fn place(&self) -> Arc<ClientSlot> {
+        self.slot()
     }
 }

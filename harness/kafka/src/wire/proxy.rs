@@ -19,7 +19,7 @@ use tokio::time::sleep;
 use super::frame::Frames;
 use super::gross::Gross;
 use super::odd::Odd;
-use super::pump::{Pump, Renaming, reset};
+use super::pump::{AddressRewriter, Pump, reset};
 use super::upstream::Upstream;
 use super::{Wire, owner};
 
@@ -27,7 +27,7 @@ use super::{Wire, owner};
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// The proxy for one broker. Dropping it closes the listener and all its connections.
-pub struct Front {
+pub struct KafkaProxy {
     /// The address that clients connect to.
     pub address: SocketAddr,
     /// The faults applied to its traffic.
@@ -36,17 +36,17 @@ pub struct Front {
     serving: AbortHandle,
 }
 
-impl Front {
+impl KafkaProxy {
     /// Opens a loopback proxy for a broker's listener.
-    pub(super) fn with(behind: (String, u16), between: Between) -> io::Result<Self> {
-        if between.connector.is_some() {
-            owner::can_be_told()?;
+    pub(super) fn with(behind: (String, u16), context: ProxyContext) -> io::Result<Self> {
+        if context.connector.is_some() {
+            owner::check_supported()?;
         }
         let listener = listen()?;
         let address = listener.local_addr()?;
-        let wire = between.wire.clone();
+        let wire = context.wire.clone();
         let behind = Arc::new(Mutex::new(behind));
-        let serving = tokio::spawn(serve(listener, address, behind.clone(), between));
+        let serving = tokio::spawn(serve(listener, address, behind.clone(), context));
         Ok(Self {
             address,
             wire,
@@ -57,11 +57,11 @@ impl Front {
 
     /// Opens a proxy that gives the broker a gross defect. The broker has to advertise the proxy.
     pub fn failing(behind: SocketAddr, gross: Gross) -> io::Result<Self> {
-        let between = Between {
+        let context = ProxyContext {
             gross: Some(Arc::new(gross)),
-            ..Between::default()
+            ..ProxyContext::default()
         };
-        Self::with((behind.ip().to_string(), behind.port()), between)
+        Self::with((behind.ip().to_string(), behind.port()), context)
     }
 
     /// Changes the broker's address, for new connections.
@@ -70,7 +70,7 @@ impl Front {
     }
 }
 
-impl Drop for Front {
+impl Drop for KafkaProxy {
     fn drop(&mut self) {
         self.serving.abort();
     }
@@ -88,9 +88,9 @@ fn listen() -> io::Result<TcpListener> {
 
 /// What all connections of one proxy share.
 #[derive(Clone, Default)]
-pub(super) struct Between {
+pub(super) struct ProxyContext {
     pub wire: Arc<Wire>,
-    pub addresses: Option<Weak<dyn Renaming>>,
+    pub addresses: Option<Weak<dyn AddressRewriter>>,
     pub odd: Option<Arc<Odd>>,
     pub gross: Option<Arc<Gross>>,
     pub connector: Option<Arc<Connector>>,
@@ -100,7 +100,7 @@ async fn serve(
     listener: TcpListener,
     here: SocketAddr,
     behind: Arc<Mutex<(String, u16)>>,
-    between: Between,
+    context: ProxyContext,
 ) {
     let mut connections = JoinSet::new();
     loop {
@@ -110,8 +110,8 @@ async fn serve(
                 let behind = behind.lock().unwrap_or_else(PoisonError::into_inner);
                 let (host, port) = behind.clone();
                 let behind = Endpoint { host, port };
-                let between = between.clone();
-                connections.spawn(async move { between.carry(client, (from, here), behind).await });
+                let context = context.clone();
+                connections.spawn(async move { context.carry(client, (from, here), behind).await });
             }
             Err(error) => {
                 tracing::debug!("accepting a client: {error}");
@@ -121,7 +121,7 @@ async fn serve(
     }
 }
 
-impl Between {
+impl ProxyContext {
     async fn carry(
         &self,
         client: TcpStream,
@@ -159,20 +159,19 @@ impl Between {
 }
 
 /// A proxy for each broker of a cluster that the harness started.
-pub struct Fronts {
-    fronts: BTreeMap<NodeId, (Front, SocketAddr)>,
-    /// The oddities to apply, if any.
+pub struct KafkaProxies {
+    proxies: BTreeMap<NodeId, (KafkaProxy, SocketAddr)>,
     odd: Option<Arc<Odd>>,
     connector: Option<Arc<Connector>>,
 }
 
-impl Fronts {
+impl KafkaProxies {
     /// An empty set, whose proxies will apply `odd`.
     #[must_use]
     pub fn of(odd: Option<Arc<Odd>>) -> Self {
-        let fronts = BTreeMap::new();
+        let proxies = BTreeMap::new();
         Self {
-            fronts,
+            proxies,
             odd,
             connector: None,
         }
@@ -188,27 +187,27 @@ impl Fronts {
     pub fn open(&mut self, node: NodeId, behind: SocketAddr) -> io::Result<SocketAddr> {
         let host = behind.ip().to_string();
         // The broker advertises the proxy itself, so no address needs rewriting.
-        let between = Between {
+        let context = ProxyContext {
             odd: self.odd.clone(),
             connector: self.connector.clone(),
-            ..Between::default()
+            ..ProxyContext::default()
         };
-        let front = Front::with((host, behind.port()), between)?;
-        let address = front.address;
-        self.fronts.insert(node, (front, behind));
+        let proxy = KafkaProxy::with((host, behind.port()), context)?;
+        let address = proxy.address;
+        self.proxies.insert(node, (proxy, behind));
         Ok(address)
     }
 
     /// The broker's own address, if the node has a proxy.
     #[must_use]
     pub fn behind(&self, node: NodeId) -> Option<SocketAddr> {
-        self.fronts.get(&node).map(|(_, behind)| *behind)
+        self.proxies.get(&node).map(|(_, behind)| *behind)
     }
 
     /// See [`nemesis::Cluster::wire`]. Fails if the cluster was started without proxies.
     pub fn obey(&self, node: NodeId, order: &WireOrder) -> Result<Vec<WireStatus>, ClusterError> {
-        match self.fronts.get(&node) {
-            Some((front, _)) => Ok(front.wire.obey(order)),
+        match self.proxies.get(&node) {
+            Some((proxy, _)) => Ok(proxy.wire.obey(order)),
             None => Err(ClusterError::Refused {
                 what: "a fault of the wire".to_owned(),
                 node,
@@ -218,6 +217,6 @@ impl Fronts {
     }
 
     pub fn close(&mut self) {
-        self.fronts.clear();
+        self.proxies.clear();
     }
 }

@@ -46,7 +46,6 @@ impl Work {
         (progress.begun > progress.ended).then_some(progress.begun)
     }
 
-    /// Whether that operation has completed.
     pub fn has_ended(&self, operation: u64) -> bool {
         self.progress().ended >= operation
     }

@@ -9,14 +9,14 @@ use tokio::time::Instant;
 
 use crate::clients::outcome::code_of;
 use crate::clients::{
-    BatchOutcome, ClientSettings, ErrorSummary, Fate, Moved, NotCommitted, Outgoing, Received,
-    conclude,
+    AssignmentChange, BatchOutcome, ClientSettings, DeliveryOutcome, ErrorSummary, NotCommitted,
+    Outgoing, Received, conclude,
 };
 use harness_base::history::Kind;
 
 /// A command to the subprocess. The first one creates its client.
 #[derive(Debug, Serialize, Deserialize)]
-pub enum Order {
+pub enum Command {
     /// Create a producer, which is transactional if it has an id.
     Produce {
         settings: ClientSettings,
@@ -54,10 +54,10 @@ pub enum Order {
     CommitOffsets { next: Vec<(i32, i64)> },
 }
 
-impl Order {
+impl Command {
     /// Whether this is an operation of the client, as opposed to setup.
-    pub fn is_work(&self) -> bool {
-        use Order::{Commit, CommitOffsets, Poll, Send};
+    pub fn is_operation(&self) -> bool {
+        use Command::{Commit, CommitOffsets, Poll, Send};
         matches!(
             self,
             Send { .. } | Commit | Poll { .. } | CommitOffsets { .. }
@@ -65,29 +65,28 @@ impl Order {
     }
 }
 
-/// The result of a command.
 #[derive(Debug, Serialize, Deserialize)]
-pub enum Answer {
-    /// It succeeded.
+pub enum Response {
     Done,
     /// It failed, for this reason.
     Refused(String),
     /// The outcome of each message, and whether the producer bumped its epoch.
-    Sent(Vec<Told>, bool),
+    Sent(Vec<EncodedOutcome>, bool),
     /// The outcome of a transaction, whether the producer is still usable, and any error.
     Committed(Kind, bool, Option<String>),
     /// The result of a poll, and the partitions assigned or revoked.
-    Received(Received, Vec<Moved>),
+    Received(Received, Vec<AssignmentChange>),
     /// The error of an offset commit, if any.
     Offsets(Option<NotCommitted>),
 }
 
-impl Answer {
-    /// Whether an operation succeeded.
-    pub fn is_good(&self) -> bool {
+impl Response {
+    pub fn is_success(&self) -> bool {
         match self {
             Self::Done | Self::Refused(_) => false,
-            Self::Sent(told, _) => told.iter().all(|one| matches!(one, Told::Acknowledged(..))),
+            Self::Sent(encoded, _) => encoded
+                .iter()
+                .all(|one| matches!(one, EncodedOutcome::Acknowledged(..))),
             Self::Committed(kind, ..) => *kind == Kind::Ok,
             Self::Received(received, _) => received.problems.is_empty(),
             Self::Offsets(error) => error.is_none(),
@@ -97,7 +96,7 @@ impl Answer {
 
 /// A [`DeliveryOutcome`] in serializable form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Told {
+pub enum EncodedOutcome {
     /// The offset, if the broker returned one, and the acknowledgement's age in microseconds.
     Acknowledged(Option<i64>, u64),
     /// With librdkafka's error code.
@@ -106,8 +105,7 @@ pub enum Told {
     Unknown(i32),
 }
 
-/// Encodes the outcomes of a batch.
-pub fn encode(outcome: &BatchOutcome) -> Vec<Told> {
+pub fn encode(outcome: &BatchOutcome) -> Vec<EncodedOutcome> {
     let now = Instant::now();
     let ago = |at: usize| {
         let heard = outcome.heard.get(at).copied().flatten();
@@ -115,40 +113,40 @@ pub fn encode(outcome: &BatchOutcome) -> Vec<Told> {
         u64::try_from(ago.as_micros()).unwrap_or(u64::MAX)
     };
     let fates = outcome.fates.iter().enumerate();
-    let each = fates.map(|(at, fate)| match *fate {
-        Fate::Acknowledged(offset) => Told::Acknowledged(offset, ago(at)),
-        Fate::NotPersisted(code) => Told::NotPersisted(code as i32),
-        Fate::Unknown(code) => Told::Unknown(code as i32),
+    let each = fates.map(|(at, delivery)| match *delivery {
+        DeliveryOutcome::Acknowledged(offset) => EncodedOutcome::Acknowledged(offset, ago(at)),
+        DeliveryOutcome::NotPersisted(code) => EncodedOutcome::NotPersisted(code as i32),
+        DeliveryOutcome::Unknown(code) => EncodedOutcome::Unknown(code as i32),
     });
     each.collect()
 }
 
 /// Inverts [`encode`]. Time in the pipe makes an acknowledgement appear later, never earlier.
-pub fn decode(told: &[Told], epoch_bumped: bool) -> BatchOutcome {
+pub fn decode(encoded: &[EncodedOutcome], epoch_bumped: bool) -> BatchOutcome {
     let now = Instant::now();
-    let at = |told: &Told| match told {
-        Told::Acknowledged(_, ago) => now.checked_sub(Duration::from_micros(*ago)),
+    let at = |encoded: &EncodedOutcome| match encoded {
+        EncodedOutcome::Acknowledged(_, ago) => now.checked_sub(Duration::from_micros(*ago)),
         _ => None,
     };
-    let fate = |told: &Told| match *told {
-        Told::Acknowledged(offset, _) => Fate::Acknowledged(offset),
-        Told::NotPersisted(number) => Fate::NotPersisted(code_of(number)),
-        Told::Unknown(number) => Fate::Unknown(code_of(number)),
+    let delivery = |encoded: &EncodedOutcome| match *encoded {
+        EncodedOutcome::Acknowledged(offset, _) => DeliveryOutcome::Acknowledged(offset),
+        EncodedOutcome::NotPersisted(number) => DeliveryOutcome::NotPersisted(code_of(number)),
+        EncodedOutcome::Unknown(number) => DeliveryOutcome::Unknown(code_of(number)),
     };
     BatchOutcome {
-        heard: told.iter().map(at).collect(),
+        heard: encoded.iter().map(at).collect(),
         epoch_bumped,
-        ..conclude(told.iter().map(fate).collect())
+        ..conclude(encoded.iter().map(delivery).collect())
     }
 }
 
 /// The outcome of a batch whose client was killed: every message is indeterminate.
-pub fn cut_off(batch: &[Outgoing]) -> BatchOutcome {
+pub fn killed(batch: &[Outgoing]) -> BatchOutcome {
     let mut errors = ErrorSummary::default();
     errors.add_crash(batch.len());
     BatchOutcome {
         kind: Kind::Info,
-        fates: vec![Fate::Unknown(RDKafkaErrorCode::BrokerDestroy); batch.len()],
+        fates: vec![DeliveryOutcome::Unknown(RDKafkaErrorCode::BrokerDestroy); batch.len()],
         heard: Vec::new(),
         errors,
         epoch_bumped: false,
@@ -160,12 +158,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_fate_of_each_message_survives_the_line() {
+    fn each_outcome_survives_a_round_trip() {
         let fates = vec![
-            Fate::Acknowledged(Some(7)),
-            Fate::Acknowledged(None),
-            Fate::NotPersisted(RDKafkaErrorCode::MessageTimedOut),
-            Fate::Unknown(RDKafkaErrorCode::NotLeaderForPartition),
+            DeliveryOutcome::Acknowledged(Some(7)),
+            DeliveryOutcome::Acknowledged(None),
+            DeliveryOutcome::NotPersisted(RDKafkaErrorCode::MessageTimedOut),
+            DeliveryOutcome::Unknown(RDKafkaErrorCode::NotLeaderForPartition),
         ];
         let now = Instant::now();
         let outcome = BatchOutcome {
@@ -178,11 +176,11 @@ mod tests {
             ..conclude(fates)
         };
         let line =
-            serde_json::to_string(&Answer::Sent(encode(&outcome), true)).expect("plain data");
-        let Ok(Answer::Sent(told, bumped)) = serde_json::from_str(&line) else {
+            serde_json::to_string(&Response::Sent(encode(&outcome), true)).expect("plain data");
+        let Ok(Response::Sent(encoded, bumped)) = serde_json::from_str(&line) else {
             panic!("{line}");
         };
-        let again = decode(&told, bumped);
+        let again = decode(&encoded, bumped);
         assert!(again.epoch_bumped);
         assert_eq!(again.fates, outcome.fates);
         assert_eq!((again.kind, &again.errors), (Kind::Info, &outcome.errors));
@@ -192,13 +190,13 @@ mod tests {
     }
 
     #[test]
-    fn whose_client_was_killed_nobody_knows_what_left() {
+    fn the_batch_of_a_killed_client_is_indeterminate() {
         let message = Outgoing {
             partition: 0,
             value: 1,
             bytes: 100,
         };
-        let outcome = cut_off(&[message; 3]);
+        let outcome = killed(&[message; 3]);
         assert_eq!((outcome.kind, outcome.fates.len()), (Kind::Info, 3));
         let error = outcome.errors.to_json().expect("an error");
         assert_eq!(error["code"], "_CLIENT_CRASHED");

@@ -24,7 +24,7 @@ pub enum OffsetReset {
 
 /// Options of our own clients; librdkafka has its own configuration.
 #[derive(Clone, Debug)]
-pub struct Manners {
+pub struct ClientOptions {
     /// After this long without a response, a producer reconnects and retries (`socket.timeout.ms`).
     pub answer_within: Duration,
     /// Record batches in flight per partition (`max.in.flight.requests.per.connection`).
@@ -35,10 +35,10 @@ pub struct Manners {
     /// How long a fetch may wait for records (`fetch.wait.max.ms`).
     pub fetch_wait: Duration,
     /// Where the clients report protocol violations.
-    pub breaches: Breaches,
+    pub breaches: ProtocolViolations,
 }
 
-impl Default for Manners {
+impl Default for ClientOptions {
     fn default() -> Self {
         Self {
             answer_within: Duration::from_millis(4000),
@@ -46,34 +46,33 @@ impl Default for Manners {
             reset: OffsetReset::Error,
             seeks_by_time: false,
             fetch_wait: Duration::from_millis(200),
-            breaches: Breaches::default(),
+            breaches: ProtocolViolations::default(),
         }
     }
 }
 
 /// A response that no correct broker sends to a correct client.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Breach {
+pub struct ProtocolViolation {
     /// Its name, in the same namespace as anomalies.
     pub name: &'static str,
-    /// What happened.
     pub what: String,
 }
 
 /// The protocol violations that a run's clients observed. Clones share the list.
 #[derive(Clone, Default)]
-pub struct Breaches {
-    list: Arc<Mutex<Vec<Breach>>>,
+pub struct ProtocolViolations {
+    list: Arc<Mutex<Vec<ProtocolViolation>>>,
     recorder: Option<Recorder>,
 }
 
-impl std::fmt::Debug for Breaches {
+impl std::fmt::Debug for ProtocolViolations {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_tuple("Breaches").field(&self.list).finish()
     }
 }
 
-impl Breaches {
+impl ProtocolViolations {
     /// A list whose entries are also recorded as observations.
     pub fn recorded_by(recorder: Recorder) -> Self {
         Self {
@@ -82,21 +81,20 @@ impl Breaches {
         }
     }
 
-    /// Adds a violation.
     pub fn note(&self, name: &'static str, what: String) {
         if let Some(recorder) = &self.recorder {
             recorder.observe(name, &what);
         }
-        self.list().push(Breach { name, what });
+        self.list().push(ProtocolViolation { name, what });
     }
 
     /// Removes and returns the violations so far, in order.
     #[must_use]
-    pub fn take(&self) -> Vec<Breach> {
+    pub fn take(&self) -> Vec<ProtocolViolation> {
         std::mem::take(&mut *self.list())
     }
 
-    fn list(&self) -> MutexGuard<'_, Vec<Breach>> {
+    fn list(&self) -> MutexGuard<'_, Vec<ProtocolViolation>> {
         self.list.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

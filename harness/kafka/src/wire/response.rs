@@ -6,7 +6,7 @@ use kafka_protocol::messages::produce_response::{PartitionProduceResponse, Topic
 use kafka_protocol::messages::{ApiKey, FetchResponse, ProduceRequest, ProduceResponse};
 use nemesis::wire::Lie;
 
-use super::frame::Head;
+use super::frame::RequestHead;
 use super::shapes::{decode, encode};
 
 const NOT_LEADER_OR_FOLLOWER: i16 = 6;
@@ -21,16 +21,15 @@ fn code(lie: Lie) -> i16 {
     }
 }
 
-/// The response header for a request.
-fn head_of(head: Head) -> Option<Vec<u8>> {
+fn response_header(head: RequestHead) -> Option<Vec<u8>> {
     let mut bytes = head.correlation.to_be_bytes().to_vec();
     // An empty list of tagged fields may follow the correlation id.
-    bytes.resize(head.answer_head()?, 0);
+    bytes.resize(head.response_header_len()?, 0);
     Some(bytes)
 }
 
 /// Whether a Produce request gets a response: true unless it decodes with `acks=0`.
-pub fn wants_answer(head: Head, frame: &Bytes) -> bool {
+pub fn expects_response(head: RequestHead, frame: &Bytes) -> bool {
     // Transactional id, then acks: parsed by hand, to avoid decoding the records.
     let acks = || {
         let body = frame.get(head.body_at(frame)?..)?;
@@ -66,7 +65,7 @@ pub struct Split {
 
 /// Removes `partition` (`None`: all) from a request, and responds to it with an error. Returns
 /// `None` if the request lacks the partition or cannot be decoded.
-pub fn split(head: Head, frame: &Bytes, partition: Option<u32>, lie: Lie) -> Option<Split> {
+pub fn split(head: RequestHead, frame: &Bytes, partition: Option<u32>, lie: Lie) -> Option<Split> {
     let at = head.body_at(frame)?;
     let mut request: ProduceRequest = decode(head.version, &frame.slice(at..))?;
     let meant = |index: i32| partition.is_none_or(|wanted| u32::try_from(index) == Ok(wanted));
@@ -84,17 +83,17 @@ pub fn split(head: Head, frame: &Bytes, partition: Option<u32>, lie: Lie) -> Opt
         if hit.is_empty() {
             continue;
         }
-        let said = hit.iter().map(|data| {
+        let result = hit.iter().map(|data| {
             PartitionProduceResponse::default()
                 .with_index(data.index)
                 .with_error_code(code(lie))
                 .with_base_offset(-1)
         });
-        let answer = TopicProduceResponse::default()
+        let injected = TopicProduceResponse::default()
             .with_name(topic.name.clone())
             .with_topic_id(topic.topic_id)
-            .with_partition_responses(said.collect());
-        instead.responses.push(answer);
+            .with_partition_responses(result.collect());
+        instead.responses.push(injected);
     }
     if instead.responses.is_empty() {
         return None;
@@ -110,15 +109,15 @@ pub fn split(head: Head, frame: &Bytes, partition: Option<u32>, lie: Lie) -> Opt
 }
 
 /// Encodes the response to a request that never reached the broker.
-pub fn whole(head: Head, instead: &ProduceResponse) -> Option<Bytes> {
-    encode(head.version, &head_of(head)?, instead)
+pub fn whole(head: RequestHead, instead: &ProduceResponse) -> Option<Bytes> {
+    encode(head.version, &response_header(head)?, instead)
 }
 
 /// Merges the synthetic part into the broker's response.
-pub fn joined(head: Head, answer: &Bytes, instead: ProduceResponse) -> Option<Bytes> {
-    let at = head.answer_head()?;
+pub fn joined(head: RequestHead, encoded: &Bytes, instead: ProduceResponse) -> Option<Bytes> {
+    let at = head.response_header_len()?;
     let mut response: ProduceResponse =
-        decode(head.version, &answer.slice(at.min(answer.len())..))?;
+        decode(head.version, &encoded.slice(at.min(encoded.len())..))?;
     for added in instead.responses {
         let same = |topic: &&mut TopicProduceResponse| {
             topic.name == added.name && topic.topic_id == added.topic_id
@@ -128,51 +127,56 @@ pub fn joined(head: Head, answer: &Bytes, instead: ProduceResponse) -> Option<By
             None => response.responses.push(added),
         }
     }
-    encode(head.version, &answer[..at], &response)
+    encode(head.version, &encoded[..at], &response)
 }
 
 /// Injects an error for `partition` (`None`: all) into the broker's response. Returns `None` if the
 /// response lacks the partition or cannot be decoded.
-pub fn falsified(head: Head, answer: &Bytes, partition: Option<u32>, lie: Lie) -> Option<Bytes> {
-    let at = head.answer_head()?;
-    let body = answer.slice(at.min(answer.len())..);
+pub fn with_error(
+    head: RequestHead,
+    encoded: &Bytes,
+    partition: Option<u32>,
+    lie: Lie,
+) -> Option<Bytes> {
+    let at = head.response_header_len()?;
+    let body = encoded.slice(at.min(encoded.len())..);
     let meant = |index: i32| partition.is_none_or(|wanted| u32::try_from(index) == Ok(wanted));
     let mut hit = false;
     match head.api()? {
         ApiKey::Produce => {
             let mut response: ProduceResponse = decode(head.version, &body)?;
             let topics = response.responses.iter_mut();
-            for said in topics.flat_map(|topic| &mut topic.partition_responses) {
-                if meant(said.index) && said.error_code == 0 {
-                    (said.error_code, said.base_offset) = (code(lie), -1);
+            for result in topics.flat_map(|topic| &mut topic.partition_responses) {
+                if meant(result.index) && result.error_code == 0 {
+                    (result.error_code, result.base_offset) = (code(lie), -1);
                     hit = true;
                 }
             }
-            hit.then(|| encode(head.version, &answer[..at], &response))?
+            hit.then(|| encode(head.version, &encoded[..at], &response))?
         }
         ApiKey::Fetch => {
             let mut response: FetchResponse = decode(head.version, &body)?;
             let topics = response.responses.iter_mut();
-            for said in topics.flat_map(|topic| &mut topic.partitions) {
-                if meant(said.partition_index) && said.error_code == 0 {
-                    said.error_code = code(lie);
-                    said.records = Some(Bytes::new());
+            for result in topics.flat_map(|topic| &mut topic.partitions) {
+                if meant(result.partition_index) && result.error_code == 0 {
+                    result.error_code = code(lie);
+                    result.records = Some(Bytes::new());
                     hit = true;
                 }
             }
-            hit.then(|| encode(head.version, &answer[..at], &response))?
+            hit.then(|| encode(head.version, &encoded[..at], &response))?
         }
         _ => None,
     }
 }
 
 /// Replays an old response body as the response to this request.
-pub fn repeated(head: Head, body: &Bytes) -> Option<Bytes> {
-    let mut bytes = head_of(head)?;
+pub fn repeated(head: RequestHead, body: &Bytes) -> Option<Bytes> {
+    let mut bytes = response_header(head)?;
     bytes.extend_from_slice(body);
     Some(bytes.into())
 }
 
 #[cfg(test)]
-#[path = "answer_test.rs"]
+#[path = "response_test.rs"]
 mod tests;
