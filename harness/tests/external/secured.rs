@@ -106,7 +106,7 @@ pub fn create_unrelated_topic(user: &Watched, address: &str) -> bool {
 fn names(user: &Watched, address: &str) -> Vec<String> {
     ask(user, address, async |mut conn| {
         let topics = conn
-            .ask(
+            .request(
                 "Metadata",
                 &MetadataRequest::default().with_topics(None),
                 4,
@@ -116,7 +116,7 @@ fn names(user: &Watched, address: &str) -> Vec<String> {
             .ok()?
             .topics;
         let groups = conn
-            .ask("ListGroups", &ListGroupsRequest::default(), 2, WITHIN)
+            .request("ListGroups", &ListGroupsRequest::default(), 2, WITHIN)
             .await
             .ok()?
             .groups;
