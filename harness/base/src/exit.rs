@@ -5,7 +5,6 @@
 
 use checker::verdict::Conclusion;
 
-/// Why a process ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Exit {
@@ -15,9 +14,9 @@ pub enum Exit {
     Invalid = 1,
     /// A bound was hit, or there was too little data to tell.
     Unknown = 2,
-    /// What the run was to exercise did not happen.
+    /// The run did not exercise what it was meant to.
     Vacuous = 3,
-    /// Nothing was lost, but progress stopped, or a broker ended by itself.
+    /// Nothing was lost, but progress stopped, or a broker exited unexpectedly.
     Stalled = 4,
     /// The cluster never came up, or a fault could not be healed.
     Infrastructure = 5,
@@ -43,7 +42,6 @@ impl Exit {
         Exit::Internal,
     ];
 
-    /// The number that the process ends with.
     #[must_use]
     pub const fn code(self) -> u8 {
         self as u8
@@ -68,7 +66,6 @@ impl Exit {
     }
 }
 
-/// The exit of a verdict.
 #[must_use]
 pub fn exit_of(conclusion: Conclusion) -> Exit {
     match conclusion {

@@ -12,7 +12,6 @@ macro_rules! notice {
     };
 }
 
-/// Receives notices.
 pub type Sink = Arc<dyn Fn(&str) + Send + Sync>;
 
 static OF_PROCESS: Mutex<Option<Sink>> = Mutex::new(None);
@@ -20,7 +19,7 @@ thread_local! {
     static OF_THREAD: RefCell<Option<Sink>> = const { RefCell::new(None) };
 }
 
-/// Whose notices are redirected.
+/// The threads whose notices are redirected.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub enum Scope {
@@ -34,7 +33,6 @@ pub enum Scope {
 #[must_use]
 pub struct Redirection(Scope);
 
-/// Sends notices to `sink`.
 pub fn redirect(scope: Scope, sink: Sink) -> Redirection {
     set(scope, Some(sink));
     Redirection(scope)

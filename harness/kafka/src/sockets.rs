@@ -1,4 +1,4 @@
-//! What the kernel knows of the calling end of a connection over the loopback.
+//! Looks up the peer socket of a loopback connection in the kernel.
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read as _};
@@ -10,61 +10,60 @@ use tokio::sync::Mutex;
 
 /// Connections over IPv4, and those of programs that speak IPv4 through IPv6 sockets.
 const TABLES: [&str; 2] = ["/proc/self/net/tcp", "/proc/self/net/tcp6"];
-/// A table changes while it is read, and then a line may be left out.
+/// A table may change while it is read, and then a line may be skipped.
 const TRIES: usize = 3;
 const ESTABLISHED: u8 = 1;
 
-/// Whether the kernel can be asked about one socket; some are built without that.
-static KERNEL_ANSWERS: LazyLock<bool> = LazyLock::new(|| {
+/// Whether the kernel supports sock_diag; some are built without it.
+static HAS_SOCK_DIAG: LazyLock<bool> = LazyLock::new(|| {
     TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).is_ok_and(|listener| {
-        let nobody = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0);
-        matches!(listener.local_addr(), Ok(SocketAddr::V4(at)) if asked(at, nobody).is_some())
+        let any = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0);
+        matches!(listener.local_addr(), Ok(SocketAddr::V4(at)) if sock_diag(at, any).is_some())
     })
 });
-/// The table is read by one at a time: it grows with every client that gives up and comes again.
+/// Serializes reads of the table, which grows with every client that times out and reconnects.
 static READING: Mutex<()> = Mutex::const_new(());
 
-/// One socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Known {
+pub struct SocketInfo {
     state: u8,
     user: u32,
     /// 0 once no process has it open.
     pub inode: u32,
 }
 
-impl Known {
-    /// Whose it is, while it is open: a socket that was closed is listed as root's.
+impl SocketInfo {
+    /// The owner's uid, while the socket is open: a closed socket is listed as root's.
     pub fn user(self) -> Option<u32> {
         (self.state == ESTABLISHED).then_some(self.user)
     }
 }
 
-/// Whether this system tells.
-pub fn can_be_told() -> io::Result<()> {
+/// Fails if this system has no table of sockets.
+pub fn check_supported() -> io::Result<()> {
     let table = TABLES[0];
     let opened = File::open(table).map(drop);
     opened.map_err(|error| io::Error::new(error.kind(), format!("{table}: {error}")))
 }
 
 /// The socket at `from` that is connected to `here`.
-pub async fn calling(from: SocketAddr, here: SocketAddr) -> Option<Known> {
+pub async fn peer_socket(from: SocketAddr, here: SocketAddr) -> Option<SocketInfo> {
     let (SocketAddr::V4(from), SocketAddr::V4(here)) = (from, here) else {
         return None;
     };
-    if *KERNEL_ANSWERS {
-        return asked(from, here);
+    if *HAS_SOCK_DIAG {
+        return sock_diag(from, here);
     }
     let turn = READING.lock().await;
     let reading = tokio::task::spawn_blocking(move || {
         let _turn = turn;
-        listed(from, here)
+        from_proc(from, here)
     });
     reading.await.ok().flatten()
 }
 
-/// One socket, by sock_diag(7). The kernel has answered when the write returns.
-fn asked(local: SocketAddrV4, remote: SocketAddrV4) -> Option<Known> {
+/// Looks up one socket by sock_diag(7). The response is ready when the write returns.
+fn sock_diag(local: SocketAddrV4, remote: SocketAddrV4) -> Option<SocketInfo> {
     const BY_FAMILY: [u8; 2] = 20_u16.to_ne_bytes();
     // An `nlmsghdr`, then an `inet_diag_req_v2` for any state and without a cookie.
     let mut request = [0; 72];
@@ -87,17 +86,17 @@ fn asked(local: SocketAddrV4, remote: SocketAddrV4) -> Option<Known> {
     kernel.set_nonblocking(true).ok()?;
     kernel.send(&request).ok()?;
     // An `nlmsghdr`, then an `inet_diag_msg`, which ends with user and inode.
-    let mut answer = [0; 88];
-    kernel.read_exact(&mut answer).ok()?;
-    (answer[4..6] == BY_FAMILY).then_some(Known {
-        state: answer[17],
-        user: u32::from_ne_bytes(*answer[80..].first_chunk()?),
-        inode: u32::from_ne_bytes(*answer[84..].first_chunk()?),
+    let mut response = [0; 88];
+    kernel.read_exact(&mut response).ok()?;
+    (response[4..6] == BY_FAMILY).then_some(SocketInfo {
+        state: response[17],
+        user: u32::from_ne_bytes(*response[80..].first_chunk()?),
+        inode: u32::from_ne_bytes(*response[84..].first_chunk()?),
     })
 }
 
-/// One socket, out of the tables of all.
-fn listed(local: SocketAddrV4, remote: SocketAddrV4) -> Option<Known> {
+/// Looks up one socket in the tables under `/proc`.
+fn from_proc(local: SocketAddrV4, remote: SocketAddrV4) -> Option<SocketInfo> {
     let [local, remote] = [local, remote].map(|at| {
         let ip = u32::from_ne_bytes(at.ip().octets());
         format!("{ip:08X}:{:04X}", at.port())
@@ -108,15 +107,15 @@ fn listed(local: SocketAddrV4, remote: SocketAddrV4) -> Option<Known> {
 }
 
 /// `sl local remote state queues timer retransmits uid timeout inode ...`
-fn in_line(line: &str, local: &str, remote: &str) -> Option<Known> {
-    // The end of a true IPv6 address may look like any of IPv4.
+fn in_line(line: &str, local: &str, remote: &str) -> Option<SocketInfo> {
+    // The tail of a real IPv6 address may look like any IPv4 address.
     let mapped = format!("{:024X}", u32::from_ne_bytes([0, 0, 0xFF, 0xFF]));
     let is = |field: &str, end| field.strip_prefix(&mapped).unwrap_or(field) == end;
     let mut fields = line.split_ascii_whitespace().skip(1);
     if !is(fields.next()?, local) || !is(fields.next()?, remote) {
         return None;
     }
-    Some(Known {
+    Some(SocketInfo {
         state: u8::from_str_radix(fields.next()?, 16).ok()?,
         user: fields.nth(3)?.parse().ok()?,
         inode: fields.nth(1)?.parse().ok()?,
@@ -130,18 +129,18 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_kernel_and_its_table_tell_the_same() {
+    async fn sock_diag_and_the_table_agree() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let [from, here] = [stream.local_addr(), stream.peer_addr()]
             .map(|at| SocketAddrV4::new(Ipv4Addr::LOCALHOST, at.unwrap().port()));
-        let known = calling(from.into(), here.into()).await.unwrap();
+        let known = peer_socket(from.into(), here.into()).await.unwrap();
         let file = nix::sys::stat::fstat(&stream).unwrap();
         assert_eq!(
             (known.user(), u64::from(known.inode)),
             (Some(file.st_uid), file.st_ino)
         );
-        assert_eq!(listed(from, here), Some(known));
+        assert_eq!(from_proc(from, here), Some(known));
     }
 
     #[test]

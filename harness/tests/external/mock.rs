@@ -1,13 +1,13 @@
-//! A whole run against a cluster that is not ours: librdkafka's mock, in this process. It needs
-//! no runtime, and shows that clients, recorder, drain, checker and report work together.
+//! A whole run against an external cluster: librdkafka's mock, in this process. It needs no
+//! runtime, and shows that clients, recorder, drain, checker and report work together.
 
 use std::ffi::OsString;
 use std::path::Path;
 use std::time::Duration;
 
 use harness::cli;
-use harness::exit::Exit;
-use harness::kafka::Coordinator;
+use harness_base::exit::Exit;
+use harness_kafka::kafka::Coordinator;
 use rdkafka::mocking::MockCluster;
 use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
 use serde_json::Value as Json;

@@ -1,5 +1,5 @@
-//! The harness under watch: known secrets are searched for in what it prints, in every file that it
-//! leaves, and in the list of processes while it runs.
+//! Runs the harness and searches for known secrets in its output, in every file that it leaves, and
+//! in the process list while it runs.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -12,17 +12,17 @@ use harness_security::{Authority, secrets};
 /// A run that is over in seconds.
 pub const SHORT: &str = "--messages 400 --batch 50 --time 2 --size 100..3000 --producers 1 --trickles 1 --consumers 1 --partitions 2";
 
-/// Waits for something.
+/// Polls until a condition holds.
 pub fn until(what: &str, mut is_so: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(600);
     while !is_so() {
         assert!(Instant::now() < deadline, "never: {what}");
-        // A poll's pause.
+        // The polling interval.
         std::thread::sleep(Duration::from_millis(100));
     }
 }
 
-/// An address of the loopback that no other test has.
+/// A loopback address that no other test uses.
 pub fn own_address() -> String {
     let [a, b, ..] = *uuid::Uuid::new_v4().as_bytes();
     format!("127.9.{a}.{}", b % 250 + 1)
@@ -76,7 +76,7 @@ impl Watched {
     }
 
     pub fn command(&self, line: &str) -> Command {
-        let said = File::create(self.path("said")).unwrap();
+        let printed = File::create(self.path("said")).unwrap();
         let mut command = Command::new(env!("CARGO_BIN_EXE_harness"));
         command.args(
             line.replace("{password}", &self.password)
@@ -85,11 +85,11 @@ impl Watched {
         command
             .current_dir(&self.dir)
             .env("TMPDIR", self.path("tmp"));
-        command.stdout(said.try_clone().unwrap()).stderr(said);
+        command.stdout(printed.try_clone().unwrap()).stderr(printed);
         command
     }
 
-    /// Runs the harness, which is to end with that code; gives what it said.
+    /// Runs the harness, asserts its exit code, and returns its output.
     #[track_caller]
     pub fn run(&mut self, line: &str, code: i32) -> String {
         self.watch(self.command(line).spawn().unwrap(), code)
@@ -101,13 +101,13 @@ impl Watched {
             self.look();
             harness.try_wait().unwrap().is_some()
         });
-        let said = self.read("said");
-        assert_eq!(harness.wait().unwrap().code(), Some(code), "{said}");
-        self.seen.insert(("output", said.clone().into()));
-        said
+        let printed = self.read("said");
+        assert_eq!(harness.wait().unwrap().code(), Some(code), "{printed}");
+        self.seen.insert(("output", printed.clone().into()));
+        printed
     }
 
-    /// Notes what `ps` would show, and learns the secrets that `--secure` has made.
+    /// Records what `ps` would show, and collects the secrets that `--secure` has generated.
     pub fn look(&mut self) {
         let processes = fs::read_dir("/proc").unwrap().flatten();
         let lines = processes.flat_map(|process| fs::read(process.path().join("cmdline")));
@@ -126,7 +126,7 @@ impl Watched {
         }
     }
 
-    /// Where a secret is.
+    /// The places in which a secret appears.
     pub fn leaks(&self) -> BTreeSet<String> {
         let leaks = |bytes: &[u8]| {
             self.secrets
@@ -170,8 +170,8 @@ fn files(dir: &Path) -> Vec<PathBuf> {
 }
 
 #[track_caller]
-pub fn assert_says(said: &str, expected: &str) {
-    assert!(said.contains(expected), "no `{expected}` in:\n{said}");
+pub fn assert_contains(printed: &str, expected: &str) {
+    assert!(printed.contains(expected), "no `{expected}` in:\n{printed}");
 }
 
 #[test]
@@ -198,10 +198,10 @@ fn a_planted_secret_is_found_and_one_that_is_known_by_its_name_is_not() {
     let mut user = Watched::new();
     let series = format!("{line} --seeds 2 --broker-config ssl.key.password={{password}}");
     let harness = user.command(&series).spawn().unwrap();
-    // Nothing can hide what was typed before the program has begun.
+    // Nothing can hide the arguments before the program has started.
     until("it has begun", || !user.read("said").is_empty());
-    assert_says(&user.watch(harness, 0), "ssl.key.password=[hidden]");
-    assert_says(
+    assert_contains(&user.watch(harness, 0), "ssl.key.password=[hidden]");
+    assert_contains(
         &user.run("replay results/latest", 64),
         "set HARNESS_SECRET_SSL_KEY_PASSWORD",
     );
@@ -250,7 +250,7 @@ fn no_setting_that_is_shown_or_refused_gives_a_secret_away() {
         ),
     ] {
         user.write("harness.toml", file);
-        assert_says(&user.run(line, code), expected);
+        assert_contains(&user.run(line, code), expected);
         user.assert_tight();
     }
     let value = format!("a=1,a.password=x,{}", user.password);
@@ -259,6 +259,6 @@ fn no_setting_that_is_shown_or_refused_gives_a_secret_away() {
         .env("HARNESS_BROKER_CONFIG", value)
         .spawn()
         .unwrap();
-    assert_says(&user.watch(harness, 0), "a=1,a.password=[hidden]");
+    assert_contains(&user.watch(harness, 0), "a=1,a.password=[hidden]");
     user.assert_tight();
 }

@@ -1,8 +1,8 @@
-//! Looks at the cluster from outside while clients and nemesis are at work: every broker is
-//! asked for the ends of the partitions that it believes to lead, and for its metrics.
+//! Samples the cluster while the clients and the nemesis run: every broker's offsets for the
+//! partitions that it believes it leads, and its metrics.
 //!
-//! Each question is one `list-offsets` operation of the process `sampler`, one at a time. A broker
-//! that did not answer is left alone for a moment, so that it does not hold up the others.
+//! Each query is one `list-offsets` operation of the process `sampler`, one at a time. A broker
+//! that did not respond is skipped for a while, so that it does not delay the others.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -22,38 +22,32 @@ use harness_kafka::metrics;
 
 /// Between two rounds.
 const EVERY: Duration = Duration::from_millis(200);
-/// A broker answers within this time, or is left alone for [`LEFT_ALONE`].
+/// A broker that does not respond within this time is skipped for [`BACKOFF`].
 const WITHIN: Duration = Duration::from_millis(500);
-const LEFT_ALONE: Duration = Duration::from_millis(1000);
+const BACKOFF: Duration = Duration::from_millis(1000);
 const METRICS_EVERY: Duration = Duration::from_millis(1000);
 
-/// Asks brokers for the ends of one topic's partitions.
+/// Samples the offsets of one topic's partitions.
 #[derive(Clone)]
 pub struct Sampler {
-    /// Whom.
     pub brokers: Arc<Brokers>,
-    /// Where the answers are recorded.
     pub recorder: Recorder,
-    /// About which topic.
     pub topic: Arc<str>,
-    /// How many partitions it has.
     pub partitions: i32,
-    /// Where the newest answers are noted, for whoever looks on.
+    /// The newest samples, for progress displays.
     pub ends: Ends,
 }
 
-/// What a leader told last.
+/// The high watermark that a leader last reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct End {
-    /// The leader.
     pub leader: i32,
-    /// Its epoch; -1 where it did not say.
+    /// The leader epoch, or -1 if it was not reported.
     pub epoch: i32,
-    /// The high watermark.
     pub high_watermark: i64,
 }
 
-/// The newest answer for each partition.
+/// The newest sample of each partition.
 pub type Ends = Arc<Mutex<BTreeMap<i32, End>>>;
 
 impl Sampler {
@@ -61,21 +55,21 @@ impl Sampler {
     #[must_use]
     pub fn spawn(self, mut stop: watch::Receiver<bool>) -> JoinHandle<()> {
         tokio::spawn(async move {
-            let mut left_alone: BTreeMap<i32, Instant> = BTreeMap::new();
+            let mut skipped_until: BTreeMap<i32, Instant> = BTreeMap::new();
             while !*stop.borrow() {
                 let round = Instant::now();
                 for id in self.brokers.ids() {
-                    if left_alone
+                    if skipped_until
                         .get(&id)
                         .is_some_and(|until| *until > Instant::now())
                     {
                         continue;
                     }
-                    if self.ask(id, WITHIN).await.is_none() {
-                        left_alone.insert(id, Instant::now() + LEFT_ALONE);
+                    if self.sample(id, WITHIN).await.is_none() {
+                        skipped_until.insert(id, Instant::now() + BACKOFF);
                     }
                 }
-                // An error means that nobody can tell us to stop any more: that is a stop, too.
+                // An error means that the sender is gone, which is also a reason to stop.
                 let next = tokio::time::timeout_at(round + EVERY, stop.wait_for(|stop| *stop));
                 if next.await.is_ok() {
                     return;
@@ -84,20 +78,24 @@ impl Sampler {
         })
     }
 
-    /// One question to one broker, as one operation; nothing where it did not answer.
-    pub async fn ask(&self, id: i32, within: Duration) -> Option<BTreeMap<i32, PartitionOffsets>> {
+    /// Queries one broker, as one recorded operation; `None` if it did not respond.
+    pub async fn sample(
+        &self,
+        id: i32,
+        within: Duration,
+    ) -> Option<BTreeMap<i32, PartitionOffsets>> {
         let event = |kind, value| Event::new(Process::Sampler, kind, "list-offsets", value);
         let asked = json!({"asked": id});
         let _turn = self.brokers.turn.lock().await;
         self.recorder
             .record(event(Kind::Invoke, Value::Json(Json::Null)));
-        let answer = self
+        let response = self
             .brokers
             .offsets(id, &self.topic, self.partitions, within)
             .await;
-        match answer {
+        match response {
             Ok(offsets) => {
-                let value = self.answer_value(id, &offsets);
+                let value = self.response_value(id, &offsets);
                 let mut ok = event(Kind::Ok, Value::Json(value));
                 ok.beside.insert("asked".to_owned(), asked["asked"].clone());
                 let refused = refusals(&offsets);
@@ -117,14 +115,14 @@ impl Sampler {
         }
     }
 
-    /// A deposed leader does not speak for its partition any more.
+    /// Updates the newest samples, ignoring those of deposed leaders.
     fn note(&self, leader: i32, offsets: &BTreeMap<i32, PartitionOffsets>) {
         let mut ends = self.ends.lock().unwrap_or_else(PoisonError::into_inner);
-        for (partition, answer) in offsets {
-            let Some(high_watermark) = answer.high_watermark else {
+        for (partition, response) in offsets {
+            let Some(high_watermark) = response.high_watermark else {
                 continue;
             };
-            let epoch = answer.epoch.unwrap_or(-1);
+            let epoch = response.epoch.unwrap_or(-1);
             if ends.get(partition).is_none_or(|end| end.epoch <= epoch) {
                 let end = End {
                     leader,
@@ -136,24 +134,24 @@ impl Sampler {
         }
     }
 
-    fn answer_value(&self, id: i32, offsets: &BTreeMap<i32, PartitionOffsets>) -> Json {
+    fn response_value(&self, id: i32, offsets: &BTreeMap<i32, PartitionOffsets>) -> Json {
         let mut value = Map::new();
-        for (partition, answer) in offsets {
-            let Some(high_watermark) = answer.high_watermark else {
+        for (partition, response) in offsets {
+            let Some(high_watermark) = response.high_watermark else {
                 continue;
             };
             let mut entry = Map::new();
             entry.insert("high-watermark".to_owned(), json!(high_watermark));
-            if let Some(log_start) = answer.log_start {
+            if let Some(log_start) = response.log_start {
                 entry.insert("log-start".to_owned(), json!(log_start));
             }
-            if let Some(lso) = answer.lso {
+            if let Some(lso) = response.lso {
                 entry.insert("lso".to_owned(), json!(lso));
             }
-            if let Some(epoch) = answer.epoch {
+            if let Some(epoch) = response.epoch {
                 entry.insert("epoch".to_owned(), json!(epoch));
             }
-            // Only a broker that believes to lead a partition answers for it.
+            // Only a broker that believes it leads a partition returns offsets for it.
             entry.insert("leader".to_owned(), json!(id));
             entry.insert("asked".to_owned(), json!(id));
             value.insert(format!("{}-{partition}", self.topic), Json::Object(entry));
@@ -161,9 +159,9 @@ impl Sampler {
         Json::Object(value)
     }
 
-    /// Asks every broker where each partition begins and ends: the highest end that any with the
-    /// highest epoch names. Asks again until it knows all, or `within` is over; of what is not
-    /// known then, a reader finds out.
+    /// Queries every broker for each partition's log start offset and high watermark, and takes the
+    /// highest watermark of the highest epoch. Retries until all are known or `within` has elapsed;
+    /// a consumer then has to discover the rest.
     pub async fn ranges(&self, within: Duration) -> Ranges {
         let deadline = Instant::now() + within;
         loop {
@@ -182,17 +180,17 @@ impl Sampler {
         }
     }
 
-    /// By partition: epoch, log start and end, of the newest answer.
+    /// By partition, the epoch, log start offset and high watermark of the newest response.
     async fn ends(&self) -> BTreeMap<i32, (i32, i64, i64)> {
         let mut best: BTreeMap<i32, (i32, i64, i64)> = BTreeMap::new();
         for id in self.brokers.ids() {
-            let offsets = self.ask(id, WITHIN * 4).await.unwrap_or_default();
-            for (partition, answer) in offsets {
-                let Some(end) = answer.high_watermark else {
+            let offsets = self.sample(id, WITHIN * 4).await.unwrap_or_default();
+            for (partition, response) in offsets {
+                let Some(end) = response.high_watermark else {
                     continue;
                 };
-                let epoch = answer.epoch.unwrap_or(-1);
-                let from = answer.log_start.unwrap_or(0);
+                let epoch = response.epoch.unwrap_or(-1);
+                let from = response.log_start.unwrap_or(0);
                 let entry = best.entry(partition).or_insert((epoch, from, end));
                 if (epoch, end) > (entry.0, entry.2) {
                     *entry = (epoch, from, end);
@@ -207,7 +205,7 @@ fn refusals(offsets: &BTreeMap<i32, PartitionOffsets>) -> BTreeMap<&str, u32> {
     let mut counts = BTreeMap::new();
     for code in offsets
         .values()
-        .filter_map(|answer| answer.refused.as_deref())
+        .filter_map(|response| response.refused.as_deref())
     {
         *counts.entry(code).or_default() += 1;
     }
@@ -234,7 +232,7 @@ pub fn spawn_metrics(
             for (broker, metrics) in futures_util::future::join_all(asked).await {
                 if let Some(metrics) = metrics {
                     let line = json!({"time": at, "broker": broker, "metrics": metrics});
-                    // Metrics are a help for the reader of the report, never evidence.
+                    // Metrics only illustrate the report, and are never evidence.
                     let _ = writeln!(file, "{line}");
                 }
             }
@@ -244,4 +242,12 @@ pub fn spawn_metrics(
             }
         }
     })
+}
+
+impl Sampler {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `sample`"]
+    pub async fn ask(&self, id: i32, within: Duration) -> Option<BTreeMap<i32, PartitionOffsets>> {
+        self.sample(id, within).await
+    }
 }

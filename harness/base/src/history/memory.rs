@@ -1,19 +1,19 @@
-//! A history in memory, by tokio's clock: what a simulation records.
+//! An in-memory history, timed by tokio's clock, for simulations.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{Event, Sentry};
+use super::{Event, OnlineChecker};
 
 struct Lines {
     text: Vec<u8>,
     next: u64,
-    sentry: Option<Sentry>,
+    checker: Option<OnlineChecker>,
 }
 
-/// The lines so far; clones are one history.
+/// The lines recorded so far; clones share them.
 #[derive(Clone)]
 pub struct Memory {
     started: Instant,
@@ -21,13 +21,13 @@ pub struct Memory {
 }
 
 impl Memory {
-    pub(super) fn new(sentry: Option<Sentry>) -> Self {
+    pub(super) fn new(checker: Option<OnlineChecker>) -> Self {
         Self {
             started: Instant::now(),
             lines: Arc::new(Mutex::new(Lines {
                 text: Vec::new(),
                 next: 0,
-                sentry,
+                checker,
             })),
         }
     }
@@ -36,7 +36,7 @@ impl Memory {
         self.lines.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Writes a line; its index.
+    /// Appends an event and returns its index.
     pub(super) fn record(&self, event: &Event) -> u64 {
         let time = u64::try_from(self.elapsed().as_nanos()).unwrap_or(u64::MAX);
         let lines = &mut *self.lines();
@@ -44,25 +44,24 @@ impl Memory {
         lines.next += 1;
         let before = lines.text.len();
         event.write_line(index, time, &mut lines.text);
-        if let Some(sentry) = &mut lines.sentry {
-            sentry.look_at(&lines.text[before..]);
+        if let Some(checker) = &mut lines.checker {
+            checker.look_at(&lines.text[before..]);
         }
         index
     }
 
-    /// Since the run began.
     pub(super) fn elapsed(&self) -> Duration {
         self.started.elapsed()
     }
 
-    /// The first violation that the sentry saw.
+    /// The first violation that the online checker found.
     #[must_use]
     pub fn violation(&self) -> Option<String> {
         let lines = self.lines();
-        lines.sentry.as_ref()?.violation().map(str::to_owned)
+        lines.checker.as_ref()?.violation().map(str::to_owned)
     }
 
-    /// Takes the lines out.
+    /// Removes and returns the lines.
     #[must_use]
     pub fn take(&self) -> Vec<u8> {
         std::mem::take(&mut self.lines().text)

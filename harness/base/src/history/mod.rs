@@ -1,7 +1,7 @@
-//! The history of a run: its events, and the recorder that writes them down as they happen.
+//! The history of a run: its events, and the recorder that writes them as they happen.
 //!
-//! The format is Jepsen's, one JSON object a line; it is fixed, because checkers and collections
-//! of histories depend on it. Reading histories is the checker's business, not this module's.
+//! The format is Jepsen's, one JSON object per line. It is stable, because checkers and stored
+//! histories depend on it. Only the checker reads histories.
 
 mod alarm;
 mod event;
@@ -9,8 +9,12 @@ mod memory;
 mod observation;
 mod recorder;
 
-pub use alarm::{Sentry, Violation};
+pub use alarm::{OnlineChecker, Violation};
 pub use event::{Event, Kind, Polled, Process, Sent, Value};
 pub use memory::Memory;
 pub use observation::{FINAL_PHASE, append_failure};
 pub use recorder::{HistoryError, Recorder, RecorderThread, in_memory, start, start_watched};
+
+#[doc(hidden)]
+#[deprecated = "renamed to `OnlineChecker`"]
+pub type Sentry = OnlineChecker;

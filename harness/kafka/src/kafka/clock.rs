@@ -1,9 +1,8 @@
-//! What time a broker takes it to be.
+//! Reads a broker's clock.
 //!
-//! Kafka's protocol has no such question. But where a topic's `message.timestamp.type` is
-//! `LogAppendTime` the leader dates each record by its own clock, and its answer says how. So there
-//! is a topic with one partition on each broker, and whoever wants to know the time of one writes
-//! a record there.
+//! Kafka has no API for that. But with `message.timestamp.type=LogAppendTime` the leader timestamps
+//! each record by its own clock, and returns the time in the Produce response. So a topic has one
+//! partition on each broker, and producing a record there reads that broker's clock.
 
 use std::time::Duration;
 
@@ -20,14 +19,10 @@ use super::{Conn, RequestError, name_of};
 const TOPIC: &str = "harness-clocks";
 const CREATE_VERSION_MAX: i16 = 7;
 const PRODUCE_VERSION_MAX: i16 = 9;
-/// The leader's own word is enough.
+/// The leader's acknowledgement is enough.
 const ACKS: i16 = 1;
 
-/// Makes the topic, where it is not there yet: partition N is on broker N alone, as `brokers` has
-/// them.
-///
-/// # Errors
-/// Where the broker does not answer or refuses.
+/// Creates the topic unless it exists. The only replica of partition N is `brokers[N]`.
 pub async fn create_clocks(
     conn: &mut Conn,
     brokers: &[i32],
@@ -36,7 +31,7 @@ pub async fn create_clocks(
     let version = conn.version_of::<CreateTopicsRequest>(CREATE_VERSION_MAX)?;
     let on = |broker: &i32| {
         CreatableReplicaAssignment::default()
-            .with_partition_index(place(brokers, *broker))
+            .with_partition_index(partition_of(brokers, *broker))
             .with_broker_ids(vec![BrokerId(*broker)])
     };
     let config = |name, value| {
@@ -56,21 +51,20 @@ pub async fn create_clocks(
     let request = CreateTopicsRequest::default()
         .with_topics(vec![topic])
         .with_timeout_ms(millis(within));
-    let answer = conn.ask("CreateTopics", &request, version, within).await?;
-    let told = answer.topics.into_iter().next().unwrap_or_default();
-    let message = told.error_message.unwrap_or_default();
-    match name_of(told.error_code) {
-        _ if told.error_code == 0 => Ok(()),
+    let response = conn
+        .request("CreateTopics", &request, version, within)
+        .await?;
+    let result = response.topics.into_iter().next().unwrap_or_default();
+    let message = result.error_message.unwrap_or_default();
+    match name_of(result.error_code) {
+        _ if result.error_code == 0 => Ok(()),
         code if code == "TOPIC_ALREADY_EXISTS" => Ok(()),
         code => Err(refused(conn, "CreateTopics", code, &message)),
     }
 }
 
-/// Asks `broker`, at the other end of `conn`, for the time in milliseconds since 1970.
-///
-/// # Errors
-/// Where it does not answer, or refuses; it does so while it does not know of the topic
-/// ([`create_clocks`]).
+/// Returns the Unix time in milliseconds of `broker`, to which `conn` is connected. Fails until the
+/// broker knows the topic from [`create_clocks`].
 pub async fn time_of_day(
     conn: &mut Conn,
     brokers: &[i32],
@@ -79,7 +73,7 @@ pub async fn time_of_day(
 ) -> Result<i64, RequestError> {
     let version = conn.version_of::<ProduceRequest>(PRODUCE_VERSION_MAX)?;
     let data = PartitionProduceData::default()
-        .with_index(place(brokers, broker))
+        .with_index(partition_of(brokers, broker))
         .with_records(Some(batch_of(None)));
     let data = TopicProduceData::default()
         .with_name(topic())
@@ -88,15 +82,20 @@ pub async fn time_of_day(
         .with_acks(ACKS)
         .with_timeout_ms(millis(within))
         .with_topic_data(vec![data]);
-    let answer = conn.ask("Produce", &request, version, within).await?;
-    let topics = answer.responses.into_iter();
-    let told = topics.flat_map(|topic| topic.partition_responses).next();
-    let told = told.unwrap_or_default();
-    match told.log_append_time_ms {
-        time if told.error_code == 0 && time >= 0 => Ok(time),
+    let response = conn.request("Produce", &request, version, within).await?;
+    let topics = response.responses.into_iter();
+    let result = topics.flat_map(|topic| topic.partition_responses).next();
+    let result = result.unwrap_or_default();
+    match result.log_append_time_ms {
+        time if result.error_code == 0 && time >= 0 => Ok(time),
         _ => {
-            let message = told.error_message.unwrap_or_default();
-            Err(refused(conn, "Produce", name_of(told.error_code), &message))
+            let message = result.error_message.unwrap_or_default();
+            Err(refused(
+                conn,
+                "Produce",
+                name_of(result.error_code),
+                &message,
+            ))
         }
     }
 }
@@ -105,8 +104,7 @@ fn topic() -> TopicName {
     TopicName(StrBytes::from_static_str(TOPIC))
 }
 
-/// The partition of a broker.
-fn place(brokers: &[i32], broker: i32) -> i32 {
+fn partition_of(brokers: &[i32], broker: i32) -> i32 {
     let at = brokers.iter().position(|one| *one == broker);
     at.and_then(|at| i32::try_from(at).ok()).unwrap_or(-1)
 }

@@ -1,4 +1,4 @@
-//! One connection to one broker: a request, its answer, under a deadline.
+//! A connection to one broker: requests and responses, each under a timeout.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,84 +14,58 @@ use kafka_protocol::protocol::{
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
-/// An answer that says it is longer is not read: nothing that we ask for comes near.
+/// Longer responses are rejected; no legitimate one comes close.
 const FRAME_BYTES_MAX: usize = 64 << 20;
 const CLIENT_ID: &str = "harness";
 const API_VERSIONS: i16 = 18;
 
-/// Why a request to a broker has no answer.
 #[derive(Debug, thiserror::Error)]
 pub enum RequestError {
-    /// The broker cannot be reached.
     #[error("broker {address} cannot be reached: {why}; is it running?")]
     Unreachable {
-        /// Where.
         address: String,
-        /// The operating system's word.
+        /// The operating system's error.
         why: String,
     },
-    /// TLS or SASL: one side does not accept the other.
+    /// TLS or SASL authentication failed, on either side.
     #[error("broker {address}: {why}")]
     Denied {
-        /// Who.
         address: String,
-        /// Why, and the mend.
+        /// The reason, and how to fix it.
         why: String,
     },
-    /// No answer in time.
     #[error("broker {address} did not answer {what} within {within:?}")]
     Timeout {
-        /// Who.
         address: String,
-        /// The question.
+        /// The name of the request.
         what: &'static str,
-        /// The time that was given.
         within: Duration,
     },
-    /// The connection ended or is out of step.
+    /// The connection was closed or is out of sync.
     #[error("the connection to broker {address} broke: {why}")]
-    Broken {
-        /// Who.
-        address: String,
-        /// How.
-        why: String,
-    },
-    /// Something that the Kafka protocol does not allow.
+    Broken { address: String, why: String },
     #[error("broker {address} broke the protocol: {why}")]
-    Protocol {
-        /// Who.
-        address: String,
-        /// How.
-        why: String,
-    },
-    /// An answer that cannot be read: one that ends too early, for instance.
+    Protocol { address: String, why: String },
+    /// The response cannot be decoded, for example because it is truncated.
     #[error("broker {address} gave an answer that cannot be read: {why}")]
-    Malformed {
-        /// Who.
-        address: String,
-        /// What is wrong with it.
-        why: String,
-    },
-    /// The broker does not speak any version of this API that we do.
+    Malformed { address: String, why: String },
+    /// The broker and this client share no version of the API.
     #[error("broker {address} does not offer API {key} in a version up to {wanted}")]
     Unsupported {
-        /// Who.
         address: String,
-        /// Number of the API.
         key: i16,
         /// The newest version that we would use.
         wanted: i16,
     },
-    /// The broker answered with an error.
+    /// The response has an error code.
     #[error("broker {address} answered {what} with {code}{}", explain(message))]
     Refused {
-        /// Who.
         address: String,
-        /// The question.
+        /// The name of the request.
         what: &'static str,
         /// Kafka's name of the error.
         code: String,
-        /// The broker's own words, may be empty.
+        /// The broker's error message; may be empty.
         message: String,
     },
 }
@@ -144,7 +118,6 @@ fn endpoint(address: &str) -> Option<Endpoint> {
     })
 }
 
-/// A connection to one broker.
 pub struct Conn {
     stream: Box<dyn Stream>,
     session: Option<Session>,
@@ -152,23 +125,17 @@ pub struct Conn {
     correlation: i32,
     client_id: StrBytes,
     offered: BTreeMap<i16, VersionRange>,
-    /// Set by a failure in the middle of a request: the next answer may be to an old question.
+    /// Set after a failure in mid-request: the next response may belong to an earlier request.
     broken: bool,
 }
 
 impl Conn {
-    /// Connects and learns which versions the broker offers.
-    ///
-    /// # Errors
-    /// Where there is no broker, or it does not answer within `within`.
+    /// Connects, and requests the broker's API versions.
     pub async fn open(address: &str, within: Duration) -> Result<Conn, RequestError> {
         Self::secured(address, None, within).await
     }
 
-    /// The same with TLS and SASL, where there is a connector.
-    ///
-    /// # Errors
-    /// Also where one side does not accept the other ([`RequestError::Denied`]).
+    /// Like [`Conn::open`], with TLS and SASL if there is a connector.
     pub async fn secured(
         address: &str,
         connector: Option<&Connector>,
@@ -200,15 +167,15 @@ impl Conn {
             offered: BTreeMap::new(),
             broken: false,
         };
-        // Before a login Apache Kafka hangs up on who asks twice.
-        let answer = match offered {
-            Some(answer) => answer,
+        // Apache Kafka disconnects on a second ApiVersions request before authentication.
+        let response = match offered {
+            Some(response) => response,
             None => {
                 conn.exchange("ApiVersions", &ApiVersionsRequest::default(), 0, within)
                     .await?
             }
         };
-        for api in answer.api_keys {
+        for api in response.api_keys {
             let range = VersionRange {
                 min: api.min_version,
                 max: api.max_version,
@@ -224,16 +191,12 @@ impl Conn {
         &self.address
     }
 
-    /// Whether this connection can be used again.
     #[must_use]
     pub fn usable(&self) -> bool {
         !self.broken && !self.session.as_ref().is_some_and(Session::is_due)
     }
 
-    /// The newest version of `R` that both sides speak, at most `up_to`.
-    ///
-    /// # Errors
-    /// Where there is none.
+    /// The newest version of `R` that both sides support, at most `up_to`.
     pub fn version_of<R: Request>(&self, up_to: i16) -> Result<i16, RequestError> {
         let ours = VersionRange {
             min: R::VERSIONS.min,
@@ -251,12 +214,9 @@ impl Conn {
             })
     }
 
-    /// Asks, and waits for the answer.
-    ///
-    /// # Errors
-    /// Where there is no answer in time, or none that can be understood; after a failure the
-    /// connection is not [`Conn::usable`] any more.
-    pub async fn ask<R: Request>(
+    /// Sends a request and waits for the response. After an error the connection is no longer
+    /// [`Conn::usable`].
+    pub async fn request<R: Request>(
         &mut self,
         what: &'static str,
         request: &R,
@@ -269,16 +229,12 @@ impl Conn {
         self.exchange(what, request, version, within).await
     }
 
-    /// Sets the `client_id` of further requests.
     pub fn set_client_id(&mut self, id: String) {
         self.client_id = StrBytes::from_string(id);
     }
 
-    /// Sends a request that has no answer.
-    ///
-    /// # Errors
-    /// Where it cannot be sent.
-    pub async fn tell<R: Request>(
+    /// Sends a request that gets no response (Produce with `acks=0`).
+    pub async fn send_oneway<R: Request>(
         &mut self,
         what: &'static str,
         request: &R,
@@ -303,44 +259,44 @@ impl Conn {
         }
     }
 
-    /// Asks several questions at once, on this one connection, and waits for all answers, which
-    /// must come in their order. After the first that does not come there are none.
-    pub async fn ask_all<R: Request>(
+    /// Pipelines requests and waits for their responses, which must arrive in order. The result
+    /// ends at the first error.
+    pub async fn request_all<R: Request>(
         &mut self,
         what: &'static str,
         requests: &[R],
         version: i16,
         within: Duration,
     ) -> Vec<Result<R::Response, RequestError>> {
-        let mut answers = Vec::with_capacity(requests.len());
+        let mut responses = Vec::with_capacity(requests.len());
         if self.broken {
-            answers.push(Err(self.broke("an earlier request on it failed".to_owned())));
-            return answers;
+            responses.push(Err(self.broke("an earlier request on it failed".to_owned())));
+            return responses;
         }
         self.broken = true;
         let first = self.correlation.wrapping_add(1);
-        let asking = async {
+        let pipeline = async {
             for request in requests {
                 self.correlation = self.correlation.wrapping_add(1);
                 let frame = self.frame(request, version)?;
                 self.send(&frame).await?;
             }
             for (_, correlation) in requests.iter().zip(first..) {
-                let answer = self.receive().await?;
-                answers.push(Ok(self.decode::<R>(answer, version, correlation)?));
+                let response = self.receive().await?;
+                responses.push(Ok(self.decode::<R>(response, version, correlation)?));
             }
             Ok(())
         };
-        match timeout(within, asking).await {
+        match timeout(within, pipeline).await {
             Ok(Ok(())) => self.broken = false,
-            Ok(Err(error)) => answers.push(Err(error)),
-            Err(_) => answers.push(Err(RequestError::Timeout {
+            Ok(Err(error)) => responses.push(Err(error)),
+            Err(_) => responses.push(Err(RequestError::Timeout {
                 address: self.address.clone(),
                 what,
                 within,
             })),
         }
-        answers
+        responses
     }
 
     async fn exchange<R: Request>(
@@ -353,8 +309,8 @@ impl Conn {
         self.broken = true;
         self.correlation = self.correlation.wrapping_add(1);
         let frame = self.frame(request, version)?;
-        let answer = match timeout(within, self.round_trip(&frame)).await {
-            Ok(answer) => answer?,
+        let response = match timeout(within, self.round_trip(&frame)).await {
+            Ok(response) => response?,
             Err(_) => {
                 return Err(RequestError::Timeout {
                     address: self.address.clone(),
@@ -363,7 +319,7 @@ impl Conn {
                 });
             }
         };
-        let response = self.decode::<R>(answer, version, self.correlation)?;
+        let response = self.decode::<R>(response, version, self.correlation)?;
         self.broken = false;
         Ok(response)
     }
@@ -409,34 +365,34 @@ impl Conn {
         if length > FRAME_BYTES_MAX {
             return Err(self.protocol(format!("an answer of {length} bytes")));
         }
-        let mut answer = vec![0; length];
-        self.stream.read_exact(&mut answer).await.map_err(broke)?;
-        Ok(Bytes::from(answer))
+        let mut response = vec![0; length];
+        self.stream.read_exact(&mut response).await.map_err(broke)?;
+        Ok(Bytes::from(response))
     }
 
     fn decode<R: Request>(
         &self,
-        mut answer: Bytes,
+        mut bytes: Bytes,
         version: i16,
         correlation: i32,
     ) -> Result<R::Response, RequestError> {
-        // ApiVersions answers always have the oldest header, so that any client can read them.
+        // ApiVersions responses always have header version 0, so that any client can read them.
         let header_version = if R::KEY == API_VERSIONS {
             0
         } else {
             R::Response::header_version(version)
         };
-        let header = ResponseHeader::decode(&mut answer, header_version)
+        let header = ResponseHeader::decode(&mut bytes, header_version)
             .map_err(|e| self.malformed(format!("header: {e}")))?;
         if header.correlation_id != correlation {
             let (got, want) = (header.correlation_id, correlation);
             return Err(self.protocol(format!("answer {got} to question {want}")));
         }
-        let response = R::Response::decode(&mut answer, version)
+        let response = R::Response::decode(&mut bytes, version)
             .map_err(|e| self.malformed(format!("body: {e}")))?;
-        if answer.has_remaining() {
-            // Some brokers send a byte too many; whoever is tested must not be refused for it.
-            let (left, address) = (answer.remaining(), &self.address);
+        if bytes.has_remaining() {
+            // Some brokers send a trailing byte, which must not keep them from being tested.
+            let (left, address) = (bytes.remaining(), &self.address);
             tracing::debug!(
                 "broker {address}: {left} bytes behind an answer to API {}",
                 R::KEY
@@ -464,5 +420,41 @@ impl Conn {
             address: self.address.clone(),
             why,
         }
+    }
+}
+
+impl Conn {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `request`"]
+    pub async fn ask<R: Request>(
+        &mut self,
+        what: &'static str,
+        request: &R,
+        version: i16,
+        within: Duration,
+    ) -> Result<R::Response, RequestError> {
+        self.request(what, request, version, within).await
+    }
+    #[doc(hidden)]
+    #[deprecated = "renamed to `request_all`"]
+    pub async fn ask_all<R: Request>(
+        &mut self,
+        what: &'static str,
+        requests: &[R],
+        version: i16,
+        within: Duration,
+    ) -> Vec<Result<R::Response, RequestError>> {
+        self.request_all(what, requests, version, within).await
+    }
+    #[doc(hidden)]
+    #[deprecated = "renamed to `send_oneway`"]
+    pub async fn tell<R: Request>(
+        &mut self,
+        what: &'static str,
+        request: &R,
+        version: i16,
+        within: Duration,
+    ) -> Result<(), RequestError> {
+        self.send_oneway(what, request, version, within).await
     }
 }

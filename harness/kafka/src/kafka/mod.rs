@@ -1,10 +1,9 @@
-//! A small Kafka client of our own, for questions that librdkafka does not ask: what one certain
-//! broker says about a partition, whoever it believes leads it.
+//! A small Kafka client for requests that librdkafka cannot send: those to one specific broker,
+//! whether or not it leads the partition.
 //!
-//! It never fetches, and produces only to learn the time by a broker's clock: the clients of the
-//! workload are librdkafka's. One request at a time on a connection, every request under a timeout,
-//! and a connection that timed out is given up, because its next answer would belong to an older
-//! question.
+//! It never fetches, and produces only to read a broker's clock; the workload uses librdkafka. A
+//! connection has one request in flight, and every request has a timeout. A connection that timed
+//! out is discarded, because its next response would belong to an earlier request.
 
 mod admin;
 mod batch;
@@ -27,12 +26,22 @@ pub use admin::{
 pub use batch::{Batch, Sequence};
 pub use clock::{create_clocks, time_of_day};
 pub use conn::{Conn, RequestError};
-pub use coordinator::{Coordinated, find_coordinator};
+pub use coordinator::{CoordinatorKey, find_coordinator};
 pub use errors::name_of;
 pub use group::{Coordinator, GroupError, Membership};
-pub use membership::Share;
-pub use offsets::{PartitionOffsets, Sought, list_offsets, offset_at};
-pub use pool::{Brokers, most, newest};
-pub use quorum::{QuestionUnknown, QuorumLeader, quorum_leader};
+pub use membership::Assignment;
+pub use offsets::{OffsetSpec, PartitionOffsets, list_offsets, offset_at};
+pub use pool::{Brokers, most_common, newest};
+pub use quorum::{DescribeQuorumUnsupported, QuorumLeader, quorum_leader};
 pub use record::batch_of;
 pub use settings::{alter_setting, setting_of};
+
+#[doc(hidden)]
+#[deprecated = "renamed to `Assignment`"]
+pub type Share = Assignment;
+#[doc(hidden)]
+#[deprecated = "renamed to the name that it stands for"]
+pub use {
+    CoordinatorKey as Coordinated, DescribeQuorumUnsupported as QuestionUnknown,
+    OffsetSpec as Sought, most_common as most,
+};

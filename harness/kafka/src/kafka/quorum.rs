@@ -1,7 +1,7 @@
-//! Who leads the metadata quorum, by the protocol's own question (DescribeQuorum, KIP-595).
+//! Finds the leader of the metadata quorum with DescribeQuorum (KIP-595).
 //!
-//! The controller that Metadata names is no evidence in KRaft: a broker of Apache Kafka names a
-//! live broker drawn at random there, since any of them forwards what is for the controller.
+//! Under KRaft the controller id in Metadata proves nothing: Apache Kafka names a random live
+//! broker there, since every broker forwards requests to the controller.
 
 use std::time::Duration;
 
@@ -12,23 +12,18 @@ use kafka_protocol::protocol::StrBytes;
 use super::{Conn, RequestError, name_of};
 
 const DESCRIBE_QUORUM_VERSION_MAX: i16 = 2;
-/// The log of the metadata, as a topic.
+/// The topic of the metadata log.
 const METADATA: &str = "__cluster_metadata";
 
-/// The leader of the metadata quorum, as one broker heard of it.
+/// The leader of the metadata quorum, according to one broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct QuorumLeader {
-    /// Since which epoch of the quorum; the highest is the newest.
+    /// The quorum's leader epoch; the highest is the newest.
     pub epoch: i32,
-    /// Who.
     pub id: i32,
 }
 
-/// Asks a broker who leads the metadata quorum; `None` while nobody does.
-///
-/// # Errors
-/// Where the broker does not answer, refuses, or does not know the question
-/// ([`RequestError::Unsupported`]).
+/// Queries a broker for the leader of the metadata quorum; `None` while there is none.
 pub async fn quorum_leader(
     conn: &mut Conn,
     within: Duration,
@@ -38,10 +33,10 @@ pub async fn quorum_leader(
         .with_topic_name(TopicName(StrBytes::from_static_str(METADATA)))
         .with_partitions(vec![PartitionData::default().with_partition_index(0)]);
     let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
-    let answer = conn
-        .ask("DescribeQuorum", &request, version, within)
+    let response = conn
+        .request("DescribeQuorum", &request, version, within)
         .await?;
-    leader_of(&answer).map_err(|code| RequestError::Refused {
+    leader_of(&response).map_err(|code| RequestError::Refused {
         address: conn.address().to_owned(),
         what: "DescribeQuorum",
         code: name_of(code),
@@ -49,10 +44,10 @@ pub async fn quorum_leader(
     })
 }
 
-fn leader_of(answer: &DescribeQuorumResponse) -> Result<Option<QuorumLeader>, i16> {
-    let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+fn leader_of(response: &DescribeQuorumResponse) -> Result<Option<QuorumLeader>, i16> {
+    let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     let codes = partitions.clone().map(|partition| partition.error_code);
-    if let Some(code) = std::iter::once(answer.error_code)
+    if let Some(code) = std::iter::once(response.error_code)
         .chain(codes)
         .find(|code| *code != 0)
     {
@@ -67,31 +62,27 @@ fn leader_of(answer: &DescribeQuorumResponse) -> Result<Option<QuorumLeader>, i1
         .max())
 }
 
-/// The newest of what brokers answered. `Err`: nobody names a leader, and somebody does not know
-/// the question or may not be asked it; one that is silent or knows of no leader does not outweigh
-/// that.
-///
-/// # Errors
-/// Where Metadata has to be asked instead.
+/// The newest leader among the responses. Fails if none names a leader and some broker does not
+/// support or permit the request, even if others time out or know no leader.
 pub(super) fn newest_leader(
-    answers: impl IntoIterator<Item = Result<Option<QuorumLeader>, RequestError>>,
-) -> Result<Option<QuorumLeader>, QuestionUnknown> {
+    responses: impl IntoIterator<Item = Result<Option<QuorumLeader>, RequestError>>,
+) -> Result<Option<QuorumLeader>, DescribeQuorumUnsupported> {
     let (mut newest, mut unknown) = (None, false);
-    for answer in answers {
-        match answer {
+    for response in responses {
+        match response {
             Ok(leader) => newest = newest.max(leader),
-            Err(error) => unknown |= is_no_answer(&error),
+            Err(error) => unknown |= is_unsupported(&error),
         }
     }
     if unknown && newest.is_none() {
-        return Err(QuestionUnknown);
+        return Err(DescribeQuorumUnsupported);
     }
     Ok(newest)
 }
 
-/// Whether a broker will never answer the question, however often it is asked. Those that are cut
-/// off do not count, whatever they are, nor does one whose quorum has no leader just now.
-fn is_no_answer(error: &RequestError) -> bool {
+/// Whether the broker will never serve the request. Unreachable brokers do not count, nor does one
+/// whose quorum currently has no leader.
+fn is_unsupported(error: &RequestError) -> bool {
     match error {
         RequestError::Unsupported { .. } => true,
         RequestError::Refused { code, .. } => [
@@ -107,7 +98,7 @@ fn is_no_answer(error: &RequestError) -> bool {
 
 /// The brokers do not offer DescribeQuorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct QuestionUnknown;
+pub struct DescribeQuorumUnsupported;
 
 #[cfg(test)]
 mod tests {
@@ -134,33 +125,33 @@ mod tests {
 
     #[test]
     fn the_newest_epoch_is_believed() {
-        let answers = [
+        let responses = [
             Ok(leader(3, 1)),
             Ok(leader(4, 2)),
             Ok(None),
             Err(unreachable()),
         ];
-        assert_eq!(newest_leader(answers), Ok(leader(4, 2)));
+        assert_eq!(newest_leader(responses), Ok(leader(4, 2)));
     }
 
     #[test]
-    fn one_that_is_down_does_not_hide_that_the_others_do_not_know_the_question() {
-        let answers = [Err(unsupported()), Err(unsupported()), Err(unreachable())];
-        assert_eq!(newest_leader(answers), Err(QuestionUnknown));
-        let answers = [Err(unreachable()), Err(unsupported())];
-        assert_eq!(newest_leader(answers), Err(QuestionUnknown));
+    fn a_dead_broker_does_not_hide_that_the_others_lack_the_api() {
+        let responses = [Err(unsupported()), Err(unsupported()), Err(unreachable())];
+        assert_eq!(newest_leader(responses), Err(DescribeQuorumUnsupported));
+        let responses = [Err(unreachable()), Err(unsupported())];
+        assert_eq!(newest_leader(responses), Err(DescribeQuorumUnsupported));
         assert_eq!(newest_leader([Err(unreachable())]), Ok(None));
-        // Nor does one that offers the question and never has an answer.
+        // Nor does one that supports the request and never knows a leader.
         assert_eq!(
             newest_leader([Ok(None), Err(unsupported())]),
-            Err(QuestionUnknown)
+            Err(DescribeQuorumUnsupported)
         );
-        let answers = [Err(unsupported()), Ok(leader(1, 2))];
-        assert_eq!(newest_leader(answers), Ok(leader(1, 2)));
+        let responses = [Err(unsupported()), Ok(leader(1, 2))];
+        assert_eq!(newest_leader(responses), Ok(leader(1, 2)));
     }
 
     #[test]
-    fn a_refusal_that_lasts_is_no_answer_and_one_that_passes_is() {
+    fn only_a_permanent_error_means_unsupported() {
         let refused = |code: &str| RequestError::Refused {
             address: "n1:9092".to_owned(),
             what: "DescribeQuorum",
@@ -168,7 +159,7 @@ mod tests {
             message: String::new(),
         };
         let never = newest_leader([Err(refused("CLUSTER_AUTHORIZATION_FAILED"))]);
-        assert_eq!(never, Err(QuestionUnknown));
+        assert_eq!(never, Err(DescribeQuorumUnsupported));
         assert_eq!(newest_leader([Err(refused("NOT_CONTROLLER"))]), Ok(None));
     }
 }

@@ -1,5 +1,5 @@
-//! Somebody else's brokers name themselves in their answers; clients that go there go around us.
-//! So each broker that is named gets a front, and the front's address stands in its place.
+//! Rewrites broker addresses in the responses of an external cluster, or clients would bypass the
+//! proxy. Each broker that a response names gets a proxy, whose address replaces the broker's.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -17,14 +17,14 @@ use nemesis::wire::{WireOrder, WireStatus};
 use nemesis::{ClusterError, NodeId};
 use tokio::sync::Mutex;
 
-use super::frame::Head;
-use super::front::{Between, Front};
+use super::frame::RequestHead;
 use super::odd::Odd;
-use super::pump::Renaming;
+use super::proxy::{KafkaProxy, ProxyContext};
+use super::pump::AddressRewriter;
 use super::shapes::{Shaped, decode, encode};
 
-/// Answers that name brokers, with the versions that are understood. Others are not offered to
-/// clients, so that no answer goes by in which a broker's address stands.
+/// APIs whose responses name brokers, with the versions that can be decoded. Other versions are not
+/// advertised to clients, so that no broker address slips through.
 const NAMING: [(ApiKey, VersionRange); 5] = [
     (ApiKey::Produce, ProduceResponse::VERSIONS),
     (ApiKey::Fetch, FetchResponse::VERSIONS),
@@ -32,73 +32,65 @@ const NAMING: [(ApiKey, VersionRange); 5] = [
     (ApiKey::FindCoordinator, FindCoordinatorResponse::VERSIONS),
     (ApiKey::DescribeCluster, DescribeClusterResponse::VERSIONS),
 ];
-/// Answers that name brokers and are not understood: share groups'.
+/// The APIs of share groups, whose responses name brokers and cannot be decoded.
 const UNOFFERED: [i16; 2] = [78, 79];
-/// More brokers than anybody has: somebody makes them up.
-const FRONTS_MAX: usize = 1_000;
+/// More than any real cluster has: such broker ids are bogus.
+const PROXIES_MAX: usize = 1_000;
 
-/// A broker as an answer names it.
+/// A broker's id, host and port in a response.
 type Named<'a> = (BrokerId, &'a mut StrBytes, &'a mut i32);
 
-/// The fronts of somebody else's cluster, by broker.
+/// The proxies of an external cluster, by broker id.
 pub struct Addresses {
-    fronts: Mutex<BTreeMap<i32, Front>>,
+    proxies: Mutex<BTreeMap<i32, KafkaProxy>>,
     me: Weak<Addresses>,
-    /// Fronts of the addresses that clients begin with.
-    first: Mutex<Vec<Front>>,
+    /// The proxies of the bootstrap addresses.
+    first: Mutex<Vec<KafkaProxy>>,
     connector: Option<Arc<Connector>>,
 }
 
-impl Front {
-    /// Opens one in front of a broker's listener, on the loopback. Where the broker names itself,
-    /// `addresses` put in its place where clients are to come. What it answers may be made odd.
-    ///
-    /// # Errors
-    /// Where no port is left.
+impl KafkaProxy {
+    /// Opens a loopback proxy for a broker's listener. `addresses` rewrites the broker addresses in
+    /// responses, and `odd` applies oddities to them.
     pub fn open(
         behind: (String, u16),
         addresses: Weak<Addresses>,
         odd: Option<Arc<Odd>>,
     ) -> std::io::Result<Self> {
-        let between = Between {
+        let context = ProxyContext {
             wire: Arc::default(),
             connector: addresses.upgrade().and_then(|all| all.connector.clone()),
             addresses: Some(addresses),
             odd,
             gross: None,
         };
-        Self::with(behind, between)
+        Self::with(behind, context)
     }
 }
 
 #[async_trait]
-impl Renaming for Addresses {
-    async fn rename(&self, head: Head, answer: Bytes) -> Bytes {
-        self.ours(head, answer).await
+impl AddressRewriter for Addresses {
+    async fn rename(&self, head: RequestHead, response: Bytes) -> Bytes {
+        self.ours(head, response).await
     }
 }
 
 impl Addresses {
-    /// No fronts yet.
     pub fn new() -> Arc<Self> {
         Self::secured(None)
     }
 
-    /// The same for brokers that want TLS or SASL, which the fronts speak for the clients.
+    /// For brokers that require TLS or SASL, which the proxies handle for the clients.
     pub fn secured(connector: Option<Arc<Connector>>) -> Arc<Self> {
         Arc::new_cyclic(|me| Self {
             connector,
-            fronts: Mutex::default(),
+            proxies: Mutex::default(),
             me: me.clone(),
             first: Mutex::default(),
         })
     }
 
-    /// Opens fronts for the addresses of `bootstrap.servers`, and says where they are, in the same
-    /// form.
-    ///
-    /// # Errors
-    /// Where an address has no port, or no port is left here.
+    /// Opens a proxy for each address in `bootstrap.servers`, and returns theirs in the same form.
     pub async fn begin(&self, bootstrap: &str) -> std::io::Result<String> {
         let mut ours = Vec::new();
         for address in bootstrap
@@ -111,143 +103,125 @@ impl Addresses {
                 Some((host.to_owned(), port.parse().ok()?))
             });
             let wrong = || std::io::Error::other(format!("`{address}` is no HOST:PORT"));
-            let front = Front::open(behind.ok_or_else(wrong)?, self.me.clone(), None)?;
-            ours.push(front.address.to_string());
-            self.first.lock().await.push(front);
+            let proxy = KafkaProxy::open(behind.ok_or_else(wrong)?, self.me.clone(), None)?;
+            ours.push(proxy.address.to_string());
+            self.first.lock().await.push(proxy);
         }
         Ok(ours.join(","))
     }
 
-    /// See [`nemesis::Cluster::wire`]; nodes have the numbers of their brokers.
-    ///
-    /// # Errors
-    /// Where no answer has named that broker yet.
+    /// See [`nemesis::Cluster::wire`]; node ids are broker ids. Fails until a response has named
+    /// that broker.
     pub async fn obey(
         &self,
         node: NodeId,
         order: &WireOrder,
     ) -> Result<Vec<WireStatus>, ClusterError> {
-        let fronts = self.fronts.lock().await;
+        let proxies = self.proxies.lock().await;
         let id = i32::try_from(node.0).unwrap_or(-1);
-        let front = fronts.get(&id).ok_or(ClusterError::NoSuchNode(node))?;
-        Ok(front.wire.obey(order))
+        let proxy = proxies.get(&id).ok_or(ClusterError::NoSuchNode(node))?;
+        Ok(proxy.wire.obey(order))
     }
 
-    /// Where clients are to come in place of that broker.
-    async fn front_of(&self, id: i32, host: &str, port: i32) -> Option<SocketAddr> {
+    /// The address of that broker's proxy, which is opened on first use.
+    async fn proxy_of(&self, id: i32, host: &str, port: i32) -> Option<SocketAddr> {
         let behind = (host.to_owned(), u16::try_from(port).ok()?);
-        let mut fronts = self.fronts.lock().await;
-        if let Some(front) = fronts.get(&id) {
-            front.moves_to(behind);
-            return Some(front.address);
+        let mut proxies = self.proxies.lock().await;
+        if let Some(proxy) = proxies.get(&id) {
+            proxy.moves_to(behind);
+            return Some(proxy.address);
         }
-        if fronts.len() >= FRONTS_MAX {
+        if proxies.len() >= PROXIES_MAX {
             return None;
         }
-        let front = Front::open(behind, self.me.clone(), None).ok()?;
-        let address = front.address;
-        fronts.insert(id, front);
+        let proxy = KafkaProxy::open(behind, self.me.clone(), None).ok()?;
+        let address = proxy.address;
+        proxies.insert(id, proxy);
         Some(address)
     }
 
-    /// An answer with our addresses in place of the brokers'.
-    pub async fn ours(&self, head: Head, answer: Bytes) -> Bytes {
+    /// Replaces broker addresses in a response with those of their proxies.
+    pub async fn ours(&self, head: RequestHead, response: Bytes) -> Bytes {
         let changed = match head.api() {
-            Some(ApiKey::ApiVersions) => offered(head, &answer),
-            Some(ApiKey::Metadata) => self.renamed::<MetadataResponse>(head, &answer).await,
+            Some(ApiKey::ApiVersions) => offered(head, &response),
+            Some(ApiKey::Metadata) => self.renamed::<MetadataResponse>(head, &response).await,
             Some(ApiKey::DescribeCluster) => {
-                self.renamed::<DescribeClusterResponse>(head, &answer).await
+                self.renamed::<DescribeClusterResponse>(head, &response)
+                    .await
             }
             Some(ApiKey::FindCoordinator) => {
-                self.renamed::<FindCoordinatorResponse>(head, &answer).await
+                self.renamed::<FindCoordinatorResponse>(head, &response)
+                    .await
             }
-            Some(ApiKey::Produce) => self.renamed::<ProduceResponse>(head, &answer).await,
-            Some(ApiKey::Fetch) => self.renamed::<FetchResponse>(head, &answer).await,
+            Some(ApiKey::Produce) => self.renamed::<ProduceResponse>(head, &response).await,
+            Some(ApiKey::Fetch) => self.renamed::<FetchResponse>(head, &response).await,
             _ => None,
         };
-        changed.unwrap_or(answer)
+        changed.unwrap_or(response)
     }
 
-    /// `None`: nobody is named, or nothing is understood.
-    async fn renamed<M: Naming>(&self, head: Head, answer: &Bytes) -> Option<Bytes> {
-        let at = head.answer_head().filter(|at| *at <= answer.len())?;
-        let mut message: M = decode(head.version, &answer.slice(at..))?;
+    /// `None` if the response names no broker, or cannot be decoded.
+    async fn renamed<M: HasBrokers>(&self, head: RequestHead, response: &Bytes) -> Option<Bytes> {
+        let at = head
+            .response_header_len()
+            .filter(|at| *at <= response.len())?;
+        let mut message: M = decode(head.version, &response.slice(at..))?;
         let mut some = false;
         for (id, host, port) in message.named() {
-            // Whoever is not there has no address.
+            // An absent broker has no address.
             if host.is_empty() || id.0 < 0 {
                 continue;
             }
-            let front = self.front_of(id.0, host, *port).await?;
-            *host = StrBytes::from_string(front.ip().to_string());
-            *port = front.port().into();
+            let proxy = self.proxy_of(id.0, host, *port).await?;
+            *host = StrBytes::from_string(proxy.ip().to_string());
+            *port = proxy.port().into();
             some = true;
         }
-        some.then(|| encode(head.version, &answer[..at], &message))?
+        some.then(|| encode(head.version, &response[..at], &message))?
     }
 }
 
-/// A message in which brokers are named.
-trait Naming: Shaped {
-    /// All of them.
+trait HasBrokers: Shaped {
     fn named(&mut self) -> Vec<Named<'_>>;
 }
 
-impl Naming for MetadataResponse {
-    fn named(&mut self) -> Vec<Named<'_>> {
-        let brokers = self.brokers.iter_mut();
-        brokers
-            .map(|b| (b.node_id, &mut b.host, &mut b.port))
-            .collect()
-    }
+/// Implements [`HasBrokers`] for a response with one list of brokers.
+macro_rules! lists_brokers {
+    ($response:ty, $list:ident, $id:ident) => {
+        impl HasBrokers for $response {
+            fn named(&mut self) -> Vec<Named<'_>> {
+                let all = self.$list.iter_mut();
+                all.map(|b| (b.$id, &mut b.host, &mut b.port)).collect()
+            }
+        }
+    };
 }
+lists_brokers!(MetadataResponse, brokers, node_id);
+lists_brokers!(DescribeClusterResponse, brokers, broker_id);
+lists_brokers!(ProduceResponse, node_endpoints, node_id);
+lists_brokers!(FetchResponse, node_endpoints, node_id);
 
-impl Naming for DescribeClusterResponse {
-    fn named(&mut self) -> Vec<Named<'_>> {
-        let brokers = self.brokers.iter_mut();
-        brokers
-            .map(|b| (b.broker_id, &mut b.host, &mut b.port))
-            .collect()
-    }
-}
-
-impl Naming for FindCoordinatorResponse {
+impl HasBrokers for FindCoordinatorResponse {
     fn named(&mut self) -> Vec<Named<'_>> {
         let several = self.coordinators.iter_mut();
         let mut all: Vec<Named<'_>> = several
             .map(|c| (c.node_id, &mut c.host, &mut c.port))
             .collect();
-        // Up to version 3 there is one.
+        // Up to version 3 there is a single coordinator.
         all.push((self.node_id, &mut self.host, &mut self.port));
         all
     }
 }
 
-impl Naming for ProduceResponse {
-    fn named(&mut self) -> Vec<Named<'_>> {
-        let nodes = self.node_endpoints.iter_mut();
-        nodes
-            .map(|n| (n.node_id, &mut n.host, &mut n.port))
-            .collect()
-    }
-}
-
-impl Naming for FetchResponse {
-    fn named(&mut self) -> Vec<Named<'_>> {
-        let nodes = self.node_endpoints.iter_mut();
-        nodes
-            .map(|n| (n.node_id, &mut n.host, &mut n.port))
-            .collect()
-    }
-}
-
-/// What is offered to clients: of APIs whose answers name brokers, the versions that we know.
-fn offered(head: Head, answer: &Bytes) -> Option<Bytes> {
-    let at = head.answer_head().filter(|at| *at <= answer.len())?;
-    let body = answer.slice(at..);
-    // A version that the broker does not know is answered in the oldest form.
-    let asked: Option<ApiVersionsResponse> = decode(head.version, &body);
-    let (version, mut message) = match asked {
+/// Caps the advertised versions of APIs whose responses name brokers at those that can be decoded.
+fn offered(head: RequestHead, response: &Bytes) -> Option<Bytes> {
+    let at = head
+        .response_header_len()
+        .filter(|at| *at <= response.len())?;
+    let body = response.slice(at..);
+    // A broker responds to an unknown version with version 0.
+    let info: Option<ApiVersionsResponse> = decode(head.version, &body);
+    let (version, mut message) = match info {
         Some(message) => (head.version, message),
         None => (0, decode(0, &body)?),
     };
@@ -260,7 +234,7 @@ fn offered(head: Head, answer: &Bytes) -> Option<Bytes> {
             api.max_version = api.max_version.min(known.max);
         }
     }
-    encode(version, &answer[..at], &message)
+    encode(version, &response[..at], &message)
 }
 
 #[cfg(test)]

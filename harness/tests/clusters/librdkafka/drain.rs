@@ -6,12 +6,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use harness::clients::{Acks, ClientSettings, Library, Manners, Who, finished};
-use harness::history;
-use harness::workload::drain::{Ranges, Waits, drain};
-use harness::workload::pace::Pace;
-use harness::workload::plan::{Plan, PlanSpec};
-use harness::workload::{Clients, consumers, probe, producers};
+use harness_base::history;
+use harness_workload::clients::{
+    Acks, ClientIdentity, ClientOptions, ClientSettings, Library, expect_ready,
+};
+use harness_workload::workload::drain::{Ranges, Waits, drain};
+use harness_workload::workload::pace::Pace;
+use harness_workload::workload::plan::{Plan, PlanSpec};
+use harness_workload::workload::{Clients, consumers, probe, producers};
 use rdkafka::mocking::MockCluster;
 use serde_json::Value as Json;
 use tokio::time::Instant;
@@ -44,8 +46,8 @@ fn clients_of(bootstrap: String, recorder: history::Recorder) -> Clients {
         idempotence: true,
         delivery_timeout: Duration::from_secs(20),
         library: Library::Librdkafka,
-        manners: Manners::default(),
-        who: Who::default(),
+        manners: ClientOptions::default(),
+        who: ClientIdentity::default(),
     };
     Clients::new(recorder, settings, Arc::from("t"), 3, RUN)
 }
@@ -58,7 +60,7 @@ fn waits(milliseconds: u64) -> Waits {
     }
 }
 
-/// Drains have threads of their own, which are waited for.
+/// Drains run on their own threads, which this waits for.
 fn block_on<T>(work: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().build();
     runtime.expect("a runtime").block_on(work)
@@ -100,7 +102,7 @@ fn everything_acknowledged_is_polled_drained_and_recorded() {
     for thread in threads {
         thread.join().expect("no client panics");
     }
-    assert!(finished(probe::write_everywhere(
+    assert!(expect_ready(probe::write_everywhere(
         &clients,
         &mut Plan::new(&spec(), 2)
     )));
@@ -114,7 +116,7 @@ fn everything_acknowledged_is_polled_drained_and_recorded() {
     check_history(&events(&path), acknowledged);
 }
 
-/// Ends as our own Kafka client is told them by the mock's brokers.
+/// The offsets that the mock's brokers report to our own Kafka client.
 fn ends_in(
     cluster: &MockCluster<'_, rdkafka::producer::DefaultProducerContext>,
     clients: &Clients,
@@ -127,14 +129,14 @@ fn ends_in(
     runtime.block_on(async {
         let mut ranges = Ranges::new();
         for address in cluster.bootstrap_servers().split(',') {
-            let mut conn = harness::kafka::Conn::open(address, within)
+            let mut conn = harness_kafka::kafka::Conn::open(address, within)
                 .await
                 .expect("opens");
-            let offsets = harness::kafka::list_offsets(&mut conn, &clients.topic, 3, within)
+            let offsets = harness_kafka::kafka::list_offsets(&mut conn, &clients.topic, 3, within)
                 .await
                 .expect("answers");
-            for (partition, answer) in offsets {
-                if let (Some(from), Some(to)) = (answer.log_start, answer.high_watermark) {
+            for (partition, response) in offsets {
+                if let (Some(from), Some(to)) = (response.log_start, response.high_watermark) {
                     ranges.insert(partition, (from, to));
                 }
             }
@@ -183,18 +185,18 @@ fn check_history(events: &[Json], acknowledged: u64) {
 }
 
 #[test]
-fn an_end_that_nobody_serves_leaves_the_drain_short() {
+fn an_unreachable_end_offset_leaves_the_drain_short() {
     let cluster = MockCluster::new(1).expect("mock cluster");
     cluster.create_topic("t", 3, 1).expect("topic");
     let dir = tempfile::tempdir().expect("temp dir");
     let path = dir.path().join("history.jsonl");
     let (recorder, thread) = history::start(&path).expect("recorder");
     let clients = clients_of(cluster.bootstrap_servers(), recorder);
-    assert!(finished(probe::write_everywhere(
+    assert!(expect_ready(probe::write_everywhere(
         &clients,
         &mut Plan::new(&spec(), 0)
     )));
-    // One record is there, and two are claimed to be.
+    // One record exists, and two are claimed.
     let ranges = Ranges::from([(0, (0, 1)), (1, (0, 2))]);
     let drained = block_on(drain(&clients, &ranges, 1, waits(2_000)));
     assert_eq!(drained.short, BTreeMap::from([(1, 1)]));
@@ -213,18 +215,18 @@ fn an_end_that_nobody_serves_leaves_the_drain_short() {
 }
 
 #[test]
-fn what_is_there_is_read_whatever_brokers_say_of_start_and_end() {
+fn all_records_are_read_whatever_offsets_brokers_report() {
     let cluster = MockCluster::new(1).expect("mock cluster");
     cluster.create_topic("t", 3, 1).expect("topic");
     let dir = tempfile::tempdir().expect("temp dir");
     let path = dir.path().join("history.jsonl");
     let (recorder, thread) = history::start(&path).expect("recorder");
     let clients = clients_of(cluster.bootstrap_servers(), recorder);
-    assert!(finished(probe::write_everywhere(
+    assert!(expect_ready(probe::write_everywhere(
         &clients,
         &mut Plan::new(&spec(), 0)
     )));
-    // Each holds one record: before the named start, behind the named end, and as it is said.
+    // Each holds one record: below the reported start, past the reported end, and as reported.
     let ranges = Ranges::from([(0, (1, 1)), (1, (0, 0)), (2, (0, 1))]);
     let drained = block_on(drain(&clients, &ranges, 1, waits(20_000)));
     assert_eq!(

@@ -1,21 +1,22 @@
-//! What tests of the clients have in common: settings, a producer of either library, a broker that
-//! never speaks, and every error that a broker can answer with, for many clusters at once.
+//! Helpers for the client tests: settings, a producer of either library, a broker that never
+//! responds, and running every error code on many clusters at once.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use harness::clients::own::OwnProducer;
-use harness::clients::{
-    Acks, BatchOutcome, BatchProducer, ClientSettings, Library, Manners, Outgoing, Who,
+use harness_workload::clients::own::OwnProducer;
+use harness_workload::clients::{
+    Acks, BatchOutcome, BatchProducer, ClientIdentity, ClientOptions, ClientSettings, Library,
+    Outgoing,
 };
 use rdkafka::types::RDKafkaRespErr;
 
-/// Clusters that are asked at once: they wait most of the time.
+/// Clusters that run concurrently; they are mostly idle.
 const AT_A_TIME: usize = 24;
 
-/// An idempotent producer's, or any reader's.
+/// Settings for an idempotent producer or any consumer.
 pub fn settings(bootstrap: &str, delivery_timeout: Duration) -> ClientSettings {
     ClientSettings {
         bootstrap: bootstrap.to_owned(),
@@ -24,8 +25,8 @@ pub fn settings(bootstrap: &str, delivery_timeout: Duration) -> ClientSettings {
         delivery_timeout,
         tuning: Vec::new(),
         library: Library::Librdkafka,
-        manners: Manners::default(),
-        who: Who::default(),
+        manners: ClientOptions::default(),
+        who: ClientIdentity::default(),
     }
 }
 
@@ -39,7 +40,7 @@ pub fn one_each(partitions: std::ops::Range<i32>) -> Vec<Outgoing> {
     each.collect()
 }
 
-/// What a new producer of the library that is set makes of the batch.
+/// Sends the batch with a new producer of the configured library.
 pub fn send(settings: &ClientSettings, topic: &str, batch: &[Outgoing]) -> BatchOutcome {
     match settings.library {
         Library::Librdkafka => {
@@ -57,7 +58,7 @@ pub fn send(settings: &ClientSettings, topic: &str, batch: &[Outgoing]) -> Batch
     }
 }
 
-/// A broker that lets everybody connect and answers nothing, so that nothing can leave a client.
+/// A broker that accepts connections and never responds, so that no message leaves a client.
 pub struct Silent(TcpListener);
 
 impl Silent {
@@ -84,20 +85,20 @@ pub fn errors() -> Vec<RDKafkaRespErr> {
     known
 }
 
-/// Asks each question, many at once; the answers are in no order.
-pub fn ask_all<Q: Sync, A: Send>(questions: &[Q], answer: impl Fn(&Q) -> A + Sync) -> Vec<A> {
+/// Runs each case, many at once; the results are unordered.
+pub fn run_all<Q: Sync, A: Send>(cases: &[Q], response: impl Fn(&Q) -> A + Sync) -> Vec<A> {
     let next = AtomicUsize::new(0);
-    let answers = Mutex::new(Vec::new());
+    let responses = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
         for _ in 0..AT_A_TIME {
             scope.spawn(|| {
-                while let Some(question) = questions.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    let answer = answer(question);
-                    let mut answers = answers.lock().expect("nobody panics with it");
-                    answers.push(answer);
+                while let Some(case) = cases.get(next.fetch_add(1, Ordering::Relaxed)) {
+                    let response = response(case);
+                    let mut responses = responses.lock().expect("nobody panics with it");
+                    responses.push(response);
                 }
             });
         }
     });
-    answers.into_inner().expect("all threads are done")
+    responses.into_inner().expect("all threads are done")
 }

@@ -1,7 +1,7 @@
-//! Sends a batch and waits until the fate of each of its messages is known.
+//! Sends a batch through librdkafka, and waits for each message's delivery report.
 //!
-//! Invariant: every message of a batch has exactly one fate when the batch is over. A message
-//! whose report never came (the client was told to give up) is [`Fate::Unknown`].
+//! Invariant: every message of a completed batch has exactly one outcome. A message without a
+//! report, because the client gave up, is [`DeliveryOutcome::Unknown`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,20 +17,18 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::reports::{Listener, Reports};
-use super::{Asked, BatchOutcome, ClientSettings, Fate, code_name, conclude};
+use super::{BatchOutcome, ClientSettings, DeliveryOutcome, WriteKind, code_name, conclude};
 use harness_base::history::Kind;
 use harness_base::payload::{self, Identity};
 
-/// Reports are waited for a little longer than librdkafka needs to give a message up.
+/// How long to wait for reports beyond librdkafka's delivery timeout.
 const REPORT_SLACK: Duration = Duration::from_secs(3);
 
 /// A coordinator may have to be elected first.
 const INIT_WITHIN: Duration = Duration::from_secs(10);
 
-/// A message to send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outgoing {
-    /// Where to.
     pub partition: i32,
     /// Unique in its partition.
     pub value: i64,
@@ -38,11 +36,11 @@ pub struct Outgoing {
     pub bytes: usize,
 }
 
-/// A message's fate, and when it was heard of.
-type Heard = Option<(Fate, Instant)>;
+/// A message's outcome, and when it was reported.
+type Reported = Option<(DeliveryOutcome, Instant)>;
 
-/// What the `rdkafka` crate asks of a producer. Fates are heard of by a [`Listener`]; the crate
-/// hears only of what is left when a producer is dropped.
+/// The context that the `rdkafka` crate requires. A [`Listener`] receives the delivery reports; the
+/// crate gets only those that are left when the producer is dropped.
 struct Tickets;
 
 impl ClientContext for Tickets {
@@ -65,21 +63,17 @@ impl ProducerContext for Tickets {
 
 /// One librdkafka producer, used by one process of the history.
 pub struct BatchProducer {
-    /// Dropped before the client that it listens to.
+    /// Must be dropped before the producer.
     _listener: Listener,
     inner: BaseProducer<Tickets>,
     reports: Arc<Reports>,
     delivery_timeout: Duration,
-    /// Tickets of the current batch begin here, so that a late report of an earlier one is told
-    /// apart.
+    /// The first ticket of the current batch, to recognize late reports of earlier batches.
     first_ticket: usize,
 }
 
 impl BatchProducer {
-    /// A new producer; it connects in the background.
-    ///
-    /// # Errors
-    /// Where librdkafka refuses the configuration.
+    /// Creates a producer, which connects in the background.
     pub fn new(settings: &ClientSettings) -> KafkaResult<Self> {
         Self::of(settings.producer(), settings.delivery_timeout)
     }
@@ -97,11 +91,8 @@ impl BatchProducer {
         })
     }
 
-    /// A producer of transactions. Whoever had that id before is fenced, and its open transaction
-    /// aborted.
-    ///
-    /// # Errors
-    /// Where librdkafka refuses the configuration, or no coordinator answers in time.
+    /// Creates a transactional producer, which fences the previous one with that id and aborts its
+    /// open transaction. Fails if no coordinator responds in time.
     pub fn transactional(settings: &ClientSettings, id: &str) -> KafkaResult<Self> {
         let config = settings.transactional(id);
         let producer = Self::of(config, settings.delivery_timeout)?;
@@ -114,17 +105,13 @@ impl BatchProducer {
         self.reports.throttle.take()
     }
 
-    /// Begins a transaction: what is sent from now on is in it.
-    ///
-    /// # Errors
-    /// Where the producer is in no state to.
     pub fn begin(&self) -> KafkaResult<()> {
         self.inner.begin_transaction()
     }
 
-    /// Commits the transaction, or aborts it where that has become necessary. Returns what it came
-    /// to (`ok`, `fail` if it was certainly aborted, else `info`: a commit may have been under way
-    /// when the error came), whether the producer can go on, and why, if it did not go well.
+    /// Commits the transaction, or aborts it if librdkafka requires that. Returns the outcome
+    /// (`ok`; `fail` if it was definitely aborted; else `info`, as a commit may have been in
+    /// flight), whether the producer is still usable, and any error.
     pub fn commit(&self) -> (Kind, bool, Option<String>) {
         let deadline = Instant::now() + self.delivery_timeout;
         loop {
@@ -148,17 +135,13 @@ impl BatchProducer {
         }
     }
 
-    /// Aborts the transaction.
-    ///
-    /// # Errors
-    /// Where no coordinator says that it is; it will be, when it times out.
+    /// Aborts the transaction. If no coordinator confirms that, the transaction will time out.
     pub fn abort(&self) -> KafkaResult<()> {
         self.inner.abort_transaction(self.delivery_timeout)
     }
 
-    /// Sends the messages in order, and returns when the fate of each is known. `give_up` is
-    /// asked now and then; once it says so, what is still open is taken back (and is unknown if
-    /// it had left).
+    /// Sends the messages in order, and returns when each has an outcome. Once `give_up` returns
+    /// true, outstanding messages are purged; those that were already sent are indeterminate.
     pub fn send_batch(
         &mut self,
         topic: &str,
@@ -166,9 +149,9 @@ impl BatchProducer {
         batch: &[Outgoing],
         give_up: &(dyn Fn() -> bool + Send + Sync),
     ) -> BatchOutcome {
-        let mut fates: Vec<Heard> = vec![None; batch.len()];
-        // Of an earlier batch nothing is left that this one's could be taken for.
-        self.reports.take_doubts();
+        let mut outcomes: Vec<Reported> = vec![None; batch.len()];
+        // Caveats left over from an earlier batch must not apply to this one.
+        self.reports.take_caveats();
         let mut open = batch.len();
         let mut payload = Vec::new();
         for (i, message) in batch.iter().enumerate() {
@@ -178,30 +161,33 @@ impl BatchProducer {
                 value: message.value,
             };
             payload::encode(&mut payload, identity, message.bytes);
-            if let Err(fate) = self.enqueue(topic, message.partition, &payload, i, give_up) {
-                fates[i] = Some((fate, Instant::now()));
+            if let Err(delivery) = self.enqueue(topic, message.partition, &payload, i, give_up) {
+                outcomes[i] = Some((delivery, Instant::now()));
                 open -= 1;
             }
             if i % 256 == 255 {
-                open -= self.collect(&mut fates);
+                open -= self.collect(&mut outcomes);
             }
         }
-        self.await_reports(&mut fates, open, give_up);
+        self.await_reports(&mut outcomes, open, give_up);
         self.first_ticket += batch.len();
-        let unheard = Fate::Unknown(RDKafkaErrorCode::MessageTimedOut);
-        let acknowledged = |heard: &Heard| match heard {
-            Some((Fate::Acknowledged(_), at)) => Some(*at),
+        let unreported = DeliveryOutcome::Unknown(RDKafkaErrorCode::MessageTimedOut);
+        let acknowledged = |heard: &Reported| match heard {
+            Some((DeliveryOutcome::Acknowledged(_), at)) => Some(*at),
             _ => None,
         };
-        let heard = fates.iter().map(acknowledged).collect();
-        let doubts = self.reports.take_doubts();
-        let fates = fates.into_iter().zip(batch).map(|(heard, message)| {
-            doubts.weigh(message.partition, heard.map_or(unheard, |(fate, _)| fate))
+        let heard = outcomes.iter().map(acknowledged).collect();
+        let caveats = self.reports.take_caveats();
+        let outcomes = outcomes.into_iter().zip(batch).map(|(heard, message)| {
+            caveats.apply(
+                message.partition,
+                heard.map_or(unreported, |(delivery, _)| delivery),
+            )
         });
         BatchOutcome {
             heard,
-            epoch_bumped: doubts.epoch_bumped,
-            ..conclude(fates.collect())
+            epoch_bumped: caveats.epoch_bumped,
+            ..conclude(outcomes.collect())
         }
     }
 
@@ -213,7 +199,7 @@ impl BatchProducer {
         payload: &[u8],
         index: usize,
         give_up: &(dyn Fn() -> bool + Send + Sync),
-    ) -> Result<(), Fate> {
+    ) -> Result<(), DeliveryOutcome> {
         let deadline = Instant::now() + self.delivery_timeout;
         let ticket = self.first_ticket + index;
         let mut record = BaseRecord::<(), [u8], usize>::with_opaque_to(topic, ticket)
@@ -227,9 +213,9 @@ impl BatchProducer {
             let code = error
                 .rdkafka_error_code()
                 .unwrap_or(RDKafkaErrorCode::Unknown);
-            // What never entered the queue certainly never left it.
+            // A message that was never enqueued was definitely never sent.
             if code != RDKafkaErrorCode::QueueFull || Instant::now() > deadline || give_up() {
-                return Err(Fate::NotPersisted(code));
+                return Err(DeliveryOutcome::NotPersisted(code));
             }
             let known = self.reports.count();
             self.reports.await_more(known, Duration::from_millis(10));
@@ -239,16 +225,16 @@ impl BatchProducer {
 
     fn await_reports(
         &self,
-        fates: &mut [Heard],
+        outcomes: &mut [Reported],
         mut open: usize,
         give_up: &(dyn Fn() -> bool + Send + Sync),
     ) {
         let mut deadline = Instant::now() + self.delivery_timeout + REPORT_SLACK;
         let mut purged = false;
-        open -= self.collect(fates);
+        open -= self.collect(outcomes);
         while open > 0 && Instant::now() < deadline {
             self.reports.await_more(0, Duration::from_millis(20));
-            open -= self.collect(fates);
+            open -= self.collect(outcomes);
             if !purged && give_up() {
                 purged = true;
                 self.inner.purge(PurgeConfig::default().queue().inflight());
@@ -257,16 +243,16 @@ impl BatchProducer {
         }
     }
 
-    /// Takes over what was reported, and returns how many messages of this batch it was about.
-    fn collect(&self, fates: &mut [Heard]) -> usize {
+    /// Collects delivery reports, and returns how many belong to this batch.
+    fn collect(&self, outcomes: &mut [Reported]) -> usize {
         let mut mine = 0;
-        for (ticket, fate, at) in self.reports.take() {
+        for (ticket, delivery, at) in self.reports.take() {
             let Some(index) = ticket.checked_sub(self.first_ticket) else {
                 continue;
             };
-            if let Some(slot) = fates.get_mut(index) {
+            if let Some(slot) = outcomes.get_mut(index) {
                 assert!(slot.is_none(), "librdkafka reports each message once");
-                *slot = Some((fate, at));
+                *slot = Some((delivery, at));
                 mine += 1;
             }
         }
@@ -274,9 +260,9 @@ impl BatchProducer {
     }
 }
 
-/// By its name: the crate knows no number that librdkafka has no name for.
+/// Compares by name, because the crate cannot represent a code that librdkafka does not know.
 fn proves_refusal(error: &RDKafkaError) -> bool {
     let name = error.name();
-    let mut proofs = Asked::Transaction.refusals().iter();
+    let mut proofs = WriteKind::Transaction.refusals().iter();
     proofs.any(|code| code_name(*code) == name)
 }

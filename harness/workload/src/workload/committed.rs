@@ -1,7 +1,8 @@
-//! The group's offsets from outside: set to the beginning before anybody joins, and read back when
-//! everybody has left. Without that, a lost commit would show only if a member began just there.
+//! Manages the group's offsets from outside: commits offset 0 before any member joins, and fetches
+//! the offsets after all have left. Otherwise a lost commit would show only if a member happened to
+//! resume from it.
 //!
-//! Nobody asks during faults: a coordinator that is cut off may not know yet that it is none.
+//! Nothing is fetched during faults: a partitioned coordinator may not know yet that it is deposed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,10 +14,10 @@ use super::Clients;
 use harness_base::history::{Event, Kind, Process, Value};
 use harness_kafka::kafka::{Coordinator, GroupError, Membership};
 
-const ANSWER_WITHIN: Duration = Duration::from_secs(6);
-/// The coordinator of a new group comes into office within this time.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
+/// A new group has a coordinator within this time.
 const BEGUN_WITHIN: Duration = Duration::from_secs(60);
-/// Soon, so that a coordinator is asked while it still reads its offsets.
+/// Short, so that requests reach a coordinator while it is still loading its offsets.
 const AGAIN: Duration = Duration::from_millis(10);
 const BACKOFF: Duration = Duration::from_millis(500);
 
@@ -37,10 +38,7 @@ pub(super) fn value(clients: &Clients, offsets: &[(i32, impl serde::Serialize)])
     Value::Json(json!({"group": group_of(&clients.topic), "offsets": offsets}))
 }
 
-/// Sets the group's offsets to the beginning.
-///
-/// # Errors
-/// Where the group cannot be reached; says why.
+/// Commits offset 0 for every partition. Fails if the group cannot be reached.
 pub async fn begin(clients: &Clients, enough: &(dyn Fn() -> bool + Sync)) -> Result<(), String> {
     let deadline = Instant::now() + BEGUN_WITHIN;
     let over = || Instant::now() >= deadline || enough();
@@ -53,8 +51,8 @@ pub async fn begin(clients: &Clients, enough: &(dyn Fn() -> bool + Sync)) -> Res
     let mut coordinator = coordinator(clients);
     let beginning: Vec<(i32, i64)> = (0..clients.partitions).map(|p| (p, 0)).collect();
     loop {
-        // First a question: an undecided commit of offset 0 would excuse every later return to it.
-        patiently(clients, &mut coordinator, &over)
+        // Fetch first: an indeterminate commit of offset 0 would excuse every later rewind to it.
+        fetch_with_retries(clients, &mut coordinator, &over)
             .await
             .map_err(refused)?;
         let process = clients.new_process();
@@ -66,7 +64,7 @@ pub async fn begin(clients: &Clients, enough: &(dyn Fn() -> bool + Sync)) -> Res
         };
         clients
             .recorder
-            .record(event(Kind::Info).with_error(Some(told(&error))));
+            .record(event(Kind::Info).with_error(Some(error_json(&error))));
         if over() {
             return Err(refused(error));
         }
@@ -74,14 +72,11 @@ pub async fn begin(clients: &Clients, enough: &(dyn Fn() -> bool + Sync)) -> Res
     }
 }
 
-/// Asks for the group's offsets until they are told or it is `over`, as one recorded operation.
-///
-/// # Errors
-/// Where they were not told; says why.
+/// Fetches the group's offsets, retrying until `over`, as one recorded operation.
 pub async fn read_back(clients: &Clients, over: &(dyn Fn() -> bool + Sync)) -> Result<(), String> {
     let mut coordinator = coordinator(clients);
-    let asking = patiently(clients, &mut coordinator, over);
-    match fetch(clients, clients.new_process(), asking).await {
+    let fetching = fetch_with_retries(clients, &mut coordinator, over);
+    match fetch(clients, clients.new_process(), fetching).await {
         None => Ok(()),
         Some(error) => Err(format!(
             "the offsets of group {} cannot be read: {error}",
@@ -90,21 +85,21 @@ pub async fn read_back(clients: &Clients, over: &(dyn Fn() -> bool + Sync)) -> R
     }
 }
 
-/// A question for offsets as one recorded operation; what went wrong, if anything did.
+/// Records an offset fetch as one operation, and returns its error, if any.
 pub(super) async fn fetch(
     clients: &Clients,
     process: Process,
-    asking: impl Future<Output = Fetched>,
+    fetching: impl Future<Output = Fetched>,
 ) -> Option<GroupError> {
     let bare = |kind| Event::new(process, kind, "fetch-offsets", Value::Json(Json::Null));
     clients.recorder.record(bare(Kind::Invoke));
-    let fetched = asking.await;
+    let fetched = fetching.await;
     clients.recorder.record(match &fetched {
         Ok(offsets) => Event {
             value: value(clients, offsets),
             ..bare(Kind::Ok)
         },
-        Err(error) => bare(Kind::Fail).with_error(Some(told(error))),
+        Err(error) => bare(Kind::Fail).with_error(Some(error_json(error))),
     });
     fetched.err()
 }
@@ -114,11 +109,11 @@ fn coordinator(clients: &Clients) -> Coordinator {
         &clients.settings.bootstrap,
         &group_of(&clients.topic),
         &clients.topic,
-        ANSWER_WITHIN,
+        REQUEST_TIMEOUT,
     )
 }
 
-async fn patiently(
+async fn fetch_with_retries(
     clients: &Clients,
     coordinator: &mut Coordinator,
     over: &(dyn Fn() -> bool + Sync),
@@ -136,7 +131,7 @@ async fn patiently(
     }
 }
 
-fn told(error: &GroupError) -> Json {
+fn error_json(error: &GroupError) -> Json {
     let code = match error {
         GroupError::NoCoordinator => "COORDINATOR_NOT_AVAILABLE".to_owned(),
         GroupError::Request(error) => error.code().to_owned(),

@@ -1,5 +1,5 @@
-//! The test that this project started from: one large batch into a fresh topic, and one consumer
-//! that is to get all of it, now.
+//! The large-batch test: one large batch into a fresh topic, and one consumer that must receive all
+//! of it promptly.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -13,19 +13,17 @@ use super::consumers::{POLL, assign, poll};
 use super::plan::Plan;
 use super::producers::send;
 
-/// What one pass of the test measured.
+/// The measurements of one iteration.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct LargeBatch {
-    /// The topic.
     pub topic: String,
     /// Messages handed to the producer.
     pub produced: u64,
-    /// Messages acknowledged.
     pub acknowledged: u64,
     /// Distinct acknowledged messages that the consumer got.
     pub consumed: u64,
-    /// Acknowledged messages that it did not get within its patience.
+    /// Acknowledged messages that it did not get before its timeout.
     pub missing: u64,
     /// From the first message handed over to the last acknowledgement.
     pub produce_seconds: f64,
@@ -66,8 +64,8 @@ impl fmt::Display for LargeBatch {
     }
 }
 
-/// Sends one batch and reads it. A consumer that gets nothing for `patience` gives up.
-pub async fn run_once(clients: &Clients, plan: &mut Plan, patience: Duration) -> LargeBatch {
+/// Sends one batch and consumes it. The consumer gives up after `timeout` without progress.
+pub async fn run_once(clients: &Clients, plan: &mut Plan, timeout: Duration) -> LargeBatch {
     let batch = plan.next_batch();
     let began = Instant::now();
     let process = clients.new_process();
@@ -77,7 +75,7 @@ pub async fn run_once(clients: &Clients, plan: &mut Plan, patience: Duration) ->
         .stats
         .acknowledged
         .load(std::sync::atomic::Ordering::Relaxed);
-    let consumed = read(clients, acknowledged, patience).await;
+    let consumed = read(clients, acknowledged, timeout).await;
     LargeBatch {
         topic: clients.topic.to_string(),
         produced: batch.len() as u64,
@@ -89,7 +87,7 @@ pub async fn run_once(clients: &Clients, plan: &mut Plan, patience: Duration) ->
     }
 }
 
-async fn read(clients: &Clients, wanted: u64, patience: Duration) -> u64 {
+async fn read(clients: &Clients, wanted: u64, timeout: Duration) -> u64 {
     let process = clients.new_process();
     let from: Vec<(i32, i64)> = (0..clients.partitions).map(|p| (p, 0)).collect();
     let Some(mut reader) = assign(clients, process, &from) else {
@@ -97,7 +95,7 @@ async fn read(clients: &Clients, wanted: u64, patience: Duration) -> u64 {
     };
     let mut seen = BTreeSet::new();
     let mut last_progress = Instant::now();
-    while (seen.len() as u64) < wanted && last_progress.elapsed() < patience {
+    while (seen.len() as u64) < wanted && last_progress.elapsed() < timeout {
         let received = poll(clients, process, &mut reader, POLL / 4).await;
         for record in &received.records {
             clients.note_polled(record.partition, record.offset);

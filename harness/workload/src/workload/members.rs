@@ -1,9 +1,8 @@
-//! Consumers of the main phase as members of one group (`--members`, `--sub-via subscribe`): which
-//! partitions each has is the group's to say. After each poll that returned something a member
-//! commits how far it has come.
+//! Consumers of the main phase as members of one group (`--members`, `--sub-via subscribe`). A
+//! member commits its position after each poll that returned records.
 //!
-//! The group's offsets are set to the beginning before anybody joins, so that a member never has to
-//! make one up: an offset that is out of range ends it, as it ends a consumer without a group.
+//! Offset 0 is committed before any member joins, so that no member ever has to reset its offset:
+//! an offset out of range crashes it, like a consumer without a group.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -21,63 +20,65 @@ pub use super::committed::group_of;
 use super::consumers::POLL;
 use super::{Clients, threads};
 use crate::clients::own::SESSION;
-use crate::clients::{Member, Moved, ReadProblem, code_name, code_text, finished};
+use crate::clients::{AssignmentChange, Member, ReadProblem, code_name, code_text, expect_ready};
 use harness_base::history::{Event, Kind, Process, Value};
 use harness_kafka::kafka::Membership;
 
 /// Before a member that ended is replaced.
 const BACKOFF: Duration = Duration::from_millis(500);
-/// Milliseconds from one whim of a member to its next.
+/// Milliseconds between two disruptions of a member.
 const STEADY_MS: std::ops::Range<u64> = 2_000..14_000;
 
-/// When a member leaves, crashes or stands still of its own accord. A simulation has no processes
-/// for the nemesis to do that to, and a group that never rebalances proves little.
-pub struct Whims {
+/// Schedules when a member leaves, crashes or pauses on its own. A simulation has no processes for
+/// the nemesis to kill or pause, and a group that never rebalances proves little.
+pub struct MemberChurn {
     rng: ChaCha8Rng,
     next: Instant,
 }
 
 #[derive(Clone, Copy)]
-enum Whim {
+enum Disruption {
     Leave,
     Crash,
-    StandStill,
+    Pause,
 }
 
-impl Whims {
-    /// All of them follow from `rng`.
+impl MemberChurn {
+    /// The whole schedule is drawn from `rng`.
     #[must_use]
     pub fn new(mut rng: ChaCha8Rng) -> Self {
         let next = Instant::now() + Duration::from_millis(rng.random_range(STEADY_MS));
         Self { rng, next }
     }
 
-    fn due(&mut self) -> Option<Whim> {
+    fn due(&mut self) -> Option<Disruption> {
         if Instant::now() < self.next {
             return None;
         }
         self.next =
             Instant::now() + SESSION * 2 + Duration::from_millis(self.rng.random_range(STEADY_MS));
-        // Only who stands still comes back as a zombie.
-        let whims = [Whim::Leave, Whim::Crash, Whim::StandStill, Whim::StandStill];
-        Some(whims[self.rng.random_range(0..whims.len())])
+        // Only a paused member comes back as a zombie.
+        let churn = [
+            Disruption::Leave,
+            Disruption::Crash,
+            Disruption::Pause,
+            Disruption::Pause,
+        ];
+        Some(churn[self.rng.random_range(0..churn.len())])
     }
 }
 
-/// Starts a member; it polls until the clients are stopped.
-///
-/// # Errors
-/// Where the operating system gives no thread.
+/// Spawns a thread for a member, which polls until the clients are stopped.
 pub fn spawn(clients: &Clients, number: u32, pause: Duration) -> std::io::Result<JoinHandle<()>> {
     threads::spawn(clients, Client::Consumer { number }, move |clients| {
-        finished(run(clients, pause, None));
+        expect_ready(run(clients, pause, None));
     })
 }
 
-/// One member after the other, until the clients are stopped.
-pub async fn run(clients: &Clients, pause: Duration, mut whims: Option<Whims>) {
+/// Runs a member, replacing it whenever it ends, until the clients are stopped.
+pub async fn run(clients: &Clients, pause: Duration, mut churn: Option<MemberChurn>) {
     while !clients.stopping() {
-        run_one(clients, pause, &mut whims).await;
+        run_one(clients, pause, &mut churn).await;
         if clients.wait(BACKOFF).await {
             return;
         }
@@ -85,7 +86,7 @@ pub async fn run(clients: &Clients, pause: Duration, mut whims: Option<Whims>) {
 }
 
 /// One process, until it cannot go on or is stopped.
-async fn run_one(clients: &Clients, pause: Duration, whims: &mut Option<Whims>) {
+async fn run_one(clients: &Clients, pause: Duration, churn: &mut Option<MemberChurn>) {
     let process = clients.new_process();
     let Some(mut reader) = subscribe(clients, process) else {
         return;
@@ -97,18 +98,18 @@ async fn run_one(clients: &Clients, pause: Duration, whims: &mut Option<Whims>) 
             committed::fetch(clients, process, member.resume()).await;
         }
         let (next, ends) = poll(clients, process, &mut reader).await;
-        // Between reading and committing, where it matters most.
-        match whims
+        // Between the poll and its commit, where a disruption matters most.
+        match churn
             .as_mut()
             .filter(|_| !next.is_empty())
-            .and_then(Whims::due)
+            .and_then(MemberChurn::due)
         {
-            Some(Whim::Leave) => break,
-            Some(Whim::Crash) => return clients.record_crash(process),
-            Some(Whim::StandStill) => _ = clients.wait(SESSION * 2).await,
+            Some(Disruption::Leave) => break,
+            Some(Disruption::Crash) => return clients.record_crash(process),
+            Some(Disruption::Pause) => _ = clients.wait(SESSION * 2).await,
             None => {}
         }
-        // What may have been committed ends a process of the history.
+        // An indeterminate commit ends a process of the history.
         let committed =
             next.is_empty() || commit(clients, process, &mut reader, &next).await != Kind::Info;
         if ends && committed {
@@ -153,19 +154,19 @@ fn subscribe(clients: &Clients, process: Process) -> Option<Member> {
     }
 }
 
-/// The event with the group, and with member and generation where they are known.
-fn in_group(clients: &Clients, who: Option<&Membership>, mut event: Event) -> Event {
+/// Adds the group to an event, and the member id and generation if they are known.
+fn in_group(clients: &Clients, membership: Option<&Membership>, mut event: Event) -> Event {
     let mut add = |name: &str, value| event.beside.insert(name.to_owned(), value);
     add("group", json!(group_of(&clients.topic)));
-    if let Some(who) = who {
-        add("member", json!(who.member.as_str()));
-        add("generation", json!(who.generation));
+    if let Some(membership) = membership {
+        add("member", json!(membership.member.as_str()));
+        add("generation", json!(membership.generation));
     }
     event
 }
 
-/// One poll as one recorded operation. Returns the next offset of each partition that it returned
-/// records of, and whether the reader cannot go on.
+/// One poll as one recorded operation. Returns the next offset of each partition that had records,
+/// and whether there was a fatal error.
 async fn poll(clients: &Clients, process: Process, reader: &mut Member) -> (Vec<(i32, i64)>, bool) {
     clients.record(process, Kind::Invoke, "poll", Value::Polling);
     let (received, moved) = reader.poll(POLL).await;
@@ -189,7 +190,7 @@ async fn poll(clients: &Clients, process: Process, reader: &mut Member) -> (Vec<
     let event = Event::new(process, kind, "poll", value).with_error(error);
     let mut event = in_group(clients, reader.membership(), event);
     if !moved.is_empty() {
-        let log = moved.iter().map(|moved| told(clients, moved));
+        let log = moved.iter().map(|moved| rebalance_json(clients, moved));
         let log: Vec<Json> = log.collect();
         event.beside.insert("rebalance-log".to_owned(), json!(log));
     }
@@ -197,26 +198,26 @@ async fn poll(clients: &Clients, process: Process, reader: &mut Member) -> (Vec<
     (next.into_iter().collect(), ends)
 }
 
-fn told(clients: &Clients, moved: &Moved) -> Json {
+fn rebalance_json(clients: &Clients, moved: &AssignmentChange) -> Json {
     let keys: Vec<String> = moved.partitions.iter().map(|p| clients.key(*p)).collect();
     json!({"keys": keys, "assigned": moved.assigned})
 }
 
-/// One commit as one recorded operation; what it came to.
+/// Commits as one recorded operation, and returns the outcome.
 async fn commit(
     clients: &Clients,
     process: Process,
     reader: &mut Member,
     next: &[(i32, i64)],
 ) -> Kind {
-    let (value, who) = (
+    let (value, membership) = (
         committed::value(clients, next),
         reader.membership().cloned(),
     );
     let event = |kind| {
         in_group(
             clients,
-            who.as_ref(),
+            membership.as_ref(),
             Event::new(process, kind, "commit-offsets", value.clone()),
         )
     };
@@ -238,3 +239,7 @@ async fn commit(
     clients.recorder.record(event(kind).with_error(error));
     kind
 }
+
+#[doc(hidden)]
+#[deprecated = "renamed to `MemberChurn`"]
+pub type Whims = MemberChurn;

@@ -1,8 +1,8 @@
-//! Producers whose batches are transactions (`--transactions`), recorded as `txn`: all of a batch
-//! is visible, or nothing of it. Every tenth one, drawn from the seed, is aborted on purpose.
+//! Producers whose batches are transactions (`--transactions`), recorded as `txn`: a batch is
+//! visible entirely or not at all. One in ten, drawn from the seed, is aborted on purpose.
 //!
-//! A transaction failed for certain if nobody asked for its commit. One whose commit was asked for
-//! and not confirmed is uncertain, also if the client then said that it has to be aborted.
+//! A transaction definitely failed if its commit was never requested. A commit that was requested
+//! and not confirmed is indeterminate, even if the client then demanded an abort.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Mutex, PoisonError};
@@ -17,27 +17,24 @@ use tokio::time::Instant;
 
 use super::pace::Pace;
 use super::plan::Plan;
+use super::producers::{invoked, sent};
 use super::throttling::Api;
 use super::{Clients, threads};
-use crate::clients::{Fate, Outgoing, Producer, finished};
+use crate::clients::{DeliveryOutcome, Outgoing, Producer, expect_ready};
 use harness_base::history::{Event, Kind, Process, Sent, Value};
 use harness_base::seed::{self, Use};
 
-/// After a transaction that did not go well.
+/// Backoff after a transaction that left its producer unusable.
 const BACKOFF: Duration = Duration::from_millis(250);
-/// Of so many transactions one is aborted on purpose.
+/// One in this many transactions is aborted on purpose.
 const ABORTED: u32 = 10;
 
-/// One producer.
+/// The state of one transactional producer.
 pub struct Writer {
-    /// Its number.
     pub number: u32,
-    /// What it sends.
     pub plan: Plan,
-    /// When.
     pub pace: Pace,
     aborts: ChaCha8Rng,
-    /// Number of the next transaction.
     next: u32,
     /// One of them was committed.
     begun: bool,
@@ -64,7 +61,7 @@ impl Writer {
         (batch, self.aborts.random_ratio(1, ABORTED))
     }
 
-    /// Until the next transaction is due; who comes after somebody else begins at once.
+    /// The time until the next transaction is due; a replacement begins at once.
     fn until_due(&self, start: Instant, at_once: bool) -> Duration {
         if at_once {
             return Duration::ZERO;
@@ -73,15 +70,12 @@ impl Writer {
     }
 }
 
-/// Starts a producer; it works until the clients are stopped.
-///
-/// # Errors
-/// Where the operating system gives no thread.
+/// Spawns a thread for a producer, which works until the clients are stopped.
 pub fn spawn(clients: &Clients, writer: Writer, start: Instant) -> std::io::Result<JoinHandle<()>> {
     let number = writer.number;
     let writer = Mutex::new(writer);
     threads::spawn(clients, Client::Producer { number }, move |clients| {
-        finished(run(clients, &writer, start));
+        expect_ready(run(clients, &writer, start));
     })
 }
 
@@ -91,8 +85,8 @@ pub fn id_of(topic: &str, number: u32) -> String {
     format!("{topic}-txn-{number}")
 }
 
-/// One producer after the other has that id: whoever comes next fences the last one, which may
-/// still be in a transaction.
+/// Successive producers share the transactional id: each fences its predecessor, which may still be
+/// in a transaction.
 async fn run(clients: &Clients, writer: &Mutex<Writer>, start: Instant) {
     let lock = || writer.lock().unwrap_or_else(PoisonError::into_inner);
     let id = id_of(&clients.topic, lock().number);
@@ -127,12 +121,12 @@ async fn run(clients: &Clients, writer: &Mutex<Writer>, start: Instant) {
         }
     }
     if producer.is_none() && !clients.retired() {
-        // A transaction that is left open holds up every reader: the next one of that name ends it.
+        // An open transaction blocks every consumer; a new producer with the same id aborts it.
         let _ = Producer::transactional(&clients.settings, &id);
     }
 }
 
-/// One transaction as one operation: what it came to, and whether its producer can go on.
+/// Runs one transaction as one operation. Returns the outcome, and whether the producer is usable.
 fn transact(
     clients: &Clients,
     process: Process,
@@ -141,15 +135,11 @@ fn transact(
     batch: &[Outgoing],
     abort: bool,
 ) -> (Kind, bool) {
-    let sending = batch.iter().map(|message| sent(message, None)).collect();
-    let value = Value::Sending(clients.topic.clone(), sending);
+    let value = Value::Sending(clients.topic.clone(), invoked(clients, batch));
     clients
         .recorder
         .record(event(process, Kind::Invoke, id, value));
     let stats = &clients.stats;
-    stats
-        .invoked
-        .fetch_add(batch.len() as u64, Ordering::Relaxed);
     let refused = |why: String| {
         let value = Value::Sent(clients.topic.clone(), offsets(batch, &[]));
         let error = json!({"code": "_TRANSACTION", "message": why});
@@ -171,12 +161,12 @@ fn transact(
         return refused(why);
     }
     let give_up = || clients.abandoned();
-    let outcome = finished(producer.send_batch(&clients.topic, clients.run, batch, &give_up));
+    let outcome = expect_ready(producer.send_batch(&clients.topic, clients.run, batch, &give_up));
     let whole = outcome.kind == Kind::Ok;
     let (kind, clean, why) = if whole && !abort {
         producer.commit()
     } else {
-        // Nobody has asked for a commit, and nobody will.
+        // No commit has been requested, and none will be.
         let aborted = producer.abort();
         (Kind::Fail, aborted.is_ok(), aborted.err())
     };
@@ -194,8 +184,8 @@ fn transact(
     (kind, clean)
 }
 
-/// For the board, and for what has to be visible from now on.
-fn count(clients: &Clients, kind: Kind, batch: &[Outgoing], fates: &[Fate]) {
+/// Updates the progress counters, and the offsets that must be visible from now on.
+fn count(clients: &Clients, kind: Kind, batch: &[Outgoing], fates: &[DeliveryOutcome]) {
     let stats = &clients.stats;
     let counter = match kind {
         Kind::Ok => &stats.acknowledged,
@@ -206,8 +196,8 @@ fn count(clients: &Clients, kind: Kind, batch: &[Outgoing], fates: &[Fate]) {
     if kind != Kind::Ok {
         return;
     }
-    for (message, fate) in batch.iter().zip(fates) {
-        if let Fate::Acknowledged(Some(offset)) = fate {
+    for (message, delivery) in batch.iter().zip(fates) {
+        if let DeliveryOutcome::Acknowledged(Some(offset)) = delivery {
             clients.note_acknowledged(message.partition, *offset);
         }
     }
@@ -221,21 +211,13 @@ fn event(process: Process, kind: Kind, id: &str, value: Value) -> Event {
     event
 }
 
-fn sent(message: &Outgoing, offset: Option<i64>) -> Sent {
-    Sent {
-        partition: message.partition,
-        value: message.value,
-        offset,
-    }
-}
-
-/// Each message with its offset, as far as it was told.
-fn offsets(batch: &[Outgoing], fates: &[Fate]) -> Vec<Sent> {
+/// Each message with its offset, if known.
+fn offsets(batch: &[Outgoing], fates: &[DeliveryOutcome]) -> Vec<Sent> {
     let fates = fates.iter().map(Some).chain(std::iter::repeat(None));
     let pairs = batch.iter().zip(fates);
     pairs
-        .map(|(message, fate)| match fate {
-            Some(Fate::Acknowledged(offset)) => sent(message, *offset),
+        .map(|(message, delivery)| match delivery {
+            Some(DeliveryOutcome::Acknowledged(offset)) => sent(message, *offset),
             _ => sent(message, None),
         })
         .collect()

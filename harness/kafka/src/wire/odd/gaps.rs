@@ -1,28 +1,27 @@
-//! Offsets that nobody reads, as the marks of transactions, aborted ones and compaction leave them.
+//! Offset gaps, like those left by transaction markers, aborted transactions and compaction.
 //!
-//! Now and then a batch of our own goes before a client's, into the same partitions; whoever reads
-//! gets it without its records, as compaction leaves a batch. So the offsets of both are the
-//! broker's own, and nothing has to be translated.
+//! Now and then the proxy produces a filler batch to the same partitions just before a client's.
+//! Consumers get it without its records, as after compaction. So the broker assigns all offsets,
+//! and none has to be translated.
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{FetchResponse, ProduceRequest};
 
 use crate::kafka::{Batch, batch_of};
-use crate::wire::frame::Head;
+use crate::wire::frame::RequestHead;
 use crate::wire::shapes::{decode, encode};
 
 const FILLER: &[u8] = b"an offset that nobody reads";
-/// Behind the value of the last record: it has no headers.
+/// The header count that follows the last record's value.
 const NO_HEADERS: u8 = 0;
 
-/// Whether a record is one of those.
 #[must_use]
 pub fn is_filler(value: &[u8]) -> bool {
     value == FILLER
 }
 
-/// The same request with a batch of ours in place of each of the client's.
-pub fn filler(head: Head, frame: &Bytes) -> Option<Bytes> {
+/// The same request with a filler batch in place of each of the client's.
+pub fn filler(head: RequestHead, frame: &Bytes) -> Option<Bytes> {
     let at = head.body_at(frame)?;
     let mut request: ProduceRequest = decode(head.version, &frame.slice(at..))?;
     if request.transactional_id.is_some() {
@@ -35,15 +34,17 @@ pub fn filler(head: Head, frame: &Bytes) -> Option<Bytes> {
     encode(head.version, &frame[..at], &request)
 }
 
-/// An answer to Fetch in which our batches are empty.
-pub fn emptied(head: Head, answer: &Bytes) -> Option<Bytes> {
-    let at = head.answer_head().filter(|at| *at <= answer.len())?;
-    let mut response: FetchResponse = decode(head.version, &answer.slice(at..))?;
+/// Empties the filler batches in a Fetch response.
+pub fn emptied(head: RequestHead, encoded: &Bytes) -> Option<Bytes> {
+    let at = head
+        .response_header_len()
+        .filter(|at| *at <= encoded.len())?;
+    let mut response: FetchResponse = decode(head.version, &encoded.slice(at..))?;
     let topics = response.responses.iter_mut();
-    for told in topics.flat_map(|topic| &mut topic.partitions) {
-        told.records = told.records.take().map(without_fillers);
+    for reported in topics.flat_map(|topic| &mut topic.partitions) {
+        reported.records = reported.records.take().map(without_fillers);
     }
-    encode(head.version, &answer[..at], &response)
+    encode(head.version, &encoded[..at], &response)
 }
 
 fn without_fillers(mut records: Bytes) -> Bytes {
@@ -56,7 +57,7 @@ fn without_fillers(mut records: Bytes) -> Bytes {
             false => kept.extend_from_slice(bytes),
         }
     }
-    // The last one may be a piece of a batch.
+    // The last batch may be incomplete.
     kept.extend_from_slice(&records);
     kept.freeze()
 }

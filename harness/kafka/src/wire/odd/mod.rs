@@ -1,15 +1,15 @@
-//! Brokers that are odd, and keep every promise: a test bed for false alarms.
+//! Brokers that behave unusually but keep every guarantee: a test bed for false positives.
 //!
-//! What stands behind is any broker; its answers are made, on their way to clients, what other
-//! brokers answer. So the same oddities meet librdkafka in containers and the clients of
-//! simulations, and whoever accuses such a broker of a loss accuses it falsely.
+//! The proxy rewrites any broker's responses into what other implementations return. So the same
+//! oddities apply to librdkafka in containers and to simulated clients, and any data loss reported
+//! for such a broker is a false positive.
 //!
-//! * [`oddity`]: their names, and what may rightly be said of each
-//! * [`ends`]: where a log begins and ends, by ListOffsets
-//! * [`stored`]: what is acknowledged, and how; [`codes`]: errors that say too little
-//! * [`past`]: metadata as old as a minute; [`gaps`]: offsets that nobody reads
+//! * [`oddity`]: their names, and the findings that each justifies
+//! * [`ends`]: earliest and latest offsets in ListOffsets
+//! * [`stored`]: duplicates acknowledged without an offset; [`codes`]: misleading error codes
+//! * [`past`]: metadata up to a minute old; [`gaps`]: offset gaps
 //!
-//! What is done to an answer, and to which, is drawn from the seed.
+//! The seed decides which responses are changed, and how.
 
 mod codes;
 mod ends;
@@ -27,25 +27,25 @@ use rand::Rng as _;
 use rand_chacha::ChaCha8Rng;
 use tokio::time::Instant;
 
-use super::answer;
-use super::frame::Head;
-use super::memory::{Memory, Question};
+use super::frame::RequestHead;
+use super::metadata_cache::{CacheKey, MetadataCache};
+use super::response;
 use harness_base::seed::{self, Use};
 
 pub use gaps::is_filler;
 pub use oddity::Oddity;
 
-/// Of a hundred answers, how many come late, cut or twice.
+/// The share of responses that are delayed, truncated or duplicated.
 const PERCENT: u32 = 5;
-/// Of a hundred answers to Produce, how many are lost where retries are wanted.
+/// The share of Produce responses that are dropped to provoke retries.
 const LOST_PERCENT: u32 = 12;
-/// How late an answer is; most clients have given it up by the last of these.
+/// Ranges of delays; most clients time out within the last.
 const LATE_MS: [std::ops::Range<u64>; 4] = [20..200, 20..200, 200..2_000, 2_000..8_000];
 
-/// A partition, by the name of its topic, or by its id where that is used.
-type Place = (String, i32);
+/// A partition, by topic name, or by topic id in versions that use ids.
+type PartitionKey = (String, i32);
 
-/// How the brokers of a cluster are odd.
+/// The oddities of a cluster's brokers, and their state.
 pub struct Odd {
     ways: Vec<Oddity>,
     state: Mutex<State>,
@@ -58,34 +58,33 @@ struct State {
     past: past::Past,
 }
 
-/// What is known of a question when its answer comes.
-pub enum Asked {
+/// What has to be remembered of a request until its response arrives.
+pub enum RequestInfo {
     /// ListOffsets.
-    Offsets(ends::Sought),
+    Offsets(ends::Timestamps),
     /// Produce.
-    Batches(Vec<(Place, crate::kafka::Sequence)>),
+    Batches(Vec<(PartitionKey, crate::kafka::Sequence)>),
     /// Metadata.
-    Metadata(Question),
+    Metadata(CacheKey),
 }
 
-/// How a client is told something.
-pub struct Telling {
-    /// What.
+/// A response, and how it is delivered to the client.
+pub struct Delivery {
     pub answer: Bytes,
-    /// How much later.
+    /// The delay before it is sent.
     pub late: Duration,
-    /// How often.
+    /// The number of copies.
     pub times: u32,
-    /// After so many bytes the connection ends.
+    /// The connection is reset after this many bytes.
     pub cut_at: Option<usize>,
 }
 
-impl Telling {
-    /// At once, whole, and once.
+impl Delivery {
+    /// Immediate, complete, and once.
     #[must_use]
-    pub fn plain(answer: Bytes) -> Self {
+    pub fn plain(response: Bytes) -> Self {
         Self {
-            answer,
+            answer: response,
             late: Duration::ZERO,
             times: 1,
             cut_at: None,
@@ -100,7 +99,7 @@ impl std::fmt::Debug for Odd {
 }
 
 impl Odd {
-    /// Brokers that are odd in these ways; `None` where there are none.
+    /// Returns `None` if `ways` is empty.
     #[must_use]
     pub fn new(ways: &[Oddity], seed: u64) -> Option<Arc<Self>> {
         let mut rng = seed::stream(seed, Use::Odd, 0);
@@ -126,8 +125,8 @@ impl Odd {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A request that reaches the broker before this one; its answer is for nobody.
-    pub fn goes_before(&self, head: Head, frame: &Bytes) -> Option<Bytes> {
+    /// A filler request to send before this one. Its response is discarded.
+    pub fn goes_before(&self, head: RequestHead, frame: &Bytes) -> Option<Bytes> {
         let wanted = self.is(Oddity::Gaps) && head.api() == Some(ApiKey::Produce);
         if !wanted || !self.state().rng.random_ratio(1, 6) {
             return None;
@@ -135,63 +134,68 @@ impl Odd {
         gaps::filler(head, frame)
     }
 
-    /// Takes note of a question.
-    pub fn hears(&self, head: Head, frame: &Bytes) -> Option<Asked> {
+    /// Extracts from a request what [`Odd::on_response`] will need.
+    pub fn on_request(&self, head: RequestHead, frame: &Bytes) -> Option<RequestInfo> {
         match head.api()? {
             ApiKey::ListOffsets if self.is(Oddity::LaggingEnds) || self.is(Oddity::MovingStart) => {
-                ends::sought(head, frame).map(Asked::Offsets)
+                ends::timestamps(head, frame).map(RequestInfo::Offsets)
             }
             ApiKey::Produce if self.is(Oddity::DuplicateWithoutOffset) => {
-                stored::batches(head, frame).map(Asked::Batches)
+                stored::batches(head, frame).map(RequestInfo::Batches)
             }
             ApiKey::Metadata if self.is(Oddity::OldMetadata) => {
-                Memory::question(head, frame).map(Asked::Metadata)
+                MetadataCache::cache_key(head, frame).map(RequestInfo::Metadata)
             }
             _ => None,
         }
     }
 
-    /// What a client hears when the broker has given this answer.
-    pub fn tells(&self, head: Head, asked: Option<Asked>, answer: Bytes) -> Telling {
+    /// Decides what the client receives for the broker's response.
+    pub fn on_response(
+        &self,
+        head: RequestHead,
+        info: Option<RequestInfo>,
+        response: Bytes,
+    ) -> Delivery {
         let mut state = self.state();
-        let changed = self.changed(&mut state, head, asked, &answer);
-        let mut telling = Telling::plain(changed.unwrap_or(answer));
+        let changed = self.changed(&mut state, head, info, &response);
+        let mut delivery = Delivery::plain(changed.unwrap_or(response));
         let rng = &mut state.rng;
-        // Who cannot even learn which versions there are does nothing that could be judged.
+        // A client that cannot negotiate versions does nothing that could be checked.
         if head.api() == Some(ApiKey::ApiVersions) {
-            return telling;
+            return delivery;
         }
         if self.is(Oddity::DuplicateWithoutOffset)
             && head.api() == Some(ApiKey::Produce)
             && rng.random_range(0..100) < LOST_PERCENT
         {
-            telling.cut_at = Some(0);
+            delivery.cut_at = Some(0);
         }
         let mut one_in_some = |way| self.is(way) && rng.random_range(0..100) < PERCENT;
         let [late, cut, twice] = [Oddity::Late, Oddity::Cut, Oddity::Twice].map(&mut one_in_some);
         if late {
             let range = &LATE_MS[rng.random_range(0..LATE_MS.len())];
-            telling.late = Duration::from_millis(rng.random_range(range.clone()));
+            delivery.late = Duration::from_millis(rng.random_range(range.clone()));
         }
         if cut {
-            // The connection ends with it: an answer that is shorter than it says is no answer.
-            let whole = telling.answer.len();
-            telling.cut_at = Some(rng.random_range(0..whole + 4));
+            // The connection ends here, so a truncated frame is never taken for a response.
+            let whole = delivery.answer.len();
+            delivery.cut_at = Some(rng.random_range(0..whole + 4));
         }
-        // Behind a piece of an answer nothing follows.
-        if twice && telling.cut_at.is_none() {
-            telling.times = 2;
+        // Nothing can follow a truncated response.
+        if twice && delivery.cut_at.is_none() {
+            delivery.times = 2;
         }
-        telling
+        delivery
     }
 
-    /// Another answer in place of the broker's; `None`: it stays.
+    /// A replacement for the broker's response, if any.
     fn changed(
         &self,
         state: &mut State,
-        head: Head,
-        asked: Option<Asked>,
-        answer: &Bytes,
+        head: RequestHead,
+        info: Option<RequestInfo>,
+        response: &Bytes,
     ) -> Option<Bytes> {
         let State {
             rng,
@@ -199,28 +203,49 @@ impl Odd {
             stored,
             past,
         } = state;
-        let changed = match asked {
-            Some(Asked::Offsets(sought)) => {
+        let changed = match info {
+            Some(RequestInfo::Offsets(timestamps)) => {
                 let lagging = self.is(Oddity::LaggingEnds);
                 let moving = self.is(Oddity::MovingStart);
-                ends.told(head, &sought, answer, (lagging, moving), rng)
+                ends.rewrite(head, &timestamps, response, (lagging, moving), rng)
             }
-            Some(Asked::Batches(batches)) => stored.told(head, &batches, answer),
-            Some(Asked::Metadata(question)) => {
-                let at = head.answer_head().filter(|at| *at <= answer.len())?;
-                let old = past.told(question, answer.slice(at..), Instant::now(), rng)?;
-                answer::repeated(head, &old)
+            Some(RequestInfo::Batches(batches)) => stored.rewrite(head, &batches, response),
+            Some(RequestInfo::Metadata(cache_key)) => {
+                let at = head
+                    .response_header_len()
+                    .filter(|at| *at <= response.len())?;
+                let old = past.rewrite(cache_key, response.slice(at..), Instant::now(), rng)?;
+                response::repeated(head, &old)
             }
             None => None,
         };
         if self.is(Oddity::Gaps) && head.api() == Some(ApiKey::Fetch) {
-            return gaps::emptied(head, answer);
+            return gaps::emptied(head, response);
         }
         if self.is(Oddity::OtherCodes) {
-            let latest = changed.as_ref().unwrap_or(answer);
-            return codes::told(head, latest, rng).or(changed);
+            let latest = changed.as_ref().unwrap_or(response);
+            return codes::rewrite(head, latest, rng).or(changed);
         }
         changed
+    }
+}
+
+#[doc(hidden)]
+#[deprecated = "renamed to `Delivery`"]
+pub type Telling = Delivery;
+#[doc(hidden)]
+#[deprecated = "renamed to `RequestInfo`"]
+pub use RequestInfo as Asked;
+impl Odd {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `on_request`"]
+    pub fn hears(&self, head: RequestHead, frame: &Bytes) -> Option<RequestInfo> {
+        self.on_request(head, frame)
+    }
+    #[doc(hidden)]
+    #[deprecated = "renamed to `on_response`"]
+    pub fn tells(&self, head: RequestHead, info: Option<RequestInfo>, response: Bytes) -> Delivery {
+        self.on_response(head, info, response)
     }
 }
 

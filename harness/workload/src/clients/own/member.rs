@@ -1,8 +1,8 @@
-//! A member of a group. It gives up all its partitions before it joins again (eager rebalancing),
-//! and does nothing between two calls: one that is not polled is a process that stands still.
+//! A group member with eager rebalancing: it revokes all its partitions before it rejoins. It does
+//! nothing between calls, so a member that is not polled is like a paused process.
 //!
-//! A poll returns records or tells of a rebalance, never both, so that the generation of each
-//! record is known.
+//! A poll returns records or reports a rebalance, never both, so that the generation of each record
+//! is known.
 
 use std::time::Duration;
 
@@ -12,41 +12,41 @@ use tokio::time::{Instant, sleep};
 use super::classify::code_of;
 use super::reader::OwnReader;
 use crate::clients::{
-    Asked, ClientSettings, Moved, NotCommitted, OffsetReset, ReadProblem, Received,
+    AssignmentChange, ClientSettings, NotCommitted, OffsetReset, ReadProblem, Received, WriteKind,
 };
 use harness_kafka::kafka::{Coordinator, GroupError, Membership};
 
-/// Longer than an election of a leader and shorter than a fault: some members keep their generation
-/// under a new coordinator, and some lose it.
+/// The session timeout. Longer than a leader election and shorter than a fault, so that some
+/// members keep their generation under a new coordinator, and some lose it.
 pub const SESSION: Duration = Duration::from_secs(3);
 const HEARTBEAT: Duration = Duration::from_millis(500);
-const ANSWER_WITHIN: Duration = Duration::from_millis(2500);
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(2500);
 
 enum State {
     Joining,
-    /// It has its partitions, and does not know yet where to go on.
+    /// It has partitions, but has not fetched their committed offsets yet.
     Assigned,
     Reading(Box<OwnReader>),
-    /// It was given nothing.
+    /// Its assignment is empty.
     Idle,
-    /// Its generation is over, which the next poll tells.
+    /// Its generation has ended, which the next poll reports.
     Revoked,
     /// The group has no offset for this partition.
     Lost(i32),
 }
 
-/// Reads its share of one topic.
+/// Consumes its assigned partitions of one topic.
 pub struct OwnMember {
     settings: ClientSettings,
     topic: String,
     partitions: i32,
     run: u64,
     coordinator: Coordinator,
-    who: Membership,
+    membership: Membership,
     owned: Vec<i32>,
     state: State,
-    /// When the coordinator last said that it is a member.
-    heard: Instant,
+    /// When the coordinator last confirmed its membership.
+    confirmed_at: Instant,
 }
 
 impl OwnMember {
@@ -60,33 +60,32 @@ impl OwnMember {
         run: u64,
     ) -> Self {
         let mut settings = settings.clone();
-        // Where it reads is the group's to say.
+        // Only the committed offsets decide where a member reads.
         settings.manners.reset = OffsetReset::Error;
         settings.manners.seeks_by_time = false;
         Self {
-            coordinator: Coordinator::new(&settings.bootstrap, group, topic, ANSWER_WITHIN),
+            coordinator: Coordinator::new(&settings.bootstrap, group, topic, REQUEST_TIMEOUT),
             settings,
             topic: topic.to_owned(),
             partitions,
             run,
-            who: Membership::none(),
+            membership: Membership::none(),
             owned: Vec::new(),
             state: State::Joining,
-            heard: Instant::now(),
+            confirmed_at: Instant::now(),
         }
     }
 
-    /// Who it believes to be.
+    /// Its member id and generation, which may be stale.
     #[must_use]
     pub fn membership(&self) -> &Membership {
-        &self.who
+        &self.membership
     }
 
-    /// Records, or partitions that came or went. What it asks its coordinator may take longer than
-    /// `within`.
-    pub async fn poll(&mut self, within: Duration) -> (Received, Vec<Moved>) {
+    /// Returns records or changes of assignment. Requests to the coordinator may outlast `within`.
+    pub async fn poll(&mut self, within: Duration) -> (Received, Vec<AssignmentChange>) {
         if matches!(self.state, State::Reading(_) | State::Idle)
-            && self.heard.elapsed() >= HEARTBEAT
+            && self.confirmed_at.elapsed() >= HEARTBEAT
         {
             self.heartbeat().await;
         }
@@ -99,27 +98,27 @@ impl OwnMember {
                 .push(ReadProblem::of(Some(*partition), Code::AutoOffsetReset)),
             State::Revoked => {
                 self.state = State::Joining;
-                moved.push(Moved {
+                moved.push(AssignmentChange {
                     assigned: false,
                     partitions: std::mem::take(&mut self.owned),
                 });
             }
             State::Joining => match self
                 .coordinator
-                .join(&mut self.who, self.partitions, SESSION)
+                .join(&mut self.membership, self.partitions, SESSION)
                 .await
             {
-                Ok(share) => {
-                    self.heard = Instant::now();
-                    self.owned.clone_from(&share.partitions);
+                Ok(assignment) => {
+                    self.confirmed_at = Instant::now();
+                    self.owned.clone_from(&assignment.partitions);
                     self.state = if self.owned.is_empty() {
                         State::Idle
                     } else {
                         State::Assigned
                     };
-                    moved.push(Moved {
+                    moved.push(AssignmentChange {
                         assigned: true,
-                        partitions: share.partitions,
+                        partitions: assignment.partitions,
                     });
                 }
                 Err(error) => {
@@ -132,12 +131,12 @@ impl OwnMember {
     }
 
     async fn heartbeat(&mut self) {
-        let Err(error) = self.coordinator.heartbeat(&self.who).await else {
-            self.heard = Instant::now();
+        let Err(error) = self.coordinator.heartbeat(&self.membership).await else {
+            self.confirmed_at = Instant::now();
             return;
         };
-        // What refuses a commit says the same here: its generation is over.
-        if Asked::Commit.is_refused_by(code(&error)) || self.heard.elapsed() > SESSION {
+        // The errors that reject a commit also mean here that the generation has ended.
+        if WriteKind::Commit.is_refused_by(code(&error)) || self.confirmed_at.elapsed() > SESSION {
             self.state = State::Revoked;
         }
     }
@@ -148,10 +147,7 @@ impl OwnMember {
         matches!(self.state, State::Assigned)
     }
 
-    /// Asks for the committed offsets of its partitions, and goes on there.
-    ///
-    /// # Errors
-    /// Where they are not told; it joins again then.
+    /// Fetches its partitions' committed offsets, and resumes there. After an error it rejoins.
     pub async fn resume(&mut self) -> Result<Vec<(i32, Option<i64>)>, GroupError> {
         self.state = State::Revoked;
         let committed = self.coordinator.committed(&self.owned).await?;
@@ -170,19 +166,16 @@ impl OwnMember {
         Ok(committed)
     }
 
-    /// Commits the next offsets to read in the generation that it knows, however old that is.
-    ///
-    /// # Errors
-    /// Where there was no answer, or not a good one.
+    /// Commits the next offsets to read in its current generation, however stale that is.
     pub async fn commit(&mut self, next: &[(i32, i64)]) -> Result<(), NotCommitted> {
         let (began, mut tries) = (Instant::now(), 0);
         loop {
             tries += 1;
-            let Err(error) = self.coordinator.commit(&self.who, next).await else {
+            let Err(error) = self.coordinator.commit(&self.membership, next).await else {
                 return Ok(());
             };
             let code = code(&error);
-            if Asked::Commit.is_refused_by(code) || began.elapsed() > SESSION {
+            if WriteKind::Commit.is_refused_by(code) || began.elapsed() > SESSION {
                 self.state = State::Revoked;
                 return Err(NotCommitted::after(tries, code));
             }
@@ -190,15 +183,15 @@ impl OwnMember {
         }
     }
 
-    /// Leaves the group, as far as anybody hears it.
+    /// Leaves the group, best effort.
     pub async fn leave(&mut self) {
-        if let Err(error) = self.coordinator.leave(&self.who).await {
+        if let Err(error) = self.coordinator.leave(&self.membership).await {
             tracing::debug!("a member leaves unheard: {error}");
         }
     }
 }
 
-/// What librdkafka would call it.
+/// librdkafka's code for the error.
 fn code(error: &GroupError) -> Code {
     match error {
         GroupError::NoCoordinator => Code::CoordinatorNotAvailable,

@@ -1,36 +1,34 @@
-//! Who leads, and connections to those who do.
+//! A client's cached metadata, and its connections to partition leaders.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use harness_kafka::kafka::{Conn, describe_cluster};
 
-/// For a connection, and for a question about the cluster.
-pub const ASK_WITHIN: Duration = Duration::from_millis(1000);
+/// The timeout for connecting, and for a Metadata request.
+pub const METADATA_TIMEOUT: Duration = Duration::from_millis(1000);
 
-/// A partition's leader as it was last told.
+/// A partition's last known leader and leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leader {
-    /// Who.
     pub id: i32,
-    /// Since which leader epoch.
     pub epoch: i32,
 }
 
-/// What a client knows of the cluster.
-pub struct Known {
+/// A client's view of the cluster.
+pub struct ClusterMetadata {
     bootstrap: Vec<String>,
     topic: String,
     addresses: BTreeMap<i32, String>,
     leaders: BTreeMap<i32, Leader>,
     conns: BTreeMap<i32, Conn>,
-    /// Whom to ask next: each in turn.
+    /// Round-robin index of the broker to query next.
     turn: usize,
     stale: bool,
 }
 
-impl Known {
-    /// Nothing but where to ask.
+impl ClusterMetadata {
+    /// Starts with only the bootstrap servers.
     #[must_use]
     pub fn new(bootstrap: &str, topic: &str) -> Self {
         Self {
@@ -44,26 +42,25 @@ impl Known {
         }
     }
 
-    /// What is known may be wrong.
-    pub fn doubt(&mut self) {
+    pub fn mark_stale(&mut self) {
         self.stale = true;
     }
 
-    /// Asks the next broker, if there is reason to. A leader of an older epoch than the one known
-    /// is not believed. Returns whether there is nothing to doubt now.
+    /// Queries the next broker if the metadata is stale, ignoring leaders of older epochs. Returns
+    /// whether the metadata is fresh now.
     pub async fn refresh(&mut self) -> bool {
         if !self.stale {
             return true;
         }
         let address = self.bootstrap[self.turn % self.bootstrap.len()].clone();
         self.turn += 1;
-        let asked = async {
-            let mut conn = Conn::open(&address, ASK_WITHIN).await.ok()?;
-            describe_cluster(&mut conn, Some(&self.topic), ASK_WITHIN)
+        let query = async {
+            let mut conn = Conn::open(&address, METADATA_TIMEOUT).await.ok()?;
+            describe_cluster(&mut conn, Some(&self.topic), METADATA_TIMEOUT)
                 .await
                 .ok()
         };
-        let Some(view) = asked.await else {
+        let Some(view) = query.await else {
             return false;
         };
         for broker in view.brokers {
@@ -82,28 +79,27 @@ impl Known {
         true
     }
 
-    /// Who leads `partition`.
     #[must_use]
     pub fn leader(&self, partition: i32) -> Option<Leader> {
         self.leaders.get(&partition).copied()
     }
 
-    /// A connection to broker `id` for one request: one that is open, or where to open one.
-    pub fn take(&mut self, id: i32) -> Option<Line> {
+    /// Checks out the connection to broker `id` for one request.
+    pub fn take(&mut self, id: i32) -> Option<Checkout> {
         let open = self.conns.remove(&id);
         let address = self.addresses.get(&id)?.clone();
-        Some(Line { open, address })
+        Some(Checkout { open, address })
     }
 
-    /// Any broker, for a question that each can answer.
-    pub fn take_any(&mut self) -> Option<(i32, Line)> {
+    /// Checks out a connection to any broker.
+    pub fn take_any(&mut self) -> Option<(i32, Checkout)> {
         let ids: Vec<i32> = self.addresses.keys().copied().collect();
         let id = *ids.get(self.turn % ids.len().max(1))?;
         self.turn += 1;
         Some((id, self.take(id)?))
     }
 
-    /// Gives a connection back, if it can be used again.
+    /// Returns a connection to the pool, if it is still usable.
     pub fn give_back(&mut self, id: i32, conn: Option<Conn>) {
         if let Some(conn) = conn.filter(Conn::usable) {
             self.conns.insert(id, conn);
@@ -111,18 +107,18 @@ impl Known {
     }
 }
 
-/// A connection, or the way to one.
-pub struct Line {
+/// An open connection, or the address at which to open one.
+pub struct Checkout {
     open: Option<Conn>,
     address: String,
 }
 
-impl Line {
-    /// The connection; `None` where there is none to be had in time.
+impl Checkout {
+    /// Connects if necessary; `None` if that fails or times out.
     pub async fn conn(self) -> Option<Conn> {
         match self.open {
             Some(conn) => Some(conn),
-            None => Conn::open(&self.address, ASK_WITHIN).await.ok(),
+            None => Conn::open(&self.address, METADATA_TIMEOUT).await.ok(),
         }
     }
 }

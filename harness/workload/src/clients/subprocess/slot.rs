@@ -1,6 +1,6 @@
-//! The places of the workload's clients: each is held by one after the other. Who is killed is
-//! followed by another in the same thread; who is frozen keeps its thread until it has done what it
-//! was doing, and another goes on beside it.
+//! Client slots: each position in the workload is occupied by one client after another. A killed
+//! client is replaced on the same thread. A paused client keeps its thread until its operation
+//! completes, while its replacement runs concurrently.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -22,77 +22,74 @@ use harness_base::signals;
 
 /// Every client begins an operation within this time.
 const WORK_WITHIN: Duration = Duration::from_secs(10);
-/// Between two looks at whether it has.
+/// The interval of polling for that.
 const PAUSE: Duration = Duration::from_millis(1);
-/// What a client had said before it was frozen is here by then.
+/// A response written just before the pause has arrived by then.
 const SETTLED: Duration = Duration::from_millis(10);
 
-/// What starts the processes.
+/// Spawns the subprocesses.
 struct Host {
     program: PathBuf,
     spawner: Spawner,
 }
 
-/// One place.
-pub struct Place {
+/// One position in the workload, such as producer 2.
+pub struct ClientSlot {
     host: Arc<Host>,
-    now: Mutex<Now>,
+    state: Mutex<SlotState>,
     changed: Condvar,
 }
 
-struct Now {
-    /// The process of who has it, once there is one.
+struct SlotState {
+    /// The occupant's process, once it has one.
     work: Option<Arc<Work>>,
-    /// Tells who has it that another does.
+    /// Set when the occupant is replaced.
     retired: Arc<AtomicBool>,
-    /// Nobody has it.
     vacant: bool,
-    /// Nobody is to have it any more.
+    /// There will be no further occupant.
     closed: bool,
-    /// Operations here that went well.
     successes: u64,
 }
 
-/// Who has a place. When it is dropped without another one in its place, the place is closed.
-pub struct Tenant {
-    place: Arc<Place>,
+/// The current holder of a slot. Dropping it closes the slot, unless it has been replaced.
+pub struct SlotOccupant {
+    slot: Arc<ClientSlot>,
     retired: Arc<AtomicBool>,
 }
 
-impl Tenant {
-    /// The place.
+impl SlotOccupant {
     #[must_use]
-    pub fn place(&self) -> Arc<Place> {
-        self.place.clone()
+    pub fn slot(&self) -> Arc<ClientSlot> {
+        self.slot.clone()
     }
 
-    /// Turns true when another one has the place.
+    /// A flag that is set when this occupant is replaced.
     #[must_use]
     pub fn retired(&self) -> Arc<AtomicBool> {
         self.retired.clone()
     }
 }
 
-impl Drop for Tenant {
+impl Drop for SlotOccupant {
     fn drop(&mut self) {
-        let mut now = self.place.now();
+        let mut state = self.slot.state();
         if !self.retired.load(Ordering::Acquire) {
-            now.closed = true;
+            state.closed = true;
         }
-        drop(now);
-        self.place.changed.notify_all();
+        drop(state);
+        self.slot.changed.notify_all();
     }
 }
 
-impl fmt::Debug for Place {
+impl fmt::Debug for ClientSlot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Place").finish_non_exhaustive()
     }
 }
 
-impl Place {
+impl ClientSlot {
     fn new(host: Arc<Host>) -> Self {
-        let now = Now {
+        let state = SlotState {
             work: None,
             retired: Arc::default(),
             vacant: true,
@@ -101,89 +98,89 @@ impl Place {
         };
         Self {
             host,
-            now: Mutex::new(now),
+            state: Mutex::new(state),
             changed: Condvar::new(),
         }
     }
 
-    fn now(&self) -> MutexGuard<'_, Now> {
-        self.now.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, SlotState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits until the place is vacant, and takes it; `None`: it is closed.
+    /// Waits until the slot is vacant, and occupies it; `None` if the slot is closed.
     #[must_use]
-    pub fn next_tenant(self: &Arc<Self>) -> Option<Tenant> {
-        let waiting = |now: &mut Now| !now.vacant && !now.closed;
-        let mut now = self
+    pub fn next_occupant(self: &Arc<Self>) -> Option<SlotOccupant> {
+        let waiting = |state: &mut SlotState| !state.vacant && !state.closed;
+        let mut state = self
             .changed
-            .wait_while(self.now(), waiting)
+            .wait_while(self.state(), waiting)
             .unwrap_or_else(PoisonError::into_inner);
-        if !now.vacant {
+        if !state.vacant {
             return None;
         }
-        now.vacant = false;
-        now.retired = Arc::default();
-        Some(Tenant {
-            place: self.clone(),
-            retired: now.retired.clone(),
+        state.vacant = false;
+        state.retired = Arc::default();
+        Some(SlotOccupant {
+            slot: self.clone(),
+            retired: state.retired.clone(),
         })
     }
 
-    /// From now on another one has the place.
+    /// Retires the occupant, so that a replacement starts.
     fn vacate(&self) {
-        let mut now = self.now();
-        now.retired.store(true, Ordering::Release);
-        now.work = None;
-        now.vacant = true;
-        drop(now);
+        let mut state = self.state();
+        state.retired.store(true, Ordering::Release);
+        state.work = None;
+        state.vacant = true;
+        drop(state);
         self.changed.notify_all();
     }
 
-    /// Starts a process for who has the place.
+    /// Spawns a process for the occupant.
     pub(super) fn start_process(&self) -> io::Result<(Arc<Work>, ChildStdin, ChildStdout)> {
         let mut command = Command::new(&self.host.program);
         command.arg("client");
-        let (process, orders, answers) = self.host.spawner.spoken_to(command)?;
+        let (process, commands, responses) = self.host.spawner.spawn_piped(command)?;
         let work = Arc::new(Work::of(process));
-        self.now().work = Some(work.clone());
-        Ok((work, orders, answers))
+        self.state().work = Some(work.clone());
+        Ok((work, commands, responses))
     }
 
-    /// An operation went well; it counts for who has the place now.
+    /// Counts a successful operation, if it is the current occupant's.
     pub(super) fn succeeded(&self, work: &Arc<Work>) {
-        let mut now = self.now();
-        let current = now.work.as_ref().is_some_and(|it| Arc::ptr_eq(it, work));
-        now.successes += u64::from(current);
+        let mut state = self.state();
+        let current = state.work.as_ref().is_some_and(|it| Arc::ptr_eq(it, work));
+        state.successes += u64::from(current);
     }
 
-    /// Whoever is in an operation, and in which.
-    fn at_work(&self) -> Option<(Arc<Work>, u64)> {
-        let work = self.now().work.clone()?;
+    /// The occupant's process and operation number, if an operation is in flight.
+    fn in_flight(&self) -> Option<(Arc<Work>, u64)> {
+        let work = self.state().work.clone()?;
         let operation = work.operation()?;
         (work.process.ended().is_none()).then_some((work, operation))
     }
 }
 
-/// A client that was struck.
+/// A client that the nemesis killed or paused.
 #[derive(Clone)]
 struct Hit {
     client: Client,
-    place: Arc<Place>,
+    slot: Arc<ClientSlot>,
     work: Arc<Work>,
     operation: u64,
-    /// What had gone well in the place before.
+    /// The slot's successful operations before the fault.
     successes: u64,
 }
 
-/// All places of a run.
-pub struct Places {
+/// All client slots of a run.
+pub struct ClientSlots {
     host: Arc<Host>,
-    places: Mutex<BTreeMap<Client, Arc<Place>>>,
+    slots: Mutex<BTreeMap<Client, Arc<ClientSlot>>>,
     hits: Mutex<BTreeMap<String, Hit>>,
 }
 
-impl Places {
-    /// Places of clients whose processes are this program's (`harness`).
+impl ClientSlots {
+    /// Subprocesses will run `program`, the harness's executable.
     #[must_use]
     pub fn new(program: impl Into<PathBuf>) -> Self {
         let host = Host {
@@ -192,23 +189,22 @@ impl Places {
         };
         Self {
             host: Arc::new(host),
-            places: Mutex::default(),
+            slots: Mutex::default(),
             hits: Mutex::default(),
         }
     }
 
-    /// A new place, for that client.
-    pub fn open(&self, client: Client) -> Arc<Place> {
-        let place = Arc::new(Place::new(self.host.clone()));
-        let mut places = self.places.lock().unwrap_or_else(PoisonError::into_inner);
-        places.insert(client, place.clone());
-        place
+    pub fn open(&self, client: Client) -> Arc<ClientSlot> {
+        let slot = Arc::new(ClientSlot::new(self.host.clone()));
+        let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        slots.insert(client, slot.clone());
+        slot
     }
 
-    fn place_of(&self, client: Client) -> Option<(Client, Arc<Place>)> {
-        let places = self.places.lock().unwrap_or_else(PoisonError::into_inner);
-        let client = client.among(places.keys().copied())?;
-        Some((client, places.get(&client)?.clone()))
+    fn slot_of(&self, client: Client) -> Option<(Client, Arc<ClientSlot>)> {
+        let slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        let client = client.among(slots.keys().copied())?;
+        Some((client, slots.get(&client)?.clone()))
     }
 
     fn note(&self, tag: &str, hit: Hit) {
@@ -222,12 +218,12 @@ impl Places {
     }
 }
 
-/// Stops whoever has the place, that long after it began an operation. `None`: nobody did anything.
-async fn stopped_at_work(place: &Place, after_ms: u32) -> io::Result<Option<(Arc<Work>, u64)>> {
+/// Pauses the occupant `after_ms` into an operation; `None` if no operation was caught in time.
+async fn pause_in_flight(slot: &ClientSlot, after_ms: u32) -> io::Result<Option<(Arc<Work>, u64)>> {
     let deadline = Instant::now() + WORK_WITHIN;
     let mut after = Duration::from_millis(after_ms.into());
     while Instant::now() < deadline {
-        let Some((work, operation)) = place.at_work() else {
+        let Some((work, operation)) = slot.in_flight() else {
             sleep(PAUSE).await;
             continue;
         };
@@ -240,14 +236,14 @@ async fn stopped_at_work(place: &Place, after_ms: u32) -> io::Result<Option<(Arc
             }
             signals::send(&work.process, Signal::SIGCONT)?;
         }
-        // No operation lasts so long here.
+        // Operations are shorter than that here.
         after /= 2;
     }
     Ok(None)
 }
 
 #[async_trait]
-impl Clientele for Places {
+impl Clientele for ClientSlots {
     async fn strike(
         &self,
         tag: &str,
@@ -255,18 +251,18 @@ impl Clientele for Places {
         blow: Blow,
         after_ms: u32,
     ) -> Result<bool, String> {
-        let Some((client, place)) = self.place_of(client) else {
+        let Some((client, slot)) = self.slot_of(client) else {
             return Ok(false);
         };
-        let stopped = stopped_at_work(&place, after_ms).await;
+        let stopped = pause_in_flight(&slot, after_ms).await;
         let refused = |error: io::Error| format!("{client} cannot be stopped: {error}");
         let Some((work, operation)) = stopped.map_err(refused)? else {
             return Ok(false);
         };
         let hit = Hit {
             client,
-            successes: place.now().successes,
-            place: place.clone(),
+            successes: slot.state().successes,
+            slot: slot.clone(),
             work: work.clone(),
             operation,
         };
@@ -276,7 +272,7 @@ impl Clientele for Places {
                 signals::send(&work.process, Signal::SIGKILL).map_err(refused)?;
                 work.process.wait().await;
             }
-            Blow::Freeze => place.vacate(),
+            Blow::Freeze => slot.vacate(),
         }
         Ok(true)
     }
@@ -291,12 +287,27 @@ impl Clientele for Places {
 
     async fn struck(&self, tag: &str) -> Option<Struck> {
         let hit = self.hit(tag)?;
-        let successes = hit.place.now().successes;
+        let successes = hit.slot.state().successes;
         Some(Struck {
             client: hit.client,
             state: signals::state_of(&hit.work.process),
             answered: hit.work.has_ended(hit.operation),
             successes: successes.saturating_sub(hit.successes),
         })
+    }
+}
+
+impl ClientSlot {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `next_occupant`"]
+    pub fn next_tenant(self: &Arc<Self>) -> Option<SlotOccupant> {
+        self.next_occupant()
+    }
+}
+impl SlotOccupant {
+    #[doc(hidden)]
+    #[deprecated = "renamed to `slot`"]
+    pub fn place(&self) -> Arc<ClientSlot> {
+        self.slot()
     }
 }

@@ -1,4 +1,4 @@
-//! Where clients come to in place of a broker's own listener.
+//! The proxy's listeners, to which clients connect instead of to the brokers.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,34 +19,34 @@ use tokio::time::sleep;
 use super::frame::Frames;
 use super::gross::Gross;
 use super::odd::Odd;
-use super::pump::{Pump, Renaming, reset};
+use super::pump::{AddressRewriter, Pump, reset};
 use super::upstream::Upstream;
 use super::{Wire, owner};
 
-/// After an accept that failed (no descriptors left, as a rule).
+/// Backoff after a failed accept (usually for lack of file descriptors).
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// The place of one broker; closed when dropped, with all its connections.
-pub struct Front {
-    /// Where clients come to.
+/// The proxy for one broker. Dropping it closes the listener and all its connections.
+pub struct KafkaProxy {
+    /// The address that clients connect to.
     pub address: SocketAddr,
-    /// What is done to what goes through.
+    /// The faults applied to its traffic.
     pub wire: Arc<Wire>,
     behind: Arc<Mutex<(String, u16)>>,
     serving: AbortHandle,
 }
 
-impl Front {
-    /// Opens one in front of a broker's listener, on the loopback.
-    pub(super) fn with(behind: (String, u16), between: Between) -> io::Result<Self> {
-        if between.connector.is_some() {
-            owner::can_be_told()?;
+impl KafkaProxy {
+    /// Opens a loopback proxy for a broker's listener.
+    pub(super) fn with(behind: (String, u16), context: ProxyContext) -> io::Result<Self> {
+        if context.connector.is_some() {
+            owner::check_supported()?;
         }
         let listener = listen()?;
         let address = listener.local_addr()?;
-        let wire = between.wire.clone();
+        let wire = context.wire.clone();
         let behind = Arc::new(Mutex::new(behind));
-        let serving = tokio::spawn(serve(listener, address, behind.clone(), between));
+        let serving = tokio::spawn(serve(listener, address, behind.clone(), context));
         Ok(Self {
             address,
             wire,
@@ -55,28 +55,28 @@ impl Front {
         })
     }
 
-    /// Opens one that gives the broker behind it a gross defect. The broker has to advertise it.
+    /// Opens a proxy that gives the broker a gross defect. The broker has to advertise the proxy.
     pub fn failing(behind: SocketAddr, gross: Gross) -> io::Result<Self> {
-        let between = Between {
+        let context = ProxyContext {
             gross: Some(Arc::new(gross)),
-            ..Between::default()
+            ..ProxyContext::default()
         };
-        Self::with((behind.ip().to_string(), behind.port()), between)
+        Self::with((behind.ip().to_string(), behind.port()), context)
     }
 
-    /// The broker has another address now.
+    /// Changes the broker's address, for new connections.
     pub fn moves_to(&self, behind: (String, u16)) {
         *self.behind.lock().unwrap_or_else(PoisonError::into_inner) = behind;
     }
 }
 
-impl Drop for Front {
+impl Drop for KafkaProxy {
     fn drop(&mut self) {
         self.serving.abort();
     }
 }
 
-/// A port of this machine, or of the one on which simulated clients are.
+/// Binds a loopback port, or a port on the simulated clients' host.
 fn listen() -> io::Result<TcpListener> {
     if let Some(world) = world::current() {
         return SimListener::bind(&world, 0).map(TcpListener::Simulated);
@@ -86,11 +86,11 @@ fn listen() -> io::Result<TcpListener> {
     tokio::net::TcpListener::from_std(listener).map(TcpListener::Kernel)
 }
 
-/// What stands between clients and a broker.
+/// What all connections of one proxy share.
 #[derive(Clone, Default)]
-pub(super) struct Between {
+pub(super) struct ProxyContext {
     pub wire: Arc<Wire>,
-    pub addresses: Option<Weak<dyn Renaming>>,
+    pub addresses: Option<Weak<dyn AddressRewriter>>,
     pub odd: Option<Arc<Odd>>,
     pub gross: Option<Arc<Gross>>,
     pub connector: Option<Arc<Connector>>,
@@ -100,7 +100,7 @@ async fn serve(
     listener: TcpListener,
     here: SocketAddr,
     behind: Arc<Mutex<(String, u16)>>,
-    between: Between,
+    context: ProxyContext,
 ) {
     let mut connections = JoinSet::new();
     loop {
@@ -110,8 +110,8 @@ async fn serve(
                 let behind = behind.lock().unwrap_or_else(PoisonError::into_inner);
                 let (host, port) = behind.clone();
                 let behind = Endpoint { host, port };
-                let between = between.clone();
-                connections.spawn(async move { between.carry(client, (from, here), behind).await });
+                let context = context.clone();
+                connections.spawn(async move { context.carry(client, (from, here), behind).await });
             }
             Err(error) => {
                 tracing::debug!("accepting a client: {error}");
@@ -121,20 +121,20 @@ async fn serve(
     }
 }
 
-impl Between {
+impl ProxyContext {
     async fn carry(
         &self,
         client: TcpStream,
         (from, here): (SocketAddr, SocketAddr),
         behind: Endpoint,
     ) {
-        // An error means that the client is gone already, which shows.
+        // An error means that the client is already gone, which the next read shows.
         let _ = net::tune(&client);
         let (from_client, to_client) = client.into_split();
         let mut requests = Frames::of(from_client);
         let connector = self.connector.as_deref();
         let opening = async {
-            // Whoever gets through acts with the user's credentials.
+            // Any client that gets through acts with the user's credentials.
             if connector.is_some() && !owner::is_this_user(from, here).await {
                 tracing::debug!("{here}: turned away {from}, which is gone or of another user");
                 return None;
@@ -143,7 +143,7 @@ impl Between {
         };
         let broker = tokio::select! {
             biased;
-            // Logins for clients that have given up would keep a busy broker from all others.
+            // Logins for clients that have given up would starve the others on a busy broker.
             () = requests.hung_up(), if connector.is_some() => None,
             broker = opening => broker,
         };
@@ -158,63 +158,56 @@ impl Between {
     }
 }
 
-/// A front for each broker of a cluster of ours.
-pub struct Fronts {
-    fronts: BTreeMap<NodeId, (Front, SocketAddr)>,
-    /// How the brokers are odd, if they are.
+/// A proxy for each broker of a cluster that the harness started.
+pub struct KafkaProxies {
+    proxies: BTreeMap<NodeId, (KafkaProxy, SocketAddr)>,
     odd: Option<Arc<Odd>>,
     connector: Option<Arc<Connector>>,
 }
 
-impl Fronts {
-    /// None yet, in front of brokers that are odd in this way.
+impl KafkaProxies {
+    /// An empty set, whose proxies will apply `odd`.
     #[must_use]
     pub fn of(odd: Option<Arc<Odd>>) -> Self {
-        let fronts = BTreeMap::new();
+        let proxies = BTreeMap::new();
         Self {
-            fronts,
+            proxies,
             odd,
             connector: None,
         }
     }
 
-    /// The same in front of brokers that want TLS or SASL, which the fronts speak for the clients.
+    /// For brokers that require TLS or SASL, which the proxies handle for the clients.
     #[must_use]
     pub fn secured(self, connector: Option<Arc<Connector>>) -> Self {
         Self { connector, ..self }
     }
 
-    /// Opens one in front of the client listener of a node, and says where it is.
-    ///
-    /// # Errors
-    /// Where no port is left.
+    /// Opens a proxy for a node's client listener, and returns its address.
     pub fn open(&mut self, node: NodeId, behind: SocketAddr) -> io::Result<SocketAddr> {
         let host = behind.ip().to_string();
-        // The broker advertises the front itself: nothing is to be put in its place.
-        let between = Between {
+        // The broker advertises the proxy itself, so no address needs rewriting.
+        let context = ProxyContext {
             odd: self.odd.clone(),
             connector: self.connector.clone(),
-            ..Between::default()
+            ..ProxyContext::default()
         };
-        let front = Front::with((host, behind.port()), between)?;
-        let address = front.address;
-        self.fronts.insert(node, (front, behind));
+        let proxy = KafkaProxy::with((host, behind.port()), context)?;
+        let address = proxy.address;
+        self.proxies.insert(node, (proxy, behind));
         Ok(address)
     }
 
-    /// The address behind the front of a node, if it has one.
+    /// The broker's own address, if the node has a proxy.
     #[must_use]
     pub fn behind(&self, node: NodeId) -> Option<SocketAddr> {
-        self.fronts.get(&node).map(|(_, behind)| *behind)
+        self.proxies.get(&node).map(|(_, behind)| *behind)
     }
 
-    /// See [`nemesis::Cluster::wire`].
-    ///
-    /// # Errors
-    /// Where the cluster was brought up without fronts.
+    /// See [`nemesis::Cluster::wire`]. Fails if the cluster was started without proxies.
     pub fn obey(&self, node: NodeId, order: &WireOrder) -> Result<Vec<WireStatus>, ClusterError> {
-        match self.fronts.get(&node) {
-            Some((front, _)) => Ok(front.wire.obey(order)),
+        match self.proxies.get(&node) {
+            Some((proxy, _)) => Ok(proxy.wire.obey(order)),
             None => Err(ClusterError::Refused {
                 what: "a fault of the wire".to_owned(),
                 node,
@@ -223,8 +216,7 @@ impl Fronts {
         }
     }
 
-    /// Closes all.
     pub fn close(&mut self) {
-        self.fronts.clear();
+        self.proxies.clear();
     }
 }
