@@ -9,11 +9,17 @@ const TARGETS: &[(&str, &str)] = &[
     ("broker::group", "broker_group"),
     ("broker::locks", "broker_runtime::locks"),
     ("broker::log", "broker_log"),
+    ("broker::log::keeper", "broker_log::cleaner"),
+    ("broker::log::replayed", "broker_log::recovered"),
     ("broker::meta", "broker_meta"),
     ("broker::net", "broker_net"),
     ("broker::net::contain", "broker_runtime::contain"),
     ("broker::producer::ids", "broker_api::producer_ids"),
     ("broker::replica", "broker_replica"),
+    (
+        "broker::replica::actor::mending",
+        "broker_replica::actor::repair",
+    ),
     ("broker::replica::manager", "broker_replica::incarnation"),
     ("broker::storage", "broker_storage"),
 ];

@@ -69,10 +69,14 @@ pub mod history {
 /// The analyses that find anomalies in a history.
 pub mod analysis {
     pub use checker_analysis::{
-        About, Answer, Claims, Details, Evidence, Finding, Findings, Found, Judge, KeyAnswers,
-        Kind, NamedEnds, Pass, Passes, Watermarks, anomalies, consume_counts, cycles, definition,
-        facts, final_end, list_append, promise, read_skew, realtime_lag, recheck, retention, run,
+        About, Details, Evidence, Finding, Findings, Found, FullRead, FullReads, Judge,
+        KeyResponses, Kind, ListOffsetsResponse, ProvenLosses, ReportedWatermarks, Watermarks,
+        anomalies, consume_counts, cycles, definition, facts, final_end, list_append, promise,
+        read_skew, realtime_lag, recheck, retention, run,
     };
+    #[doc(hidden)]
+    #[allow(deprecated)]
+    pub use checker_analysis::{Answer, Claims, KeyAnswers, NamedEnds, Pass, Passes};
 }
 
 /// The verdict: the findings of a check, their conclusion, and its wording.

@@ -64,7 +64,7 @@ pub mod run {
             pub history: Vec<u8>,
             pub broken: Vec<String>,
             pub panics: Vec<String>,
-            pub breaches: Vec<harness_workload::clients::Breach>,
+            pub breaches: Vec<harness_workload::clients::ProtocolViolation>,
             pub acknowledged: u64,
             pub elections: u64,
             pub executed: Vec<nemesis::executor::ExecutedFault>,

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_base::types::{BrokerId, TopicId};
-use broker_config::in_force::InForce;
+use broker_config::in_force::EffectiveConfig;
 use broker_config::topic;
 use broker_config::topic::TOPIC_SETTINGS;
 use broker_controller::command::{Command, Rejected};
@@ -232,7 +232,7 @@ fn plan(ctx: &Context, version: i16, topic: CreatableTopic) -> Result<Plan, Refu
         replication_factor,
         "topic planned"
     );
-    InForce::new(config, &image, &configs)
+    EffectiveConfig::new(config, &image, &configs)
         .check()
         .map_err(|text| refuse(ResponseError::InvalidConfig, text))?;
     if !image.all_upgraded() && !topic::is_of_format_1(config, &configs) {
@@ -307,7 +307,7 @@ fn topic_result(
     match outcome {
         Ok((plan, id)) => {
             let image = ctx.meta.image();
-            let settings = InForce::new(&ctx.config, &image, &plan.configs);
+            let settings = EffectiveConfig::new(&ctx.config, &image, &plan.configs);
             let settings = TOPIC_SETTINGS.iter().map(|setting| {
                 let counts = settings.layers(setting).swap_remove(0);
                 CreatableTopicConfigs::default()

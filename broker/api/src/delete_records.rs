@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_base::types::Offset;
-use broker_config::in_force::InForce;
+use broker_config::in_force::EffectiveConfig;
 use broker_replica::partition::Partition;
 use broker_replica::routing::Found;
 use broker_replica::view::PartitionView;
@@ -112,7 +112,7 @@ async fn delete(ctx: &Context, topic: &str, index: i32, offset: i64, deadline: I
 fn is_only_compacted(ctx: &Context, topic: &str) -> bool {
     let image = ctx.meta.image();
     image.topic_by_name(topic).is_some_and(|topic| {
-        let settings = InForce::new(&ctx.config, &image, &topic.configs);
+        let settings = EffectiveConfig::new(&ctx.config, &image, &topic.configs);
         settings.has_policy("compact") && !settings.has_policy("delete")
     })
 }

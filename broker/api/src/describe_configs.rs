@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use broker_config::dynamic::GROUP_SETTINGS;
-use broker_config::in_force::{InForce, Layer, Source, defaults_of};
+use broker_config::in_force::{EffectiveConfig, Layer, Source, defaults_of};
 use broker_config::settings::{Kind, SETTINGS};
 use broker_config::topic::{TOPIC_SETTINGS, TopicSetting};
 use broker_config::{BrokerConfig, dynamic};
@@ -132,7 +132,7 @@ fn settings(
     let own = image.configs(&resource).unwrap_or(&none);
     Ok(match resource {
         Resource::Topic(_) => {
-            let in_force = InForce::new(config, &image, own);
+            let in_force = EffectiveConfig::new(config, &image, own);
             let show = |setting: &TopicSetting| {
                 ConfigEntry::alterable(setting.name, setting, in_force.layers(setting))
             };
@@ -151,7 +151,7 @@ fn settings(
             own.iter().map(show).collect()
         }
         Resource::Group(_) => {
-            let brokers = InForce::new(config, &image, &none);
+            let brokers = EffectiveConfig::new(config, &image, &none);
             let show = |setting: &TopicSetting| {
                 let own = Layer::of(Some(own), setting.name, Source::Group);
                 let layers = own.into_iter().chain(brokers.layers(setting));
@@ -169,7 +169,7 @@ fn broker_settings(
     own: &Configs,
 ) -> Vec<ConfigEntry> {
     let none = Configs::new();
-    let in_force = InForce::new(config, image, &none);
+    let in_force = EffectiveConfig::new(config, image, &none);
     let mut all = BTreeMap::new();
     for setting in SETTINGS {
         let name = setting.kafka_name.unwrap_or(setting.name);

@@ -214,7 +214,7 @@ fn register(fetches: &[PartitionFetch], seen: &[Arc<PartitionView>], wake: &Arc<
     for (fetch, view) in fetches.iter().zip(seen) {
         let isolation = fetch.fetcher.isolation();
         let seen = Seen::of(view, isolation);
-        changed |= fetch.partition.park(seen, wake).is_news_to(seen);
+        changed |= fetch.partition.park(seen, wake).has_changed_since(seen);
     }
     changed
 }

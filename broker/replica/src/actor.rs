@@ -460,7 +460,7 @@ impl Actor {
             return;
         };
         let Facts { hw, end, .. } = facts;
-        for change in self.alarms.look(self.shared.alarm_limits, &facts, now) {
+        for change in self.alarms.check(self.shared.alarm_limits, &facts, now) {
             self.shared.alarms.count(change);
             match change {
                 Change::Stalled(waited) => warn!(

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use broker_base::types::{BrokerEpoch, BrokerId, TopicPartition};
-use broker_config::in_force::InForce;
+use broker_config::in_force::EffectiveConfig;
 use broker_controller::image::{MetadataImage, TopicImage};
 use broker_replication::alarm::Limits;
 use broker_replication::cluster::PartitionMeta;
@@ -350,7 +350,8 @@ impl Incarnation {
                     (known.admission, known.retention)
                 }
                 Some(_) | None => {
-                    let settings = InForce::new(&self.manager.config, image, &topic.configs);
+                    let settings =
+                        EffectiveConfig::new(&self.manager.config, image, &topic.configs);
                     (settings.admission(), settings.retention_of(&topic.name))
                 }
             };

@@ -282,9 +282,9 @@ fn alarms(sources: &Sources, encoder: &mut DescriptorEncoder<'_>) -> Encoded {
 }
 
 fn locks(encoder: &mut DescriptorEncoder<'_>) -> Encoded {
-    type Figure = fn(&locks::Figures) -> u64;
+    type Figure = fn(&locks::LockStats) -> u64;
     let micros = |span: std::time::Duration| u64::try_from(span.as_micros()).unwrap_or(u64::MAX);
-    let of = |figure: &dyn Fn(&locks::Figures) -> u64| {
+    let of = |figure: &dyn Fn(&locks::LockStats) -> u64| {
         let sample = |entry: &locks::Entry| {
             let labels = vec![("lock", entry.name.to_owned())];
             (labels, figure(&locks::figures(entry.lock)))

@@ -10,7 +10,7 @@ use checker_analysis::definition::Tag;
 use checker_analysis::facts::{Dialect, Facts, KeyFacts, Message, NONE};
 use checker_analysis::profile::{self, Allowed, AppliedProfile, PROTOCOL, Profile};
 use checker_analysis::read_skew::{Looked, OPERATIONS_MAX};
-use checker_analysis::{Evidence, Findings, Found, Kind, NamedEnds, coverage, final_end};
+use checker_analysis::{Evidence, Findings, Found, Kind, ReportedWatermarks, coverage, final_end};
 use checker_base::Options;
 use checker_base::text::plural;
 use checker_history::observation::NOTE;
@@ -373,7 +373,7 @@ fn why_unknown(
 /// Finds a key whose last full read ended early while its log end offset is unknown. Returns the
 /// key, the read's end offset, and the offset of a message beyond it.
 fn short_pass(facts: &Facts, evidence: &Evidence) -> Option<(KeyId, i64, i64)> {
-    let ends = NamedEnds::new(facts, &evidence.watermarks);
+    let ends = ReportedWatermarks::new(facts, &evidence.watermarks);
     facts.keys.iter().find_map(|key| {
         let last = evidence.passes.of(key.key).last()?;
         let highest = key.log.offsets.iter().last()?;
@@ -386,7 +386,7 @@ fn short_pass(facts: &Facts, evidence: &Evidence) -> Option<(KeyId, i64, i64)> {
             let offset = (first != NONE && proven).then(|| key.log.offsets.at(first))?;
             let open = offset >= last.drain.to
                 && !evidence.claims.holds(key.key, number)
-                && !ends.given_since(last.invoked, key.key, number);
+                && !ends.delivered_since(last.invoked, key.key, number);
             open.then_some(offset)
         });
         let offset = behind?;

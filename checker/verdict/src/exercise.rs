@@ -8,7 +8,7 @@
 //!   idle partition proves nothing.
 
 use checker_analysis::facts::acknowledged;
-use checker_analysis::{KeyAnswers, Watermarks};
+use checker_analysis::{KeyResponses, Watermarks};
 use checker_history::{History, Op, RunKind};
 
 use crate::Criterion;
@@ -136,7 +136,7 @@ impl Partitions {
 }
 
 /// The last event before `until` that reported a new highest leader epoch.
-fn last_change(answers: &KeyAnswers, until: u32) -> Option<u32> {
+fn last_change(answers: &KeyResponses, until: u32) -> Option<u32> {
     let (mut known, mut last) = (None, None);
     for response in answers.answers.iter().filter(|a| a.completed < until) {
         let Some(epoch) = response.term else {

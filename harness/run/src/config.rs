@@ -10,7 +10,7 @@ use harness_cluster::runtime::sim::Ambush;
 use harness_cluster::target::{DurabilityName, Setting, Target};
 use harness_kafka::secure::{Access, concealed};
 use harness_kafka::wire::odd::Oddity;
-use harness_workload::clients::{Acks, ClientSettings, Library, Manners, Who};
+use harness_workload::clients::{Acks, ClientIdentity, ClientOptions, ClientSettings, Library};
 use harness_workload::workloads::WorkloadSpec;
 use nemesis::FaultKind;
 use serde::{Deserialize, Serialize};
@@ -97,7 +97,7 @@ pub struct ClientConfig {
     pub secure: bool,
     pub prefix: String,
     /// The options of the simulation's client.
-    pub options: Manners,
+    pub options: ClientOptions,
 }
 
 impl Default for ClusterConfig {
@@ -172,7 +172,7 @@ impl Config {
                 false => Library::Librdkafka,
             },
             manners: self.clients.options.clone(),
-            who: Who::default(),
+            who: ClientIdentity::default(),
         }
     }
 

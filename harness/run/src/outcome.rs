@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use checker::{History, Options, Verdict};
 use harness_base::folder::Folder;
 use harness_base::history;
-use harness_workload::clients::Breach;
+use harness_workload::clients::ProtocolViolation;
 use nemesis::executor::ExecutedFault;
 use serde_json::{Map, Value as Json, json};
 
@@ -53,7 +53,7 @@ pub struct Summary {
     /// Assertions that failed in simulated brokers.
     pub panics: Vec<String>,
     /// Protocol violations and failed recoveries, which no client operation shows.
-    pub violations: Vec<Breach>,
+    pub violations: Vec<ProtocolViolation>,
     /// The topics that the run created.
     pub topics: Vec<String>,
     /// The number of acknowledged messages in the first topic.
@@ -73,7 +73,7 @@ impl Summary {
     }
 
     pub(crate) fn violated(&mut self, name: &'static str, what: String) {
-        self.violations.push(Breach { name, what });
+        self.violations.push(ProtocolViolation { name, what });
     }
 
     /// Whether a simulated run did enough for a valid verdict to count towards a bound.

@@ -199,7 +199,7 @@ impl<'a> RealCluster<'a> {
                 return Err(error);
             }
         };
-        testbed.client_access.access.tell();
+        testbed.client_access.access.report();
         // Not from the seed alone: a replay on a kept cluster must not accept old messages.
         let drawn: u64 = rand::Rng::random(&mut seed::stream(config.seed, Use::Identity, 0));
         Ok(Self {

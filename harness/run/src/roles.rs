@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use nemesis::{Leadership, NodeId, Roles};
 
 use harness_cluster::runtime::driver::Driven;
-use harness_kafka::kafka::{Brokers, Coordinated, PartitionView, most, newest};
+use harness_kafka::kafka::{Brokers, CoordinatorKey, PartitionView, most, newest};
 use harness_workload::workload::{members, transactions};
 
 const WITHIN: Duration = Duration::from_millis(1000);
@@ -89,13 +89,13 @@ impl Roles for MetadataRoles {
 
     async fn group_coordinator(&self) -> Option<NodeId> {
         let group = members::group_of(&self.topic);
-        let whose = Coordinated::Group(&group);
+        let whose = CoordinatorKey::Group(&group);
         node(self.brokers.coordinator(whose, WITHIN).await?)
     }
 
     async fn transaction_coordinator(&self) -> Option<NodeId> {
         let id = transactions::id_of(&self.topic, 0);
-        let whose = Coordinated::Transactions(&id);
+        let whose = CoordinatorKey::Transactions(&id);
         node(self.brokers.coordinator(whose, WITHIN).await?)
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use checker::analysis::retention::UNKNOWN;
 use serde_json::{Value as Json, json};
 
-use harness_base::history::{FINAL_PHASE, Recorder, Sentry};
+use harness_base::history::{FINAL_PHASE, OnlineChecker, Recorder};
 use harness_cluster::target::Setting;
 use harness_kafka::secure::concealed;
 use harness_workload::workloads::{SLOW_CONSUMERS, Workload};
@@ -112,12 +112,12 @@ pub fn planned(config: &Config, source: Option<&ClusterSource>, faults: usize) -
 }
 
 /// The checker that looks at events as they are recorded, with the profile of the verdict.
-pub fn online_checker(config: &Config) -> Sentry {
+pub fn online_checker(config: &Config) -> OnlineChecker {
     let options = checker::Options {
         profile: config.profile().to_owned(),
         ..checker::Options::default()
     };
-    Sentry::new(
+    OnlineChecker::new(
         options,
         usize::try_from(config.topic.partitions).unwrap_or(1),
     )

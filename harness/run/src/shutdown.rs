@@ -1,11 +1,11 @@
 //! Early shutdown of a run. The first SIGINT, SIGTERM or SIGHUP shuts it down gracefully, and the
 //! second aborts it. Both clean up.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::watch;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::event::{Event, Observer};
@@ -28,8 +28,9 @@ pub enum Shutdown {
 const DEBOUNCE: Duration = Duration::from_millis(500);
 
 /// The shutdown state of a run; clones share it.
+// No `watch` channel: waiting on one draws from tokio's seeded generator, which shifts a simulation.
 #[derive(Clone, Default)]
-pub struct ShutdownSignal(Arc<watch::Sender<Shutdown>>);
+pub struct ShutdownSignal(Arc<(Mutex<Shutdown>, Notify)>);
 
 impl ShutdownSignal {
     /// Handles the process's signals from now on, in a task of the current runtime.
@@ -64,11 +65,13 @@ impl ShutdownSignal {
     }
 
     pub(crate) fn request(&self, level: Shutdown) {
-        self.0.send_modify(|now| *now = level.max(*now));
+        let mut now = self.0.0.lock().unwrap_or_else(PoisonError::into_inner);
+        *now = level.max(*now);
+        self.0.1.notify_waiters();
     }
 
     pub(crate) fn get(&self) -> Shutdown {
-        *self.0.borrow()
+        *self.0.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether any shutdown was requested.
@@ -79,7 +82,12 @@ impl ShutdownSignal {
 
     /// Waits until at least `level` is requested.
     pub async fn reached(&self, level: Shutdown) {
-        // It cannot fail while `self` holds the sender.
-        let _ = self.0.subscribe().wait_for(|now| *now >= level).await;
+        loop {
+            let changed = self.0.1.notified();
+            if self.get() >= level {
+                return;
+            }
+            changed.await;
+        }
     }
 }

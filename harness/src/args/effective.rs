@@ -45,7 +45,7 @@ impl RunArgs {
                 let possible = |kind: &FaultKind| {
                     (disks || !kind.is_of_disks())
                         && (self.bootstrap.is_none() || kind.is_of_clients())
-                        && (self.has_places() || !kind.needs_places())
+                        && (self.has_places() || !kind.needs_client_ids())
                         && driven.is_none_or(|kinds| kinds.contains(kind))
                 };
                 let kinds = FaultKind::usual(self.platform()).filter(possible);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 
 use super::Ambush;
-use harness_workload::clients::{Breaches, Manners, OffsetReset};
+use harness_workload::clients::{ClientOptions, OffsetReset, ProtocolViolations};
 
 /// Flags of `run --runtime sim`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Args)]
@@ -39,16 +39,16 @@ pub struct SimArgs {
 impl SimArgs {
     /// How the clients behave.
     #[must_use]
-    pub fn manners(&self) -> Manners {
-        let usual = Manners::default();
+    pub fn manners(&self) -> ClientOptions {
+        let usual = ClientOptions::default();
         let millis = |asked: Option<u64>, usual| asked.map_or(usual, Duration::from_millis);
-        Manners {
+        ClientOptions {
             answer_within: millis(self.request_timeout, usual.answer_within),
             pipeline: self.pipeline.map_or(usual.pipeline, usize::from),
             reset: self.offset_reset.unwrap_or(usual.reset),
             seeks_by_time: self.seek_by_time,
             fetch_wait: millis(self.fetch_wait, usual.fetch_wait),
-            breaches: Breaches::default(),
+            breaches: ProtocolViolations::default(),
         }
     }
 

@@ -78,7 +78,7 @@ impl RunArgs {
             return Err("--workload large-batch reads by assignment only".to_owned());
         }
         let wanted = self.nemesis().0;
-        let of_places = wanted.iter().find(|kind| kind.needs_places());
+        let of_places = wanted.iter().find(|kind| kind.needs_client_ids());
         if let (Some(kind), false) = (of_places, self.has_places()) {
             return Err(format!(
                 "--nemesis {kind} needs a workload with several clients, not large-batch"

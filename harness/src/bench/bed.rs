@@ -19,7 +19,7 @@ use harness_kafka::secure::claim::{Claim, Names};
 use harness_kafka::secure::concealed;
 use harness_run::testbed::{Testbed, UP_WITHIN, durability_args};
 use harness_run::{ClientConfig, ManagedRuntime, journal_dir};
-use harness_workload::clients::{ClientSettings, Library, Manners, Who};
+use harness_workload::clients::{ClientIdentity, ClientOptions, ClientSettings, Library};
 
 const WITHIN: Duration = Duration::from_secs(10);
 const WHOLE_WITHIN: Duration = Duration::from_secs(60);
@@ -190,8 +190,8 @@ impl Bed {
             delivery_timeout: DELIVERY_TIMEOUT,
             tuning: self.testbed.client_access.access.for_librdkafka(),
             library: Library::Librdkafka,
-            manners: Manners::default(),
-            who: Who::default(),
+            manners: ClientOptions::default(),
+            who: ClientIdentity::default(),
         }
     }
 

@@ -109,7 +109,7 @@ fn describe(args: &BenchArgs, cases: &[Case]) {
         true => to_stdout!("{}", serde_json::json!({"cases": all})),
         false => to_stdout!("{}", all.join("\n")),
     }
-    args.clients.access.tell();
+    args.clients.access.report();
     if let Some(bootstrap) = &args.bootstrap {
         to_stderr!(
             "On the cluster at {bootstrap} each case is measured for {:?}, most at full speed, on topics and groups {}*. \
@@ -151,7 +151,7 @@ async fn on_one_cluster(
 ) -> anyhow::Result<Results> {
     let mut bed = Bed::up(args, own, target, durability).await?;
     to_stderr!("{} is up; results in {}", bed.named, bed.folder.shown(""));
-    bed.testbed.client_access.access.tell();
+    bed.testbed.client_access.access.report();
     let measured = measure(args, &mut bed, own, target, durability).await;
     // Down in any case: what failed is told after it.
     let down = bed.down().await;

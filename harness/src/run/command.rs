@@ -61,7 +61,7 @@ fn try_carry_out(mut args: RunArgs) -> Result<Exit, (Exit, String)> {
     if let Some(form) = args.dry_run {
         let form = if args.json { Form::Json } else { form };
         to_stdout_raw!("{}", shown(args, &schedule, form));
-        args.clients.access.tell();
+        args.clients.access.report();
         if args.runtime() == RuntimeName::External {
             // Standard output has only the schedule.
             to_stderr!("{}", footprint::describe(&config));

@@ -42,7 +42,7 @@ pub fn one(args: &RunArgs, folder: &Path, usual: Exit) -> Exit {
             run.sentence.clone(),
         )
     });
-    let found = run.findings.iter().map(|one| (one.heading(), one.told()));
+    let found = run.findings.iter().map(|one| (one.heading(), one.text()));
     let annotations = of_the_run
         .into_iter()
         .chain(found)

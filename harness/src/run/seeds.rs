@@ -10,7 +10,7 @@ use std::sync::{Mutex, OnceLock, PoisonError};
 use anyhow::Context as _;
 use harness_base::exit::{Exit, exit_of};
 use harness_base::folder::Folder;
-use harness_base::invocation::{CALLED, called};
+use harness_base::invocation::{PROGRAM_NAME_VARIABLE, called};
 use harness_kafka::secure::concealed;
 use harness_run::{Outcome, Shutdown, ShutdownSignal};
 use nemesis::Schedule;
@@ -144,7 +144,9 @@ impl Runner {
         let mut command = tokio::process::Command::new(program);
         command.args(repeat::flags(args, seed)).arg("--out");
         command.arg(&args.out).args(args.json.then_some("--json"));
-        command.env(settings::NONE, "1").env(CALLED, called());
+        command
+            .env(settings::NONE, "1")
+            .env(PROGRAM_NAME_VARIABLE, called());
         command.env(FOLDER, folder.path()).stdin(Stdio::null());
         let settings = args.target.broker_config.iter().chain(&args.topic_config);
         let secret = settings.filter(|(key, value)| concealed::value(key, value) != value);

@@ -4,9 +4,9 @@
 use nemesis::{Platform, Target};
 
 use super::{Entry, Limits};
-use harness_base::source::{Mistake, Text};
+use harness_base::source::{SourceError, Text};
 
-pub(super) fn check(text: Text<'_>, entries: &[Entry], limits: &Limits) -> Result<(), Mistake> {
+pub(super) fn check(text: Text<'_>, entries: &[Entry], limits: &Limits) -> Result<(), SourceError> {
     for entry in entries {
         offered(text, entry, limits.platform)?;
         check_target(text, entry, limits)?;
@@ -17,7 +17,7 @@ pub(super) fn check(text: Text<'_>, entries: &[Entry], limits: &Limits) -> Resul
                 "this fault ends at {ends} s, after the main phase of {main} s; make `for-ms` \
                  smaller or --time larger"
             );
-            return Err(text.mistake(entry.length.clone(), what));
+            return Err(text.error_at(entry.length.clone(), what));
         }
     }
     nested(text, entries)
@@ -27,7 +27,7 @@ fn seconds(ms: u64) -> f64 {
     ms as f64 / 1000.0
 }
 
-fn offered(text: Text<'_>, entry: &Entry, platform: Platform) -> Result<(), Mistake> {
+fn offered(text: Text<'_>, entry: &Entry, platform: Platform) -> Result<(), SourceError> {
     let kind = entry.fault.action.kind();
     if kind.fidelity(platform).is_some() {
         return Ok(());
@@ -40,10 +40,10 @@ fn offered(text: Text<'_>, entry: &Entry, platform: Platform) -> Result<(), Mist
     };
     let here = platform.name();
     let what = format!("the runtime {here} does not offer {kind}; {fix}");
-    Err(text.mistake(entry.target.clone(), what))
+    Err(text.error_at(entry.target.clone(), what))
 }
 
-fn check_target(text: Text<'_>, entry: &Entry, limits: &Limits) -> Result<(), Mistake> {
+fn check_target(text: Text<'_>, entry: &Entry, limits: &Limits) -> Result<(), SourceError> {
     let action = &entry.fault.action;
     let no_coordinator = match action.target() {
         Some(Target::GroupCoordinator) => limits.no_group,
@@ -54,11 +54,11 @@ fn check_target(text: Text<'_>, entry: &Entry, limits: &Limits) -> Result<(), Mi
         Some(why) => Err(why.to_owned()),
         None => action.validate(limits.nodes, limits.partitions),
     };
-    result.map_err(|why| text.mistake(entry.target.clone(), why))
+    result.map_err(|why| text.error_at(entry.target.clone(), why))
 }
 
 /// Overlapping faults must nest: healing cannot be verified while a later fault is still active.
-fn nested(text: Text<'_>, entries: &[Entry]) -> Result<(), Mistake> {
+fn nested(text: Text<'_>, entries: &[Entry]) -> Result<(), SourceError> {
     for (at, later) in entries.iter().enumerate() {
         let begins = later.fault.at_ms;
         let across = entries[..at].iter().find(|earlier| {
@@ -71,7 +71,7 @@ fn nested(text: Text<'_>, entries: &[Entry]) -> Result<(), Mistake> {
                 "this fault begins while fault {id} (line {line}) holds, and is not inside it: a \
                  fault comes after another, or begins later and ends no later"
             );
-            return Err(text.mistake(later.length.clone(), what));
+            return Err(text.error_at(later.length.clone(), what));
         }
     }
     Ok(())

@@ -13,7 +13,7 @@ use toml::de::{DeString, DeTable, DeValue};
 
 use super::Entry;
 use checker::suggest::nearest;
-use harness_base::source::{Mistake, Text, sort};
+use harness_base::source::{SourceError, Text, sort};
 
 const TIMES: [&str; 2] = ["at-ms", "for-ms"];
 /// Fields that are omitted when empty.
@@ -23,10 +23,10 @@ const OPTIONAL_FOR_WIRE: [&str; 3] = ["only", "target", "partition"];
 /// One day. A longer time is probably in the wrong unit.
 const LONGEST_MS: i64 = 86_400_000;
 
-pub(super) fn read(text: Text<'_>, written: &Spanned<DeValue<'_>>) -> Result<Entry, Mistake> {
+pub(super) fn read(text: Text<'_>, written: &Spanned<DeValue<'_>>) -> Result<Entry, SourceError> {
     let DeValue::Table(table) = written.get_ref() else {
         let what = format!("a fault is a table with fields, this is {}", sort(written));
-        return Err(text.mistake(written.span(), what));
+        return Err(text.error_at(written.span(), what));
     };
     let reader = Reader {
         text,
@@ -35,7 +35,7 @@ pub(super) fn read(text: Text<'_>, written: &Spanned<DeValue<'_>>) -> Result<Ent
     };
     let [(at_ms, _), (for_ms, length)] = [reader.time("at-ms")?, reader.time("for-ms")?];
     if for_ms == 0 {
-        return Err(text.mistake(length, "a fault lasts for at least a millisecond"));
+        return Err(text.error_at(length, "a fault lasts for at least a millisecond"));
     }
     let action = reader.action()?;
     Ok(Entry {
@@ -58,7 +58,7 @@ struct Reader<'a, 'i> {
 }
 
 impl Reader<'_, '_> {
-    fn time(&self, name: &str) -> Result<(u64, Range<usize>), Mistake> {
+    fn time(&self, name: &str) -> Result<(u64, Range<usize>), SourceError> {
         let Some(value) = self.table.get(name) else {
             return Err(self.missing(name));
         };
@@ -72,7 +72,7 @@ impl Reader<'_, '_> {
             }
             _ => {
                 let what = format!("`{name}` is a whole number of milliseconds, up to a day");
-                Err(self.text.mistake(value.span(), what))
+                Err(self.text.error_at(value.span(), what))
             }
         }
     }
@@ -85,7 +85,7 @@ impl Reader<'_, '_> {
         fields.collect()
     }
 
-    fn action(&self) -> Result<Action, Mistake> {
+    fn action(&self) -> Result<Action, SourceError> {
         let fields = self.fields();
         if !fields.contains_key("kind") {
             return Err(self.missing("kind"));
@@ -113,12 +113,12 @@ impl Reader<'_, '_> {
                 .table
                 .get(field)
                 .map_or(self.whole.clone(), Spanned::span);
-            return Err(self.text.mistake(at, what));
+            return Err(self.text.error_at(at, what));
         }
         Ok(action)
     }
 
-    fn unknown(&self, key: &Spanned<DeString<'_>>, action: &Action) -> Mistake {
+    fn unknown(&self, key: &Spanned<DeString<'_>>, action: &Action) -> SourceError {
         let written = serde_json::to_value(action).unwrap_or_default();
         let fields = written.as_object().into_iter().flat_map(Map::keys);
         let optional: &[&str] = match action.kind().is_of_the_wire() {
@@ -132,7 +132,7 @@ impl Reader<'_, '_> {
     }
 
     /// Converts a deserializer error into one that points at the value or field concerned.
-    fn locate_error(&self, message: &str) -> Mistake {
+    fn locate_error(&self, message: &str) -> SourceError {
         let quoted: Vec<&str> = message.split('`').skip(1).step_by(2).collect();
         if let (Some(name), true) = (quoted.first(), message.starts_with("missing field")) {
             return self.missing(name);
@@ -151,7 +151,7 @@ impl Reader<'_, '_> {
             ),
             None => String::new(),
         };
-        self.text.mistake(at, format!("{message}{near}"))
+        self.text.error_at(at, format!("{message}{near}"))
     }
 
     /// Finds the first value with this text.
@@ -169,7 +169,7 @@ impl Reader<'_, '_> {
     }
 
     /// Reports a missing field, or the key that is probably a misspelling of it.
-    fn missing(&self, name: &str) -> Mistake {
+    fn missing(&self, name: &str) -> SourceError {
         let mut written = Vec::new();
         names(self.table, &mut |key| {
             written.push((key.span(), key.get_ref().to_string()));
@@ -181,11 +181,11 @@ impl Reader<'_, '_> {
         match found {
             Some((at, written)) => {
                 let what = format!("unknown field `{written}`; did you mean `{name}`?");
-                self.text.mistake(at, what)
+                self.text.error_at(at, what)
             }
             None => {
                 let what = format!("this fault lacks `{name}`");
-                self.text.mistake(self.whole.clone(), what)
+                self.text.error_at(self.whole.clone(), what)
             }
         }
     }

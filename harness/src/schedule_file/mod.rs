@@ -28,7 +28,7 @@ use nemesis::{Fault, Platform, Schedule};
 use serde_json::Value as Json;
 use toml::de::DeValue;
 
-use harness_base::source::{Mistake, Text};
+use harness_base::source::{SourceError, Text};
 
 /// A schedule that was read from a file.
 #[derive(Clone, Debug)]
@@ -83,7 +83,7 @@ impl ScheduleFile {
     ///
     /// # Errors
     /// If it cannot be parsed, with the line.
-    pub fn parse(name: &str, text: String) -> Result<Self, Mistake> {
+    pub fn parse(name: &str, text: String) -> Result<Self, SourceError> {
         let mut entries = entries(Text { name, text: &text })?;
         // Fault ids follow the start times.
         entries.sort_by_key(|entry| entry.fault.at_ms);
@@ -117,12 +117,12 @@ impl ScheduleFile {
     ///
     /// # Errors
     /// The first fault that does not fit, with its line and a suggested fix.
-    pub fn check(&self, limits: &Limits) -> Result<(), Mistake> {
+    pub fn check(&self, limits: &Limits) -> Result<(), SourceError> {
         check::check(self.source(), &self.entries, limits)
     }
 }
 
-fn entries(source: Text<'_>) -> Result<Vec<Entry>, Mistake> {
+fn entries(source: Text<'_>) -> Result<Vec<Entry>, SourceError> {
     let table = source.parse()?;
     let known = ["run", "fault"];
     for (key, _) in &table {
@@ -136,7 +136,7 @@ fn entries(source: Text<'_>) -> Result<Vec<Entry>, Mistake> {
     };
     let DeValue::Array(faults) = list.get_ref() else {
         let what = "faults are written as a list: [[fault]], each with its fields";
-        return Err(source.mistake(list.span(), what));
+        return Err(source.error_at(list.span(), what));
     };
     let faults = faults.iter().map(|written| fault::read(source, written));
     faults.collect()

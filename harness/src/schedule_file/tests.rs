@@ -26,7 +26,7 @@ fn spec(kinds: Vec<FaultKind>) -> ScheduleSpec {
     }
 }
 
-fn parse(text: &str) -> Result<ScheduleFile, Mistake> {
+fn parse(text: &str) -> Result<ScheduleFile, SourceError> {
     ScheduleFile::parse("s.toml", text.to_owned())
 }
 

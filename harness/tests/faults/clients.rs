@@ -11,11 +11,13 @@ use std::time::Duration;
 use harness_base::history;
 use harness_cluster::artifacts::{self, Wanted};
 use harness_cluster::runtime::{Program, RuntimeKind};
-use harness_workload::clients::{Acks, ClientSettings, Library, Manners, Places, Who};
+use harness_workload::clients::{
+    Acks, ClientIdentity, ClientOptions, ClientSettings, ClientSlots, Library,
+};
 use harness_workload::workload::pace::Pace;
 use harness_workload::workload::plan::{Plan, PlanSpec};
 use harness_workload::workload::{Clients, consumers, producers};
-use nemesis::{Action, Blow, Client, Clientele, Executor, NodeState, Target, WireFault};
+use nemesis::{Action, Blow, Client, ClientControl, Executor, NodeState, Target, WireFault};
 use serde_json::Value;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -66,10 +68,10 @@ pub async fn every_fault_of_clients(kind: RuntimeKind) {
     stage.make_topic(TOPIC, PARTITIONS).await;
     let path = stage.dir.join("history.jsonl");
     let (recorder, writing) = history::start(&path).unwrap();
-    let places = Arc::new(Places::new(stage::harness().path()));
+    let places = Arc::new(ClientSlots::new(stage::harness().path()));
     let settings = settings(stage.cluster.bootstrap());
     let clients = Clients::new(recorder, settings, TOPIC.into(), PARTITIONS, RUN);
-    let clients = clients.apart(Some(places.clone()));
+    let clients = clients.in_subprocesses(Some(places.clone()));
     let threads = at_work(&clients);
     makes_progress(&clients).await;
     let mut rows = Vec::new();
@@ -103,11 +105,11 @@ pub async fn every_fault_of_clients(kind: RuntimeKind) {
 pub async fn freeze_one_and_print(done: &str) {
     let dir = tempfile::tempdir().unwrap();
     let (recorder, _writing) = history::start(&dir.path().join("history.jsonl")).unwrap();
-    let places = Arc::new(Places::new(stage::harness().path()));
+    let places = Arc::new(ClientSlots::new(stage::harness().path()));
     // Nothing listens there, so every operation times out.
     let settings = settings("127.0.0.1:1".to_owned());
     let clients = Clients::new(recorder, settings, TOPIC.into(), PARTITIONS, RUN);
-    let _threads = at_work(&clients.apart(Some(places.clone())));
+    let _threads = at_work(&clients.in_subprocesses(Some(places.clone())));
     let client = Client::Producer { number: 0 };
     assert_eq!(places.strike("f1", client, Blow::Freeze, 5).await, Ok(true));
     let frozen = places.struck("f1").await.unwrap();
@@ -124,8 +126,8 @@ fn settings(bootstrap: String) -> ClientSettings {
         delivery_timeout: Duration::from_secs(30),
         tuning: Vec::new(),
         library: Library::Librdkafka,
-        manners: Manners::default(),
-        who: Who::default(),
+        manners: ClientOptions::default(),
+        who: ClientIdentity::default(),
     }
 }
 

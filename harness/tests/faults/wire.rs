@@ -112,8 +112,8 @@ impl Traffic {
             delivery_timeout: Duration::from_secs(30),
             tuning: Vec::new(),
             library: Library::Librdkafka,
-            manners: harness_workload::clients::Manners::default(),
-            who: harness_workload::clients::Who::default(),
+            manners: harness_workload::clients::ClientOptions::default(),
+            who: harness_workload::clients::ClientIdentity::default(),
         };
         let traffic = Self {
             stop: Arc::default(),

@@ -1,5 +1,5 @@
-//! The crates from the ground up, and what each may know. No arrow points back up, and only the
-//! harness knows more than one part: a checker that could see the broker would be no black box.
+//! The crates from the bottom up, and their allowed dependencies. None points upwards, and only the
+//! harness depends on more than one part: a checker that could see the broker would be no black box.
 //!
 //! `cargo test -p harness --test tidy crates:: -- --nocapture` lists them with their sizes.
 
@@ -7,24 +7,24 @@ use crate::source;
 
 pub struct Crate {
     pub dir: &'static str,
-    /// It may know these, and what these may know.
-    stands_on: &'static [&'static str],
+    /// It may depend on these, and on whatever these may depend on.
+    depends_on: &'static [&'static str],
     /// It takes `now` and returns effects: no clock, files, network or tasks.
     pub pure: bool,
 }
 
-const fn floor(dir: &'static str, stands_on: &'static [&'static str]) -> Crate {
+const fn layer(dir: &'static str, depends_on: &'static [&'static str]) -> Crate {
     Crate {
         dir,
-        stands_on,
+        depends_on,
         pure: false,
     }
 }
 
-const fn pure(dir: &'static str, stands_on: &'static [&'static str]) -> Crate {
+const fn pure(dir: &'static str, depends_on: &'static [&'static str]) -> Crate {
     Crate {
         dir,
-        stands_on,
+        depends_on,
         pure: true,
     }
 }
@@ -40,34 +40,43 @@ pub const CRATES: &[Crate] = &[
     ),
     pure("broker/config", &["broker/controller", "broker/records"]),
     pure("broker/group", &["broker/config"]),
-    floor("broker/runtime", &["broker/base"]),
-    floor("broker/storage", &["broker/runtime"]),
-    floor("broker/net", &["broker/runtime", "broker/wire"]),
-    floor("broker/log", &["broker/config", "broker/storage"]),
-    floor("broker/meta", &["broker/log", "broker/net"]),
-    floor("broker/replica", &["broker/meta", "broker/replication"]),
-    floor("broker/coordinator", &["broker/group", "broker/replica"]),
-    floor("broker/security", &["broker/config", "broker/storage"]),
-    floor("broker/api", &["broker/coordinator", "broker/security"]),
-    floor("broker/model", &["broker/group", "broker/replication"]),
-    floor("broker", &["broker/api", "broker/model"]),
-    floor("checker/base", &[]),
+    layer("broker/runtime", &["broker/base"]),
+    layer("broker/storage", &["broker/runtime"]),
+    layer("broker/net", &["broker/runtime", "broker/wire"]),
+    layer("broker/log", &["broker/config", "broker/storage"]),
+    layer("broker/meta", &["broker/log", "broker/net"]),
+    layer("broker/replica", &["broker/meta", "broker/replication"]),
+    layer("broker/coordinator", &["broker/group", "broker/replica"]),
+    layer("broker/security", &["broker/config", "broker/storage"]),
+    layer("broker/api", &["broker/coordinator", "broker/security"]),
+    layer("broker/model", &["broker/group", "broker/replication"]),
+    layer("broker", &["broker/api", "broker/model"]),
+    layer("checker/base", &[]),
     pure("checker/simulate", &["checker/base"]),
-    floor("checker/draw", &["checker/base"]),
+    layer("checker/draw", &["checker/base"]),
     // It takes generated histories for its tests.
-    floor("checker/history", &["checker/simulate"]),
+    layer("checker/history", &["checker/simulate"]),
     pure("checker/analysis", &["checker/history"]),
-    floor("checker/verdict", &["checker/analysis"]),
-    floor("checker/explain", &["checker/draw", "checker/verdict"]),
-    floor("checker/report", &["checker/draw", "checker/verdict"]),
-    floor("checker", &["checker/explain", "checker/report"]),
-    floor("nemesis/agent", &[]),
-    floor("nemesis", &["nemesis/agent"]),
-    floor("harness/security", &[]),
-    floor(
-        "harness",
-        &["broker", "checker", "nemesis", "harness/security"],
+    layer("checker/verdict", &["checker/analysis"]),
+    layer("checker/explain", &["checker/draw", "checker/verdict"]),
+    layer("checker/report", &["checker/draw", "checker/verdict"]),
+    layer("checker", &["checker/explain", "checker/report"]),
+    layer("nemesis/agent", &[]),
+    layer("nemesis", &["nemesis/agent"]),
+    layer("harness/security", &[]),
+    layer("harness/base", &["checker", "nemesis"]),
+    layer(
+        "harness/kafka",
+        &["broker", "harness/base", "harness/security"],
     ),
+    layer("harness/cluster", &["harness/kafka"]),
+    layer("harness/workload", &["harness/kafka"]),
+    layer("harness/results", &["harness/base"]),
+    layer(
+        "harness/run",
+        &["harness/cluster", "harness/results", "harness/workload"],
+    ),
+    layer("harness", &["harness/run"]),
 ];
 
 /// The crate whose `src` holds that file.
@@ -86,17 +95,17 @@ impl Crate {
         self.dir.replace('/', "-")
     }
 
-    fn may_know(&self, other: &Crate) -> bool {
+    fn may_depend_on(&self, other: &Crate) -> bool {
         let mut below = CRATES
             .iter()
-            .filter(|known| self.stands_on.contains(&known.dir));
-        self.dir == other.dir || below.any(|known| known.may_know(other))
+            .filter(|known| self.depends_on.contains(&known.dir));
+        self.dir == other.dir || below.any(|known| known.may_depend_on(other))
     }
 
-    /// Crates that `manifest` depends on, for building, running or testing, and may not know.
-    fn breaches(&self, manifest: &str) -> Vec<String> {
+    /// Crates that `manifest` depends on, for building, running or testing, and may not depend on.
+    fn violations(&self, manifest: &str) -> Vec<String> {
         let named = dependencies(&manifest.parse().expect("a manifest is TOML"));
-        let forbidden = CRATES.iter().filter(|other| !self.may_know(other));
+        let forbidden = CRATES.iter().filter(|other| !self.may_depend_on(other));
         forbidden
             .map(Crate::name)
             .filter(|name| named.contains(name))
@@ -125,26 +134,31 @@ fn dependencies(table: &toml::Table) -> Vec<String> {
 }
 
 #[test]
-fn each_knows_only_what_it_may() {
+fn each_crate_has_only_allowed_dependencies() {
     let sources = source::tracked();
     for known in CRATES {
-        let Crate { dir, stands_on, .. } = known;
+        let Crate {
+            dir, depends_on, ..
+        } = known;
         let manifest = std::fs::read_to_string(source::root().join(dir).join("Cargo.toml"));
-        let breaches = known.breaches(&manifest.expect(dir));
-        assert!(breaches.is_empty(), "{dir} may not know {breaches:?}");
+        let violations = known.violations(&manifest.expect(dir));
+        assert!(
+            violations.is_empty(),
+            "{dir} may not depend on {violations:?}"
+        );
         let own = sources
             .iter()
             .filter(|file| file.path.starts_with(&format!("{dir}/src/")));
         let lines: usize = own.map(|file| file.tests_from).sum();
         println!(
             "{dir:<20} {lines:>6} lines without tests, on {}",
-            stands_on.join(", ")
+            depends_on.join(", ")
         );
     }
 }
 
 #[test]
-fn every_crate_is_listed_after_those_that_it_stands_on() {
+fn every_crate_is_listed_after_those_that_it_depends_on() {
     for file in source::tracked() {
         let listed = of(&file.path).is_some() || file.path.starts_with("workspace-hack/");
         assert!(
@@ -154,7 +168,7 @@ fn every_crate_is_listed_after_those_that_it_stands_on() {
         );
     }
     for (at, known) in CRATES.iter().enumerate() {
-        for dir in known.stands_on {
+        for dir in known.depends_on {
             assert!(
                 CRATES[..at].iter().any(|below| below.dir == *dir),
                 "{}",
@@ -165,12 +179,21 @@ fn every_crate_is_listed_after_those_that_it_stands_on() {
 }
 
 #[test]
-fn a_planted_arrow_up_or_into_another_part_is_found_in_each() {
+fn a_planted_forbidden_dependency_is_found_in_each_crate() {
     for (at, known) in CRATES.iter().enumerate() {
         let foreign = |other: &&Crate| known.part() != "harness" && other.part() != known.part();
         for other in CRATES[..at].iter().filter(foreign).chain(&CRATES[at + 1..]) {
             let planted = format!("[dev-dependencies]\n{}.workspace = true", other.name());
-            assert_eq!(known.breaches(&planted), [other.name()], "{}", known.dir);
+            assert_eq!(known.violations(&planted), [other.name()], "{}", known.dir);
         }
+    }
+}
+
+#[test]
+fn the_run_crate_has_no_command_line() {
+    let manifest = std::fs::read_to_string(source::root().join("harness/run/Cargo.toml"));
+    let named = dependencies(&manifest.expect("it exists").parse().expect("TOML"));
+    for library in ["clap", "indicatif", "ratatui"] {
+        assert!(!named.iter().any(|name| name == library), "{library}");
     }
 }

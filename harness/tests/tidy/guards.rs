@@ -145,12 +145,32 @@ pub fn locks(source: &Source) -> Vec<String> {
     breaches
 }
 
+/// Crates that report through events and `notice!`, and leave the terminal to the command line.
+const SILENT: &[&str] = &[
+    "harness/kafka",
+    "harness/cluster",
+    "harness/workload",
+    "harness/run",
+];
+
+pub fn printing(source: &Source) -> Vec<String> {
+    let is_silent = crates::of(&source.path).is_some_and(|known| SILENT.contains(&known.dir));
+    let macros = ["print!", "println!", "to_stdout", "to_stderr"];
+    let prints = |line: &str| is_silent && macros.iter().any(|name| line.contains(name));
+    let lines = source.production().filter(|(_, line)| prints(line));
+    lines
+        .map(|(at, _)| source.breach(at, "it prints: emit an event, or use `notice!`"))
+        .collect()
+}
+
 #[test]
 fn a_planted_breach_is_found_in_each_crate() {
     for known in crates::CRATES {
         let planted = |text| Source::new(&format!("{}/src/planted.rs", known.dir), text);
         let impure = purity(&planted("use tokio::time;"));
         assert_eq!(impure.len(), usize::from(known.pure), "{}", known.dir);
+        let prints = printing(&planted("eprintln!();")).len();
+        assert_eq!(prints, usize::from(SILENT.contains(&known.dir)));
         if known.part() == "broker" && known.dir != "broker/model" {
             assert_eq!(seams(&planted("tokio::spawn(async {});")).len(), 1);
             assert_eq!(locks(&planted("a: tokio::sync::Mutex<u8>,")).len(), 1);

@@ -55,6 +55,14 @@ fn pure_cores_stay_pure() {
 }
 
 #[test]
+fn only_the_command_line_prints() {
+    enforce(
+        "a run and the crates below it print nothing",
+        guards::printing,
+    );
+}
+
+#[test]
 fn seams_are_kept() {
     enforce(
         "time, network, files and tasks go through their seams",

@@ -11,7 +11,7 @@ use super::disks::Disk;
 pub use super::node::Node;
 use super::{ClusterSpec, RuntimeError, data, kafka, refused};
 use crate::artifacts::{Artifacts, Executable};
-use harness_kafka::wire::Fronts;
+use harness_kafka::wire::KafkaProxies;
 
 /// An ApiVersions v0 request with an empty client id, to which any Kafka broker responds.
 pub const API_VERSIONS: &str = "\0\0\0\x0a\0\x12\0\0\0\0\0\x01\0\0";
@@ -190,8 +190,11 @@ impl Disks {
 }
 
 /// If the run needs Kafka proxies, opens one per node and makes it the node's client address.
-pub fn open_kafka_proxies(spec: &ClusterSpec, nodes: &mut [Node]) -> Result<Fronts, RuntimeError> {
-    let mut proxies = Fronts::of(spec.odd.clone()).secured(spec.connector.clone());
+pub fn open_kafka_proxies(
+    spec: &ClusterSpec,
+    nodes: &mut [Node],
+) -> Result<KafkaProxies, RuntimeError> {
+    let mut proxies = KafkaProxies::of(spec.odd.clone()).secured(spec.connector.clone());
     for node in nodes.iter_mut().filter(|_| spec.wire) {
         let opened = proxies.open(node.id, node.client);
         node.client = opened.map_err(RuntimeError::at("opening a front for clients"))?;

@@ -23,7 +23,7 @@ use super::{ClusterSpec, Healed, Runtime, RuntimeError, RuntimeKind, data, lock,
 use crate::artifacts::Executable;
 use harness_base::process::{Process, Spawner};
 use harness_base::signals::{freeze, send, state_of};
-use harness_kafka::wire::Fronts;
+use harness_kafka::wire::KafkaProxies;
 
 /// The network between the brokers of a [`ProcessCluster`].
 #[async_trait]
@@ -63,7 +63,7 @@ pub struct ProcessCluster<N> {
     /// The latest process of each node, even if it has exited.
     brokers: Mutex<BTreeMap<NodeId, Process>>,
     spawner: Spawner,
-    kafka_proxies: Fronts,
+    kafka_proxies: KafkaProxies,
     disks: Disks,
     network: N,
 }
@@ -83,7 +83,7 @@ impl<N: Network> ProcessCluster<N> {
             program,
             brokers: Mutex::default(),
             spawner: Spawner::start(),
-            kafka_proxies: Fronts::of(None),
+            kafka_proxies: KafkaProxies::of(None),
             disks: Disks::default(),
             network,
         };
@@ -195,7 +195,7 @@ impl<N: Network> Cluster for ProcessCluster<N> {
         let mut command = self.program.command_alone();
         command.args(arguments);
         command.stdout(log.try_clone().map_err(failed)?).stderr(log);
-        let process = self.spawner.silent(command, namespace).await;
+        let process = self.spawner.spawn(command, namespace).await;
         let process = process.map_err(failed)?;
         lock(&self.brokers).insert(id, process.clone());
         self.network.started(id, process.pid())

@@ -308,7 +308,7 @@ impl<'a> Pump<'a> {
         (tag, partition, lie): (String, Option<u32>, Lie),
     ) -> (Option<Expected>, Option<Bytes>) {
         let expect = |then| Some(Expected::Response(head, then));
-        if head.api() != Some(ApiKey::Produce) || lie.is_told_after() {
+        if head.api() != Some(ApiKey::Produce) || lie.forwards_request() {
             return (expect(Then::Lie(tag, partition, lie)), Some(frame));
         }
         let Some(split) = response::split(head, &frame, partition, lie) else {
@@ -506,7 +506,7 @@ async fn log_in_again(
         let mut bytes = Vec::new();
         push(&mut bytes, &request);
         broker.send(&bytes).await.ok()?;
-        next = login.hear(&response.await.ok()?).ok()?;
+        next = login.handle_response(&response.await.ok()?).ok()?;
     }
     tracing::debug!("logged in again");
     Some(())

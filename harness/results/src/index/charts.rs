@@ -3,7 +3,7 @@
 use checker::report::chart::scale::Scale;
 use checker::report::chart::{WIDTH, line};
 use checker::report::scene::ink::FaultInk;
-use checker::report::scene::{Anchor, Fill, Frame, Ink, Mark, Scene, Shape, Words};
+use checker::report::scene::{Anchor, Fill, Frame, Ink, Mark, Scene, Shape, TextStyle};
 use checker::verdict::Conclusion;
 
 use super::overview::in_words;
@@ -66,7 +66,7 @@ pub fn bars(nights: &[(&str, Verdicts)]) -> Scene {
         w: WIDTH - 66.0,
         h: 142.0,
     };
-    scene.words((4.0, 17.0), "Runs by night", Words::TITLE);
+    scene.words((4.0, 17.0), "Runs by night", TextStyle::TITLE);
     let mut x = WIDTH - 340.0;
     for (word, fill) in layers() {
         scene.fixed(Shape::Rect(
@@ -78,8 +78,8 @@ pub fn bars(nights: &[(&str, Verdicts)]) -> Scene {
             },
             fill,
         ));
-        scene.words((x + 25.0, 17.0), word, Words::SMALL.inked(Ink::Text));
-        x += Words::SMALL.width(word) + 40.0;
+        scene.words((x + 25.0, 17.0), word, TextStyle::SMALL.inked(Ink::Text));
+        x += TextStyle::SMALL.width(word) + 40.0;
     }
     let most = nights
         .iter()
@@ -92,11 +92,11 @@ pub fn bars(nights: &[(&str, Verdicts)]) -> Scene {
         scene.words(
             (plot.x - 7.0, y + 3.5),
             scale.label(tick),
-            Words::SMALL.anchored(Anchor::End),
+            TextStyle::SMALL.anchored(Anchor::End),
         );
     }
     let step = plot.w / nights.len().max(7) as f64;
-    let centred = Words::SMALL.anchored(Anchor::Middle);
+    let centred = TextStyle::SMALL.anchored(Anchor::Middle);
     for (at, (night, verdicts)) in nights.iter().enumerate() {
         let (middle, mut y) = (plot.x + (at as f64 + 0.5) * step, plot.bottom());
         let sums = layered(verdicts);
@@ -145,7 +145,7 @@ pub fn spark(values: &[(&str, Option<u64>)], shown: fn(u64) -> String) -> Option
     };
     let mut scene = blank(290.0, 36.0, format!("Over the nights: {range}"));
     scene.fixed(line(&[(0.0, 32.0), (180.0, 32.0)], Ink::Grid, 1.0));
-    scene.words((188.0, 22.0), range, Words::SMALL);
+    scene.words((188.0, 22.0), range, TextStyle::SMALL);
     let step = 172.0 / (values.len() - 1).max(1) as f64;
     let mut points = Vec::new();
     for (ago, (night, value)) in values.iter().rev().enumerate() {

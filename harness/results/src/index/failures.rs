@@ -187,6 +187,6 @@ impl Group<'_> {
         let run = self.example();
         run.findings
             .first()
-            .map_or_else(|| run.notes.join("\n"), |worst| worst.told())
+            .map_or_else(|| run.notes.join("\n"), |worst| worst.text())
     }
 }

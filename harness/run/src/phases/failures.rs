@@ -59,7 +59,7 @@ impl Run<'_> {
     pub(super) async fn broker_unavailable(&mut self, broker: Option<u32>, what: String) {
         self.emit(Event::BrokerFailed(&what));
         if let (Some(driven), Some(id)) = (&self.testbed.driven, broker) {
-            notice!("broker {id}: {}", driven.last_words(NodeId(id)).await);
+            notice!("broker {id}: {}", driven.log_tail(NodeId(id)).await);
         }
         let recorder = &self.session.recorder;
         recorder.observe_with(BROKER_UNAVAILABLE, what, json!({"broker": broker}));

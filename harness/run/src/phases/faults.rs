@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use checker::history::observation::{GOES_ON_AFTER_FAILED_SYNC, NOTE};
 use harness_base::history::{self, Kind, Process, Recorder, Value};
-use harness_cluster::runtime::Untouched;
+use harness_cluster::runtime::NoCluster;
 use harness_workload::workload::Clients;
 use nemesis::executor::ExecutedFault;
-use nemesis::{Clientele, Execution, Executor, FaultKind, Journal, NemesisError, Step};
+use nemesis::{ClientControl, Execution, Executor, FaultKind, Journal, NemesisError, Step};
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -51,9 +51,12 @@ impl Run<'_> {
         let roles = MetadataRoles::new(testbed.direct.clone(), clients.topic.clone());
         let steps = StepRecorder(session.recorder.clone(), session.observer.clone());
         let executor = Executor {
-            cluster: backend.cluster().unwrap_or_else(|| Arc::new(Untouched)),
+            cluster: backend.cluster().unwrap_or_else(|| Arc::new(NoCluster)),
             roles: Arc::new(roles.driven(testbed.driven.clone())),
-            clients: clients.places.clone().map(|it| it as Arc<dyn Clientele>),
+            clients: clients
+                .places
+                .clone()
+                .map(|it| it as Arc<dyn ClientControl>),
             observer: Arc::new(steps),
             // Faults of clients and simulations end with this process.
             journal: (backend.journal()).unwrap_or_else(|| Arc::new(Journal::unwritten())),

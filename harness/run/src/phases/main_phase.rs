@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use harness_base::threads::on_thread;
-use harness_workload::clients::{Places, finished};
+use harness_workload::clients::{ClientSlots, finished};
 use harness_workload::workload::plan::{Plan, PlanSpec};
 use harness_workload::workload::{Clients, large_batch};
 use harness_workload::workloads::{Context, Stage, Workers};
@@ -78,9 +78,9 @@ impl Run<'_> {
     }
 
     /// Clients that the nemesis is to kill or pause run in child processes of this program.
-    pub(super) fn client_slots(&self) -> Option<Arc<Places>> {
+    pub(super) fn client_slots(&self) -> Option<Arc<ClientSlots>> {
         let needed = self.session.schedule.needs_clients();
-        needed.then(|| Arc::new(Places::new("/proc/self/exe")))
+        needed.then(|| Arc::new(ClientSlots::new("/proc/self/exe")))
     }
 
     /// Whether no message was acknowledged, so that faults and final reads could prove nothing.

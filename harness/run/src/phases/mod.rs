@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use checker::history::observation::NOTE;
 use harness_base::history::Recorder;
-use harness_workload::clients::Breaches;
+use harness_workload::clients::ProtocolViolations;
 use harness_workload::sampler::{Ends, Sampler};
 use harness_workload::workload::Clients;
 use harness_workload::workload::plan::{Plan, PlanSpec};
@@ -83,7 +83,7 @@ impl Session<'_> {
             probes: Vec::new(),
             activities: workloads::activities(&self.config.workload),
             high_watermarks: Ends::default(),
-            violations: Breaches::recorded_by(self.recorder.clone()),
+            violations: ProtocolViolations::recorded_by(self.recorder.clone()),
             summary: Summary::default(),
             crashes: Vec::new(),
             unavailable: false,
@@ -118,7 +118,7 @@ struct Run<'a> {
     probes: Vec<Plan>,
     activities: Vec<Box<dyn Activity>>,
     high_watermarks: Ends,
-    violations: Breaches,
+    violations: ProtocolViolations,
     summary: Summary,
     /// The backend's crashes that are in the history already.
     crashes: Vec<harness_cluster::runtime::sim::Ended>,
@@ -195,7 +195,7 @@ impl Run<'_> {
             let clients = Clients::new(recorder, settings, topic.name, topic.partitions, identity);
             self.topics.push(clients);
         }
-        let clients = self.topics[0].clone().apart(self.client_slots());
+        let clients = self.topics[0].clone().in_subprocesses(self.client_slots());
         let (brokers, shutdown) = (self.testbed.brokers.clone(), session.shutdown.clone());
         let interrupted = move || shutdown.is_requested();
         let spec = &config.workload;

@@ -21,7 +21,7 @@ use harness_base::seed::{self, Use};
 use harness_cluster::runtime::sim::{Crash, Ended, SimCluster, address_of};
 use harness_cluster::target::DurabilityName;
 use harness_kafka::kafka::Brokers;
-use harness_kafka::wire::Fronts;
+use harness_kafka::wire::KafkaProxies;
 use harness_kafka::wire::odd::Odd;
 use harness_workload::clients::Acks;
 use harness_workload::workload::Clients;
@@ -143,7 +143,7 @@ struct Simulation<'a> {
     delivery_bound: Option<Duration>,
     elections: Arc<AtomicU64>,
     /// The proxies of `--odd`, which close when they are dropped.
-    _proxies: Fronts,
+    _proxies: KafkaProxies,
 }
 
 impl<'a> Simulation<'a> {
@@ -155,7 +155,7 @@ impl<'a> Simulation<'a> {
     ) -> anyhow::Result<Self> {
         let odd = &config.cluster.odd;
         let mut testbed = Testbed::at(Brokers::new(addresses(&cluster)));
-        let mut proxies = Fronts::of(Odd::new(odd, config.seed));
+        let mut proxies = KafkaProxies::of(Odd::new(odd, config.seed));
         if !odd.is_empty() {
             let mut advertised = addresses(&cluster);
             for (node, (_, address)) in cluster.nodes().into_iter().zip(&mut advertised) {

@@ -9,13 +9,13 @@ use toml::de::{DeTable, DeValue};
 use super::{
     COMMANDS, Layer, Origin, RUN, Setting, complaint, flag, flags, is_list, is_pairs, is_switch,
 };
-use harness_base::source::{Mistake, Text, sort, word};
+use harness_base::source::{SourceError, Text, sort, word};
 
 /// Reads `harness.toml`.
 ///
 /// # Errors
 /// The first mistake, with its line.
-pub fn layer(clap: &Command, name: &str, text: &str) -> Result<Layer, Mistake> {
+pub fn layer(clap: &Command, name: &str, text: &str) -> Result<Layer, SourceError> {
     let text = Text { name, text };
     let mut layer = Layer::new();
     let top = text.parse()?;
@@ -43,20 +43,20 @@ pub fn layer(clap: &Command, name: &str, text: &str) -> Result<Layer, Mistake> {
 ///
 /// # Errors
 /// The first mistake, with its line.
-pub fn run_layer(clap: &Command, text: Text<'_>) -> Result<Layer, Mistake> {
+pub fn run_layer(clap: &Command, text: Text<'_>) -> Result<Layer, SourceError> {
     let mut layer = Layer::new();
     let top = text.parse()?;
     let Some(run) = top.get("run") else {
         return Ok(layer);
     };
     let DeValue::Table(table) = run.get_ref() else {
-        return Err(text.mistake(run.span(), "[run] is a table of settings"));
+        return Err(text.error_at(run.span(), "[run] is a table of settings"));
     };
     for (key, value) in table {
         let name: &str = key.get_ref();
         if ["nemesis", "overlap", "schedule"].contains(&name) {
             let what = format!("`{name}` has no place in a schedule: the faults are in it");
-            return Err(text.mistake(key.span(), what));
+            return Err(text.error_at(key.span(), what));
         }
         add(&mut layer, clap, text, RUN, (key, value))?;
     }
@@ -68,13 +68,13 @@ fn unknown<'n>(
     at: Range<usize>,
     name: &str,
     known: impl Iterator<Item = &'n str>,
-) -> Mistake {
+) -> SourceError {
     let known: Vec<&str> = known.collect();
     match checker::suggest::nearest(name, known.iter().copied()) {
         Some(_) => text.unknown(at, "setting", name, known),
         None => {
             let what = format!("unknown setting `{name}`; `harness config` lists them");
-            text.mistake(at, what)
+            text.error_at(at, what)
         }
     }
 }
@@ -90,7 +90,7 @@ fn add(
     text: Text<'_>,
     command: &str,
     (key, value): Pair<'_, '_>,
-) -> Result<(), Mistake> {
+) -> Result<(), SourceError> {
     let long: &str = key.get_ref();
     let Some(arg) = flag(clap, command, long) else {
         let known = flags(clap, command).filter_map(Arg::get_long);
@@ -105,17 +105,21 @@ fn add(
         },
     };
     if let Some(what) = complaint(clap, command, &setting.words(long)) {
-        return Err(text.mistake(value.span(), what));
+        return Err(text.error_at(value.span(), what));
     }
     layer.insert((command.to_owned(), long.to_owned()), setting);
     Ok(())
 }
 
-fn values(text: Text<'_>, arg: &Arg, value: &Spanned<DeValue<'_>>) -> Result<Vec<String>, Mistake> {
+fn values(
+    text: Text<'_>,
+    arg: &Arg,
+    value: &Spanned<DeValue<'_>>,
+) -> Result<Vec<String>, SourceError> {
     let long = arg.get_long().unwrap_or_default();
     let refused = |value: &Spanned<DeValue<'_>>, wanted: &str| {
         let what = format!("`{long}` takes {wanted}, this is {}", sort(value));
-        Err(text.mistake(value.span(), what))
+        Err(text.error_at(value.span(), what))
     };
     if is_switch(arg) {
         return match value.get_ref() {

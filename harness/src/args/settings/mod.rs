@@ -29,7 +29,7 @@ pub use show::show;
 
 use super::Workload;
 use crate::schedule_file::ScheduleFile;
-use harness_base::source::Mistake;
+use harness_base::source::SourceError;
 use harness_kafka::secure::concealed;
 
 /// Commands with settings: those whose flags are all that they take.
@@ -141,7 +141,7 @@ impl Surroundings {
 pub enum SettingError {
     /// In a file.
     #[error(transparent)]
-    Misplaced(#[from] Mistake),
+    Misplaced(#[from] SourceError),
     /// In the environment.
     #[error("{variable}: {what}")]
     Variable {

@@ -20,7 +20,7 @@ use crate::args::{RunArgs, schedule_of};
 use crate::run::quoted;
 use crate::run::seeds::{Job, Runner};
 pub(super) use cases::{CASES, Case};
-use harness_kafka::wire::Front;
+use harness_kafka::wire::KafkaProxy;
 use harness_kafka::wire::gross::Gross;
 
 /// A small run: these failures need no load to show.
@@ -94,7 +94,8 @@ async fn run(case: &Case, seed: u64, out: &Path, runner: Arc<Runner>) -> anyhow:
     }
     std::fs::create_dir_all(&dir).with_context(|| format!("{} cannot be made", dir.display()))?;
     let listeners = free_addresses(case.brokers)?;
-    let proxy = |defect| Front::failing(listeners[0][0], Gross::new(defect, dir.join("trigger")));
+    let proxy =
+        |defect| KafkaProxy::failing(listeners[0][0], Gross::new(defect, dir.join("trigger")));
     let proxy = case.defect.map(proxy).transpose()?;
     let driver = dir.join("driver.toml");
     std::fs::write(

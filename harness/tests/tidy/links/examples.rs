@@ -94,15 +94,17 @@ fn examples_do_what_the_pages_say() {
 }
 
 #[test]
-fn the_worked_example_of_an_anomaly_applies() {
-    let fits = |how: &[&str]| {
-        let mut git = Command::new("git");
-        git.args(["apply", "--check", "docs/dev/add-an-anomaly.patch"]);
-        let output = git.args(how).current_dir(source::root()).output();
-        output.expect("git runs").status.success()
-    };
-    // A reader may have applied it.
-    assert!(fits(&[]) || fits(&["--reverse"]), "make the patch anew");
+fn the_worked_examples_apply() {
+    for what in ["an-anomaly", "a-fault", "a-workload"] {
+        let applies = |how: &[&str]| {
+            let mut git = Command::new("git");
+            git.args(["apply", "--check", &format!("docs/dev/add-{what}.patch")]);
+            let output = git.args(how).current_dir(source::root()).output();
+            output.expect("git runs").status.success()
+        };
+        // A reader may have applied it.
+        assert!(applies(&[]) || applies(&["--reverse"]), "regenerate {what}");
+    }
 }
 
 #[test]

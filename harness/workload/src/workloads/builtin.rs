@@ -23,9 +23,11 @@ pub fn activities(spec: &WorkloadSpec) -> Vec<Box<dyn Activity>> {
     if spec.has_group() {
         all.push(Box::new(GroupOffsets));
     }
-    if spec.flags.is_on(&CHANGE_TOPICS) {
-        all.push(Box::<TopicChanges>::default());
-    }
+    // It takes a process number even when it is off, and every seed's history counts on that.
+    all.push(Box::new(TopicChanges {
+        is_on: spec.flags.is_on(&CHANGE_TOPICS),
+        ..TopicChanges::default()
+    }));
     all.extend(spec.workload.definition().activity.map(|new| new()));
     all
 }
@@ -56,6 +58,7 @@ impl Activity for GroupOffsets {
 
 #[derive(Default)]
 struct TopicChanges {
+    is_on: bool,
     task: Option<JoinHandle<topics::Changed>>,
     changed: topics::Changed,
 }
@@ -65,7 +68,7 @@ impl Activity for TopicChanges {
     async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<String>> {
         let (clients, brokers) = (context.producers.clone(), context.brokers.clone());
         match stage {
-            Stage::Start => {
+            Stage::Start if self.is_on => {
                 let time = context.spec.time;
                 let change = async move { topics::change(&clients, &brokers, time).await };
                 self.task = Some(tokio::spawn(change));
@@ -86,7 +89,10 @@ impl Activity for TopicChanges {
     }
 
     fn may_create(&self, topic: &str) -> Names {
-        let (topics, groups) = (topics::names(topic).collect(), Vec::new());
+        let (topics, groups) = (
+            topics::names(topic).filter(|_| self.is_on).collect(),
+            Vec::new(),
+        );
         Names { topics, groups }
     }
 

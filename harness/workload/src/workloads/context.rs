@@ -109,7 +109,8 @@ impl Context {
             let is_member = spec.sub_via == SubVia::Subscribe || number >= spec.consumers;
             match (is_member, clients.settings.library) {
                 (true, Library::Own) => {
-                    let churn = members::Whims::new(seed::stream(self.seed, Use::Whims, number));
+                    let churn =
+                        members::MemberChurn::new(seed::stream(self.seed, Use::Whims, number));
                     let task = async move { members::run(&clients, pause, Some(churn)).await };
                     tasks.push(tokio::spawn(task));
                 }

@@ -61,7 +61,7 @@ use super::plan::{self, API_VERSIONS, Disks, KILL_TIMEOUT, Node, Program};
 use super::{ClusterSpec, Definition, Healed, Runtime, RuntimeError, data, namespaces};
 use super::{disks, lock, refused};
 use crate::artifacts::{Artifacts, Executable};
-use harness_kafka::wire::Fronts;
+use harness_kafka::wire::KafkaProxies;
 
 pub use compose::ComposeDriver;
 pub use heal::heal;
@@ -119,7 +119,7 @@ pub struct Containers {
     signalled: Mutex<BTreeSet<NodeId>>,
     nodes: Vec<Node>,
     /// Between clients and brokers, in runs with request faults.
-    kafka_proxies: Fronts,
+    kafka_proxies: KafkaProxies,
     /// Replace the volumes in runs with disk faults.
     disks: Disks,
     /// Present in runs with clock faults.
@@ -159,7 +159,7 @@ pub async fn up(
             },
             signalled: Mutex::default(),
             nodes: Vec::new(),
-            kafka_proxies: Fronts::of(None),
+            kafka_proxies: KafkaProxies::of(None),
             disks: Disks::default(),
             clocks: None,
             agent: artifacts.agent.clone(),

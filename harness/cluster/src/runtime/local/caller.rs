@@ -29,7 +29,7 @@ impl Callers {
 
     /// The owner of the connection from `from` to `here`.
     pub async fn of(&self, from: SocketAddr, here: SocketAddr) -> End {
-        let Some(socket) = sockets::calling(from, here).await else {
+        let Some(socket) = sockets::peer_socket(from, here).await else {
             return End::Clients;
         };
         let brokers = lock(&self.brokers).clone();
@@ -47,7 +47,7 @@ impl Callers {
 
 /// Checks that this system reveals the owners of connections.
 pub fn check_support() -> io::Result<()> {
-    sockets::can_be_told()?;
+    sockets::check_supported()?;
     fs::read_dir("/proc/self/fd").map(|_| ())
 }
 

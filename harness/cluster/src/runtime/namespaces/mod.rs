@@ -32,7 +32,7 @@ use super::plan::{self, Node};
 use super::processes::{Network, ProcessCluster};
 use super::{ClusterSpec, Definition, Runtime, RuntimeError, RuntimeKind, refused};
 use crate::artifacts::{Artifacts, Executable};
-use harness_base::invocation::{CALLED, called};
+use harness_base::invocation::{PROGRAM_NAME_VARIABLE, called};
 use harness_base::process::{Process, Spawner};
 
 pub use trial::allowed;
@@ -79,7 +79,10 @@ pub fn enter(agent: &Executable, why: &str) -> Result<Infallible, RuntimeError> 
     let failed = |what: &str| RuntimeError::at::<io::Error>(what.to_owned());
     let program = std::env::current_exe().map_err(failed("finding this program"))?;
     let mut again = reentry(agent, &program, std::env::args_os().skip(1));
-    let error = again.env(WHY, why).env(CALLED, called()).exec();
+    let error = again
+        .env(WHY, why)
+        .env(PROGRAM_NAME_VARIABLE, called())
+        .exec();
     Err(failed("entering namespaces")(error))
 }
 
@@ -143,7 +146,7 @@ impl Bridge {
         let starting = failed("starting a holder");
         let (sidecar, ready) = self
             .spawner
-            .talking(command, None)
+            .spawn_and_read_line(command, None)
             .await
             .map_err(starting)?;
         if !ready.contains("\"ok\":true") {
@@ -179,7 +182,9 @@ impl Bridge {
         let failed = |why: String| refused(format!("`{what}` of the agent"), node, why);
         let mut command = self.agent.command_alone();
         command.args(arguments);
-        let started = self.spawner.talking(command, Some(pod.namespace.clone()));
+        let started = self
+            .spawner
+            .spawn_and_read_line(command, Some(pod.namespace.clone()));
         let (_, line) = started.await.map_err(|error| failed(error.to_string()))?;
         serde_json::from_str(&line).map_err(|error| failed(format!("{error}: {line:?}")))
     }

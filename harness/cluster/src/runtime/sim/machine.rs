@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use broker::config::{BrokerConfig, Voter};
 use broker::meta::image::Endpoint;
-use broker::node::{Ground, Node};
+use broker::node::{Environment, Node};
 use broker::sim::{Fate, Process, World, process};
 use broker::storage::memory::{self, MemoryStorage};
 use broker::types::BrokerId;
@@ -124,7 +124,7 @@ impl Machine {
         let mut sync_rng = ChaCha8Rng::seed_from_u64(self.rng.random());
         let storage = mount.clone();
         let sync_ms = self.sync_ms.clone();
-        let ground = Ground {
+        let ground = Environment {
             storage: Arc::new(storage),
             incarnation: uuid::Uuid::from_u128(self.rng.random()),
             on_fatal: Box::new(|why| {
@@ -176,7 +176,7 @@ impl Machine {
                 self.disk.fail_next_datasync();
             }
             DiskOrder::FailSync(false) => {
-                if self.disk.spare_next_datasync() {
+                if self.disk.cancel_datasync_failure() {
                     self.may_end = false;
                 }
             }
@@ -207,7 +207,7 @@ impl Machine {
                 // An error means that the broker has already exited.
                 let _ = stop.send(());
             }
-            running.process.watch_fate()
+            running.process.watch_status()
         });
         async move {
             if let Some(mut ended) = ended {
@@ -235,7 +235,7 @@ impl Machine {
         let Some(running) = &self.broker else {
             return NodeState::Stopped { code: None };
         };
-        match running.process.fate() {
+        match running.process.status() {
             Fate::Lives if running.process.is_paused() => NodeState::Paused,
             Fate::Lives => NodeState::Running,
             Fate::Killed => NodeState::Stopped { code: Some(137) },
@@ -252,7 +252,7 @@ impl Machine {
     /// All unexpected exits so far.
     pub fn ended(&self) -> Vec<Ended> {
         let mut ended = self.ended.clone();
-        let fate = self.broker.as_ref().map(|running| running.process.fate());
+        let fate = self.broker.as_ref().map(|running| running.process.status());
         let (why, panicked) = match fate {
             Some(Fate::Ended(why)) if why != STOPPED && !self.may_end => (why, false),
             Some(Fate::Panicked(why)) => (why, true),
@@ -273,7 +273,7 @@ impl Machine {
 const STOPPED: &str = "it was told to stop";
 
 /// The broker's `main`.
-async fn serve(config: BrokerConfig, ground: Ground, stop: oneshot::Receiver<()>) -> String {
+async fn serve(config: BrokerConfig, ground: Environment, stop: oneshot::Receiver<()>) -> String {
     let node = match Node::start_here(config, ground).await {
         Ok(node) => node,
         Err(error) => return format!("it does not start: {error}"),
