@@ -18,7 +18,8 @@ pub use context::{Context, Workers};
 pub use spec::{SLOW_CONSUMERS, SubVia, WorkloadSpec};
 
 /// Everything that the harness knows about a workload.
-struct Definition {
+#[non_exhaustive]
+pub struct Definition {
     name: &'static str,
     /// The text in `--help`.
     help: &'static str,
@@ -31,7 +32,7 @@ struct Definition {
 
 macro_rules! workloads {
     ($(mod $module:ident { $($variant:ident = $definition:ident),+ $(,)? })+) => {
-        $(mod $module;)+
+        $(pub mod $module;)+
 
         /// A workload, by name.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
