@@ -1,4 +1,4 @@
-//! Flags for build servers.
+//! Flags for CI jobs.
 
 use clap::Args;
 

@@ -1,4 +1,4 @@
-//! How the clients get into a cluster, and what they may touch there.
+//! Flags for how clients connect to a cluster, and which names they may use on it.
 
 use std::path::PathBuf;
 
@@ -36,10 +36,7 @@ pub struct ClientArgs {
 }
 
 impl ClientArgs {
-    /// Reads the settings, for somebody else's cluster or for one of ours.
-    ///
-    /// # Errors
-    /// What is wrong with them, and where.
+    /// Reads and validates the client settings. `theirs` is true for an external cluster.
     pub fn read(&mut self, theirs: bool) -> Result<(), String> {
         let source = Source {
             dir: std::env::current_dir().unwrap_or_default(),
@@ -68,17 +65,15 @@ impl ClientArgs {
         Ok(())
     }
 
-    /// Whether anything is asked of real clients.
+    /// Whether any flag that needs real clients was given.
     #[must_use]
     pub fn is_given(&self) -> bool {
         self.secure || self.client_config_file.is_some() || !self.client_config.is_empty()
     }
 }
 
-/// Gives hidden settings of brokers their values back.
-///
-/// # Errors
-/// Where one is missing, or a secret would become a flag of the reference broker.
+/// Restores the values of masked broker settings. Fails if one is missing, or if a secret would be
+/// passed to the reference broker as a flag.
 pub fn read_broker_config(settings: &mut [Setting], of_reference: bool) -> Result<(), String> {
     concealed::recover(settings)?;
     match settings

@@ -14,11 +14,11 @@ use super::{
     Choice, DurabilityName, NemesisList, RunArgs, RuntimeName, Setting, SubVia, Target, Workload,
 };
 
-/// Members of the group beside the consumers: the fewest among whom partitions can move.
+/// Default number of group members: the fewest between which partitions can move.
 const MEMBERS: u32 = 2;
 
 impl RunArgs {
-    /// The size that suits the runtime and the broker.
+    /// Returns these flags with the defaults that suit the runtime and the broker binary.
     #[must_use]
     pub fn sized(&self) -> Self {
         match self.runtime() {
@@ -30,7 +30,6 @@ impl RunArgs {
         }
     }
 
-    /// The faults.
     #[must_use]
     pub fn nemesis(&self) -> NemesisList {
         let theirs = self.runtime() == RuntimeName::External;
@@ -38,7 +37,7 @@ impl RunArgs {
         match &self.nemesis {
             Some(NemesisList(named, Choice::Named)) => NemesisList(named.clone(), Choice::Named),
             Some(NemesisList(_, choice)) => {
-                // Where there can be no disks of ours, what needs them is left out.
+                // Omit disk faults where the harness cannot provide the disks.
                 let disks =
                     self.platform() == Platform::Sim || disks::possible_on(self.platform()).is_ok();
                 let driven = self.driven.as_ref();
@@ -56,10 +55,10 @@ impl RunArgs {
         }
     }
 
-    /// Members of a group beside the consumers that are assigned their partitions.
+    /// Number of group members, in addition to the consumers with assigned partitions.
     #[must_use]
     pub fn members(&self) -> u32 {
-        // A schedule names the members of its run, if that had any.
+        // A schedule file sets `members` itself if its run had any.
         let usual = self.is_our_broker()
             && !self.groupless
             && self.sub_via == SubVia::Assign
@@ -74,7 +73,7 @@ impl RunArgs {
         self.sub_via == SubVia::Subscribe || self.members() > 0
     }
 
-    /// Whether the consumer of that number is; those of --members come last.
+    /// Whether this consumer is a group member. Those of `--members` are numbered last.
     #[must_use]
     pub fn is_member(&self, consumer: u32) -> bool {
         self.sub_via == SubVia::Subscribe || consumer >= self.consumers
@@ -86,14 +85,14 @@ impl RunArgs {
         self.target.target == Target::Broker && self.runtime() != RuntimeName::External
     }
 
-    /// In which ways the brokers are odd.
+    /// The oddities enabled by `--odd`.
     #[must_use]
     pub fn odd(&self) -> &[Oddity] {
         self.odd.as_ref().map_or(&[], |list| &list.0)
     }
 
-    /// Where the faults are done. Docker and namespaces offer the same; where `auto` comes to
-    /// something else, that is found out later.
+    /// The platform on which faults are injected. Docker and namespaces support the same faults; if
+    /// `auto` resolves to another runtime, that is detected later.
     #[must_use]
     pub fn platform(&self) -> Platform {
         match self.runtime() {
@@ -105,7 +104,7 @@ impl RunArgs {
         }
     }
 
-    /// Fewest in-sync replicas for a write with acks=all.
+    /// The effective `min.insync.replicas`.
     #[must_use]
     pub fn min_insync_replicas(&self) -> i32 {
         let most = i32::from(self.replication_factor());
@@ -120,7 +119,7 @@ impl RunArgs {
         given.or(of_brokers).unwrap_or(most.min(2))
     }
 
-    /// When the broker counts a write as held.
+    /// When the broker considers a write durable.
     #[must_use]
     pub fn durability(&self) -> DurabilityName {
         let usual = Self::usual_durability(self.target.target);
@@ -136,7 +135,7 @@ impl RunArgs {
         DurabilityName::from_str(value, true).ok()
     }
 
-    /// What is taken where nothing is asked for: what the broker's authors ship.
+    /// The default durability: the one the target ships with.
     #[must_use]
     pub fn usual_durability(target: Target) -> DurabilityName {
         match target {
@@ -145,14 +144,13 @@ impl RunArgs {
         }
     }
 
-    /// The flags that choose the broker under test and set it up, for a command that repeats a
-    /// run.
+    /// The flags that select and configure the broker under test, to reproduce a run.
     pub fn target_flags(&self) -> impl Iterator<Item = String> {
         let topic = setting_flags("--topic-config", &self.topic_config);
         self.target.flags().chain(topic)
     }
 
-    /// Messages to be acknowledged.
+    /// Number of messages to be acknowledged.
     #[must_use]
     pub fn messages(&self) -> u64 {
         self.messages.unwrap_or(match self.workload {
@@ -161,7 +159,6 @@ impl RunArgs {
         })
     }
 
-    /// Partitions of a topic.
     #[must_use]
     pub fn partitions(&self) -> i32 {
         self.partitions.unwrap_or(match self.workload {
@@ -170,33 +167,32 @@ impl RunArgs {
         })
     }
 
-    /// Messages a second, 0 for as fast as possible.
+    /// Messages per second; 0 is unlimited.
     #[must_use]
     pub fn rate(&self) -> f64 {
         let needed = 1.25 * self.messages() as f64 / self.time.as_secs_f64().max(1.0);
         self.rate.unwrap_or(needed)
     }
 
-    /// Replicas of each partition.
     #[must_use]
     pub fn replication_factor(&self) -> i16 {
         let brokers = i16::try_from(self.brokers).unwrap_or(i16::MAX);
         self.replication_factor.unwrap_or(brokers.min(3))
     }
 
-    /// Whether producers are idempotent; librdkafka allows it with acks=all alone.
+    /// Whether producers are idempotent, which librdkafka allows only with acks=all.
     #[must_use]
     pub fn idempotence(&self) -> bool {
         self.acks == Acks::All && !self.no_idempotence
     }
 
-    /// Whether somebody else's processes can be worked.
+    /// Whether the harness can control the broker processes of an external cluster.
     #[must_use]
     pub fn is_driven(&self) -> bool {
         self.driver.is_some() || self.compose.is_some()
     }
 
-    /// The runtime, `--bootstrap` and `--driver` taken into account.
+    /// The runtime, taking `--bootstrap`, `--driver` and `--compose` into account.
     #[must_use]
     pub fn runtime(&self) -> RuntimeName {
         match self.bootstrap.is_some() || self.is_driven() {
@@ -205,8 +201,7 @@ impl RunArgs {
         }
     }
 
-    /// The same run in a size that suits a simulation, where nothing else was asked for: its
-    /// point is the number of seeds.
+    /// Scales the defaults down for a simulation, where the number of seeds matters most.
     #[must_use]
     pub fn for_simulation(&self) -> Self {
         let mut args = self.clone();
@@ -216,7 +211,7 @@ impl RunArgs {
             args.batch = 8;
         }
         if self.trickles == TRICKLES && !self.is_given("trickles") {
-            // Batches are as small as a trickle's.
+            // Batches are already as small as a trickle producer's.
             args.trickles = 0;
         }
         if self.size == (100..=10_240) && !self.is_given("size") {

@@ -1,5 +1,5 @@
-//! Flags that a run could not apply. They are refused on the command line. Files and variables
-//! serve many kinds of runs, so there they are set aside with a warning.
+//! Flags that have no effect on a given run. On the command line they are an error. Files and
+//! environment variables serve many kinds of runs, so there they are ignored with a warning.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::run_args::RunArgs;
 use super::settings::{Origin, Setting};
 
 impl RunArgs {
-    /// Why that flag would have no effect on this run, if so.
+    /// Returns why `flag` would have no effect on this run, if so.
     fn why_inapplicable(&self, flag: &str) -> Option<&'static str> {
         let external = self.runtime() == RuntimeName::External;
         let large_batch = self.workload == Workload::LargeBatch;
@@ -34,11 +34,8 @@ impl RunArgs {
         })
     }
 
-    /// Drops the flags that this run cannot apply from those that repeat it. `origins` says who set
-    /// each flag; a stored run has none.
-    ///
-    /// # Errors
-    /// Names such a flag of the command line.
+    /// Removes inapplicable flags from `given`, and fails if one came from the command line.
+    /// `origins` holds the source of each flag, and is empty for a stored run.
     pub(crate) fn drop_inapplicable(
         &mut self,
         origins: &BTreeMap<String, Setting>,
@@ -54,7 +51,7 @@ impl RunArgs {
                     to_stderr!("warning: {origin}: `{flag}` is not applied: {why}");
                 }
                 (Some(_), _) => {}
-                // An external cluster has the brokers that it has; a flag is held against that.
+                // An external cluster has its own broker count; only a flag is checked against it.
                 (None, origin)
                     if flag == "brokers"
                         && self.runtime() == RuntimeName::External

@@ -1,4 +1,4 @@
-//! What the faults of a run have to keep to: who is there to be hit.
+//! Limits on a run's faults: which targets exist.
 
 use nemesis::Target;
 
@@ -8,15 +8,15 @@ use super::run_args::RunArgs;
 use crate::schedule_file::Limits;
 
 impl RunArgs {
-    /// Whether each client has a place, to which others can come.
+    /// Whether each client runs in a slot, where it can be replaced.
     pub(super) fn has_places(&self) -> bool {
         self.workload != Workload::LargeBatch
     }
 
-    /// Coordinators that the workload needs, and which can be hit therefore.
+    /// The coordinators that the workload uses, and that faults can therefore target.
     #[must_use]
     pub fn coordinators(&self) -> Vec<Target> {
-        // The group that comes by default does not count: a seed draws the same for every broker.
+        // Ignore the default group, so that a seed draws the same faults for every target.
         let asked = self.sub_via == SubVia::Subscribe || self.members.is_some_and(|n| n > 0);
         let group = asked.then_some(Target::GroupCoordinator);
         let transactions = self.transactions;
@@ -24,7 +24,7 @@ impl RunArgs {
         group.into_iter().chain(transactions).collect()
     }
 
-    /// What a schedule has to keep to.
+    /// The limits that a schedule must respect.
     #[must_use]
     pub fn limits(&self) -> Limits {
         let no_group = (!self.has_group()).then_some(

@@ -1,7 +1,7 @@
-//! What a run is to be: its flags, where else they may be set, and the faults that they come to.
+//! The flags of a run, the other sources of settings, and the fault schedule they produce.
 //!
-//! Every command that makes runs or counts them speaks of a run in these terms. The flags that
-//! only one command has stand with that command.
+//! Shared by every command that starts or counts runs. Flags of only one command are defined with
+//! that command.
 
 mod ci_args;
 mod client_args;

@@ -1,17 +1,16 @@
-//! Names that a flag takes, for the parser and for whoever completes a word: completion scripts and
-//! manual pages are made from them and from the definition of the command line.
+//! Flag values from a fixed set of names, which also appear in shell completions and man pages.
 
 use std::ffi::OsStr;
 
 use clap::builder::{PossibleValue, TypedValueParser};
 use clap::{Arg, Command};
 
-/// A parser of names that it can also tell.
+/// A value parser that can also list its possible values.
 #[derive(Clone)]
 pub struct Names<T> {
-    /// Reads a name, or several.
+    /// Parses one name or a list of names.
     pub parse: fn(&str) -> Result<T, String>,
-    /// All of them.
+    /// Lists all names.
     pub all: fn() -> Vec<&'static str>,
 }
 

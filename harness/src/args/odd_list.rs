@@ -5,13 +5,12 @@ use checker::suggest::nearest;
 use super::names::Names;
 use harness_kafka::wire::odd::Oddity;
 
-/// Ways in which brokers are odd.
+/// The value of `--odd`: unusual but legal broker behaviours.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OddList(pub Vec<Oddity>);
 
 const ALL: &str = "all";
 
-/// Names of oddities.
 pub(crate) const ODDITIES: Names<OddList> = Names {
     parse,
     all: || {

@@ -16,7 +16,6 @@ impl ClientArgs {
 }
 
 impl RunArgs {
-    /// The configuration of the run with this seed.
     #[must_use]
     pub fn resolve(&self, seed: u64) -> Config {
         let mut config = Config::default();

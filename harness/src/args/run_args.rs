@@ -1,4 +1,4 @@
-//! The flags of `run`, and what they come to together.
+//! The flags of `run`, and the files that they refer to.
 
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
@@ -20,9 +20,9 @@ use super::{
 };
 use crate::schedule_file::ScheduleFile;
 
-/// Messages of a batch.
+/// Default number of messages per batch.
 pub(super) const BATCH: u32 = 5000;
-/// Producers of small batches.
+/// Default number of small-batch producers.
 pub(super) const TRICKLES: u32 = 6;
 
 /// Flags of `run`.
@@ -240,10 +240,7 @@ struct Alone {
 }
 
 impl RunArgs {
-    /// From flags alone.
-    ///
-    /// # Errors
-    /// What the command line would say.
+    /// Parses `flags` alone, without files or environment. The error is clap's message.
     pub fn parsed(flags: impl IntoIterator<Item = String>) -> Result<Self, String> {
         use clap::{CommandFactory as _, FromArgMatches as _};
         let line = std::iter::once("run".to_owned()).chain(flags);
@@ -255,22 +252,19 @@ impl RunArgs {
         Ok(args)
     }
 
-    /// Whether that flag of a run takes no value.
+    /// Whether this flag of `run` takes no value.
     #[must_use]
     pub fn is_switch(flag: &str) -> bool {
         use clap::CommandFactory as _;
         settings::is_switch_of(&Alone::command(), settings::RUN, flag)
     }
 
-    /// Whether that flag was given, even if with its default value.
+    /// Whether the flag was given, even if with its default value.
     pub(crate) fn is_given(&self, flag: &str) -> bool {
         self.given.iter().any(|(given, _)| given == flag)
     }
 
-    /// Reads the file of --schedule. From then on it says which kinds of faults there are.
-    ///
-    /// # Errors
-    /// What is wrong with it, at which line.
+    /// Reads and validates the `--schedule` file, which then determines the fault kinds.
     pub fn read_schedule(&mut self) -> anyhow::Result<()> {
         let Some(path) = &self.schedule else {
             return Ok(());
@@ -281,10 +275,7 @@ impl RunArgs {
         Ok(())
     }
 
-    /// Reads the clients' settings, and the secrets that a stored run lacks.
-    ///
-    /// # Errors
-    /// What is wrong or missing.
+    /// Reads the client settings, and the secrets that are omitted from a stored run.
     pub fn read_secrets(&mut self) -> Result<(), String> {
         if self.runtime() == RuntimeName::Sim && self.clients.is_given() {
             return Err("--runtime sim has neither TLS nor librdkafka: leave away --secure, --client-config and --client-config-file".to_owned());
@@ -307,7 +298,7 @@ impl RunArgs {
         })
     }
 
-    /// Faults from elsewhere than a seed.
+    /// Uses these faults instead of drawing them from the seed.
     pub fn set_faults(&mut self, faults: Vec<Fault>) {
         let mut kinds: Vec<FaultKind> = faults.iter().map(|fault| fault.action.kind()).collect();
         kinds.sort_unstable();

@@ -1,11 +1,11 @@
-//! The schedule of faults that the flags of a run and a seed come to.
+//! Derives the fault schedule from a run's flags and seed.
 
 use nemesis::schedule::SpecError;
 use nemesis::{Schedule, ScheduleSpec};
 
 use super::{Choice, RunArgs};
 
-/// What the schedule of faults is drawn for: nothing of the broker under test goes in.
+/// The input to schedule generation. It is independent of the broker under test.
 #[must_use]
 pub fn schedule_spec(args: &RunArgs) -> ScheduleSpec {
     ScheduleSpec {
@@ -20,10 +20,7 @@ pub fn schedule_spec(args: &RunArgs) -> ScheduleSpec {
     }
 }
 
-/// The faults of a run: those that it was given, or those of its seed.
-///
-/// # Errors
-/// Where there is no schedule for these flags.
+/// Returns the faults that the run was given, or else generates them from `seed`.
 pub fn schedule_of(args: &RunArgs, seed: u64) -> Result<Schedule, SpecError> {
     let spec = schedule_spec(args);
     match &args.faults {

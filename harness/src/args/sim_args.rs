@@ -1,4 +1,4 @@
-//! Flags that only simulations have: how clients of ours behave, and ambushes.
+//! Simulation-only flags: the behaviour of simulated clients, and ambushes.
 
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ pub struct SimArgs {
 }
 
 impl SimArgs {
-    /// How the clients behave.
+    /// Returns the options of the simulated clients.
     #[must_use]
     pub fn manners(&self) -> Manners {
         let usual = Manners::default();
@@ -52,7 +52,7 @@ impl SimArgs {
         }
     }
 
-    /// The same flags again, for a command that repeats a run.
+    /// Formats these flags for a command that reproduces the run.
     #[must_use]
     pub fn flags(&self) -> String {
         use clap::ValueEnum as _;

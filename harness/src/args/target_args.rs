@@ -1,4 +1,4 @@
-//! Which broker is under test, and how it and its topics are set up.
+//! Flags that select and configure the broker under test.
 
 use clap::Args;
 use nemesis::{FaultKind, Platform};
@@ -25,13 +25,13 @@ pub struct TargetArgs {
 }
 
 impl TargetArgs {
-    /// Settings as the target's process takes them on its command line.
+    /// Returns the settings as command-line arguments of the broker process.
     #[must_use]
     pub fn broker_settings(&self) -> Vec<String> {
         self.target.arguments(&self.broker_config)
     }
 
-    /// The same flags again, for a command that repeats a run.
+    /// Formats these flags for a command that reproduces the run.
     pub fn flags(&self) -> impl Iterator<Item = String> {
         let target = (self.target != Target::Broker)
             .then(|| ["--target".to_owned(), self.target.name().to_owned()]);
@@ -40,10 +40,7 @@ impl TargetArgs {
         target.into_iter().chain(image).flatten().chain(settings)
     }
 
-    /// What cannot be asked for together.
-    ///
-    /// # Errors
-    /// A sentence that names the flags and the mend.
+    /// Rejects conflicting flags. The error names them and the fix.
     pub fn validate(&self) -> Result<(), String> {
         if self.image.is_some() && self.target == Target::Broker {
             return Err(
@@ -55,10 +52,7 @@ impl TargetArgs {
         Ok(())
     }
 
-    /// Whether the clock of this broker can be made wrong there, if that is wanted.
-    ///
-    /// # Errors
-    /// Why not, and where it can.
+    /// Rejects a clock fault in `wanted` if this target's clock cannot be skewed on `platform`.
     pub fn validate_clock(
         &self,
         platform: Platform,
@@ -86,20 +80,20 @@ impl TargetArgs {
     }
 }
 
-/// Settings as flags of a command line.
+/// Formats settings as command-line flags, with secrets masked.
 pub(super) fn setting_flags(flag: &str, settings: &[Setting]) -> Vec<String> {
     let words =
         |(key, value): &Setting| [flag.to_owned(), concealed::word(&format!("{key}={value}"))];
     settings.iter().flat_map(words).collect()
 }
 
-/// Reads `KEY=VALUE`.
+/// Parses `KEY=VALUE`.
 pub(crate) fn parse_setting(text: &str) -> Result<Setting, String> {
     match text.split_once('=') {
         Some((key, _)) if key.is_empty() || key.contains(char::is_whitespace) => {
             Err(format!("`{text}` has no name before its `=`"))
         }
-        // One property is one line.
+        // A property must fit on one line.
         Some((_, value)) if value.contains(['\n', '\r']) => {
             Err(format!("the value in `{text}` has more than one line"))
         }

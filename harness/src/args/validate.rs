@@ -1,5 +1,5 @@
-//! What cannot be asked of a run: flags that exclude each other, or that the target, the runtime or
-//! this machine does not offer. Each refusal names the flags and the mend.
+//! Rejects flags that conflict, or that the target, the runtime or this machine does not support.
+//! Each error names the flags and the fix.
 
 use nemesis::{FaultKind, Platform};
 
@@ -14,7 +14,6 @@ use harness_cluster::runtime::disks;
 use harness_run::MIN_ISR;
 
 impl RunArgs {
-    /// What cannot be asked of Apache Kafka.
     fn validate_kafka(&self) -> Result<(), String> {
         if self.target.target != Target::Kafka {
             return Ok(());
@@ -31,7 +30,7 @@ impl RunArgs {
         Ok(())
     }
 
-    /// Where no process of our broker runs, there is no program to choose.
+    /// `--broker-binary` applies only where the reference broker runs as a process.
     fn validate_broker_binary(&self) -> Result<(), String> {
         let other = match self.runtime() {
             _ if self.target.target == Target::Kafka => "--target kafka, which runs an image",
@@ -45,7 +44,6 @@ impl RunArgs {
         }
     }
 
-    /// What cannot be asked of the clients.
     fn validate_clients(&self) -> Result<(), String> {
         if self.groupless && (self.has_group() || self.change_topics) {
             return Err("--broker-binary is of a build without consumer groups and changes of topics: leave \
@@ -93,7 +91,7 @@ impl RunArgs {
         Ok(())
     }
 
-    /// Faults that the runtime does not offer.
+    /// Rejects faults that the runtime does not support.
     fn validate_faults(&self) -> Result<(), String> {
         let (platform, wanted) = (self.platform(), self.nemesis());
         self.target.validate_clock(platform, &wanted.0, self.keep)?;
@@ -112,7 +110,6 @@ impl RunArgs {
         })
     }
 
-    /// What cannot be asked of somebody else's cluster.
     fn validate_external(&self) -> Result<(), String> {
         if self.runtime() != RuntimeName::External {
             return Ok(());
@@ -142,7 +139,7 @@ impl RunArgs {
         Ok(())
     }
 
-    /// What cannot be asked of this machine, or together, where disks are to fail.
+    /// Rejects disk faults if this machine does not support them, or with `--keep`.
     fn validate_disks(&self, platform: Platform, wanted: &NemesisList) -> Result<(), String> {
         let of_disks = wanted.0.iter().find(|kind| kind.is_of_disks());
         let (Platform::Docker | Platform::Namespaces, Some(kind)) = (platform, of_disks) else {
@@ -160,10 +157,7 @@ impl RunArgs {
         Ok(())
     }
 
-    /// What cannot be asked for together.
-    ///
-    /// # Errors
-    /// A sentence that names the flags and the mend.
+    /// Rejects conflicting or unsupported flags. The error names them and the fix.
     pub fn validate(&self) -> Result<(), String> {
         self.target.validate()?;
         self.validate_kafka()?;

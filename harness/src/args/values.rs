@@ -18,7 +18,6 @@ pub(super) const NEMESES: Names<NemesisList> = Names {
     },
 };
 
-/// Names of seeded bugs.
 pub(crate) const BUGS: Names<SeededBug> = Names {
     parse: parse_bug,
     all: || SeededBug::ALL.iter().map(|bug| bug.name()).collect(),
@@ -28,15 +27,14 @@ pub(crate) const BUGS: Names<SeededBug> = Names {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NemesisList(pub Vec<FaultKind>, pub Choice);
 
-/// How the kinds of faults were chosen.
+/// How the fault kinds were chosen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Choice {
-    /// By name.
     #[default]
     Named,
-    /// `all`: what the runtime offers, in turn.
+    /// `all`: every fault that the runtime supports, in turn.
     All,
-    /// `random`: subsets of what the runtime offers, by period.
+    /// `random`: a random subset of the supported faults in each period.
     Random,
 }
 

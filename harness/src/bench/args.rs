@@ -96,7 +96,7 @@ pub struct BenchArgs {
 }
 
 impl BenchArgs {
-    /// The flags about one target.
+    /// Returns the flags that apply to one target.
     #[must_use]
     pub fn target_args(&self, target: Target) -> TargetArgs {
         TargetArgs {
@@ -106,7 +106,7 @@ impl BenchArgs {
         }
     }
 
-    /// Reads the clients' settings, and secrets of brokers.
+    /// Reads the client settings and the broker secrets.
     pub(super) fn read_secrets(&mut self) -> Result<(), String> {
         let theirs = self.bootstrap.is_some();
         read_broker_config(
@@ -116,7 +116,7 @@ impl BenchArgs {
         self.clients.read(theirs)
     }
 
-    /// What cannot be asked for together.
+    /// Rejects conflicting flags.
     fn validate(&self) -> Result<(), String> {
         let kafka = self.targets.contains(&Target::Kafka);
         if self.targets.len() > 1 && !self.broker_config.is_empty() {
@@ -131,10 +131,7 @@ impl BenchArgs {
         Ok(())
     }
 
-    /// The flags of a run in the same place: what chooses and prepares a runtime.
-    ///
-    /// # Errors
-    /// What cannot be asked for together.
+    /// Validates the flags and converts them to those of a run, to select and prepare a runtime.
     pub fn as_run_args(&self) -> anyhow::Result<RunArgs> {
         self.validate().map_err(anyhow::Error::msg)?;
         let flags = ["--nemesis", "none"].map(str::to_owned);
@@ -142,7 +139,7 @@ impl BenchArgs {
         args.runtime = self.runtime;
         args.brokers = self.brokers;
         args.target = self.target_args(match self.targets.contains(&Target::Broker) {
-            // What is built for ours serves the other one, too.
+            // The runtime prepared for the reference broker also serves Kafka.
             true => Target::Broker,
             false => Target::Kafka,
         });

@@ -1,4 +1,4 @@
-//! Settings in the environment.
+//! Settings from environment variables.
 
 use clap::Command;
 
@@ -9,13 +9,10 @@ use checker::suggest::nearest;
 use harness_kafka::secure::concealed;
 
 const PREFIX: &str = "HARNESS_";
-/// Variables of that prefix that are no flags: the harness's own, and one of the docker runtime.
+/// Prefixes of variables that are not flags: internal ones, the Docker runtime's, and secrets.
 const OTHERS: [&str; 3] = ["HARNESS_INTERNAL_", "HARNESS_DOCKER_", concealed::VARIABLES];
 
-/// Reads every variable that is ours.
-///
-/// # Errors
-/// The first that is no flag, or whose value is none of the flag's.
+/// Reads every `HARNESS_` variable. Fails on the first unknown name or invalid value.
 pub fn layer(clap: &Command, variables: &[(String, String)]) -> Result<Layer, SettingError> {
     let mut layer = Layer::new();
     let ours = variables.iter().filter(|(name, _)| {
@@ -52,12 +49,12 @@ pub fn layer(clap: &Command, variables: &[(String, String)]) -> Result<Layer, Se
     Ok(layer)
 }
 
-/// Lists have commas between their values.
+/// Splits the value of a list flag at commas.
 fn split(value: &str, list: bool) -> Vec<String> {
     if list {
         let mut values: Vec<String> = Vec::new();
         for piece in value.split(',') {
-            // The rest of a secret with a comma must not be quoted as a mistake.
+            // Keep a secret with a comma whole, so that no error message quotes its tail.
             match values
                 .last_mut()
                 .filter(|last| !piece.contains('=') && concealed::word(last) != **last)
@@ -88,7 +85,7 @@ fn meant(clap: &Command, variable: &str) -> Option<(&'static str, String)> {
     })
 }
 
-/// Every variable, in small letters.
+/// Returns the names of all valid variables, in lower case.
 fn every(clap: &Command) -> Vec<String> {
     let of = |command: &'static str| {
         flags(clap, command).filter_map(move |arg| {

@@ -1,4 +1,4 @@
-//! Settings in files.
+//! Settings from TOML files. Parsing stops at the first error and reports its line.
 
 use std::ops::Range;
 
@@ -11,10 +11,7 @@ use super::{
 };
 use harness_base::source::{Mistake, Text, sort, word};
 
-/// Reads `harness.toml`.
-///
-/// # Errors
-/// The first mistake, with its line.
+/// Parses `harness.toml`.
 pub fn layer(clap: &Command, name: &str, text: &str) -> Result<Layer, Mistake> {
     let text = Text { name, text };
     let mut layer = Layer::new();
@@ -39,10 +36,7 @@ pub fn layer(clap: &Command, name: &str, text: &str) -> Result<Layer, Mistake> {
     Ok(layer)
 }
 
-/// Reads the table `[run]` of a schedule.
-///
-/// # Errors
-/// The first mistake, with its line.
+/// Parses the `[run]` table of a schedule file.
 pub fn run_layer(clap: &Command, text: Text<'_>) -> Result<Layer, Mistake> {
     let mut layer = Layer::new();
     let top = text.parse()?;
@@ -150,7 +144,7 @@ fn values(text: Text<'_>, arg: &Arg, value: &Spanned<DeValue<'_>>) -> Result<Vec
     }
 }
 
-/// `a.b = 1` is a table in a table.
+/// Flattens nested tables, since TOML parses `a.b = 1` as a table within a table.
 fn flatten(prefix: &str, table: &DeTable<'_>, pairs: &mut Vec<String>) {
     for (key, value) in table {
         let name = format!("{prefix}{}", key.get_ref());

@@ -1,9 +1,8 @@
-//! Settings from outside of the command line: the environment and files, and where each value
-//! came from.
+//! Settings from the environment and from files, and the origin of each value.
 //!
-//! There is one description of what can be set: the flags. A file's keys and the environment's
-//! variables are flags by another spelling, and become words of the command line where that does
-//! not name the flag itself. In falling order of precedence:
+//! The flags are the only definition of what can be set. File keys and environment variables are
+//! other spellings of flags, and are added to the command line unless it has the flag already. In
+//! decreasing order of precedence:
 //!
 //! 1. flags
 //! 2. `[run]` of a `--schedule FILE`
@@ -32,31 +31,28 @@ use crate::schedule_file::ScheduleFile;
 use harness_base::source::Mistake;
 use harness_kafka::secure::concealed;
 
-/// Commands with settings: those whose flags are all that they take.
+/// The commands that have settings: those that take only flags.
 pub const COMMANDS: [&str; 4] = [RUN, "bench", "matrix", "power-loss"];
-/// What a setting without a command is of.
+/// The command that an unqualified setting belongs to.
 pub const RUN: &str = "run";
-/// Settings of `run` that hold for every command that knows the flag.
+/// Settings of `run` that also apply to every other command with that flag.
 const SHARED: [&str; 2] = ["out", "json"];
 
-/// Set for a harness that another one starts, which says everything by flags.
+/// Disables settings in a child harness, whose parent passes everything as flags.
 pub const NONE: &str = "HARNESS_INTERNAL_NO_SETTINGS";
 
 /// Where a value came from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// Nobody said anything.
+    /// Not set anywhere.
     Default,
-    /// A line of a file.
     File {
-        /// Its name.
         name: String,
         /// Counted from 1.
         line: usize,
     },
-    /// A variable.
+    /// The name of an environment variable.
     Environment(String),
-    /// A flag.
     Flag,
     /// The default of a workload.
     Workload(&'static str),
@@ -74,19 +70,18 @@ impl fmt::Display for Origin {
     }
 }
 
-/// One flag, as somebody set it.
+/// The value of one flag, and its origin.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setting {
-    /// Its values; none for a switch that is off.
+    /// Empty for a switch that is off.
     pub values: Vec<String>,
-    /// Whether it takes no value.
+    /// Whether the flag takes no value.
     pub switch: bool,
-    /// Who set it.
     pub origin: Origin,
 }
 
 impl Setting {
-    /// As words of a command line.
+    /// Returns the setting as command-line arguments.
     pub fn words(&self, flag: &str) -> Vec<String> {
         if self.switch {
             let on = self.values.iter().any(|value| value == "true");
@@ -100,22 +95,21 @@ impl Setting {
 /// A flag without its dashes, and its values; `true` for a switch.
 pub type Given = (String, Vec<String>);
 
-/// Settings of one origin's sort: by command, then by flag.
+/// The settings from one source, keyed by command and flag.
 pub type Layer = BTreeMap<(String, String), Setting>;
 
-/// What surrounds the program.
+/// The sources of settings: environment variables and configuration files.
 #[derive(Clone, Debug, Default)]
 pub struct Surroundings {
-    /// Every variable.
     pub variables: Vec<(String, String)>,
-    /// The user's own file.
+    /// The user's `config.toml`.
     pub user: Option<PathBuf>,
-    /// The project's file.
+    /// The project's `harness.toml`.
     pub project: Option<PathBuf>,
 }
 
 impl Surroundings {
-    /// Those of this process.
+    /// Returns the sources of this process, or none if [`NONE`] is set.
     #[must_use]
     pub fn of_process() -> Self {
         if std::env::var_os(NONE).is_some() {
@@ -136,7 +130,7 @@ impl Surroundings {
     }
 }
 
-/// What is wrong with a setting.
+/// An invalid setting.
 #[derive(Debug, thiserror::Error)]
 pub enum SettingError {
     /// In a file.
@@ -145,17 +139,16 @@ pub enum SettingError {
     /// In the environment.
     #[error("{variable}: {what}")]
     Variable {
-        /// Which variable.
         variable: String,
-        /// In words, with the mend.
+        /// The problem and its fix.
         what: String,
     },
-    /// A file is there and cannot be read, or a schedule cannot.
+    /// An existing configuration file, or a schedule file, cannot be read.
     #[error("{0}")]
     Unreadable(String),
 }
 
-/// The layers, the strongest first; without the schedule's.
+/// Returns the layers, highest precedence first, without the schedule file's.
 pub fn layers(clap: &Command, around: &Surroundings) -> Result<Vec<Layer>, SettingError> {
     let mut layers = vec![environment::layer(clap, &around.variables)?];
     for path in [&around.project, &around.user].into_iter().flatten() {
@@ -172,7 +165,7 @@ pub fn layers(clap: &Command, around: &Surroundings) -> Result<Vec<Layer>, Setti
     Ok(layers)
 }
 
-/// A path as people write it.
+/// Abbreviates the home directory to `~`.
 fn shown(path: &Path) -> String {
     let home = std::env::var_os("HOME").map(PathBuf::from);
     match home.and_then(|home| path.strip_prefix(home).ok().map(Path::to_owned)) {
@@ -188,7 +181,7 @@ pub fn schedule_layer(clap: &Command, path: &str) -> Result<Layer, SettingError>
     Ok(file::run_layer(clap, file.source())?)
 }
 
-/// What a workload has instead of the usual defaults: the weakest layer.
+/// Returns a workload's own defaults, the layer with the lowest precedence.
 #[must_use]
 pub fn workload_layer(workload: Workload) -> Layer {
     let defaults = workload.defaults().iter();
@@ -211,7 +204,7 @@ pub fn workload_of(settings: &BTreeMap<String, Setting>) -> Option<Layer> {
     Some(workload_layer(workload))
 }
 
-/// All flags of a command that anybody set, with who did: on the command line, else in the
+/// Returns every flag of `command` that is set, with its origin: the command line, or else the
 /// first layer that has it.
 #[must_use]
 pub fn resolve(
@@ -249,8 +242,8 @@ pub fn resolve(
     all
 }
 
-/// The flags that a command line gave, with their values, in the order of the help. They are
-/// stored and shown, so secrets are left out.
+/// Returns the flags given on the command line, in `--help` order. Secrets are masked, because the
+/// result is stored and printed.
 #[must_use]
 pub fn given(clap: &Command, command: &str, matches: &ArgMatches) -> Vec<Given> {
     let given = flags(clap, command).filter(|arg| is_given(matches, arg));
@@ -288,7 +281,7 @@ fn raw(matches: &ArgMatches, arg: &Arg) -> Vec<String> {
         .collect()
 }
 
-/// The flags of a command.
+/// Returns the long flags of a command, except `--help` and `--version`.
 pub fn flags<'a>(clap: &'a Command, command: &str) -> impl Iterator<Item = &'a Arg> {
     let of = match command {
         RUN => Some(clap),
@@ -315,13 +308,13 @@ fn is_switch(arg: &Arg) -> bool {
     matches!(arg.get_action(), ArgAction::SetTrue)
 }
 
-/// Whether it may be given several times.
+/// Whether the flag may be repeated.
 fn is_list(arg: &Arg) -> bool {
     matches!(arg.get_action(), ArgAction::Append)
 }
 
-/// Takes `--switch=true` and `--switch=false` out of a command line, which is how a switch that a
-/// file turned on is turned off again. Returns the rest, and the switches that are off.
+/// Extracts `--switch=true` and `--switch=false`, which lets a user turn off a switch that a file
+/// turned on. Returns the remaining arguments and the switches that are off.
 #[must_use]
 pub fn without_switches(clap: &Command, arguments: Vec<OsString>) -> (Vec<OsString>, Vec<String>) {
     let everywhere = COMMANDS.iter().flat_map(|command| flags(clap, command));
@@ -343,7 +336,7 @@ pub fn without_switches(clap: &Command, arguments: Vec<OsString>) -> (Vec<OsStri
     (rest, off)
 }
 
-/// What to say in place of an error that quotes a secret, which may go on over several lines.
+/// Returns a replacement for an error that quotes a secret, which may span several lines.
 #[must_use]
 pub fn refusal_of_secret(error: &clap::Error) -> Option<String> {
     let text = secrets::masked(&error.to_string());
@@ -356,7 +349,7 @@ pub fn refusal_of_secret(error: &clap::Error) -> Option<String> {
     ))
 }
 
-/// What clap says of one setting alone.
+/// Returns clap's error for this one setting, if any.
 fn complaint(clap: &Command, command: &str, words: &[String]) -> Option<String> {
     let line = ["harness", command].map(str::to_owned);
     let line = line.into_iter().chain(words.iter().cloned());
@@ -364,7 +357,7 @@ fn complaint(clap: &Command, command: &str, words: &[String]) -> Option<String> 
     let text = refusal_of_secret(&error).unwrap_or_else(|| error.to_string());
     let first = text.split("\n\nFor more").next().unwrap_or_default();
     let first = first.trim_start_matches("error: ").trim();
-    // On one line: what the choices are, and what was meant.
+    // Join the possible values and the suggestion into one line.
     let lines: Vec<&str> = first
         .lines()
         .map(str::trim)

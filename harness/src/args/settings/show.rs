@@ -1,4 +1,4 @@
-//! `harness config`: every setting, its value, and who set it.
+//! `harness config`: prints every setting with its value and origin.
 
 use clap::{Arg, ArgMatches, Command};
 use serde_json::json;
@@ -14,8 +14,8 @@ struct Line {
     origin: Origin,
 }
 
-/// Prints the settings: all of `run`, and of other commands those that somebody set. `matches` are
-/// those of `config` itself, which takes the flags of `run`.
+/// Prints all settings of `run`, and those of other commands that are set. `matches` belongs to
+/// `config` itself, which takes the flags of `run`.
 pub fn show(clap: &Command, matches: &ArgMatches, off: &[String], layers: &[Layer]) {
     let mut lines = Vec::new();
     for command in COMMANDS {
@@ -62,7 +62,7 @@ fn default(arg: &Arg) -> String {
     if !values.is_empty() || is_list(arg) {
         return values.join(",");
     }
-    // What the run takes then depends on the others; its help says on what.
+    // The default depends on other flags; the help text describes how.
     let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
     match help.split_once("[default: ") {
         Some((_, default)) => format!("({})", default.trim_end_matches([']', '.'])),

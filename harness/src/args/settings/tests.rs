@@ -1,11 +1,11 @@
-//! Settings from everywhere: who wins, and what is said of mistakes.
+//! Tests of the precedence of settings, and of their error messages.
 
 use clap::CommandFactory as _;
 
 use super::*;
 use crate::cli::Cli;
 
-/// Files in a folder of their own.
+/// Configuration files in a temporary directory.
 struct Place {
     dir: tempfile::TempDir,
     around: Surroundings,
@@ -28,7 +28,7 @@ impl Place {
         Self { dir, around }
     }
 
-    /// The settings of a command line: value and origin by flag.
+    /// Returns the value and origin of each flag for a command line.
     fn resolved(&self, line: &[&str]) -> BTreeMap<String, (String, String)> {
         let clap = Cli::command();
         let words = std::iter::once(&"harness").chain(line).map(OsString::from);
