@@ -1,7 +1,7 @@
-//! The binary: hands the command line to the library, and ends with its exit code.
+//! The `harness` binary.
 //!
-//! In a node it is the broker or the agent: `harness broker ..`, `harness agent ..`. These words
-//! are read here, before anything else is begun: what they stand for has a command line of its own.
+//! On a node it also serves as the broker or the agent: `harness broker ..`, `harness agent ..`.
+//! These have their own command lines, so they are dispatched before anything else starts.
 
 use std::panic::catch_unwind;
 use std::process::ExitCode;
@@ -17,7 +17,7 @@ fn main() -> ExitCode {
         Some(Role::Agent) => return nemesis::agent::process::main(as_said),
         None => {}
     }
-    // What went wrong has been told by then; what was left behind, the next start removes.
+    // A panic has already been printed, and the next start cleans up what it left behind.
     let exit = catch_unwind(|| harness::cli::main(std::env::args_os()));
     ExitCode::from(exit.unwrap_or(Exit::Internal).code())
 }

@@ -1,4 +1,4 @@
-//! The cluster that is measured: ours, in a runtime, or somebody else's.
+//! The cluster to benchmark: one that the harness starts, or an external one.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -24,17 +24,17 @@ use harness_workload::clients::{ClientSettings, Library, Manners, Who};
 const WITHIN: Duration = Duration::from_secs(10);
 const WHOLE_WITHIN: Duration = Duration::from_secs(60);
 const AGAIN: Duration = Duration::from_millis(50);
-/// A message that takes longer is given up: the case says how many.
+/// A message that takes longer fails; the case reports how many did.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A cluster to measure, and where results go.
+/// A cluster to benchmark, and the directory for its results.
 pub struct Bed {
     pub testbed: Testbed,
     pub folder: Folder,
-    /// In words.
+    /// Human-readable description of the cluster.
     pub named: String,
     journal: Option<Arc<Journal>>,
-    /// What our own cluster was made of.
+    /// `None` for an external cluster.
     spec: Option<ClusterSpec>,
     replicas: i16,
     min_isr: i32,
@@ -116,8 +116,8 @@ impl Bed {
         Ok(bed)
     }
 
-    /// Puts an empty cluster in the place of our own: at full speed each case leaves gigabytes on
-    /// the disks, and none is to pay for what others wrote.
+    /// Replaces a managed cluster with an empty one. At full speed each case leaves gigabytes on
+    /// disk, which must not slow down the next.
     pub async fn renew(&mut self, own: Option<&ManagedRuntime>) -> anyhow::Result<()> {
         let (Some(own), Some(spec)) = (own, &self.spec) else {
             return Ok(());
@@ -127,12 +127,11 @@ impl Bed {
         Ok(self.testbed.ready(UP_WITHIN).await?)
     }
 
-    /// The replicas that its topics are created with.
     pub fn replication_factor(&self) -> i16 {
         self.replicas
     }
 
-    /// Writes down what is about to be made, where the cluster is somebody else's.
+    /// On an external cluster, records the topics and groups that are about to be created.
     pub fn claim(&self, topics: Vec<String>, groups: Vec<String>) -> anyhow::Result<()> {
         self.testbed
             .claim
@@ -140,7 +139,7 @@ impl Bed {
             .map_or(Ok(()), |claim| claim.add(&Names { topics, groups }))
     }
 
-    /// Creates a topic, waits until all its replicas are in sync, and gives its name.
+    /// Creates a topic, waits until all its replicas are in sync, and returns its name.
     pub async fn topic(&self, partitions: i32) -> anyhow::Result<String> {
         let stem = self.testbed.claim.as_ref().map_or("", Claim::stem);
         let name = &format!("{stem}bench-{}", uuid::Uuid::new_v4().simple());
@@ -160,7 +159,7 @@ impl Bed {
         self.whole(name, partitions).await.map(|()| name.clone())
     }
 
-    /// Waits until every partition has a leader and all replicas in sync.
+    /// Waits until every partition has a leader and a full ISR.
     pub async fn whole(&self, topic: &str, partitions: i32) -> anyhow::Result<()> {
         let deadline = Instant::now() + WHOLE_WITHIN;
         loop {
@@ -180,7 +179,6 @@ impl Bed {
         }
     }
 
-    /// How clients of that case are set up.
     pub fn settings(&self, case: &Case) -> ClientSettings {
         let acks = case.acks();
         ClientSettings {
@@ -195,7 +193,7 @@ impl Bed {
         }
     }
 
-    /// Takes the cluster down; of somebody else's, only the topics and groups that were made.
+    /// Stops the cluster. On an external cluster, only deletes the benchmark's topics and groups.
     pub async fn down(&self) -> anyhow::Result<()> {
         if let Some(claim) = &self.testbed.claim
             && let Err(left) = claim.remove(&self.testbed.brokers).await
@@ -205,7 +203,7 @@ impl Bed {
         concealed::wipe_logs(self.folder.path());
         self.testbed.down().await?;
         if let Some(journal) = &self.journal {
-            // Nothing is left of the cluster: the journal has nothing more to tell.
+            // The cluster is gone, so the journal has nothing left to undo.
             std::fs::remove_file(journal.path()).context("the journal cannot be removed")?;
         }
         Ok(())

@@ -1,8 +1,8 @@
-//! How long writes wait when a broker dies: a leader alone, or one that is the controller too.
+//! Measures how long writes stall when a leader is killed, which may also be the controller.
 //!
-//! A single producer sends a message every few milliseconds (acks=all) to one partition; its leader
-//! is killed; the longest time between two acknowledgements around the death is how long a client
-//! felt it, its own detection and retries included.
+//! One producer sends a message every few milliseconds (acks=all) to one partition, whose leader is
+//! killed. The longest gap between two acknowledgements is the outage as a client sees it,
+//! including its own failure detection and retries.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,23 +19,22 @@ use crate::roles::MetadataRoles;
 use harness_base::threads::on_thread;
 use harness_workload::clients::{Acks, BatchProducer, Outgoing};
 
-/// Partitions to choose from: with as many, some are led by the controller and some are not.
+/// Enough partitions that the controller leads some, but not all.
 const PARTITIONS: i32 = 12;
 const PERIOD: Duration = Duration::from_millis(2);
 const BEFORE: Duration = Duration::from_secs(2);
-/// A cluster that has not recovered after this is told as such.
+/// The outage that is reported if the cluster does not recover.
 const AFTER: Duration = Duration::from_secs(20);
 const AGAIN: Duration = Duration::from_millis(50);
 
-/// One death.
+/// The result of killing one leader.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Failover {
-    /// The one that was killed was the controller, too.
+    /// Whether the killed leader was also the controller.
     pub controller_too: bool,
-    /// Who died.
     pub node: u32,
-    /// The longest wait between two acknowledgements, in milliseconds.
+    /// The longest gap between two acknowledgements.
     pub unavailable_ms: f64,
     /// Whether writes were acknowledged again at all.
     pub recovered: bool,
@@ -108,7 +107,7 @@ async fn one(bed: &Bed, controller_too: bool) -> anyhow::Result<Failover> {
     })
 }
 
-/// A partition whose leader is the controller, or is not.
+/// Finds a partition, and its leader, that is the controller if and only if `controller_too`.
 async fn chosen(roles: &MetadataRoles, controller_too: bool) -> anyhow::Result<(i32, NodeId)> {
     let deadline = Instant::now() + AFTER;
     loop {
@@ -128,7 +127,7 @@ async fn chosen(roles: &MetadataRoles, controller_too: bool) -> anyhow::Result<(
     }
 }
 
-/// Sends one message after another, and returns when each was acknowledged.
+/// Sends one message at a time, and returns the time of each acknowledgement.
 fn acknowledgements(
     settings: &harness_workload::clients::ClientSettings,
     topic: &str,

@@ -1,8 +1,8 @@
-//! What a coordinator costs: how long a rebalance takes, and how many commits it takes a second.
+//! Benchmarks the group coordinator: rebalance latency and offset commits per second.
 //!
-//! The client is our own, a connection for each member. A rebalance lasts from the moment that all
-//! members ask to join again until the last has its assignment. The wait for a next heartbeat, by
-//! which applications hear of it, is a setting of theirs and not in it.
+//! Uses the harness's own client, with one connection per member. A rebalance is timed from when
+//! all members rejoin until the last has its assignment. This excludes the wait for the next
+//! heartbeat, by which applications learn of a rebalance, since that is a client setting.
 
 use std::time::Duration;
 
@@ -19,11 +19,11 @@ use harness_kafka::kafka::{Coordinator, GroupError, Membership};
 const PARTITIONS: i32 = 6;
 const SESSION: Duration = Duration::from_secs(20);
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
-/// For a coordinator to come into office, and for one rebalance.
+/// Timeout for a coordinator to become available, and for one rebalance.
 const DONE_WITHIN: Duration = Duration::from_secs(60);
 const AGAIN: Duration = Duration::from_millis(50);
 
-/// What came of a case.
+/// The result of a group case.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Timed {
@@ -76,7 +76,8 @@ pub async fn run(bed: &Bed, case: GroupCase, seconds: Duration) -> anyhow::Resul
     })
 }
 
-/// Does it again and again; how long each took that ended within `seconds` after the warm-up.
+/// Runs `once` repeatedly. Returns the durations of the calls that finished within `seconds` after
+/// the warm-up.
 async fn repeat(
     seconds: Duration,
     mut once: impl AsyncFnMut() -> anyhow::Result<()>,
@@ -110,7 +111,7 @@ async fn rebalances(all: Vec<Coordinator>, seconds: Duration) -> anyhow::Result<
         .into_iter()
         .map(|one| (one, Membership::none()))
         .collect();
-    // The first has Kafka's `group.initial.rebalance.delay.ms` in it.
+    // Not timed: the first rebalance includes Kafka's `group.initial.rebalance.delay.ms`.
     rebalance(&mut members).await?;
     let times = repeat(seconds, async || rebalance(&mut members).await).await?;
     try_join_all(
@@ -122,7 +123,7 @@ async fn rebalances(all: Vec<Coordinator>, seconds: Duration) -> anyhow::Result<
     Ok(times)
 }
 
-/// Everybody joins, until one generation has them all.
+/// Rejoins all members until they are in the same generation.
 async fn rebalance(members: &mut [(Coordinator, Membership)]) -> anyhow::Result<()> {
     let all = members.len();
     let joining = members.iter_mut().map(|(coordinator, who)| async move {

@@ -1,8 +1,8 @@
-//! One case: producers at full speed or at a rate, consumers at the tail, for some seconds.
+//! Measures one load case: producers at full speed or at a fixed rate, consumers at the tail.
 //!
-//! Only what is acknowledged (or read) within the window counts; the latency of a message runs from
-//! its hand-over to librdkafka to its report. At full speed that is mostly the wait in the client's
-//! own queue: latencies of a rate below the maximum are the ones to compare.
+//! Only messages acknowledged (or consumed) within the window count. Latency runs from handing a
+//! message to librdkafka until its delivery report. At full speed that is mostly time in the
+//! client's queue, so compare latencies at a rate below the maximum.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -31,27 +31,25 @@ use super::usage;
 use harness_base::threads::on_thread;
 use harness_workload::clients::ClientSettings;
 
-/// Messages and kilobytes that one producer holds at most: enough to fill the pipe, and no more,
-/// since everything beyond only waits.
+/// Queue limits of one producer: enough to fill the pipeline, since anything more only waits.
 const QUEUE_MESSAGES: usize = 10_000;
 const QUEUE_KILOBYTES: usize = 32_768;
-/// More producers than this share the queues of so many, and look for room as often as they do.
-/// Else they hold more than a cluster takes before their requests time out, and their looking takes
-/// the brokers' cores.
+/// Further producers share the queue capacity and polling rate of this many. Otherwise they queue
+/// more than the cluster can accept before requests time out, and their polling starves the brokers
+/// of CPU.
 const PRODUCERS_OF_FULL_SIZE: u32 = 4;
-/// Runs with faults give up on a request after seconds. Here a slow answer is to be measured: what
-/// is sent again is stored again, and makes the next answer slower still.
+/// Runs with faults time requests out after seconds. A benchmark must wait for slow responses: a
+/// retry is stored again, which makes the next response slower still.
 const REQUEST_TIMEOUT_MS: &str = "30000";
-/// Latencies are kept up to this, in microseconds.
 const LATENCY_MAX_US: u64 = 120_000_000;
-/// A producer that is ahead of its time, or whose queue is full, rests at least this long.
+/// Minimum sleep of a producer that is ahead of schedule or whose queue is full.
 const REST: Duration = Duration::from_millis(1);
-/// A producer is connected, and its first message acknowledged, within this time.
+/// Timeout for a producer to connect and have its first message acknowledged.
 const READY_WITHIN: Duration = Duration::from_secs(30);
-/// What was purged is reported within this time.
+/// Timeout for the delivery reports of purged messages.
 const LAST_REPORTS: Duration = Duration::from_secs(1);
 
-/// What came of a case. Rates are a second's, latencies milliseconds.
+/// The result of a load case.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Measured {
@@ -65,16 +63,16 @@ pub struct Measured {
     pub p99_ms: f64,
     pub p999_ms: f64,
     pub max_ms: f64,
-    /// Of all consumers together, where there are any.
+    /// Total of all consumers, if there are any.
     pub read_per_second: Option<f64>,
-    /// CPU seconds per megabyte acknowledged: all brokers, and this client.
+    /// CPU seconds of all brokers per acknowledged megabyte.
     pub brokers_cpu_per_mb: Option<f64>,
     pub client_cpu_per_mb: f64,
-    /// Of the largest broker, at the end.
+    /// Peak resident memory of the largest broker.
     pub broker_memory_mb: Option<f64>,
 }
 
-/// Shared by the producers of a case.
+/// Counters shared by the clients of a case.
 struct Meter {
     epoch: Instant,
     /// In nanoseconds since `epoch`; known once every producer is connected.
@@ -97,7 +95,7 @@ impl Meter {
     }
 }
 
-/// Hears of each message; its ticket is the time of its hand-over.
+/// Receives delivery reports. The opaque value of each message is its send time.
 struct Reports {
     meter: Arc<Meter>,
     latencies: Mutex<Histogram<u64>>,
@@ -161,7 +159,7 @@ pub async fn run(bed: &Bed, case: &Case, seconds: Duration) -> anyhow::Result<Me
             read(&meter, &settings, &case, &topic, number)
         }));
     }
-    // One that has ended says why when it is joined.
+    // A producer that exited early returns its error when it is joined.
     while meter.connected.load(Ordering::Relaxed) < u64::from(case.producers)
         && !producing.iter().any(std::thread::JoinHandle::is_finished)
     {
@@ -257,10 +255,10 @@ fn produce(
     let kilobytes = (QUEUE_KILOBYTES / sharing as usize).max(case.size.div_ceil(1024));
     let mut config = settings.producer();
     config
-        // Order does not matter here, and acks=1 is to have what acks=all has. And librdkafka's
-        // idempotent producer spins, with a thread for each broker, while a partition has messages
-        // to send and others on their way: after each pause of the disk clients took the cores
-        // that the brokers needed to catch up.
+        // Ordering does not matter here, and acks=1 must get the same settings as acks=all. Also,
+        // librdkafka's idempotent producer spins, in one thread per broker, while a partition has
+        // both queued and in-flight messages. After a disk stall that takes the CPU that the
+        // brokers need to catch up.
         .set("enable.idempotence", "false")
         .set("max.in.flight.requests.per.connection", "5")
         .set("queue.buffering.max.messages", messages.to_string())
@@ -268,8 +266,8 @@ fn produce(
         .set("request.timeout.ms", REQUEST_TIMEOUT_MS)
         .set("socket.timeout.ms", REQUEST_TIMEOUT_MS)
         .extend(settings.tuning.iter().cloned());
-    // A producer that polls for its reports itself would spin through each last millisecond of its
-    // patience, and take the brokers' cores: half of all CPU time went there once.
+    // A producer that polled for its own delivery reports would spin through the last millisecond
+    // of each timeout, which can take half of all CPU time away from the brokers.
     let producer: ThreadedProducer<Reports, NoCustomPartitioner> =
         config.create_with_context(reports)?;
     let payload: Vec<u8> = (0..case.size).map(|i| (i % 251) as u8).collect();
@@ -280,13 +278,13 @@ fn produce(
         }
         _ => None,
     };
-    // Connecting and finding leaders is no message's latency.
+    // Keep connecting and leader discovery out of the latencies.
     let now = meter.now() as usize;
     let first = BaseRecord::<(), [u8], usize>::with_opaque_to(topic, now).payload(&payload);
     let sent = producer.send(first).map_err(|(error, _)| error);
     sent.and_then(|()| producer.flush(READY_WITHIN))
         .context("a producer's first message is not acknowledged")?;
-    // Those who came first would keep the others from connecting.
+    // Wait for all producers, or the early ones would keep the others from connecting.
     meter.connected.fetch_add(1, Ordering::Relaxed);
     meter.window.wait();
     let began = meter.now();
@@ -298,11 +296,11 @@ fn produce(
             std::thread::sleep(Duration::from_nanos(early).max(REST));
             continue;
         }
-        // What is due counts from then on, or a slow cluster would be spared (coordinated
-        // omission); at full speed a message is due when there is room for it.
+        // Measure from the scheduled send time, to avoid coordinated omission. At full speed a
+        // message is due as soon as the queue has room.
         let born = due.unwrap_or_else(|| meter.now());
-        // No key and no partition: the client fills one batch after another, as it would for
-        // anybody (KIP-480, sticky partitions).
+        // No key or partition, so the client fills one batch at a time (KIP-480, sticky
+        // partitions).
         let record =
             BaseRecord::<(), [u8], usize>::with_opaque_to(topic, born as usize).payload(&payload);
         match producer.send(record) {
@@ -325,7 +323,7 @@ fn is_full(error: &rdkafka::error::KafkaError) -> bool {
     error.rdkafka_error_code() == Some(RDKafkaErrorCode::QueueFull)
 }
 
-/// Reads the tail of its share of the partitions.
+/// Consumes the tail of this consumer's share of the partitions.
 fn read(
     meter: &Arc<Meter>,
     settings: &ClientSettings,
@@ -334,8 +332,8 @@ fn read(
     number: u32,
 ) -> anyhow::Result<()> {
     let mut config = settings.reader();
-    // librdkafka assigns to members of a group only; offsets are given and none is committed, so no
-    // coordinator is needed, and a broker without one will do.
+    // librdkafka requires a `group.id` even to assign partitions. Offsets are explicit and never
+    // committed, so this works on a broker without a group coordinator.
     config.set("group.id", topic);
     let consumer: BaseConsumer = config.create()?;
     let mut share = TopicPartitionList::new();

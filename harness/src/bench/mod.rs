@@ -1,11 +1,10 @@
-//! `harness bench`: how fast a cluster is, and how long it is gone when a broker dies.
+//! `harness bench`: measures throughput, latency and failover time.
 //!
-//! * [`plan`]: which cases; [`load`]: one case, measured; [`failover`]: deaths, measured
-//! * [`groups`]: rebalances and commits, measured
-//! * [`bed`]: the cluster; [`usage`]: its CPU and memory; [`table`]: what is printed and stored
+//! * [`plan`] lists the cases; [`load`], [`failover`] and [`groups`] measure them
+//! * [`bed`]: the cluster; [`usage`]: its CPU and memory; [`table`]: formats the results
 //!
-//! The same client, the same cases and the same clock serve our own broker and any other one
-//! (`--bootstrap`), so that numbers of the same minute can be compared. Nothing is judged here.
+//! The reference broker and any other (`--bootstrap`) get the same client, cases and clock, so
+//! results taken at the same time are comparable. A benchmark has no verdict.
 
 mod args;
 mod bed;
@@ -29,7 +28,6 @@ use plan::{Case, Load};
 pub use args::BenchArgs;
 pub use results::Results;
 
-/// `harness bench`.
 #[must_use]
 pub fn main(args: &BenchArgs) -> Exit {
     let mut args = args.clone();
@@ -47,13 +45,13 @@ pub fn main(args: &BenchArgs) -> Exit {
 }
 
 fn prepared(args: &BenchArgs) -> anyhow::Result<()> {
-    // Before a cluster is started for nothing.
+    // Validate before starting a cluster.
     let cases = plan::cases(args).map_err(anyhow::Error::msg)?;
     if args.dry_run {
         describe(args, &cases);
         return Ok(());
     }
-    // Before anything asynchronous: namespaces are entered with one thread.
+    // Must precede the async runtime: only a single-threaded process can enter namespaces.
     let own = match &args.bootstrap {
         Some(_) => None,
         None => Some(ManagedRuntime::select(
@@ -98,7 +96,7 @@ fn prepared(args: &BenchArgs) -> anyhow::Result<()> {
     done
 }
 
-/// `--dry-run`.
+/// Prints the plan for `--dry-run`.
 fn describe(args: &BenchArgs, cases: &[Case]) {
     let loads = cases
         .iter()
@@ -121,7 +119,7 @@ fn describe(args: &BenchArgs, cases: &[Case]) {
     }
 }
 
-/// Tells several clusters side by side, and keeps that as a page of its own.
+/// Prints several clusters' results side by side, and stores them as a separate page.
 fn store_comparison(args: &BenchArgs, all: &[Results]) -> anyhow::Result<()> {
     let page = table::compared(all);
     let stamp = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ");
@@ -135,7 +133,7 @@ fn store_comparison(args: &BenchArgs, all: &[Results]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Whose brokers are measured, in this order; somebody else's cluster is one.
+/// Returns the targets in benchmark order. An external cluster counts as one.
 fn targets(args: &BenchArgs) -> Vec<Target> {
     match args.bootstrap {
         Some(_) => vec![Target::Broker],
@@ -153,7 +151,7 @@ async fn on_one_cluster(
     to_stderr!("{} is up; results in {}", bed.named, bed.folder.shown(""));
     bed.testbed.client_access.access.tell();
     let measured = measure(args, &mut bed, own, target, durability).await;
-    // Down in any case: what failed is told after it.
+    // Always stop the cluster before returning an error.
     let down = bed.down().await;
     let results = measured?;
     down?;
@@ -197,11 +195,11 @@ async fn measure(
     }
     let (mut used, mut groups) = (!cases.is_empty(), Vec::new());
     for (at, case) in plan::of_groups(args).into_iter().enumerate() {
-        // They write little, and share a cluster.
+        // Group cases write little, so they share one cluster.
         if at == 0 && std::mem::replace(&mut used, true) {
             bed.renew(own).await?;
         }
-        // Somebody else's cluster need not have groups, or let us use them.
+        // An external cluster may not support groups, or may deny access to them.
         match groups::run(bed, case, args.seconds).await {
             Ok(timed) => {
                 to_stderr!("{}", table::group_line(&timed));
@@ -236,7 +234,7 @@ async fn measure(
     })
 }
 
-/// A share of the base case's speed needs that case first.
+/// Converts a share of the base case's throughput to a rate; `None` if that case has not run.
 fn with_rate(mut case: Case, base: Option<f64>) -> Option<Case> {
     if let Load::ShareOfBase(share) = case.load {
         case.load = Load::Rate(base? * share);

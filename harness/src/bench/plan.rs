@@ -1,4 +1,4 @@
-//! The cases of a bench: one base case, and from it one thing changed at a time.
+//! The benchmark cases: a base case, and variations that each change one parameter.
 
 use std::time::Duration;
 
@@ -7,59 +7,54 @@ use serde::Serialize;
 use super::args::BenchArgs;
 use harness_workload::clients::Acks;
 
-/// How long a warm-up lasts: connections, first segments, the client's own ramp.
+/// Time for connections, first segments and the client's own ramp-up.
 pub const WARM_UP: Duration = Duration::from_secs(2);
 
-/// How hard producers push.
+/// The offered load.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "kebab-case", tag = "kind", content = "value")]
 pub enum Load {
     /// As fast as the client's queue allows.
     Full,
-    /// Messages a second of all producers together, whatever the cluster does (open loop).
+    /// Messages per second over all producers, regardless of the cluster's speed (open loop).
     Rate(f64),
-    /// That share of what the base case reached.
+    /// A fraction of the base case's throughput.
     ShareOfBase(f64),
 }
 
-/// One case.
+/// The parameters of one load case.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Case {
-    /// What is changed against the base case.
+    /// Describes the difference from the base case.
     pub name: String,
-    /// What producers wait for: 0, 1 or all.
+    /// 0, 1 or all.
     pub acks: String,
     /// Payload in bytes.
     pub size: usize,
-    /// Partitions of the topic.
     pub partitions: i32,
-    /// Producers.
     pub producers: u32,
-    /// Consumers that read the tail meanwhile.
+    /// Consumers that read the tail concurrently.
     pub consumers: u32,
-    /// How hard producers push.
     pub load: Load,
 }
 
 const BASE: &str = "base";
 
 impl Case {
-    /// The case that the others differ from in one thing.
     pub fn is_base(&self) -> bool {
         self.name == BASE
     }
 
-    /// What producers wait for.
     pub fn acks(&self) -> Acks {
         self.acks.parse().expect("made from a parsed one")
     }
 }
 
-/// One case for a coordinator of groups.
+/// A benchmark case for the group coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GroupCase {
-    /// One group rebalances again and again.
+    /// One group rebalances repeatedly.
     Rebalance { members: u32 },
     /// Each group commits again as soon as its last commit is acknowledged.
     Commits { groups: u32 },
@@ -85,7 +80,7 @@ fn all_of_groups(args: &BenchArgs) -> impl Iterator<Item = GroupCase> {
     rebalances.chain([1, 64].map(|groups| GroupCase::Commits { groups }))
 }
 
-/// The cases for coordinators that are asked for.
+/// Returns the selected group cases.
 pub fn of_groups(args: &BenchArgs) -> Vec<GroupCase> {
     let chosen = |case: &GroupCase| {
         args.only.is_empty() || args.only.iter().any(|word| case.name().contains(word))
@@ -93,10 +88,7 @@ pub fn of_groups(args: &BenchArgs) -> Vec<GroupCase> {
     all_of_groups(args).filter(chosen).collect()
 }
 
-/// The cases that are asked for, the base case first.
-///
-/// # Errors
-/// A word of `--only` that is in no case's name.
+/// Returns the selected load cases, base case first. Fails if a word of `--only` matches none.
 pub fn cases(args: &BenchArgs) -> Result<Vec<Case>, String> {
     let mut cases = all(args);
     let has = |case: &Case, word: &String| case.name.contains(word.as_str());

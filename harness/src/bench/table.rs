@@ -1,4 +1,4 @@
-//! Results in words: a line while it runs, a page of Markdown in the end.
+//! Formats results: one line per case during the benchmark, and a Markdown page at the end.
 
 use std::fmt::Write as _;
 
@@ -13,7 +13,6 @@ fn base(replication_factor: i16) -> String {
     )
 }
 
-/// One case in one line.
 pub fn line(measured: &Measured) -> String {
     format!(
         "{:28} {:>9.0} msg/s {:>7.1} MB/s   p50 {:>7.1} ms  p99 {:>7.1} ms{}{}",
@@ -32,7 +31,6 @@ pub fn line(measured: &Measured) -> String {
     )
 }
 
-/// One case for a coordinator in one line.
 pub fn group_line(timed: &Timed) -> String {
     format!(
         "{:28} {:>9.0} a second   p50 {:>7.1} ms  p99 {:>7.1} ms",
@@ -40,7 +38,7 @@ pub fn group_line(timed: &Timed) -> String {
     )
 }
 
-/// The cases for coordinators, of each cluster; nothing where there are none.
+/// Formats the group cases of every cluster; empty if there are none.
 fn groups(all: &[Results]) -> String {
     let mut rows = String::new();
     let cases = all.iter().map(|results| results.groups.len()).max();
@@ -61,7 +59,6 @@ fn groups(all: &[Results]) -> String {
     format!("\n| groups | cluster | a second | p50 ms | p99 ms |\n|---|---|---:|---:|---:|\n{rows}")
 }
 
-/// Everything, as a page.
 pub fn markdown(results: &Results) -> String {
     let mut page = String::new();
     let mut add = |line: &str| {
@@ -110,7 +107,7 @@ fn machine(results: &Results) -> String {
     format!("\nMachine:\n\n```json\n{machine}\n```\n")
 }
 
-/// The same cases on several clusters, side by side: a page that needs no other beside it.
+/// Formats a self-contained page that compares the same cases across clusters.
 pub fn compared(all: &[Results]) -> String {
     let names: Vec<&str> = all.iter().map(|one| one.cluster.as_str()).collect();
     let base = all.first().map(|first| base(first.replication_factor));

@@ -1,4 +1,4 @@
-//! CPU and memory of the brokers, as their own `/metrics` tell them, and of this process.
+//! CPU and memory usage of the brokers, from their `/metrics`, and of this process.
 
 use std::time::Duration;
 
@@ -7,18 +7,17 @@ use harness_run::testbed::Testbed;
 
 const WITHIN: Duration = Duration::from_secs(5);
 
-/// Used so far.
+/// Cumulative resource usage.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Usage {
-    /// CPU seconds of all brokers; `None` where one does not tell.
+    /// CPU seconds of all brokers; `None` if any does not report them.
     pub brokers_cpu: Option<f64>,
-    /// Most bytes that were resident at once in the largest broker.
+    /// Peak resident bytes of the largest broker.
     pub memory_max: Option<f64>,
     /// CPU seconds of this process.
     pub client_cpu: f64,
 }
 
-/// Asks everybody.
 pub async fn now(testbed: &Testbed) -> Usage {
     let mut brokers_cpu = (!testbed.admin.is_empty()).then_some(0.0);
     let mut memory_max = None::<f64>;

@@ -1,4 +1,4 @@
-//! Checks a stored run again, and draws its report again. Nothing here talks to a cluster.
+//! Rechecks a stored run and regenerates its report, without contacting a cluster.
 
 use std::path::Path;
 
@@ -6,14 +6,14 @@ use checker::{CheckError, Options, Verdict};
 
 use harness_base::exit::{Exit, exit_of};
 
-/// Checks a run's folder or a history file.
+/// Checks a run directory or a history file.
 pub fn check(path: &Path, profile: Option<&str>, json: bool) -> Exit {
     let chosen = profile.is_some();
-    // Older histories do not name the profile by which their run was judged.
+    // Older histories do not record the profile that their run was checked with.
     let judged_by = || Some(stored(path)?["profile"].as_str()?.to_owned());
     let profile = profile.map(str::to_owned).or_else(judged_by);
     let options = Options {
-        // None: the one that fits the history's settings.
+        // Empty selects the profile that fits the history's settings.
         profile: profile.unwrap_or_default(),
         ..Options::default()
     };
@@ -35,12 +35,12 @@ pub fn check(path: &Path, profile: Option<&str>, json: bool) -> Exit {
     }
 }
 
-/// The verdict that is stored in a run's folder.
+/// Reads the `verdict.json` of a run directory.
 fn stored(folder: &Path) -> Option<serde_json::Value> {
     serde_json::from_slice(&std::fs::read(folder.join("verdict.json")).ok()?).ok()
 }
 
-/// An earlier version may have concluded otherwise, or from facts that it did not record.
+/// Warns if the verdicts differ: an earlier version may have used other rules or unrecorded facts.
 fn compare(stored: &serde_json::Value, verdict: &Verdict) {
     if stored["verdict"] != serde_json::json!(verdict.verdict)
         && let Some(sentence) = stored["sentence"].as_str()
@@ -62,7 +62,7 @@ fn print(verdict: &Verdict, json: bool) {
     }
 }
 
-/// Draws a run's report again.
+/// Regenerates a run's report.
 pub fn report(dir: &Path, json: bool) -> Exit {
     let of_a_run = ["history.jsonl", "verdict.json", "run.json"];
     if dir.is_dir() && !of_a_run.iter().any(|file| dir.join(file).exists()) {

@@ -1,4 +1,4 @@
-//! The command line: exit codes, defaults, typos.
+//! Tests of the command line: exit codes, defaults, typos.
 
 use clap::CommandFactory as _;
 use clap::Parser as _;
@@ -113,7 +113,7 @@ fn a_cluster_of_somebody_else_takes_no_faults() {
             .expect_err("refused")
             .contains("--nemesis none")
     );
-    // But the clients are ours.
+    // Client faults remain possible, because the harness runs the clients.
     let all = parse(&["--bootstrap", "h:9092", "--nemesis", "all"]).expect("parses");
     let kinds = [FaultKind::ClientCrash, FaultKind::ZombieClient];
     assert_eq!(all.nemesis().0, kinds);

@@ -1,4 +1,4 @@
-//! The commands, each with the flags that it owns.
+//! The subcommands and their flags.
 
 use std::path::PathBuf;
 

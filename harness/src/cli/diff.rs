@@ -1,4 +1,4 @@
-//! `harness diff`: writes the page of two runs, and prints what differs.
+//! `harness diff`: writes a page that compares two runs, and prints the differences.
 
 use std::path::PathBuf;
 
@@ -24,7 +24,7 @@ pub struct DiffArgs {
     pub json: bool,
 }
 
-/// Ends with 0 whatever the verdicts are: it judges nothing.
+/// Exits with 0 regardless of the runs' verdicts.
 pub fn diff(args: &DiffArgs) -> Exit {
     let page = args
         .output

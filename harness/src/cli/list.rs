@@ -1,4 +1,4 @@
-//! What can be asked for, by name.
+//! `harness list`: the names of faults, workloads, anomalies, seeded bugs and oddities.
 
 use broker::chaos::catalogue;
 use broker::chaos::seeded_bug::SeededBug;
@@ -26,7 +26,6 @@ pub enum Listing {
     Oddities,
 }
 
-/// Prints one list.
 pub fn list(what: Listing, json: bool) -> Exit {
     let entries = entries(what);
     if json {
@@ -100,7 +99,7 @@ fn entries(what: Listing) -> Vec<(String, String)> {
     }
 }
 
-/// What it does, and on which runtimes how faithfully.
+/// Describes a fault, and how faithfully each runtime implements it.
 fn described(kind: FaultKind) -> String {
     let mut fidelity: Vec<(&str, Vec<&str>)> = Vec::new();
     for platform in kind.platforms() {

@@ -1,7 +1,7 @@
-//! The command line. `run` is what is done where no command is named.
+//! Parses the command line and dispatches the command; the default is `run`.
 //!
-//! Results go to standard output, everything else to standard error. A usage error is exit 64:
-//! clap's own 2 would read as "unknown verdict".
+//! Results go to standard output, everything else to standard error. Usage errors exit with 64,
+//! because clap's own 2 would mean "unknown verdict".
 
 mod check;
 mod command;
@@ -29,13 +29,13 @@ pub use list::Listing;
 
 use harness_base::exit::Exit;
 
-/// Does what the command line says.
+/// Runs a command line.
 #[must_use]
 pub fn main(arguments: impl IntoIterator<Item = OsString>) -> Exit {
     main_in(arguments, &settings::Surroundings::of_process())
 }
 
-/// The same, with the environment and the files of somebody else.
+/// Like [`main`], with the given environment variables and configuration files.
 #[must_use]
 pub fn main_in(
     arguments: impl IntoIterator<Item = OsString>,
@@ -47,7 +47,7 @@ pub fn main_in(
     }
 }
 
-/// Commands that set nothing up and must work whatever is in a file.
+/// Commands that set nothing up, and must work even if a configuration file is invalid.
 const WITHOUT_SETTINGS: [&str; 11] = [
     "index",
     "diff",
@@ -62,7 +62,7 @@ const WITHOUT_SETTINGS: [&str; 11] = [
     "help",
 ];
 
-/// The command with all its settings; or nothing is left to do.
+/// Parses the command and applies all settings. `Err` holds the exit code if nothing is left to do.
 fn understand(arguments: Vec<OsString>, around: &settings::Surroundings) -> Result<Command, Exit> {
     let clap = Cli::command();
     let (arguments, off) = settings::without_switches(&clap, arguments);
@@ -96,7 +96,7 @@ fn understand(arguments: Vec<OsString>, around: &settings::Surroundings) -> Resu
         let layer = settings::schedule_layer(&clap, path).map_err(wrong)?;
         layers.insert(0, layer);
         all = settings::resolve(&clap, name, Some(own), &off, &layers);
-        // Those of files and environment are for runs without a schedule.
+        // `nemesis` and `overlap` from files or the environment apply only without a schedule.
         let strong = |origin: &settings::Origin| *origin == settings::Origin::Flag;
         all.retain(|flag, setting| {
             !["nemesis", "overlap"].contains(&flag.as_str()) || strong(&setting.origin)
@@ -136,13 +136,13 @@ fn understand(arguments: Vec<OsString>, around: &settings::Surroundings) -> Resu
     Ok(command)
 }
 
-/// Tells what clap has to say; help is no error.
+/// Prints clap's message. `--help` and `--version` are not errors.
 fn print_usage(error: &clap::Error) -> Exit {
     if let Some(refusal) = settings::refusal_of_secret(error) {
         to_stderr!("{refusal}");
         return Exit::Usage;
     }
-    // Nothing can be done where even standard error is closed.
+    // Nothing can be done if standard error is closed.
     let _ = error.print();
     match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => Exit::Valid,
@@ -157,7 +157,7 @@ fn command_of(matches: &ArgMatches) -> Result<Command, Exit> {
 
 fn carry_out(command: Command) -> Exit {
     log_to_stderr(match &command {
-        // Simulated brokers complain of every fault, and they are in this process.
+        // Simulated brokers run in this process, and would log every fault.
         Command::Run(args) if args.runtime == RuntimeName::Sim => "off",
         Command::Replay(_) | Command::Matrix(_) | Command::PowerLoss(_) => "off",
         _ => "warn",
@@ -184,12 +184,12 @@ fn carry_out(command: Command) -> Exit {
         Command::Report { dir, json } => check::report(&dir, json),
         Command::Client => harness_workload::clients::apart::serve(),
         Command::List { what, json } => list::list(what, json),
-        // It was shown when the settings were read.
+        // Already printed while the settings were read.
         Command::Config(_) => Exit::Valid,
     }
 }
 
-/// `RUST_LOG` chooses; without it what is worth `least` is shown.
+/// Logs as `RUST_LOG` specifies, or else at level `least` and above.
 fn log_to_stderr(least: &str) {
     let filter = tracing_subscriber::EnvFilter::try_from_default_env()
         .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new(least));
@@ -197,7 +197,7 @@ fn log_to_stderr(least: &str) {
         .with_env_filter(filter)
         .with_ansi(harness_base::output::colours())
         .with_writer(|| harness_base::output::Lines);
-    // A second subscriber in one process (in tests) is refused, and the first one stays.
+    // Fails if the process already has a subscriber (in tests), which then stays.
     let _ = subscriber.try_init();
 }
 

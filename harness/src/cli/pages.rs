@@ -1,4 +1,4 @@
-//! Manual pages and completion scripts: one printed, or those of all three programs written for a
+//! Man pages and completion scripts: prints one, or writes those of all three programs for a
 //! package (`packaging/build`).
 
 use std::io;
@@ -10,7 +10,6 @@ use clap_complete::Shell;
 use super::command::Cli;
 use harness_base::exit::Exit;
 
-/// `harness completions`.
 pub fn completions(shell: Shell) -> Exit {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Cli::command(), "harness", &mut script);

@@ -50,7 +50,7 @@ pub struct MatrixArgs {
 }
 
 impl MatrixArgs {
-    /// How many runs at a time: clusters of processes would disturb each other.
+    /// Number of concurrent runs. Real clusters run one at a time, or they would interfere.
     #[must_use]
     pub fn jobs(&self) -> usize {
         match self.runtime {
@@ -61,7 +61,7 @@ impl MatrixArgs {
         }
     }
 
-    /// The odd brokers that are wanted.
+    /// The selected oddities.
     #[must_use]
     pub fn odd(&self) -> &[Oddity] {
         match &self.odd {
@@ -71,7 +71,7 @@ impl MatrixArgs {
         }
     }
 
-    /// Whether this bug is wanted.
+    /// Whether this bug is selected.
     #[must_use]
     pub fn wants(&self, bug: SeededBug) -> bool {
         match self.bugs.as_slice() {
@@ -80,20 +80,20 @@ impl MatrixArgs {
         }
     }
 
-    /// Whether it is about all that there is.
+    /// Whether the full matrix runs, with no filter.
     #[must_use]
     pub fn is_whole(&self) -> bool {
         self.bugs.is_empty() && self.odd.is_none() && self.gross.is_empty()
     }
 
-    /// The gross failures that are wanted.
+    /// The selected gross failures.
     pub(super) fn gross(&self) -> Vec<&'static Case> {
         let named = |name: &str| self.gross.iter().any(|given| given == name);
         let wanted = |case: &&Case| self.is_whole() || named("all") || named(case.name);
         CASES.iter().filter(wanted).collect()
     }
 
-    /// The command that measures the same.
+    /// Returns a command that repeats this measurement.
     #[must_use]
     pub fn command(&self) -> String {
         let mut command = format!(

@@ -1,23 +1,23 @@
-//! The gross failures by name: how each is made, and what the harness has to say of it.
+//! The gross failures: how each is produced, and the verdict that the harness must report.
 
 use checker::verdict::Conclusion::{self, Invalid, Stalled};
 
 use harness_kafka::wire::gross::Defect;
 
-/// A broker that fails grossly.
 #[derive(Debug)]
 pub(crate) struct Case {
     pub name: &'static str,
     pub about: &'static str,
     pub brokers: u32,
-    /// What the driver does before it starts a broker: `$DATA` is the data directory, and `$STARTS`
-    /// counts this broker's starts from 1. The proxy's defect begins when `trigger` exists.
+    /// Shell code that the driver runs before it starts a broker. `$DATA` is the data directory,
+    /// and `$STARTS` counts this broker's starts from 1. The proxy's defect begins when `trigger`
+    /// exists.
     pub before_start: &'static str,
     pub defect: Option<Defect>,
-    /// Flags beside those of all cases.
+    /// Flags in addition to those common to all cases.
     pub flags: &'static [&'static str],
     pub verdict: Conclusion,
-    /// The first sentence; `*` stands for any text.
+    /// The expected first sentence of the verdict; `*` matches any text.
     pub sentence: &'static str,
 }
 
