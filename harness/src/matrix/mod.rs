@@ -1,12 +1,12 @@
-//! `harness matrix`: each seeded bug, run until it is known how often its alarm rings; and runs in
-//! which none may: the same without a bug, and those of brokers that are odd and keep their
-//! promises. Brokers that fail grossly ([`gross`]) run once each.
+//! `harness matrix`: measures how often each seeded bug is detected. It also runs cases that must
+//! raise no alarm: the same runs without the bug, and brokers with unusual but legal behaviour
+//! (oddities). Each [`gross`] failure runs once.
 //!
-//! * [`plan`]: which runs; [`trial`]: one run, and many together; [`table`]: what is stored and
-//!   printed; [`wilson`]: what a share out of few runs supports
+//! * [`plan`]: selects the runs; [`trial`]: their results; [`table`]: what is stored and printed;
+//!   [`wilson`]: confidence intervals
 //!
-//! Results are kept for each runtime (`results/matrix/RUNTIME.json`); the table
-//! (`results/matrix/matrix.md`) is drawn from all that are there.
+//! Results are stored per runtime (`results/matrix/RUNTIME.json`), and the table
+//! (`results/matrix/matrix.md`) is generated from all of them.
 
 mod args;
 mod gross;
@@ -30,7 +30,6 @@ use trial::{Tally, Trial};
 
 pub use args::MatrixArgs;
 
-/// `harness matrix`.
 #[must_use]
 pub fn main(args: &MatrixArgs) -> Exit {
     match made(args) {
@@ -88,7 +87,7 @@ fn made(args: &MatrixArgs) -> anyhow::Result<Exit> {
     Ok(Exit::Valid)
 }
 
-/// What is to be run, and a row for each bug that cannot be.
+/// Returns the experiments to run, and a row for each bug that must be skipped.
 fn planned(args: &MatrixArgs) -> (Vec<Experiment>, Vec<Row>) {
     let wanted = |entry: &&Entry| entry.bug.is_some_and(|bug| args.wants(bug));
     let mut experiments = Vec::new();
@@ -108,8 +107,7 @@ fn planned(args: &MatrixArgs) -> (Vec<Experiment>, Vec<Row>) {
     (experiments, skipped)
 }
 
-/// Runs all seeds of all experiments, `--jobs` at a time, and tells each experiment's outcome as
-/// it is complete.
+/// Runs every seed of every experiment, `--jobs` at a time, and prints each experiment's result.
 fn run_all(args: &MatrixArgs, all: &[Experiment]) -> anyhow::Result<Vec<Row>> {
     let flags = all.iter().map(|one| {
         let mut flags = one.run_args(args.runtime, args.seed)?.sized();
@@ -153,8 +151,7 @@ fn empty_row(one: &Experiment) -> Row {
     }
 }
 
-/// Stores what was measured (beside bugs that were measured before, where only some were asked
-/// for), and draws the table.
+/// Stores the results, merged with earlier ones if a filter was given, and regenerates the table.
 fn store(dir: &Path, mut matrix: Matrix, args: &MatrixArgs) -> anyhow::Result<Matrix> {
     let path = dir.join(format!("{}.json", matrix.runtime));
     if !args.is_whole()
@@ -208,7 +205,7 @@ fn merged(before: Matrix, now: Matrix) -> Matrix {
     }
 }
 
-/// Everything that was ever measured here, simulations first.
+/// Reads the stored results of every runtime, simulation first.
 fn stored(dir: &Path) -> anyhow::Result<Vec<Matrix>> {
     let real = RuntimeName::value_variants()
         .iter()

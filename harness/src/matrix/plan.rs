@@ -1,4 +1,4 @@
-//! Which runs show which seeded bug: the catalogue's faults and durability, as flags of `run`.
+//! Turns the faults and durability in the catalogue of seeded bugs into flags of `run`.
 
 use std::collections::BTreeSet;
 
@@ -9,28 +9,27 @@ use nemesis::{FaultKind, Platform, Schedule, ScheduleSpec};
 use crate::args::{RunArgs, RuntimeName};
 use harness_kafka::wire::odd::Oddity;
 
-/// Runs that differ in their seed alone.
+/// A set of runs that differ only in their seed.
 #[derive(Clone, Debug)]
 pub struct Experiment {
-    /// The rule that is switched off; none is the control.
+    /// `None` for a control.
     pub bug: Option<SeededBug>,
-    /// In which ways the brokers are odd.
     pub odd: Vec<Oddity>,
     /// Flags of `run`, without the bug, the seed and the runtime.
     pub flags: Vec<String>,
 }
 
-/// A group that is asked for draws faults to its coordinator.
+/// An explicitly requested group makes its coordinator a fault target.
 const WITH_GROUP: [&str; 2] = ["--members", "2"];
-/// Other bugs show at leaders, and runs are quicker without.
+/// Other bugs appear at partition leaders, and runs are faster without a group.
 const WITHOUT_GROUP: [&str; 2] = ["--members", "0"];
 
-/// Why a bug that its own tests see is hard to see from outside.
+/// Why a bug that the broker's own tests find is hard to detect from outside.
 pub fn why_hidden(bug: SeededBug) -> Option<&'static str> {
     reproduction(bug).why_hidden
 }
 
-/// The faults of the catalogue, or others: an ambush brings its own.
+/// The catalogue's faults, unless the simulation overrides them. An ambush injects its own.
 fn nemeses(entry: &Entry, bug: SeededBug, runtime: RuntimeName) -> Vec<&'static str> {
     let settings = reproduction(bug);
     match runtime {
@@ -40,10 +39,7 @@ fn nemeses(entry: &Entry, bug: SeededBug, runtime: RuntimeName) -> Vec<&'static 
     }
 }
 
-/// The runs of one bug.
-///
-/// # Errors
-/// Says why there are none: what it needs the runtime does not have.
+/// Returns the experiment for one bug, or the reason why the runtime cannot run it.
 pub fn of(entry: &Entry, bug: SeededBug, runtime: RuntimeName) -> Result<Experiment, String> {
     let settings = reproduction(bug);
     if runtime != RuntimeName::Sim
@@ -100,8 +96,8 @@ fn platform(runtime: RuntimeName) -> Platform {
     }
 }
 
-/// Whether there are faults that hold and others to come inside them: then two things go wrong
-/// at once, which most of these bugs need.
+/// Whether some of these faults can be nested inside others. Most seeded bugs need two failures at
+/// once.
 fn overlaps(kinds: &[&str]) -> bool {
     let spec = ScheduleSpec {
         kinds: kinds.iter().filter_map(|name| name.parse().ok()).collect(),
@@ -116,7 +112,7 @@ fn overlaps(kinds: &[&str]) -> bool {
     Schedule::generate(0, &spec).is_ok()
 }
 
-/// The runs of odd brokers: each alone, and where there are several, all of them at once.
+/// Returns an experiment for each oddity and, if there are several, one with all of them.
 #[must_use]
 pub fn odd(wanted: &[Oddity]) -> Vec<Experiment> {
     let experiment = |odd: &[Oddity], more: &[&str]| Experiment {
@@ -139,12 +135,12 @@ pub fn odd(wanted: &[Oddity]) -> Vec<Experiment> {
     all
 }
 
-/// Most false alarms need something that went wrong, and a client that tried again.
+/// Most false alarms need a failure and a client retry.
 const UNDER_FAULTS: &[&str] = &["--nemesis", "partition,kill", "--overlap"];
-/// Records go, as they may: readers find that the log begins later.
+/// Retention deletes records, so consumers see the log start offset advance.
 const DELETING: &[&str] = &["--topic-config", "retention.ms=10000"];
 
-/// The same runs with a broker that keeps all rules, each kind once.
+/// Returns one experiment without a bug for each distinct set of flags.
 #[must_use]
 pub fn controls(experiments: &[Experiment]) -> Vec<Experiment> {
     let kinds: BTreeSet<&Vec<String>> = experiments.iter().map(|one| &one.flags).collect();
@@ -157,7 +153,7 @@ pub fn controls(experiments: &[Experiment]) -> Vec<Experiment> {
 }
 
 impl Experiment {
-    /// The arguments of `run` that make it.
+    /// Returns the arguments of `run` for one seed.
     #[must_use]
     pub fn arguments(&self, runtime: RuntimeName, seed: u64) -> Vec<String> {
         use clap::ValueEnum as _;
@@ -174,24 +170,21 @@ impl Experiment {
         all
     }
 
-    /// The names of its oddities, as a flag takes them.
+    /// Formats the oddities as `--odd` takes them.
     #[must_use]
     pub fn oddities(&self) -> String {
         let names: Vec<&str> = self.odd.iter().map(|odd| odd.name()).collect();
         names.join(",")
     }
 
-    /// What may be said of its brokers because it is so.
+    /// The findings that are true of these oddities, and so are not false alarms.
     #[must_use]
     pub fn truths(&self) -> Vec<&'static str> {
         let truths = self.odd.iter().flat_map(|odd| odd.truths());
         truths.copied().collect()
     }
 
-    /// The same, parsed.
-    ///
-    /// # Errors
-    /// Where the catalogue names what the command line does not know, with the reason.
+    /// Parses and validates [`Self::arguments`].
     pub fn run_args(&self, runtime: RuntimeName, seed: u64) -> Result<RunArgs, String> {
         let args = RunArgs::parsed(self.arguments(runtime, seed))?;
         args.validate()?;

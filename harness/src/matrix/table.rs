@@ -1,4 +1,4 @@
-//! The table of seeded bugs: where each was found, by what, after how much.
+//! The table of seeded bugs: on which runtime each was detected, by what, and how quickly.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -14,41 +14,38 @@ use super::{gross, plan, wilson};
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Row {
-    /// `M01` ..; what an odd broker is; `None` for a control.
+    /// The bug's id (`M01`) or the oddities' names; `None` for a control.
     pub id: Option<String>,
     /// The flags of `run`, without seed and runtime.
     pub flags: String,
-    /// Why there were no runs.
+    /// The reason, if there were no runs.
     pub skipped: Option<String>,
-    /// What came of the runs.
     pub tally: Tally,
 }
 
-/// All that one command measured; stored as `results/matrix/RUNTIME.json`.
+/// The results of one command, stored as `results/matrix/RUNTIME.json`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Matrix {
     /// `sim`, `docker` or `namespaces`.
     pub runtime: String,
-    /// The command that does it again.
+    /// The command that repeats the measurement.
     pub command: String,
-    /// When it was begun, UTC.
+    /// In UTC.
     pub started: String,
-    /// The machine.
     pub machine: serde_json::Value,
-    /// One a bug, in the order of the catalogue.
+    /// One row per bug, in catalogue order.
     pub bugs: Vec<Row>,
     /// The same runs with no bug.
     pub controls: Vec<Row>,
-    /// Brokers that are odd and keep every promise.
+    /// Brokers with unusual but legal behaviour.
     #[serde(default)]
     pub odd: Vec<Row>,
-    /// Brokers that fail grossly.
     #[serde(default)]
     pub gross: Vec<gross::Row>,
 }
 
-/// A share with its interval: `3 of 20 (5-36 %)`.
+/// Formats the alarm rate with its confidence interval: `3 of 20 (5-36 %)`.
 pub fn share(tally: &Tally) -> String {
     let (low, high) = wilson::interval(tally.alarms, tally.runs);
     let percent = |share: f64| (share * 100.0).round();
@@ -61,7 +58,7 @@ pub fn share(tally: &Tally) -> String {
     )
 }
 
-/// One line for people while it runs.
+/// Formats a row as a progress line.
 pub fn line(row: &Row) -> String {
     let id = row.id.as_deref().unwrap_or("control");
     if let Some(why) = &row.skipped {
@@ -88,7 +85,7 @@ fn most_first(by: &BTreeMap<String, u64>) -> String {
     words.join(", ")
 }
 
-/// The page, from what was measured on each runtime.
+/// Formats the page from the results of each runtime.
 pub fn markdown(all: &[Matrix]) -> String {
     let mut page = String::from(HEAD);
     for matrix in all {
@@ -105,7 +102,7 @@ pub fn markdown(all: &[Matrix]) -> String {
     for matrix in all.iter().filter(|matrix| !matrix.odd.is_empty()) {
         page.push_str(&odd(matrix));
     }
-    // They do not depend on the runtime, so the newest are shown.
+    // Gross failures do not depend on the runtime, so show the newest results.
     let measured = all.iter().filter(|matrix| !matrix.gross.is_empty());
     if let Some(newest) = measured.max_by_key(|matrix| &matrix.started) {
         page.push_str(&gross::markdown(&newest.gross));
@@ -149,7 +146,7 @@ Alarms are the checker's [anomalies](anomalies.md), the verdict `stalled`, and `
 `broker-exit` because one of the broker's own assertions failed.
 ";
 
-/// The known reasons, for bugs that escaped on some runtime.
+/// Lists the known reasons why bugs went undetected on some runtime.
 fn escapes(all: &[Matrix]) -> String {
     let mut list = String::new();
     for entry in catalogue::entries() {
@@ -213,7 +210,7 @@ fn cells(row: Option<&Row>) -> String {
     format!(" {share} | {by} | {first} | `{}` |", row.flags)
 }
 
-/// The kinds of tests of the broker that show it.
+/// Lists the kinds of broker tests that detect the bug.
 fn inside(entry: &Entry) -> String {
     let mut kinds: Vec<&str> = Vec::new();
     for link in entry.shown {
@@ -229,7 +226,7 @@ fn inside(entry: &Entry) -> String {
     kinds.join(", ")
 }
 
-/// One sentence for all controls, and a row for each that was not clean.
+/// Formats one sentence for all controls, and a row for each that was not clean.
 fn controls(matrix: &Matrix) -> String {
     let rows = &matrix.controls;
     let sum = |of: fn(&Tally) -> u64| rows.iter().map(|row| of(&row.tally)).sum::<u64>();

@@ -1,4 +1,4 @@
-//! The result of one run of an experiment, and of all its runs together.
+//! The result of one run of an experiment, and the totals over all its runs.
 
 use std::collections::BTreeMap;
 
@@ -6,20 +6,19 @@ use checker::verdict::Conclusion;
 
 use crate::run::seeds::Finished;
 
-/// What one run came to.
+/// The result of one run.
 #[derive(Clone, Debug)]
 pub struct Trial {
-    /// Whether an alarm rang.
+    /// Whether the verdict was invalid or stalled.
     pub alarm: bool,
-    /// What rang: anomalies, `stalled`, `assertion`.
+    /// The alarms raised: anomalies, `stalled`, `assertion`.
     pub by: Vec<String>,
-    /// Of an odd broker, what is so and was said.
+    /// Findings that are true of the broker's oddities.
     pub rightly: Vec<String>,
-    /// Why the run says nothing of the broker, where its test bed failed.
+    /// The test bed failure, if any, that makes the run inconclusive.
     pub broken: Option<String>,
-    /// Messages acknowledged.
     pub acknowledged: u64,
-    /// Time on the run's own clock in seconds: simulated, or real.
+    /// Duration on the run's own clock, simulated or real.
     pub seconds: f64,
 }
 
@@ -49,7 +48,7 @@ impl Trial {
         }
     }
 
-    /// What is true is no accusation: an alarm is what is left.
+    /// Moves `truths` to `rightly`. Only the remaining findings count as an alarm.
     #[must_use]
     pub fn without(mut self, truths: &[&str]) -> Self {
         let by = std::mem::take(&mut self.by).into_iter();
@@ -59,35 +58,33 @@ impl Trial {
     }
 }
 
-/// The runs of one experiment together.
+/// Totals over the runs of one experiment.
 #[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Tally {
-    /// Runs made.
     pub runs: u64,
-    /// Runs in which an alarm rang.
+    /// Number of runs that raised an alarm.
     pub alarms: u64,
-    /// How many runs each anomaly (or `stalled`, `assertion`) was seen in.
+    /// Number of runs with each anomaly (or `stalled`, `assertion`).
     pub by: BTreeMap<String, u64>,
-    /// How many runs said this, which is so of an odd broker.
+    /// Number of runs with each finding that is true of the broker's oddities.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub rightly: BTreeMap<String, u64>,
-    /// Seeds whose test bed failed, with the reason: they say nothing of the broker.
+    /// Inconclusive seeds, whose test bed failed, with the reason.
     pub broken: BTreeMap<u64, String>,
-    /// Seeds that rang.
+    /// Seeds that raised an alarm.
     pub seeds: Vec<u64>,
-    /// Messages acknowledged, all runs together.
     pub acknowledged: u64,
-    /// Seconds on the runs' own clock, all of them together.
+    /// Total duration on the runs' own clocks.
     pub seconds: f64,
-    /// Runs until the first alarm, this one included, in the order of seeds.
+    /// Number of runs up to and including the first alarm, in seed order.
     pub runs_to_first: Option<u64>,
-    /// Seconds on the runs' own clock until the run with the first alarm was over.
+    /// Total duration of those runs.
     pub seconds_to_first: Option<f64>,
 }
 
 impl Tally {
-    /// Takes in the next seed; seeds come in ascending order.
+    /// Adds a run. Seeds must be added in ascending order.
     pub fn add(&mut self, seed: u64, trial: &Trial) {
         self.runs += 1;
         self.acknowledged += trial.acknowledged;

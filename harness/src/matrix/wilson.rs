@@ -1,11 +1,10 @@
-//! The interval that a share out of few trials supports (E. B. Wilson, "Probable Inference, the
-//! Law of Succession, and Statistical Inference", JASA 22, 1927): unlike the usual one it says
-//! something at 0 of n, too.
+//! The Wilson score interval (E. B. Wilson, "Probable Inference, the Law of Succession, and
+//! Statistical Inference", JASA 22, 1927). Unlike the normal approximation, it is useful at 0 of n.
 
-/// Standard deviations that hold 95 % of a normal distribution.
+/// The z-score for 95 % confidence.
 const Z95: f64 = 1.959_964;
 
-/// Bounds of the true share, 95 % confidence, where `hits` of `trials` were seen.
+/// Returns the 95 % confidence interval of the proportion `hits / trials`.
 #[must_use]
 pub fn interval(hits: u64, trials: u64) -> (f64, f64) {
     if trials == 0 {

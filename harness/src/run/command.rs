@@ -15,7 +15,6 @@ use super::console::{Console, print_not_checked};
 use super::{driven, publish, repeat, seeds, series, store};
 use crate::args::{Choice, CiArgs, Form, RunArgs, RuntimeName, schedule_of};
 
-/// `harness run`.
 #[must_use]
 pub fn main(args: &RunArgs) -> Exit {
     let mut args = args.sized();
@@ -26,7 +25,7 @@ pub fn main(args: &RunArgs) -> Exit {
     carry_out(&args)
 }
 
-/// Validates the flags, and carries out the run or the series. A schedule file has been read.
+/// Validates the flags and executes the run or series. Any schedule file must already be read.
 pub(super) fn carry_out(args: &RunArgs) -> Exit {
     try_carry_out(args.clone()).unwrap_or_else(|(exit, why)| {
         to_stderr!("error: {why}");
@@ -78,7 +77,7 @@ fn try_carry_out(mut args: RunArgs) -> Result<Exit, (Exit, String)> {
     }))
 }
 
-/// Carries out one real run, stores it, and prints its verdict.
+/// Executes one real run, stores it, and prints its verdict.
 fn run_one(
     args: &RunArgs,
     config: &Config,
@@ -119,7 +118,7 @@ fn run_one(
     ))
 }
 
-/// Which share of the seeds is this job's.
+/// Returns this job's shard of the seeds.
 fn shard_of(args: &RunArgs) -> Result<Shard, String> {
     let Some(flag) = args.ci.shard else {
         return Ok(Shard::WHOLE);
@@ -161,7 +160,7 @@ fn testbed_failed(args: &RunArgs, seed: u64, folder: Option<Folder>, why: &str) 
     Exit::Infrastructure
 }
 
-/// The schedule as `--dry-run` prints it.
+/// Formats the schedule for `--dry-run`.
 fn shown(args: &RunArgs, schedule: &Schedule, form: Form) -> String {
     match form {
         Form::Text => schedule.to_text(),

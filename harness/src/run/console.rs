@@ -14,7 +14,7 @@ use super::progress::Board;
 use super::store;
 use crate::args::RunArgs;
 
-/// Prints only what is worth a line among many seeds: alarms, and interrupts.
+/// Prints only alarms and interrupts, for runs of many seeds.
 pub fn brief() -> Observer {
     Arc::new(|event| print_brief(event))
 }
@@ -98,12 +98,12 @@ impl Console {
         }
     }
 
-    /// Removes the board, so that the last lines come last. Returns the run's folder, if it has one.
+    /// Removes the progress display before the final output. Returns the run's folder, if any.
     pub fn finish(&self) -> Option<Folder> {
         let drawing = self.state().drawing.take();
         if let Some((stop, thread)) = drawing {
             stop.send_replace(true);
-            // A board that panicked has said so, and the run goes on without it.
+            // A panic in the display has already been printed, and the run continues without it.
             let _ = thread.join();
         }
         self.state().folder.clone()
@@ -132,7 +132,7 @@ impl Console {
     }
 }
 
-/// Names the checks that could not have failed, with the reasons.
+/// Prints the checks that could not have failed, with the reasons.
 pub fn print_not_checked(verdict: &Verdict) {
     if verdict.counts.acknowledged > 0 {
         for line in verdict.not_checked_lines() {

@@ -8,9 +8,9 @@ use nemesis::{Action, FaultKind, Listener};
 
 use crate::args::RunArgs;
 
-/// Opens the driver, if there is one, and completes the flags with what it offers.
+/// Opens the driver, if any, and updates `args` with its broker count and supported faults.
 pub fn open(args: &mut RunArgs) -> Result<Option<OpenDriver>, (Exit, String)> {
-    // Each run of a series is a process of its own, and locks the cluster itself.
+    // Each run of a series is a separate process that locks the cluster itself.
     let lock = args.dry_run.is_none() && args.seeds == 1;
     let Some(open) = OpenDriver::open(&args.resolve(0), lock)? else {
         return Ok(None);
@@ -23,7 +23,7 @@ pub fn open(args: &mut RunArgs) -> Result<Option<OpenDriver>, (Exit, String)> {
         return Err((Exit::Usage, why));
     }
     args.brokers = brokers;
-    // Clients are ours, whoever works the brokers.
+    // The harness runs the clients, so client faults need no driver support.
     let offers = |kind: FaultKind| kind.is_of_clients() || driver.offers(kind);
     args.driven = Some(FaultKind::every().filter(|kind| offers(*kind)).collect());
     if let Some(kind) = args.nemesis().0.iter().find(|kind| !offers(**kind)) {

@@ -1,4 +1,4 @@
-//! The machine before and after runs: what it can do, and what killed runs left on it.
+//! `harness doctor` reports what this machine supports; `harness heal` cleans up after killed runs.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ use harness_cluster::runtime::doctor::Health;
 use harness_kafka::secure::claim;
 use harness_run::journal_dir;
 
-/// `harness heal`.
+/// Removes what killed runs left behind.
 #[must_use]
 pub fn heal(out: &Path, json: bool) -> Exit {
     let (healed, left) = match block_on(heal_all(&journal_dir(out))) {
@@ -46,8 +46,8 @@ pub fn heal(out: &Path, json: bool) -> Exit {
     }
 }
 
-/// What was healed, and what is left on somebody else's cluster. Topics are tried twice: healing
-/// stops brokers that were started for the run, and starts those that it had killed.
+/// Returns what was cleaned up, and what remains on an external cluster. Topics are tried before
+/// and after healing, which stops brokers that the run started and restarts those that it killed.
 async fn heal_all(dir: &Path) -> Result<(runtime::Healed, Vec<String>), runtime::RuntimeError> {
     let (before, _) = claim::heal(dir).await;
     let mut healed = runtime::heal(dir, true).await?;
@@ -56,7 +56,7 @@ async fn heal_all(dir: &Path) -> Result<(runtime::Healed, Vec<String>), runtime:
     Ok((healed, left))
 }
 
-/// `harness doctor`: exit 0 where a run is possible.
+/// Reports what this machine supports. Exits with 0 if a run is possible.
 #[must_use]
 pub fn doctor(json: bool) -> Exit {
     let findings = match block_on(runtime::doctor::examine()) {

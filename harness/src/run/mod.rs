@@ -1,5 +1,5 @@
-//! The commands that carry out runs: `run`, `replay` and `power-loss`, and `heal` and `doctor`.
-//! The run itself is [`harness_run::run`].
+//! The commands `run`, `replay` and `power-loss`, and `heal` and `doctor`. The run itself is
+//! [`harness_run::run`].
 //!
 //! * `command`: from flags to an exit code; `driven`: what a driver adds to the flags
 //! * `seeds`: the runner for many seeds; `series`: `--seeds`

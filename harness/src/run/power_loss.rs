@@ -1,10 +1,9 @@
-//! `harness power-loss`: what survives when one, two or all of three brokers lose power at the
-//! same moment, in both durability modes; as a table, simulated.
+//! `harness power-loss`: simulates one, two or all of three brokers losing power at once, in both
+//! durability modes, and tabulates what survives.
 //!
-//! A machine that loses power loses every write that was not synced (in half of the cases parts
-//! of them are there: torn). Producers ask for acks=all. Where the durability mode promises that
-//! nothing is lost, a loss is a defect; where it promises nothing, the loss is shown, and that the
-//! checker finds it.
+//! A power loss discards every unsynced write (in half of the cases, torn parts of them remain).
+//! Producers use acks=all. If the durability mode guarantees no loss, any loss is a bug. Otherwise
+//! the table shows the loss, and that the checker detects it.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -24,17 +23,17 @@ use harness_base::seed::{self, Use};
 
 const BROKERS: u32 = 3;
 
-/// One row: who loses power, and what is promised then.
+/// The configuration of one row of the table.
 #[derive(Clone, Copy)]
 struct Case {
     durability: DurabilityName,
     min_isr: i32,
-    /// Brokers that lose power at once.
+    /// Number of brokers that lose power at once.
     dark: usize,
 }
 
 impl Case {
-    /// In fsync mode always; else while fewer lose power than hold what is acknowledged.
+    /// Whether no loss is guaranteed: with fsync, or if fewer than `min_isr` brokers lose power.
     fn promised(self) -> bool {
         let held_by = usize::try_from(self.min_isr).unwrap_or(0);
         self.durability == DurabilityName::Fsync || self.dark < held_by
@@ -59,7 +58,7 @@ fn cases() -> Vec<Case> {
     ]
 }
 
-/// What all seeds of a case came to.
+/// Totals over all seeds of a case.
 #[derive(Default, serde::Serialize)]
 #[serde(rename_all = "kebab-case")]
 struct Row {
@@ -70,18 +69,15 @@ struct Row {
     seeds: Vec<u64>,
     power_losses: usize,
     acknowledged: u64,
-    /// Acknowledged messages that are gone, as the checker counts them: never read (lost-write,
-    /// lost-tail),
+    /// Acknowledged messages that were never read (lost-write, lost-tail).
     lost: u64,
-    /// or gone after they had been read (vanished).
+    /// Acknowledged messages that disappeared after they had been read.
     vanished: u64,
-    /// Seeds in which some are.
     seeds_with_loss: Vec<u64>,
-    /// Seeds in which anything was wrong.
+    /// Seeds that were not valid, or that acknowledged too few messages.
     bad_seeds: Vec<u64>,
-    /// Every anomaly, and how often.
     anomalies: BTreeMap<String, u64>,
-    /// Assertions of brokers that failed.
+    /// Failed broker assertions.
     panics: Vec<String>,
 }
 
@@ -100,7 +96,7 @@ impl Row {
     }
 }
 
-/// `harness power-loss`.
+/// Runs `harness power-loss`.
 #[must_use]
 pub fn power_loss(args: &PowerLossArgs) -> Exit {
     tabulate(args).unwrap_or_else(|error| {
@@ -138,7 +134,7 @@ pub fn tabulate(args: &PowerLossArgs) -> anyhow::Result<Exit> {
     let broken = rows
         .iter()
         .any(|row| row.promised && !row.bad_seeds.is_empty());
-    // That the loss of everything is seen shows that a loss elsewhere would be.
+    // Detecting the expected losses shows that an unexpected one would be detected too.
     let blind = rows.iter().all(|row| row.promised || row.gone() == 0);
     Ok(match broken || blind {
         true => Exit::Invalid,
@@ -180,7 +176,7 @@ fn simulate_case(args: &PowerLossArgs, case: Case) -> anyhow::Result<Row> {
             if lost + vanished > 0 {
                 row.seeds_with_loss.push(seed);
             }
-            // A run that acknowledged next to nothing proves nothing.
+            // A run that acknowledged almost nothing proves nothing.
             if verdict.verdict != Conclusion::Valid || summary.acknowledged < 1000 {
                 row.bad_seeds.push(seed);
             }
@@ -190,7 +186,7 @@ fn simulate_case(args: &PowerLossArgs, case: Case) -> anyhow::Result<Row> {
     Ok(row)
 }
 
-/// The seed's blackouts, each of exactly `dark` machines.
+/// Generates the seed's blackouts, each of exactly `dark` brokers.
 fn schedule(run: &RunArgs, seed: u64, dark: usize) -> anyhow::Result<Schedule> {
     let mut schedule = Schedule::generate(seed, &schedule_spec(run))?;
     let mut rng = seed::stream(seed, Use::World, 1);

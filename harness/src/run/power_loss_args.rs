@@ -31,10 +31,7 @@ struct Run {
 }
 
 impl PowerLossArgs {
-    /// The flags of the simulated runs of one row.
-    ///
-    /// # Errors
-    /// None, unless the flags of a run have changed their names.
+    /// Returns the flags for the simulated runs of one row.
     pub fn as_run_args(&self, durability: DurabilityName, min_isr: i32) -> anyhow::Result<RunArgs> {
         let mut args = Run::try_parse_from(["run", "--nemesis", "blackout"])?.args;
         args.runtime = RuntimeName::Sim;

@@ -1,5 +1,5 @@
-//! Progress on standard error: a bar on a terminal, a line every few seconds elsewhere, or the
-//! whole terminal ([`super::tui`]).
+//! Progress on standard error: a bar on a terminal, otherwise a line every few seconds, or a
+//! full-screen view ([`super::tui`]).
 
 use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
@@ -18,7 +18,7 @@ use harness_workload::workload::{Clients, Stats};
 const LINE_EVERY: Duration = Duration::from_secs(5);
 const BAR_EVERY: Duration = Duration::from_millis(200);
 
-/// What is shown.
+/// The progress display's shared state.
 #[derive(Clone)]
 pub struct Board {
     inner: Arc<Mutex<Shown>>,
@@ -29,22 +29,22 @@ struct Shown {
     title: String,
     began: Instant,
     phase: String,
-    /// In effect, by id, in words.
+    /// Active faults: id and description.
     faults: Vec<(u32, String)>,
-    /// All that are scheduled: id, when in milliseconds since the main phase began, in words.
+    /// All scheduled faults: id, start in milliseconds into the main phase, and description.
     scheduled: Vec<(u32, u64, String)>,
-    /// Ids of those that are over.
+    /// Ids of the faults that have ended.
     over: BTreeSet<u32>,
     clients: Option<Clients>,
     high_watermarks: Ends,
     wanted: u64,
 }
 
-/// Scheduled faults that are shown before they come.
+/// Number of upcoming faults to show.
 const UPCOMING: usize = 2;
 
 impl Board {
-    /// An empty board; `wanted` acknowledged messages fill the bar.
+    /// The bar is full at `wanted` acknowledged messages.
     #[must_use]
     pub fn new(wanted: u64, schedule: &Schedule) -> Self {
         let words = |fault: &Fault| {
@@ -74,7 +74,6 @@ impl Board {
         (shown.title, shown.began) = (title, Instant::now());
     }
 
-    /// A phase begins.
     pub fn phase(&self, name: &str) {
         let before = std::mem::replace(&mut self.lock().phase, name.to_owned());
         if before != name {
@@ -82,13 +81,13 @@ impl Board {
         }
     }
 
-    /// The clients whose counters are shown.
+    /// Sets the source of the displayed counters.
     pub fn watch(&self, clients: &Clients, high_watermarks: &Ends) {
         let mut shown = self.lock();
         (shown.clients, shown.high_watermarks) = (Some(clients.clone()), high_watermarks.clone());
     }
 
-    /// A fault begins or ends.
+    /// Records the start or end of a fault.
     pub fn fault(&self, step: &Step) {
         let id = step.fault.id;
         let mut shown = self.lock();
@@ -98,7 +97,7 @@ impl Board {
                 let targets: Vec<String> = step.targets.iter().map(ToString::to_string).collect();
                 let kind = step.fault.action.kind();
                 let words = match targets.is_empty() {
-                    // Who is no node is named by the fault.
+                    // A target that is not a node appears in the fault's description.
                     true => format!("{kind}: {}", step.fault.action.describe()),
                     false => format!("{kind} of {}", targets.join(" ")),
                 };
@@ -112,7 +111,7 @@ impl Board {
         self.changed.send_modify(|n| *n += 1);
     }
 
-    /// Everything, for the whole terminal.
+    /// Returns a snapshot for the full-screen view.
     #[must_use]
     pub fn view(&self) -> View {
         let shown = self.lock();
@@ -200,8 +199,7 @@ impl Board {
         (acknowledged, shown.wanted, line)
     }
 
-    /// Shows the board until `stop` turns true; on the whole terminal if `whole` asks for it and
-    /// there is one.
+    /// Shows progress until `stop` is true; full screen if `whole` is set and there is a terminal.
     pub async fn show(self, stop: watch::Receiver<bool>, whole: bool) {
         let terminal = std::io::stderr().is_terminal();
         match (whole, terminal) {
@@ -251,7 +249,7 @@ impl Board {
     }
 }
 
-/// Counts with their names; what should not be is told only if it is.
+/// Returns the named counters. All but `polled` and `unseen` are omitted while zero.
 fn counts(stats: &Stats) -> Vec<(&'static str, u64)> {
     let get = |counter: &std::sync::atomic::AtomicU64| counter.load(Ordering::Relaxed);
     let always = [("polled", get(&stats.polled)), ("unseen", stats.unseen())];

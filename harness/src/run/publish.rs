@@ -1,4 +1,4 @@
-//! After the verdict: the index of the folder, GitHub, and the exit code that `--fail-on` leaves.
+//! Publishes a verdict: updates the results index, reports to GitHub, and applies `--fail-on`.
 
 use std::path::Path;
 use std::time::Instant;
@@ -17,7 +17,7 @@ use harness_results::index;
 use harness_results::stored::series::{self, Plan, Writer};
 use harness_results::stored::{Run, Sorts};
 
-/// Whether a run turns the job red.
+/// Whether a run fails the CI job.
 fn is_red(args: &RunArgs, run: &Digest) -> bool {
     match (&args.ci.fail_on, run.verdict) {
         (Some(list), _) => list.holds(run),
@@ -26,9 +26,9 @@ fn is_red(args: &RunArgs, run: &Digest) -> bool {
     }
 }
 
-/// Publishes the run in a folder; `usual` is its exit without `--fail-on`.
+/// Publishes the run in `folder`. `usual` is its exit code without `--fail-on`.
 pub fn one(args: &RunArgs, folder: &Path, usual: Exit) -> Exit {
-    // A harness that started this one tells of all its runs together.
+    // A parent harness publishes all of its runs together.
     if std::env::var_os(settings::NONE).is_some() {
         return usual;
     }
@@ -57,7 +57,7 @@ pub fn one(args: &RunArgs, folder: &Path, usual: Exit) -> Exit {
 }
 
 fn chosen<'a>(args: &RunArgs, runs: impl IntoIterator<Item = &'a Digest>, usual: Exit) -> Exit {
-    // A mistake of the user's or of ours is no verdict, and is never let off.
+    // Usage and internal errors are not verdicts, so `--fail-on` never suppresses them.
     let list = args
         .ci
         .fail_on
@@ -74,7 +74,7 @@ fn chosen<'a>(args: &RunArgs, runs: impl IntoIterator<Item = &'a Digest>, usual:
     exit
 }
 
-/// A series, or a shard of one, while it runs.
+/// A series, or one shard of it, in progress.
 pub struct Series<'a> {
     args: &'a RunArgs,
     record: Writer,
@@ -83,7 +83,7 @@ pub struct Series<'a> {
 }
 
 impl<'a> Series<'a> {
-    /// Notes what is to be run.
+    /// Records the plan of the series.
     pub fn begin(args: &'a RunArgs, first: u64, shard: Shard) -> anyhow::Result<Self> {
         let schedule = args
             .schedule
@@ -119,8 +119,8 @@ impl<'a> Series<'a> {
         })
     }
 
-    /// Records a run, and says whether the series goes on. It does after a failure that `--fail-on`
-    /// lets off: else a job would be green with most of its seeds not run.
+    /// Records a run, and returns whether to continue. The series continues after a failure that
+    /// `--fail-on` ignores; otherwise a job could pass with most of its seeds not run.
     pub fn add(&mut self, run: Run) -> anyhow::Result<bool> {
         let failed = is_red(self.args, &run.digest) && run.digest.verdict != Conclusion::Vacuous;
         let last = failed && !self.args.keep_going;
@@ -131,13 +131,13 @@ impl<'a> Series<'a> {
         let began = Instant::now();
         if began >= self.index_due {
             index::refresh(&self.args.out);
-            // However many runs the folder holds, the index takes a fiftieth of the time at most.
+            // Spend at most 2 % of the time on the index, however many runs the folder holds.
             self.index_due = began + began.elapsed() * 50;
         }
         Ok(!last)
     }
 
-    /// Publishes all; `usual` is the exit without `--fail-on`.
+    /// Publishes all runs. `usual` is the exit code without `--fail-on`.
     pub fn end(self, usual: Exit) -> Exit {
         index::refresh(&self.args.out);
         to_stderr!("index: {}", self.args.out.join("index.html").display());

@@ -1,7 +1,7 @@
-//! What is stored so that a run can be carried out again.
+//! The flags, commands and schedule that reproduce a run.
 //!
-//! A run's folder holds its flags (`run.json`: `flags`), its schedule as drawn and as executed
-//! (`schedule.json`), and the same schedule as TOML (`schedule.toml`), which may be edited.
+//! A run's folder holds its flags (`run.json`: `flags`), its schedule as generated and as executed
+//! (`schedule.json`), and the same schedule as editable TOML (`schedule.toml`).
 
 use nemesis::Schedule;
 
@@ -10,7 +10,7 @@ use crate::args::settings::Given;
 use crate::schedule_file;
 use harness_base::invocation::called;
 
-/// Flags that are about this start of the run and not about the run.
+/// Flags that affect only this invocation, not the run itself.
 const PASSING: [&str; 10] = [
     "seed",
     "seeds",
@@ -23,17 +23,17 @@ const PASSING: [&str; 10] = [
     "keep",
     "tui",
 ];
-/// Flags that a schedule stands for.
+/// Flags that a schedule file replaces.
 const OF_FAULTS: [&str; 3] = ["nemesis", "overlap", "schedule"];
 
-/// The flags that make the run what it is, in the order of the help.
+/// The flags that define the run, in `--help` order.
 fn lasting(args: &RunArgs) -> impl Iterator<Item = &Given> {
     let given = args.given.iter();
     given.filter(|(flag, _)| !PASSING.contains(&flag.as_str()))
 }
 
-/// The command that does this run again. One whose faults were not drawn from its seed is named by
-/// its folder.
+/// Returns the command that reproduces this run. If its faults were not generated from its seed,
+/// that is `replay` with its folder.
 #[must_use]
 pub fn replay_command(args: &RunArgs, seed: u64, folder: &str) -> String {
     if args.faults.is_some() {
@@ -52,7 +52,7 @@ pub fn replay_command(args: &RunArgs, seed: u64, folder: &str) -> String {
     command
 }
 
-/// A word of a command line as a shell takes it.
+/// Quotes a word for the shell, if necessary.
 pub(crate) fn quoted(word: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-_=.,:/@+%".contains(c);
     if !word.is_empty() && word.chars().all(plain) {
@@ -61,7 +61,7 @@ pub(crate) fn quoted(word: &str) -> String {
     format!("'{}'", word.replace('\'', r"'\''"))
 }
 
-/// The flags as words, for `run.json`.
+/// Formats the flags for `run.json`.
 pub(super) fn flags(args: &RunArgs, seed: u64) -> Vec<String> {
     let mut words = vec![format!("--seed={seed}")];
     for (flag, values) in lasting(args).filter(|(flag, _)| flag != "schedule") {
@@ -75,11 +75,11 @@ pub(super) fn flags(args: &RunArgs, seed: u64) -> Vec<String> {
     words
 }
 
-/// A schedule and the settings of its run, to be given to `--schedule`.
+/// Formats a schedule and its run's settings as a file for `--schedule`.
 pub(super) fn to_toml(args: &RunArgs, schedule: &Schedule) -> String {
     use toml::Value;
     let integer = |number: u64| Value::Integer(number.cast_signed());
-    // What the faults fit into is written down even where it was not given.
+    // The faults depend on these settings, so write them even if they are defaults.
     let mut settings = vec![
         ("seed".to_owned(), integer(schedule.seed)),
         ("brokers".to_owned(), integer(args.brokers.into())),
@@ -113,7 +113,7 @@ fn as_toml(values: &[String]) -> toml::Value {
     }
 }
 
-/// The command that runs a seed, which needs no folder of a run.
+/// Returns a command that runs one seed without needing a run's folder.
 pub(super) fn command_of_seed(args: &RunArgs, seed: u64) -> String {
     let Some(path) = &args.schedule else {
         return replay_command(args, seed, "");

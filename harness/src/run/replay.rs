@@ -1,4 +1,4 @@
-//! `harness replay`: carries a stored run out again.
+//! `harness replay`: repeats a stored run.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -16,7 +16,6 @@ use crate::args::{RunArgs, RuntimeName};
 use crate::schedule_file::ScheduleFile;
 use harness_base::exit::Exit;
 
-/// `harness replay`.
 #[must_use]
 pub fn replay(args: &ReplayArgs) -> Exit {
     match again(args) {
@@ -28,13 +27,13 @@ pub fn replay(args: &ReplayArgs) -> Exit {
     }
 }
 
-/// The run that repeats the stored one.
+/// Builds the flags and faults that repeat the stored run.
 fn again(args: &ReplayArgs) -> anyhow::Result<RunArgs> {
     let stored = RunFile::read(&args.dir).context("`harness replay` takes the folder of a run")?;
     let mut run = settings(args, &stored)?;
     let path = args.dir.join("schedule.toml");
     let file = ScheduleFile::read(&path)?;
-    // A run that ended before its faults has none.
+    // A run that ended before its faults has no `schedule.json`.
     let schedule = match args.dir.join("schedule.json").exists() {
         true => read_json(&args.dir.join("schedule.json"))?,
         false => Json::Null,
@@ -53,7 +52,7 @@ fn again(args: &ReplayArgs) -> anyhow::Result<RunArgs> {
         run.time = run.time.max(end);
     }
     file.check(&run.limits())?;
-    // The same name where it is the same: a simulated history is repeated byte by byte.
+    // Keep the nemesis's name if it matches, so that a simulated history repeats byte for byte.
     let (platform, kinds) = (run.platform(), run.nemesis());
     let same = stored.config["nemesis"] == kinds.to_string().as_str();
     let offered = kinds.0.iter().all(|kind| kind.fidelity(platform).is_some());
@@ -72,7 +71,7 @@ fn read_json(path: &Path) -> anyhow::Result<Json> {
     serde_json::from_str(&text).with_context(|| format!("{shown} is no JSON"))
 }
 
-/// The stored settings, with what the replay has otherwise.
+/// Returns the stored settings with the replay's overrides applied.
 fn settings(args: &ReplayArgs, stored: &RunFile) -> anyhow::Result<RunArgs> {
     let dir = args.dir.display();
     let Some(words) = &stored.flags else {
@@ -109,11 +108,11 @@ fn settings(args: &ReplayArgs, stored: &RunFile) -> anyhow::Result<RunArgs> {
     if let Some(file) = &args.client_config_file {
         words.push(format!("--client-config-file={}", file.display()));
     }
-    // Another runtime has another default.
+    // The default differs between runtimes.
     if let Some(partitions) = config["partitions"].as_u64() {
         words.push(format!("--partitions={partitions}"));
     }
-    // A run that names no members had none, whatever the default is.
+    // A run that recorded no members had none, regardless of the default.
     words.push(format!(
         "--members={}",
         config["members"].as_u64().unwrap_or(0)
@@ -133,7 +132,7 @@ fn settings(args: &ReplayArgs, stored: &RunFile) -> anyhow::Result<RunArgs> {
     Ok(run)
 }
 
-/// A flag whose file is looked for in the `directory` where the run was started, if it is there.
+/// Resolves a flag's path against the run's original working `directory`, if the file is there.
 fn located(word: &str, directory: &Path) -> String {
     let of_files = [
         "--client-config-file",
@@ -152,7 +151,7 @@ fn located(word: &str, directory: &Path) -> String {
     }
 }
 
-/// The execution of each fault, which must be those of this schedule.
+/// Pairs each fault with its recorded execution. Fails if the record is not of this schedule.
 fn pairs<'a>(
     faults: &'a mut [Fault],
     executed: &'a [ExecutedFault],
@@ -188,7 +187,7 @@ fn aim_as_recorded(faults: &mut [Fault], executed: &[ExecutedFault]) -> anyhow::
     Ok(())
 }
 
-/// A fault around others is held until the last of them is over, as it was.
+/// Uses the recorded times, so an enclosing fault again lasts until its last nested fault ends.
 fn come_as_executed(faults: &mut [Fault], executed: &[ExecutedFault]) -> anyhow::Result<()> {
     for (fault, done) in pairs(faults, executed)? {
         if let Some(done) = done

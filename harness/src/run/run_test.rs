@@ -1,4 +1,4 @@
-//! What a run is made of, without any cluster.
+//! Tests of a run's flags and schedule that need no cluster.
 
 use super::*;
 use crate::args::Workload;

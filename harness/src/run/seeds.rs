@@ -21,33 +21,31 @@ use super::store::{self, Start};
 use super::{console, repeat};
 use crate::args::{RunArgs, RuntimeName, settings};
 
-/// Names the folder that the runner has created for a child's run.
+/// The variable that passes a child the folder that the runner created for its run.
 pub const FOLDER: &str = "HARNESS_INTERNAL_FOLDER";
-/// That of a main thread: an unoptimised simulation has large frames.
+/// The stack size of a main thread: an unoptimised simulation has large frames.
 const STACK_BYTES: usize = 8 << 20;
 
-/// One run. A real run draws its schedule again from the flags.
+/// One run. A real run regenerates its schedule from the flags.
 pub struct Job<'a> {
     pub args: &'a RunArgs,
     pub schedule: Schedule,
 }
 
-/// A job that has ended.
 pub struct Finished {
     pub schedule: Schedule,
     pub start: Start,
     pub outcome: Outcome,
-    /// The verdict's exit code, or that of a child that gave none.
+    /// The verdict's exit code, or the child's if it produced no verdict.
     pub exit: Exit,
 }
 
-/// Runs jobs.
 pub struct Runner {
-    /// How many run at once.
     parallelism: usize,
     /// Whether the output of child processes is hidden.
     quiet: bool,
-    /// Forwards signals to children. It starts with the first, so that Ctrl-C ends a simulation.
+    /// Forwards signals to children. Set up with the first child, so Ctrl-C still ends a
+    /// simulation.
     signals: OnceLock<std::io::Result<(tokio::runtime::Runtime, ShutdownSignal)>>,
 }
 
@@ -172,7 +170,7 @@ impl Runner {
         let is_its = |exit: &Exit| Some(i32::from(exit.code())) == output.status.code();
         let exit = Exit::ALL.iter().copied().find(is_its);
         if exit.is_none() && shutdown.is_requested() {
-            // Only empty folders go.
+            // Removes only empty folders.
             let _ = [folder.file("brokers"), folder.file("")].map(std::fs::remove_dir);
             return Ok(None);
         }

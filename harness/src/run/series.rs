@@ -1,7 +1,7 @@
 //! `--seeds`: consecutive seeds with the same flags. A single simulation is a series of one.
 //!
-//! Every real run has a folder. Of a simulated series only the seeds that fail have one, and the
-//! others are a line in the series' record.
+//! Every real run has a folder. In a simulated series only failing seeds have one; the others are a
+//! line in the series' record.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -24,8 +24,8 @@ use super::seeds::{Finished, Job, Runner};
 use super::store::{self, Stored};
 use crate::args::{RunArgs, RuntimeName, schedule_of};
 
-/// Runs this shard's seeds from `first` on. The first failure ends the series, unless it is to keep
-/// going; a vacuous run is no failure.
+/// Runs this shard's seeds, starting at `first`. The first failure ends the series unless
+/// `--keep-going` is set. A vacuous run is not a failure.
 pub fn run(args: &RunArgs, first: u64, shard: Shard) -> anyhow::Result<Exit> {
     let record = (args.seeds > 1).then(|| Series::begin(args, first, shard));
     let (mut record, mut tally) = (record.transpose()?, Tally::new());
@@ -88,7 +88,7 @@ struct Tally {
     began: Instant,
     /// The seeds by their exit code.
     seeds: BTreeMap<u8, Vec<u64>>,
-    /// Valid simulations that did enough to count towards a bound.
+    /// Valid simulations with enough activity to count towards the confidence bound.
     counted: u64,
     /// Simulated seeds that failed, in order.
     failed: Vec<u64>,
@@ -129,7 +129,7 @@ impl Tally {
 
         let mut file = store::run_file(args, seed, &finished.start, outcome);
         let setup = Sort::new(file.setup.clone().unwrap_or_default());
-        // A folder that exists only because its seed failed is no sample by itself.
+        // A run stored only because it failed would bias the statistics of its setup.
         file.setup.take_if(|_| args.seeds > 1);
         let mut folder = None;
         if failed || args.seeds == 1 {
@@ -178,7 +178,7 @@ impl Tally {
         to_stdout!("report: {report}");
     }
 
-    /// The failures and the trials of the bound. A seed that failed counts in any case.
+    /// Returns the failures and trials for the confidence bound. A failed seed always counts.
     fn trials(&self) -> Option<(u64, u64)> {
         let failed = self.failed.len() as u64;
         Some((failed, self.counted + failed)).filter(|(_, trials)| *trials > 0)

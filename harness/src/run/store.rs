@@ -76,12 +76,11 @@ pub fn schedule(
     written.context("schedule.json cannot be written")
 }
 
-/// A stored run.
 pub struct Stored {
     pub folder: Folder,
-    /// The command that repeats it.
+    /// The command that reproduces the run.
     pub replay: String,
-    /// What it supports together with the other runs of its setup.
+    /// The confidence bound over all runs with the same setup.
     pub confidence: Option<Tally>,
 }
 
@@ -113,7 +112,7 @@ pub fn outcome(
     file.command = Some(replay.clone());
     folder.write_json(RunFile::NAME, file)?;
     folder.write_json("verdict.json", &json!(outcome.verdict))?;
-    // The verdict stands without the bound and without the report.
+    // The verdict holds even if the bound or the report cannot be written.
     let confidence = power::store(folder.path()).unwrap_or_else(|error| {
         to_stderr!("power.json cannot be written: {error}");
         None

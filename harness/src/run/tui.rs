@@ -1,8 +1,7 @@
-//! `--tui`: the run as it goes, on the whole terminal. It shows what others have noted, asks nobody
-//! anything, and draws on a thread of its own: the history is the same with it and without.
+//! `--tui`: a live full-screen view of the run. It only reads existing counters, sends no requests,
+//! and draws on its own thread, so it does not affect the history.
 //!
-//! Everything that would have been written to standard error meanwhile is shown, too, and written
-//! there when the screen is given back.
+//! Output to standard error is shown in the view, and written out when the terminal is restored.
 
 use std::io::{self, Stderr};
 use std::sync::mpsc::Receiver;
@@ -24,70 +23,59 @@ use tokio::sync::watch;
 use harness_base::output;
 
 const DRAW_EVERY: Duration = Duration::from_millis(200);
-/// Lines of others that are kept, to be written when the screen is given back.
+/// Maximum lines of standard error that are buffered until the terminal is restored.
 const KEPT_MAX: usize = 10_000;
 const ALARM: &str = "ALARM ";
 
-/// One partition, as far as it is known.
+/// The last known state of one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionLine {
-    /// Which.
     pub partition: i32,
-    /// Who answers for it.
     pub leader: Option<i32>,
-    /// In which leader epoch.
+    /// The leader epoch.
     pub epoch: Option<i32>,
-    /// The first offset behind everything acknowledged.
+    /// One past the highest acknowledged offset.
     pub acknowledged: i64,
-    /// The high watermark that its leader told last.
+    /// The high watermark that the leader last reported.
     pub watermark: Option<i64>,
     /// The first offset that no consumer of the main phase has read.
     pub read: i64,
 }
 
 impl PartitionLine {
-    /// Acknowledged offsets that were not read.
+    /// Number of acknowledged offsets not yet read.
     fn unseen(&self) -> i64 {
         (self.acknowledged - self.read).max(0)
     }
 }
 
-/// A fault on the screen.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FaultLine {
-    /// In effect, or to come.
+    /// Whether the fault is active rather than upcoming.
     pub now: bool,
-    /// In words.
     pub words: String,
 }
 
-/// Everything that is shown.
+/// The contents of one frame.
 #[derive(Clone, Debug, Default)]
 pub struct View {
-    /// What run it is.
     pub title: String,
-    /// Since it began.
+    /// Time since the run began.
     pub seconds: f64,
-    /// The phase.
     pub phase: String,
-    /// Messages acknowledged, and how many are wanted.
+    /// Acknowledged messages, and the target number.
     pub acknowledged: (u64, u64),
-    /// Other counts with their names.
     pub counts: Vec<(&'static str, u64)>,
-    /// The partitions.
     pub partitions: Vec<PartitionLine>,
-    /// The faults in effect and the next ones.
+    /// Active and upcoming faults.
     pub faults: Vec<FaultLine>,
-    /// Faults that are over, of how many.
+    /// Faults that have ended, and the total.
     pub over: (usize, usize),
-    /// What was said.
+    /// Captured standard error.
     pub lines: Vec<String>,
 }
 
-/// Shows the view until `stop` turns true. Blocks; gives the terminal back however it ends.
-///
-/// # Errors
-/// Where the terminal does not do as it is told.
+/// Shows the view, blocking until `stop` is true. Always restores the terminal.
 pub fn show(current: impl Fn() -> View, stop: &watch::Receiver<bool>) -> io::Result<()> {
     let said = output::divert();
     let mut screen = Screen::take(said)?;
@@ -100,7 +88,7 @@ pub fn show(current: impl Fn() -> View, stop: &watch::Receiver<bool>) -> io::Res
     Ok(())
 }
 
-/// The terminal, until it is dropped.
+/// Owns the terminal, and restores it on drop.
 struct Screen {
     terminal: Terminal<CrosstermBackend<Stderr>>,
     said: Receiver<String>,
@@ -110,7 +98,7 @@ struct Screen {
 impl Screen {
     fn take(said: Receiver<String>) -> io::Result<Self> {
         enable_raw_mode()?;
-        // From here on whatever fails gives it back.
+        // From here on, every error must restore the terminal.
         let given_back = |error| {
             give_back();
             error
@@ -124,7 +112,7 @@ impl Screen {
         })
     }
 
-    /// Takes keys for a while, and what was said meanwhile.
+    /// Waits up to one frame for a key, then collects captured output.
     fn listen(&mut self) -> io::Result<()> {
         if event::poll(DRAW_EVERY)?
             && let Event::Key(key) = event::read()?
@@ -132,7 +120,7 @@ impl Screen {
         {
             let control = key.modifiers.contains(KeyModifiers::CONTROL);
             if key.code == KeyCode::Char('q') || control && key.code == KeyCode::Char('c') {
-                // In raw mode the terminal does not; from there on all is as for anybody's Ctrl-C.
+                // Raw mode suppresses SIGINT, so raise it to get the usual Ctrl-C handling.
                 raise(Signal::SIGINT)?;
             }
         }
@@ -154,14 +142,13 @@ impl Drop for Screen {
     }
 }
 
-/// Nothing can be done where the terminal does not obey.
+/// Restores the terminal. Errors are ignored, since nothing can be done about them.
 fn give_back() {
     let _ = disable_raw_mode();
     let _ = execute!(io::stderr(), LeaveAlternateScreen, cursor::Show);
     output::undivert();
 }
 
-/// Draws one picture.
 fn draw(frame: &mut Frame<'_>, view: &View) {
     let lines = u16::try_from(view.partitions.len()).unwrap_or(u16::MAX);
     let faults = u16::try_from(view.faults.len()).unwrap_or(u16::MAX);
@@ -182,7 +169,7 @@ fn block(title: String) -> Block<'static> {
     Block::bordered().title(title)
 }
 
-/// Colours only where they are wanted; what they say stands there in words, too.
+/// Applies colour only if enabled. The text always carries the same information.
 fn ink(colour: Color) -> Style {
     let style = Style::new().add_modifier(Modifier::BOLD);
     if output::colours() {
@@ -282,7 +269,7 @@ fn draw_faults(frame: &mut Frame<'_>, area: Rect, view: &View) {
     frame.render_widget(Paragraph::new(lines).block(block(title)), area);
 }
 
-/// Alarms first, then the newest of what was said.
+/// Draws alarms first, then the newest other output.
 fn draw_said(frame: &mut Frame<'_>, area: Rect, view: &View) {
     let room = usize::from(area.height.saturating_sub(2));
     let is_alarm = |line: &&String| line.starts_with(ALARM);

@@ -77,7 +77,7 @@ impl Reader<'_, '_> {
         }
     }
 
-    /// The fields of the action.
+    /// Returns the action's fields: all but the times.
     fn fields(&self) -> Map<String, Json> {
         let fields = self.table.iter();
         let fields = fields.filter(|(key, _)| !TIMES.contains(&key.get_ref().as_ref()));

@@ -57,9 +57,7 @@ pub struct Limits {
     pub nodes: u32,
     /// The number of partitions. They are numbered from 0.
     pub partitions: u32,
-    /// Length of the main phase in milliseconds.
     pub main_ms: u64,
-    /// The runtime.
     pub platform: Platform,
     /// The reason why there is no group coordinator, if there is none.
     pub no_group: Option<&'static str>,
@@ -68,10 +66,7 @@ pub struct Limits {
 }
 
 impl ScheduleFile {
-    /// Reads a file.
-    ///
-    /// # Errors
-    /// If it cannot be read or parsed. A parse error includes the line.
+    /// Reads and parses a file. A parse error includes the line.
     pub fn read(path: &Path) -> anyhow::Result<Self> {
         let name = path.display().to_string();
         let text = harness_base::source::read(path)
@@ -79,10 +74,7 @@ impl ScheduleFile {
         Ok(Self::parse(&name, text)?)
     }
 
-    /// Parses a text. Error messages refer to it as `name`.
-    ///
-    /// # Errors
-    /// If it cannot be parsed, with the line.
+    /// Parses `text`. Errors refer to it as `name`, and include the line.
     pub fn parse(name: &str, text: String) -> Result<Self, Mistake> {
         let mut entries = entries(Text { name, text: &text })?;
         // Fault ids follow the start times.
@@ -113,10 +105,8 @@ impl ScheduleFile {
         faults.collect()
     }
 
-    /// Checks that such a run can execute the schedule.
-    ///
-    /// # Errors
-    /// The first fault that does not fit, with its line and a suggested fix.
+    /// Checks that a run with these limits can execute the schedule. The error names the first
+    /// fault that does not fit, its line, and a fix.
     pub fn check(&self, limits: &Limits) -> Result<(), Mistake> {
         check::check(self.source(), &self.entries, limits)
     }

@@ -1,6 +1,6 @@
-//! Gross failures: the reference broker behind a driver or a proxy that makes it fail in a way that
-//! nobody could overlook. The harness tests it as it would an external cluster, without a hint, and
-//! has to give the expected verdict and first sentence.
+//! Gross failures: a driver or a proxy makes the reference broker fail in an obvious way. The
+//! harness tests it as an external cluster, with no hint, and must report the expected verdict and
+//! first sentence.
 
 mod cases;
 
@@ -35,22 +35,22 @@ const FLAGS: [&str; 9] = [
     "--delivery-timeout=10",
     "--recovery-limit=10",
 ];
-/// Cases at a time. They mostly wait.
+/// Concurrent cases. They spend most of their time waiting.
 const AT_ONCE: usize = 3;
 
-/// What came of one case.
+/// The result of one case.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Row {
     pub name: String,
     pub verdict: Conclusion,
     pub sentence: String,
-    /// Verdict and first sentence are the expected ones.
+    /// Whether the verdict and its first sentence are as expected.
     pub as_expected: bool,
     pub seconds: f64,
 }
 
-/// Checks one name of `--gross`.
+/// Validates one name given to `--gross`.
 pub(super) fn parse_name(text: &str) -> Result<String, String> {
     let names = || CASES.iter().map(|case| case.name).chain(["all"]);
     match nearest(text, names()) {
@@ -63,7 +63,7 @@ pub(super) fn parse_name(text: &str) -> Result<String, String> {
     }
 }
 
-/// Runs each case once; the runs' folders go into `out`.
+/// Runs each case once, storing the runs under `out`.
 pub(super) fn run_all(cases: &[&'static Case], seed: u64, out: &Path) -> anyhow::Result<Vec<Row>> {
     let tokio = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -86,7 +86,7 @@ pub(super) fn run_all(cases: &[&'static Case], seed: u64, out: &Path) -> anyhow:
 
 async fn run(case: &Case, seed: u64, out: &Path, runner: Arc<Runner>) -> anyhow::Result<Row> {
     let began = Instant::now();
-    // The driver's directory is kept with the run: the brokers' logs are in it.
+    // The driver's directory holds the broker logs, so it is kept with the run.
     let dir = out.join("cluster");
     if dir.exists() {
         std::fs::remove_dir_all(&dir)
@@ -117,7 +117,7 @@ async fn run(case: &Case, seed: u64, out: &Path, runner: Arc<Runner>) -> anyhow:
     };
     let verdict = tokio::task::spawn_blocking(run).await??.outcome.verdict;
     for id in 1..=case.brokers {
-        // A broker that never started has none.
+        // A broker that never started has no data directory.
         let _ = std::fs::remove_dir_all(dir.join(format!("data-{id}")));
     }
     let sentence = verdict
@@ -135,10 +135,10 @@ async fn run(case: &Case, seed: u64, out: &Path, runner: Arc<Runner>) -> anyhow:
     })
 }
 
-/// For each broker: its client, replication, controller and admin listener.
+/// Picks each broker's client, replication, controller and admin addresses.
 fn free_addresses(brokers: u32) -> std::io::Result<Vec<[SocketAddr; 4]>> {
-    // Linux gives a port to an outgoing connection only at the address that it comes from, which is
-    // 127.0.0.1. So at another address the port stays free while its broker is down.
+    // Outgoing connections take their ephemeral ports on their source address, 127.0.0.1. On
+    // another address, a port therefore stays free while its broker is down.
     let host = Ipv4Addr::new(127, 0, 0, 2);
     let held = (0..brokers * 4).map(|_| TcpListener::bind((host, 0)));
     let held: Vec<TcpListener> = held.collect::<Result<_, _>>()?;
@@ -190,7 +190,7 @@ fn driver_file(
     ))
 }
 
-/// Whether the text is the pattern, in which `*` stands for any text.
+/// Whether `text` matches `pattern`, in which `*` matches any text.
 fn matches(pattern: &str, text: &str) -> bool {
     let Some((head, rest)) = pattern.split_once('*') else {
         return pattern == text;
@@ -202,7 +202,7 @@ fn matches(pattern: &str, text: &str) -> bool {
     tails.any(|tail| matches(rest, tail))
 }
 
-/// Their section of the page.
+/// Formats the page's section on gross failures.
 pub(super) fn markdown(rows: &[Row]) -> String {
     let mut page = String::from(
         "\n## Gross failures\n\nA driver or a proxy makes the reference broker fail, and the \
