@@ -2,7 +2,7 @@
 //! stores its outcome.
 //!
 //! * [`cli`]: the commands; [`args`]: the flags of a run; [`schedule_file`]: its faults as TOML
-//! * [`run`]: `run`, `replay` and `power-loss`; [`bench`] and [`matrix`]: the commands of those names
+//! * [`run`]: `run`, `replay` and `power-loss`; [`bench`] and [`matrix`]: those commands
 
 #[macro_use]
 extern crate harness_base;

@@ -67,7 +67,6 @@ impl RunArgs {
         self.members.unwrap_or(if usual { MEMBERS } else { 0 })
     }
 
-    /// Whether any consumer is a member of a group.
     #[must_use]
     pub fn has_group(&self) -> bool {
         self.sub_via == SubVia::Subscribe || self.members() > 0
@@ -85,7 +84,6 @@ impl RunArgs {
         self.target.target == Target::Broker && self.runtime() != RuntimeName::External
     }
 
-    /// The oddities enabled by `--odd`.
     #[must_use]
     pub fn odd(&self) -> &[Oddity] {
         self.odd.as_ref().map_or(&[], |list| &list.0)
@@ -104,7 +102,6 @@ impl RunArgs {
         }
     }
 
-    /// The effective `min.insync.replicas`.
     #[must_use]
     pub fn min_insync_replicas(&self) -> i32 {
         let most = i32::from(self.replication_factor());

@@ -13,7 +13,6 @@ const FLAGS: &[Flag] = &[
     workloads::SLOW_CONSUMERS,
 ];
 
-/// Returns the flags as clap arguments.
 pub(super) fn arguments() -> impl Iterator<Item = Arg> {
     FLAGS.iter().map(|flag| {
         let arg = Arg::new(flag.name).long(flag.name).help(flag.help);
@@ -29,7 +28,6 @@ pub(super) fn arguments() -> impl Iterator<Item = Arg> {
     })
 }
 
-/// Returns the values of the flags that were given.
 pub(super) fn values(given: &[Given]) -> Flags {
     let mut flags = Flags::default();
     for flag in FLAGS {

@@ -9,7 +9,6 @@ use super::run_args::RunArgs;
 use super::settings::{Origin, Setting};
 
 impl RunArgs {
-    /// Returns why `flag` would have no effect on this run, if so.
     fn why_inapplicable(&self, flag: &str) -> Option<&'static str> {
         let external = self.runtime() == RuntimeName::External;
         let large_batch = self.workload == Workload::LargeBatch;

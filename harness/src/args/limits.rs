@@ -24,7 +24,6 @@ impl RunArgs {
         group.into_iter().chain(transactions).collect()
     }
 
-    /// The limits that a schedule must respect.
     #[must_use]
     pub fn limits(&self) -> Limits {
         let no_group = (!self.has_group()).then_some(

@@ -10,7 +10,6 @@ use clap::{Arg, Command};
 pub struct Names<T> {
     /// Parses one name or a list of names.
     pub parse: fn(&str) -> Result<T, String>,
-    /// Lists all names.
     pub all: fn() -> Vec<&'static str>,
 }
 

@@ -252,7 +252,6 @@ impl RunArgs {
         Ok(args)
     }
 
-    /// Whether this flag of `run` takes no value.
     #[must_use]
     pub fn is_switch(flag: &str) -> bool {
         use clap::CommandFactory as _;

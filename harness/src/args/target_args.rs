@@ -87,7 +87,6 @@ pub(super) fn setting_flags(flag: &str, settings: &[Setting]) -> Vec<String> {
     settings.iter().flat_map(words).collect()
 }
 
-/// Parses `KEY=VALUE`.
 pub(crate) fn parse_setting(text: &str) -> Result<Setting, String> {
     match text.split_once('=') {
         Some((key, _)) if key.is_empty() || key.contains(char::is_whitespace) => {

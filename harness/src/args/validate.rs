@@ -91,7 +91,6 @@ impl RunArgs {
         Ok(())
     }
 
-    /// Rejects faults that the runtime does not support.
     fn validate_faults(&self) -> Result<(), String> {
         let (platform, wanted) = (self.platform(), self.nemesis());
         self.target.validate_clock(platform, &wanted.0, self.keep)?;

@@ -96,7 +96,6 @@ pub struct BenchArgs {
 }
 
 impl BenchArgs {
-    /// Returns the flags that apply to one target.
     #[must_use]
     pub fn target_args(&self, target: Target) -> TargetArgs {
         TargetArgs {
@@ -106,7 +105,6 @@ impl BenchArgs {
         }
     }
 
-    /// Reads the client settings and the broker secrets.
     pub(super) fn read_secrets(&mut self) -> Result<(), String> {
         let theirs = self.bootstrap.is_some();
         read_broker_config(
@@ -116,7 +114,6 @@ impl BenchArgs {
         self.clients.read(theirs)
     }
 
-    /// Rejects conflicting flags.
     fn validate(&self) -> Result<(), String> {
         let kafka = self.targets.contains(&Target::Kafka);
         if self.targets.len() > 1 && !self.broker_config.is_empty() {

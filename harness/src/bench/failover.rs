@@ -31,12 +31,10 @@ const AGAIN: Duration = Duration::from_millis(50);
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Failover {
-    /// Whether the killed leader was also the controller.
     pub controller_too: bool,
     pub node: u32,
     /// The longest gap between two acknowledgements.
     pub unavailable_ms: f64,
-    /// Whether writes were acknowledged again at all.
     pub recovered: bool,
 }
 

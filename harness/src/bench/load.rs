@@ -72,7 +72,6 @@ pub struct Measured {
     pub broker_memory_mb: Option<f64>,
 }
 
-/// Counters shared by the clients of a case.
 struct Meter {
     epoch: Instant,
     /// In nanoseconds since `epoch`; known once every producer is connected.

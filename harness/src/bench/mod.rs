@@ -96,7 +96,6 @@ fn prepared(args: &BenchArgs) -> anyhow::Result<()> {
     done
 }
 
-/// Prints the plan for `--dry-run`.
 fn describe(args: &BenchArgs, cases: &[Case]) {
     let loads = cases
         .iter()

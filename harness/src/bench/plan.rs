@@ -51,7 +51,6 @@ impl Case {
     }
 }
 
-/// A benchmark case for the group coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GroupCase {
     /// One group rebalances repeatedly.
@@ -80,7 +79,6 @@ fn all_of_groups(args: &BenchArgs) -> impl Iterator<Item = GroupCase> {
     rebalances.chain([1, 64].map(|groups| GroupCase::Commits { groups }))
 }
 
-/// Returns the selected group cases.
 pub fn of_groups(args: &BenchArgs) -> Vec<GroupCase> {
     let chosen = |case: &GroupCase| {
         args.only.is_empty() || args.only.iter().any(|word| case.name().contains(word))

@@ -35,7 +35,6 @@ pub fn check(path: &Path, profile: Option<&str>, json: bool) -> Exit {
     }
 }
 
-/// Reads the `verdict.json` of a run directory.
 fn stored(folder: &Path) -> Option<serde_json::Value> {
     serde_json::from_slice(&std::fs::read(folder.join("verdict.json")).ok()?).ok()
 }

@@ -29,7 +29,6 @@ pub use list::Listing;
 
 use harness_base::exit::Exit;
 
-/// Runs a command line.
 #[must_use]
 pub fn main(arguments: impl IntoIterator<Item = OsString>) -> Exit {
     main_in(arguments, &settings::Surroundings::of_process())

@@ -17,7 +17,6 @@ pub fn completions(shell: Shell) -> Exit {
     Exit::Valid
 }
 
-/// `harness man`.
 pub fn manual(command: Option<&str>) -> Exit {
     let mut whole = Cli::command();
     whole.build();

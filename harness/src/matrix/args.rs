@@ -61,7 +61,6 @@ impl MatrixArgs {
         }
     }
 
-    /// The selected oddities.
     #[must_use]
     pub fn odd(&self) -> &[Oddity] {
         match &self.odd {
@@ -71,7 +70,6 @@ impl MatrixArgs {
         }
     }
 
-    /// Whether this bug is selected.
     #[must_use]
     pub fn wants(&self, bug: SeededBug) -> bool {
         match self.bugs.as_slice() {
@@ -86,7 +84,6 @@ impl MatrixArgs {
         self.bugs.is_empty() && self.odd.is_none() && self.gross.is_empty()
     }
 
-    /// The selected gross failures.
     pub(super) fn gross(&self) -> Vec<&'static Case> {
         let named = |name: &str| self.gross.iter().any(|given| given == name);
         let wanted = |case: &&Case| self.is_whole() || named("all") || named(case.name);

@@ -153,7 +153,6 @@ pub fn controls(experiments: &[Experiment]) -> Vec<Experiment> {
 }
 
 impl Experiment {
-    /// Returns the arguments of `run` for one seed.
     #[must_use]
     pub fn arguments(&self, runtime: RuntimeName, seed: u64) -> Vec<String> {
         use clap::ValueEnum as _;
@@ -170,7 +169,6 @@ impl Experiment {
         all
     }
 
-    /// Formats the oddities as `--odd` takes them.
     #[must_use]
     pub fn oddities(&self) -> String {
         let names: Vec<&str> = self.odd.iter().map(|odd| odd.name()).collect();
@@ -184,7 +182,6 @@ impl Experiment {
         truths.copied().collect()
     }
 
-    /// Parses and validates [`Self::arguments`].
     pub fn run_args(&self, runtime: RuntimeName, seed: u64) -> Result<RunArgs, String> {
         let args = RunArgs::parsed(self.arguments(runtime, seed))?;
         args.validate()?;

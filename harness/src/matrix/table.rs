@@ -18,7 +18,6 @@ pub struct Row {
     pub id: Option<String>,
     /// The flags of `run`, without seed and runtime.
     pub flags: String,
-    /// The reason, if there were no runs.
     pub skipped: Option<String>,
     pub tally: Tally,
 }
@@ -58,7 +57,6 @@ pub fn share(tally: &Tally) -> String {
     )
 }
 
-/// Formats a row as a progress line.
 pub fn line(row: &Row) -> String {
     let id = row.id.as_deref().unwrap_or("control");
     if let Some(why) = &row.skipped {
@@ -85,7 +83,6 @@ fn most_first(by: &BTreeMap<String, u64>) -> String {
     words.join(", ")
 }
 
-/// Formats the page from the results of each runtime.
 pub fn markdown(all: &[Matrix]) -> String {
     let mut page = String::from(HEAD);
     for matrix in all {

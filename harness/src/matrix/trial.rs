@@ -9,7 +9,7 @@ use crate::run::seeds::Finished;
 /// The result of one run.
 #[derive(Clone, Debug)]
 pub struct Trial {
-    /// Whether the verdict was invalid or stalled.
+    /// Whether the run raised an alarm: an invalid or stalled verdict that oddities do not explain.
     pub alarm: bool,
     /// The alarms raised: anomalies, `stalled`, `assertion`.
     pub by: Vec<String>,

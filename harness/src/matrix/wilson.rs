@@ -1,7 +1,6 @@
 //! The Wilson score interval (E. B. Wilson, "Probable Inference, the Law of Succession, and
 //! Statistical Inference", JASA 22, 1927). Unlike the normal approximation, it is useful at 0 of n.
 
-/// The z-score for 95 % confidence.
 const Z95: f64 = 1.959_964;
 
 /// Returns the 95 % confidence interval of the proportion `hits / trials`.

@@ -118,7 +118,6 @@ fn run_one(
     ))
 }
 
-/// Returns this job's shard of the seeds.
 fn shard_of(args: &RunArgs) -> Result<Shard, String> {
     let Some(flag) = args.ci.shard else {
         return Ok(Shard::WHOLE);
@@ -160,7 +159,6 @@ fn testbed_failed(args: &RunArgs, seed: u64, folder: Option<Folder>, why: &str) 
     Exit::Infrastructure
 }
 
-/// Formats the schedule for `--dry-run`.
 fn shown(args: &RunArgs, schedule: &Schedule, form: Form) -> String {
     match form {
         Form::Text => schedule.to_text(),

@@ -42,7 +42,6 @@ pub struct Console {
 #[derive(Default)]
 struct State {
     folder: Option<Folder>,
-    /// Stops the thread that draws the board.
     drawing: Option<(watch::Sender<bool>, JoinHandle<()>)>,
 }
 

@@ -96,7 +96,6 @@ impl Row {
     }
 }
 
-/// Runs `harness power-loss`.
 #[must_use]
 pub fn power_loss(args: &PowerLossArgs) -> Exit {
     tabulate(args).unwrap_or_else(|error| {

@@ -40,7 +40,6 @@ struct Shown {
     wanted: u64,
 }
 
-/// Number of upcoming faults to show.
 const UPCOMING: usize = 2;
 
 impl Board {
@@ -81,13 +80,11 @@ impl Board {
         }
     }
 
-    /// Sets the source of the displayed counters.
     pub fn watch(&self, clients: &Clients, high_watermarks: &Ends) {
         let mut shown = self.lock();
         (shown.clients, shown.high_watermarks) = (Some(clients.clone()), high_watermarks.clone());
     }
 
-    /// Records the start or end of a fault.
     pub fn fault(&self, step: &Step) {
         let id = step.fault.id;
         let mut shown = self.lock();
@@ -111,7 +108,6 @@ impl Board {
         self.changed.send_modify(|n| *n += 1);
     }
 
-    /// Returns a snapshot for the full-screen view.
     #[must_use]
     pub fn view(&self) -> View {
         let shown = self.lock();

@@ -83,7 +83,6 @@ pub struct Series<'a> {
 }
 
 impl<'a> Series<'a> {
-    /// Records the plan of the series.
     pub fn begin(args: &'a RunArgs, first: u64, shard: Shard) -> anyhow::Result<Self> {
         let schedule = args
             .schedule

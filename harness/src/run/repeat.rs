@@ -52,7 +52,6 @@ pub fn replay_command(args: &RunArgs, seed: u64, folder: &str) -> String {
     command
 }
 
-/// Quotes a word for the shell, if necessary.
 pub(crate) fn quoted(word: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-_=.,:/@+%".contains(c);
     if !word.is_empty() && word.chars().all(plain) {

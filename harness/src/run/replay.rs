@@ -71,7 +71,6 @@ fn read_json(path: &Path) -> anyhow::Result<Json> {
     serde_json::from_str(&text).with_context(|| format!("{shown} is no JSON"))
 }
 
-/// Returns the stored settings with the replay's overrides applied.
 fn settings(args: &ReplayArgs, stored: &RunFile) -> anyhow::Result<RunArgs> {
     let dir = args.dir.display();
     let Some(words) = &stored.flags else {

@@ -59,7 +59,6 @@ impl Runner {
         }
     }
 
-    /// Whether a signal has ended the runs early.
     pub fn is_interrupted(&self) -> bool {
         matches!(self.signals.get(), Some(Ok((_, shutdown))) if shutdown.is_requested())
     }

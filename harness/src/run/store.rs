@@ -33,7 +33,6 @@ impl Start {
     }
 }
 
-/// The `run.json` of a run that has just ended.
 pub fn run_file(args: &RunArgs, seed: u64, start: &Start, outcome: &Outcome) -> RunFile {
     let (mut file, summary) = (RunFile::default(), &outcome.summary);
     file.started = Some(start.time.to_string());

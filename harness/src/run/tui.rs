@@ -32,7 +32,6 @@ const ALARM: &str = "ALARM ";
 pub struct PartitionLine {
     pub partition: i32,
     pub leader: Option<i32>,
-    /// The leader epoch.
     pub epoch: Option<i32>,
     /// One past the highest acknowledged offset.
     pub acknowledged: i64,
@@ -67,7 +66,6 @@ pub struct View {
     pub acknowledged: (u64, u64),
     pub counts: Vec<(&'static str, u64)>,
     pub partitions: Vec<PartitionLine>,
-    /// Active and upcoming faults.
     pub faults: Vec<FaultLine>,
     /// Faults that have ended, and the total.
     pub over: (usize, usize),

@@ -238,7 +238,6 @@ fn names(table: &DeTable<'_>, visit: &mut dyn FnMut(&Spanned<DeString<'_>>)) {
     }
 }
 
-/// Renames a key at every depth.
 fn renamed(json: Json, key: &str, name: &str) -> Json {
     let Json::Object(fields) = json else {
         return json;

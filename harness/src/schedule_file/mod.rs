@@ -30,7 +30,6 @@ use toml::de::DeValue;
 
 use harness_base::source::{Mistake, Text};
 
-/// A schedule that was read from a file.
 #[derive(Clone, Debug)]
 pub struct ScheduleFile {
     name: String,
@@ -89,7 +88,6 @@ impl ScheduleFile {
         })
     }
 
-    /// The file as it was read.
     #[must_use]
     pub fn source(&self) -> Text<'_> {
         Text {

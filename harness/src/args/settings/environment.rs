@@ -49,7 +49,6 @@ pub fn layer(clap: &Command, variables: &[(String, String)]) -> Result<Layer, Se
     Ok(layer)
 }
 
-/// Splits the value of a list flag at commas.
 fn split(value: &str, list: bool) -> Vec<String> {
     if list {
         let mut values: Vec<String> = Vec::new();

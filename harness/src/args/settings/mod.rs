@@ -44,7 +44,6 @@ pub const NONE: &str = "HARNESS_INTERNAL_NO_SETTINGS";
 /// Where a value came from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// Not set anywhere.
     Default,
     File {
         name: String,
@@ -75,7 +74,6 @@ impl fmt::Display for Origin {
 pub struct Setting {
     /// Empty for a switch that is off.
     pub values: Vec<String>,
-    /// Whether the flag takes no value.
     pub switch: bool,
     pub origin: Origin,
 }
@@ -130,7 +128,6 @@ impl Surroundings {
     }
 }
 
-/// An invalid setting.
 #[derive(Debug, thiserror::Error)]
 pub enum SettingError {
     /// In a file.
@@ -174,7 +171,6 @@ fn shown(path: &Path) -> String {
     }
 }
 
-/// The layer of a schedule's `[run]`.
 pub fn schedule_layer(clap: &Command, path: &str) -> Result<Layer, SettingError> {
     let file = ScheduleFile::read(Path::new(path));
     let file = file.map_err(|error| SettingError::Unreadable(format!("{error:#}")))?;
@@ -260,7 +256,6 @@ fn without_secrets(arg: &Arg, values: &[String]) -> Vec<String> {
     }
 }
 
-/// Whether its values are `KEY=VALUE`.
 fn is_pairs(arg: &Arg) -> bool {
     let names = arg.get_value_names().unwrap_or_default();
     names.iter().any(|name| name.as_str() == "KEY=VALUE")
@@ -298,7 +293,6 @@ fn flag<'a>(clap: &'a Command, command: &str, name: &str) -> Option<&'a Arg> {
     flags(clap, command).find(|arg| arg.get_long() == Some(name))
 }
 
-/// Whether a flag of a command takes no value.
 #[must_use]
 pub fn is_switch_of(clap: &Command, command: &str, name: &str) -> bool {
     flag(clap, command, name).is_some_and(is_switch)

@@ -14,7 +14,6 @@ pub(crate) struct Case {
     /// exists.
     pub before_start: &'static str,
     pub defect: Option<Defect>,
-    /// Flags in addition to those common to all cases.
     pub flags: &'static [&'static str],
     pub verdict: Conclusion,
     /// The expected first sentence of the verdict; `*` matches any text.

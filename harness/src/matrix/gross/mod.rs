@@ -38,7 +38,6 @@ const FLAGS: [&str; 9] = [
 /// Concurrent cases. They spend most of their time waiting.
 const AT_ONCE: usize = 3;
 
-/// The result of one case.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Row {
@@ -50,7 +49,6 @@ pub struct Row {
     pub seconds: f64,
 }
 
-/// Validates one name given to `--gross`.
 pub(super) fn parse_name(text: &str) -> Result<String, String> {
     let names = || CASES.iter().map(|case| case.name).chain(["all"]);
     match nearest(text, names()) {
@@ -202,7 +200,6 @@ fn matches(pattern: &str, text: &str) -> bool {
     tails.any(|tail| matches(rest, tail))
 }
 
-/// Formats the page's section on gross failures.
 pub(super) fn markdown(rows: &[Row]) -> String {
     let mut page = String::from(
         "\n## Gross failures\n\nA driver or a proxy makes the reference broker fail, and the \
