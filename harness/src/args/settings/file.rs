@@ -1,4 +1,4 @@
-//! Settings in files.
+//! Settings from TOML files. Parsing stops at the first error and reports its line.
 
 use std::ops::Range;
 
@@ -11,10 +11,7 @@ use super::{
 };
 use harness_base::source::{SourceError, Text, sort, word};
 
-/// Reads `harness.toml`.
-///
-/// # Errors
-/// The first mistake, with its line.
+/// Parses `harness.toml`.
 pub fn layer(clap: &Command, name: &str, text: &str) -> Result<Layer, SourceError> {
     let text = Text { name, text };
     let mut layer = Layer::new();
@@ -39,10 +36,7 @@ pub fn layer(clap: &Command, name: &str, text: &str) -> Result<Layer, SourceErro
     Ok(layer)
 }
 
-/// Reads the table `[run]` of a schedule.
-///
-/// # Errors
-/// The first mistake, with its line.
+/// Parses the `[run]` table of a schedule file.
 pub fn run_layer(clap: &Command, text: Text<'_>) -> Result<Layer, SourceError> {
     let mut layer = Layer::new();
     let top = text.parse()?;
@@ -154,7 +148,7 @@ fn values(
     }
 }
 
-/// `a.b = 1` is a table in a table.
+/// Flattens nested tables, since TOML parses `a.b = 1` as a table within a table.
 fn flatten(prefix: &str, table: &DeTable<'_>, pairs: &mut Vec<String>) {
     for (key, value) in table {
         let name = format!("{prefix}{}", key.get_ref());
