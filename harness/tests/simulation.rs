@@ -1,5 +1,5 @@
-//! Whole clusters in simulated time: a few seeds, and the same seed twice, byte by byte. A seed
-//! costs seconds without optimisation; the nightly jobs `simulated` and `odd` run thousands.
+//! Runs whole clusters in simulated time: a few seeds, and one seed twice, compared byte by byte.
+//! An unoptimised seed takes seconds; the nightly jobs `simulated` and `odd` run thousands.
 
 #[path = "simulation/agreement.rs"]
 mod agreement;
@@ -56,7 +56,7 @@ fn seeds_of_every_fault_are_valid_and_repeat_themselves_byte_by_byte() {
     assert!(histories[0] != histories[1], "two seeds are one");
 }
 
-/// One of a few short seeds has that anomaly with the bug, and none without it.
+/// Asserts that one of a few short seeds shows the anomaly with the bug, and none without it.
 fn is_caught(bug: &str, flags: &str, anomaly: &str) {
     let found = |more: &str, seed| {
         let args = arguments(&format!("--messages 200 {flags} {more}"));
@@ -109,7 +109,7 @@ fn a_run_that_was_stored_without_members_is_replayed_without() {
         std::fs::read_to_string(format!("{folder}/{name}")).expect("it is stored")
     };
     let (history, summary) = (read(&first, "history.jsonl"), read(&first, "run.json"));
-    // As a harness without that flag stored it.
+    // Imitate a run stored by a harness without that flag.
     let older = summary.replace("--members=0", "--consumers=2");
     std::fs::write(format!("{first}/run.json"), older).expect("writable");
     assert!(history == read(&stored(&["replay", &first]), "history.jsonl"));
@@ -162,10 +162,10 @@ fn brokers_that_are_odd_and_keep_their_promises_are_not_accused() {
     assert_eq!(code, Some(0));
 }
 
-/// One JSON object is all that is on standard output.
+/// Runs the harness, whose standard output must be exactly one JSON object.
 fn run_for_json(arguments: &[&str]) -> (Option<i32>, serde_json::Value) {
     let mut harness = std::process::Command::new(env!("CARGO_BIN_EXE_harness"));
-    // `heal` would tell of what other tests leave in an engine.
+    // Otherwise `heal` would report what other tests leave in the container engine.
     harness.env("DOCKER_HOST", "unix:///dev/null/absent");
     let output = harness.args(arguments).output().expect("the binary runs");
     let said = serde_json::from_slice(&output.stdout);

@@ -1,4 +1,4 @@
-//! Stored runs: their index, confidence bounds, and output for build servers.
+//! Stored runs: their index, confidence bounds, and output for CI servers.
 
 #[macro_use]
 extern crate harness_base;

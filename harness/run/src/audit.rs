@@ -1,8 +1,7 @@
-//! What the disks hold: the log of every broker, read after all of them were stopped.
+//! Reads every broker's log from disk after all brokers have stopped.
 //!
-//! This tells a message that no replica has from one that is there and was not served, and finds
-//! replicas that differ where no reader has looked. Nothing is repaired: the logs are read as
-//! recovery would read them.
+//! This distinguishes a message that no replica has from one that is stored but was not served, and
+//! finds divergent replicas that no consumer read. Logs are read as in recovery, but not repaired.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -21,10 +20,10 @@ use harness_base::threads::on_thread;
 use harness_cluster::runtime::Runtime;
 use harness_kafka::wire::odd;
 
-/// The topics of a run by their identity on disk.
+/// The names of a run's topics, by topic id.
 pub type Topics = BTreeMap<Uuid, String>;
 
-/// The value of one `audit` operation: each key with the records of this replica.
+/// Returns the value of one `audit` operation: this replica's records for each key.
 pub async fn read_disk(
     runtime: &dyn Runtime,
     node: NodeId,
@@ -51,7 +50,7 @@ pub async fn read_disk(
     .await
 }
 
-/// Records one `audit` operation, and passes its error on.
+/// Records one `audit` operation, and returns its error.
 pub fn record(recorder: &Recorder, read: anyhow::Result<String>) -> anyhow::Result<()> {
     let event = |kind, value| Event::new(Process::Sampler, kind, "audit", value);
     recorder.record(event(Kind::Invoke, Value::Json(Json::Null)));
@@ -67,7 +66,7 @@ pub fn record(recorder: &Recorder, read: anyhow::Result<String>) -> anyhow::Resu
     failed
 }
 
-/// The value of one `audit` operation, of whatever `scan` tells.
+/// Encodes the results of `scan` as the value of one `audit` operation.
 pub fn encode(
     broker: u32,
     topics: &Topics,
@@ -75,8 +74,7 @@ pub fn encode(
     scan: impl FnOnce(&mut dyn FnMut(Found<'_>)) -> anyhow::Result<()>,
 ) -> anyhow::Result<String> {
     let mut text = String::from("{");
-    // The number of the partition that is being read, and the end of what was read of it; none
-    // where it is not ours.
+    // The partition being read and the end of its readable log; `None` for another run's topic.
     let mut current = None;
     let mut first_record = true;
     scan(&mut |found| match found {
@@ -127,7 +125,7 @@ pub fn encode(
         }
         Found::Damage { offset } => {
             tracing::warn!(broker, %offset, "a log cannot be read from here on");
-            // What was not read is not missing.
+            // Records that could not be read must not count as missing.
             if let Some((_, end)) = &mut current {
                 *end = offset.min(*end);
             }

@@ -1,8 +1,8 @@
-//! What a run ran on: versions, machine, load. Stored with the run; never read again by us.
+//! Software versions, hardware and load. They are stored with a run for information only.
 
 use serde_json::{Value as Json, json};
 
-/// The machine and the software.
+/// Describes the machine and the software.
 #[must_use]
 pub fn describe() -> Json {
     let (_, librdkafka) = rdkafka::util::get_rdkafka_version();
@@ -17,7 +17,7 @@ pub fn describe() -> Json {
     })
 }
 
-/// How starved of CPU the machine is: `/proc/pressure/cpu`, and the load.
+/// Returns the machine's CPU and I/O pressure, and its load average.
 #[must_use]
 pub fn pressure() -> Json {
     json!({

@@ -1,4 +1,4 @@
-//! What a run makes on a cluster: the names, and the same in words for `--dry-run`.
+//! The topics and groups that a run creates, and their description for `--dry-run`.
 
 use nemesis::FaultKind;
 
@@ -7,7 +7,7 @@ use harness_workload::workloads::{Workload, activities};
 
 use crate::config::Config;
 
-/// The topics of the workload; `name` makes the first part of one from its sort.
+/// The workload's topics. `name` builds the start of a topic's name from its kind.
 pub(crate) fn main_topics(config: &Config, name: impl Fn(&str) -> String) -> Vec<String> {
     let (word, count) = match config.workload.workload {
         Workload::LargeBatch => ("large", config.workload.repeat),
@@ -18,7 +18,7 @@ pub(crate) fn main_topics(config: &Config, name: impl Fn(&str) -> String) -> Vec
         .collect()
 }
 
-/// Everything that may be made, with those topics.
+/// All topics and groups that a run with these main topics may create.
 pub(crate) fn names(config: &Config, main: &[String]) -> Names {
     let mut all = Names {
         topics: main.to_vec(),
@@ -32,7 +32,7 @@ pub(crate) fn names(config: &Config, main: &[String]) -> Names {
     all
 }
 
-/// What will be done to somebody else's cluster.
+/// Describes what a run will do to an external cluster.
 #[must_use]
 pub fn describe(config: &Config) -> String {
     let driver = config.cluster.open_driver.as_ref().map(|it| &it.driver);

@@ -1,8 +1,8 @@
-//! One run at a time on a cluster whose brokers are worked by a driver: a second run would take the
+//! Allows one run at a time on a cluster that a driver controls. A second run would mistake the
 //! faults of the first for crashes.
 //!
-//! The lock is an abstract Unix socket. It ends with its process, however that ends, and belongs to
-//! the network namespace, as a loopback address does.
+//! The lock is an abstract Unix socket. It is released however its process exits, and is scoped to
+//! the network namespace, like a loopback address.
 
 use std::io::ErrorKind;
 use std::net::ToSocketAddrs as _;
@@ -10,12 +10,12 @@ use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixListener};
 use std::path::Path;
 
-/// Held until it is dropped.
+/// The locks are released on drop.
 #[derive(Default)]
 pub struct Locks(Vec<UnixListener>);
 
 impl Locks {
-    /// Locks the broker at this address, by whichever name it goes.
+    /// Locks the broker at this address, under any of its host names.
     pub fn broker(&mut self, address: &str) -> Result<(), String> {
         let resolved = address.to_socket_addrs().into_iter().flatten();
         let resolved = resolved.filter(std::net::SocketAddr::is_ipv4).min();
@@ -23,7 +23,7 @@ impl Locks {
         self.take(name.as_bytes(), &format!("the broker at {address}"))
     }
 
-    /// Locks a compose project, whose brokers cannot be found while another run has killed them.
+    /// Locks a compose project. Its brokers cannot be discovered while another run has them killed.
     pub fn project(&mut self, file: &Path) -> Result<(), String> {
         let path = file.canonicalize().unwrap_or_else(|_| file.to_owned());
         self.take(
@@ -44,7 +44,7 @@ impl Locks {
                      crashes; wait for it to end"
                 ));
             }
-            // A sandbox without such sockets is no reason not to run.
+            // A sandbox without abstract sockets must not prevent the run.
             Err(error) => tracing::debug!("{what} cannot be locked: {error}"),
         }
         Ok(())

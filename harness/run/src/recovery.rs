@@ -1,5 +1,5 @@
-//! Whether the cluster has recovered: every partition has a leader and all replicas in sync in
-//! the eyes of every broker, and a write to each partition is acknowledged.
+//! Waits for the cluster to recover: every broker reports a leader and a full ISR for every
+//! partition, and a write to each partition is acknowledged.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,35 +19,33 @@ use crate::shutdown::{Shutdown, ShutdownSignal};
 use crate::testbed::{NotReady, Testbed};
 
 const WITHIN: Duration = Duration::from_secs(1);
-/// So long after a restart a group is asked for its offsets from the first moment on.
+/// For how long a group's offsets are fetched, starting immediately after a restart.
 const EAGER: Duration = Duration::from_secs(5);
-/// Waiting for a probe, in steps between which an interruption is noticed.
+/// The number of probe attempts. An interrupt is noticed between them.
 const PROBES: u32 = 3;
 const NOT_ACKNOWLEDGED: &str = "a write to each partition was not acknowledged";
 
-/// What was found.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Recovered {
-    /// Everything is as it should be.
+    /// The cluster recovered fully.
     pub whole: bool,
-    /// How long that took.
     pub after: Duration,
-    /// What is missing, where something is.
+    /// The reason if it did not recover.
     pub missing: String,
-    /// Partitions that every broker said for the whole limit do not exist.
+    /// Partitions that every broker reported as unknown for the whole time limit.
     pub unknown: BTreeSet<i32>,
 }
 
-/// How long recovery is waited for.
+/// The recovery timeout.
 #[derive(Clone, Copy, Debug)]
 pub struct Limit {
     pub time: Duration,
-    /// It is the run's recovery limit, and was not shortened by an interrupt.
+    /// Whether this is the run's whole recovery limit, not shortened by an interrupt.
     pub is_full: bool,
 }
 
-/// Waits for brokers that were just started. A group, if there is one, is asked for its offsets
-/// meanwhile: a coordinator must not answer before it has read them.
+/// Waits for brokers that were just started. Meanwhile it fetches the group's offsets, if there is
+/// a group: a coordinator must not return them before it has loaded them.
 pub async fn started(
     testbed: &Testbed,
     clients: &Clients,
@@ -56,14 +54,14 @@ pub async fn started(
 ) -> Result<(), NotReady> {
     let began = Instant::now();
     if group && let Err(why) = committed::read_back(clients, &|| began.elapsed() >= EAGER).await {
-        // Only an answer can be wrong so early; it is asked again after the next pass.
+        // This early, only a wrong response is a violation. The next full read fetches them again.
         tracing::debug!("{why}");
     }
     testbed.ready(limit).await
 }
 
-/// Waits until the topic of `clients` is whole again, at most `limit`; `enough` ends the waiting
-/// early. The outcome is recorded as a `recovered` operation of the sampler.
+/// Waits until the topic of `clients` has recovered, `limit` expires, or the run is aborted. The
+/// outcome is recorded as a `recovered` operation of the sampler.
 pub async fn wait(
     clients: &Clients,
     testbed: &Testbed,
@@ -74,7 +72,7 @@ pub async fn wait(
     let began = Instant::now();
     let mut missing = String::new();
     let mut whole = false;
-    // Since when each partition has been unknown to every broker.
+    // The time since which each partition has been unknown to every broker.
     let mut unknown_since: BTreeMap<i32, Instant> = BTreeMap::new();
     loop {
         // Brokers that took a while to respond still get the whole limit to find a partition.
@@ -123,7 +121,7 @@ pub async fn wait(
     recovered
 }
 
-/// Whether every broker says just now that a partition of the topic does not exist.
+/// Whether every broker currently reports some partition of the topic as unknown.
 pub async fn lacks_partitions(clients: &Clients, testbed: &Testbed) -> bool {
     let brokers = &testbed.brokers;
     let (_, unknown) = brokers
@@ -176,7 +174,7 @@ fn what_is_missing(
     None
 }
 
-/// Some probes in a row with a short patience each: a long one could not be interrupted.
+/// Probes several times with a short timeout, because one long probe could not be interrupted.
 async fn probe(clients: &Clients, plan: &mut Plan) -> bool {
     let mut quick = clients.clone();
     quick.settings.delivery_timeout = quick.settings.delivery_timeout.min(WITHIN * 8);

@@ -1,4 +1,4 @@
-//! Who plays which role, asked over Kafka's protocol for each fault anew.
+//! Finds leaders, controller and coordinators over the Kafka protocol, afresh for each fault.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,16 +12,15 @@ use harness_workload::workload::{members, transactions};
 
 const WITHIN: Duration = Duration::from_millis(1000);
 
-/// Answers the nemesis from the brokers' metadata; the highest leader epoch is believed.
+/// Resolves roles for the nemesis from broker metadata. The highest leader epoch wins.
 pub struct MetadataRoles {
     brokers: Arc<Brokers>,
     topic: Arc<str>,
-    /// Who may know better, in somebody else's cluster.
+    /// The driver of an external cluster, which takes precedence over the metadata.
     driven: Option<Arc<Driven>>,
 }
 
 impl MetadataRoles {
-    /// Roles in the partitions of `topic`.
     #[must_use]
     pub fn new(brokers: Arc<Brokers>, topic: Arc<str>) -> Self {
         Self {
@@ -31,13 +30,13 @@ impl MetadataRoles {
         }
     }
 
-    /// The same, in a cluster whose driver is asked first.
+    /// Queries this driver before the brokers.
     #[must_use]
     pub fn driven(self, driven: Option<Arc<Driven>>) -> Self {
         Self { driven, ..self }
     }
 
-    /// What the driver says; `None`: it leaves the question to the brokers.
+    /// Returns `None` if the driver defers to the brokers.
     async fn ask_driver(&self, role: &str, partition: Option<u32>) -> Option<NodeId> {
         let partition = partition.map(|partition| (&*self.topic, partition));
         self.driven.as_ref()?.role_of(role, partition).await
@@ -81,7 +80,7 @@ impl Roles for MetadataRoles {
             return node(leader?.id);
         }
         let views = self.brokers.views(None, WITHIN).await;
-        // An isolated broker may still name the last controller that it knew: the majority knows.
+        // An isolated broker may still report a stale controller, so the majority decides.
         node(most(
             views.values().filter_map(|view| view.controller).collect(),
         )?)

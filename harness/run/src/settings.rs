@@ -1,5 +1,5 @@
-//! The settings of a run as its history states them. What the cluster decides is asked of the
-//! cluster, and is `null` or `"unknown"` where it does not say.
+//! The settings of a run as recorded in its history. Those that the cluster decides are queried
+//! from it, and are `null` or `"unknown"` if it does not report them.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -21,7 +21,7 @@ use crate::testbed::{Testbed, Topic};
 pub const RETENTION: [&str; 3] = ["retention.ms", "retention.bytes", "cleanup.policy"];
 const RESPONSE_WITHIN: Duration = Duration::from_secs(5);
 
-/// The settings that are known before there is a cluster.
+/// The settings that are known before the cluster starts.
 pub fn planned(config: &Config, source: Option<&ClusterSource>, faults: usize) -> Json {
     let (cluster, topic, spec) = (&config.cluster, &config.topic, &config.workload);
     let simulated = config.is_simulated();
@@ -31,7 +31,7 @@ pub fn planned(config: &Config, source: Option<&ClusterSource>, faults: usize) -
         "final-phase": FINAL_PHASE,
         "workload": spec.workload.name(),
         "nemesis": config.nemesis,
-        // The checker calls a run vacuous that falls short of these two.
+        // The checker reports a run as vacuous if it falls short of these two.
         "faults": faults,
         "passes": if simulated || source.is_some_and(ClusterSource::can_restart) { 2 } else { 1 },
         "runtime": source.map_or(runtime, ClusterSource::runtime_name),
@@ -111,7 +111,7 @@ pub fn planned(config: &Config, source: Option<&ClusterSource>, faults: usize) -
     all
 }
 
-/// The checker that looks at events as they are recorded, with the profile of the verdict.
+/// Creates the checker for events as they are recorded. It uses the final verdict's profile.
 pub fn online_checker(config: &Config) -> Sentry {
     let options = checker::Options {
         profile: config.profile().to_owned(),
@@ -123,7 +123,7 @@ pub fn online_checker(config: &Config) -> Sentry {
     )
 }
 
-/// What was asked for by name, the later one where a name is there twice.
+/// The settings as JSON, with secrets masked. The last value of a repeated name wins.
 fn masked(settings: &[Setting]) -> Json {
     let named = settings
         .iter()
@@ -131,8 +131,8 @@ fn masked(settings: &[Setting]) -> Json {
     Json::Object(named.collect())
 }
 
-/// Replaces the settings that the cluster decides by what it reports for `topic`. Returns a
-/// sentence for each flag that the cluster accepted and did not apply.
+/// Replaces the settings that the cluster decides with those it reports for `topic`. Returns a
+/// warning for each flag that the cluster accepted but did not apply.
 pub async fn query(
     settings: &mut Json,
     config: &Config,
@@ -198,7 +198,7 @@ fn in_force(
             &shown(&asked),
             actual.as_deref().map(shown),
         );
-        // A setting that CreateTopics accepted is taken to hold, unless another is reported.
+        // Assume that a setting accepted by CreateTopics applies, unless another value is reported.
         let value = actual.or((!topic.auto_created).then_some(asked));
         all.extend(value.map(|value| (name, value)));
     }
@@ -224,8 +224,8 @@ fn in_force(
     ignored
 }
 
-/// The `config` event of a real run. It is the first event, but is complete only when the run's
-/// topic exists: whoever has something to record before then calls [`ConfigEvent::recorded`] first.
+/// The `config` event of a real run. It is the first event, but is complete only once the topic
+/// exists. Call [`ConfigEvent::recorded`] before recording anything earlier than that.
 #[derive(Clone)]
 pub struct ConfigEvent {
     recorder: Recorder,
@@ -242,7 +242,7 @@ impl ConfigEvent {
         }
     }
 
-    /// Records these settings, unless some were recorded already. Returns those of the history.
+    /// Records these settings, unless some were recorded already. Returns the recorded ones.
     pub fn record(&self, config: Json) -> &Json {
         self.recorded.get_or_init(|| {
             self.recorder.begin(config.clone());
@@ -250,7 +250,7 @@ impl ConfigEvent {
         })
     }
 
-    /// The settings of the history; the planned ones are recorded now if there are none yet.
+    /// Returns the recorded settings. If there are none yet, it records the planned ones.
     pub fn recorded(&self) -> &Json {
         self.record(self.planned.clone())
     }
@@ -260,7 +260,7 @@ impl ConfigEvent {
 mod tests {
     use super::*;
 
-    /// Settings as (name, value), from `name=value name=value`.
+    /// Parses `name=value name=value`.
     fn pairs(text: &str) -> impl Iterator<Item = Setting> {
         let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));
         pairs.map(|(name, value)| (name.to_owned(), value.to_owned()))

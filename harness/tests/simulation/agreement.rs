@@ -9,7 +9,7 @@ use serde_json::Value as Json;
 use super::run_for_json;
 
 const MATRIX: &str = include_str!("../../../docs/seeded-bugs.md");
-/// Bugs that only an observation of the test bed shows, with the anomaly that each has on seed 1.
+/// Bugs that only a test bed observation reveals, with the anomaly that each causes on seed 1.
 const SAMPLE: [(&str, &str); 4] = [
     ("hardcoded-assignment", "not-whole"),
     ("dedupe-window-1", "sequence-refused"),
@@ -17,7 +17,7 @@ const SAMPLE: [(&str, &str); 4] = [
     ("fsync-error-ignored", "goes-on-after-failed-sync"),
 ];
 
-/// The flags of each row that has runs: of a seeded bug, of its control, and of an odd broker.
+/// The flags of each row that has runs: seeded bugs, their controls, and odd brokers.
 fn rows() -> Vec<String> {
     let mut rows = Vec::new();
     for line in MATRIX.lines() {

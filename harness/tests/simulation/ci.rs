@@ -1,4 +1,4 @@
-//! The harness as a job: shards that are put together, and what a build server is told.
+//! The harness as a CI job: merging shards, and reporting to the CI server.
 
 use std::path::Path;
 use std::process::Command;
@@ -7,7 +7,7 @@ use serde_json::Value as Json;
 
 const SHORT: &str = "--runtime sim --nemesis none --time 2 --messages 100 --seed 1";
 
-/// Exit code, the last JSON object, and standard error of a step on GitHub in a job's pod 1.
+/// Runs a GitHub step as pod 1 of a job. Returns exit code, last JSON object and standard error.
 fn step(dir: &Path, line: &str) -> (i32, Json, String) {
     let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
     harness

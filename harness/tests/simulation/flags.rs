@@ -1,4 +1,4 @@
-//! A flag is applied or refused, and runs share a confidence bound only if they are set up alike.
+//! A flag is applied or rejected, and runs share a confidence bound only if they have one setup.
 
 use std::path::Path;
 use std::process::Command;
@@ -7,7 +7,7 @@ use serde_json::{Value as Json, json};
 
 const SHORT: &str = "--runtime sim --nemesis none --members 0 --time 1 --messages 50 --seed 1";
 
-/// The exit code, and everything that was printed.
+/// Returns the exit code and all output.
 fn harness(dir: &Path, words: &str) -> (Option<i32>, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_harness"));
     let output = command

@@ -1,11 +1,11 @@
-//! No circle of imports between files of different jobs. A module and its own submodules are one
-//! job; between crates cargo forbids circles itself.
+//! Forbids import cycles between modules. A module and its submodules count as one unit. Cargo
+//! itself forbids cycles between crates.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::source::{self, Source};
 
-/// Imports that close a circle within one job: (from, to).
+/// Allowed imports (from, to) that close a cycle between files with one responsibility.
 const ONE_JOB: &[(&str, &str)] = &[
     // The simulated network: machines own their sockets, and sockets know their links.
     ("broker/runtime/src/sim/world", "broker/runtime/src/sim/net"),
@@ -94,7 +94,7 @@ impl Modules {
             .collect()
     }
 
-    /// The imports that are left when every module at the top or the bottom has been taken away.
+    /// The imports that remain after repeatedly removing modules without importers or imports.
     fn circles(&self) -> Vec<String> {
         let of = |from: &String| {
             self.imports(from)

@@ -1,9 +1,9 @@
-//! Purity, seams and locks: what lets the shipped broker run in a model and in a simulation.
+//! Rules on purity, seams and locks, which let the shipped broker run in a model and a simulation.
 
 use crate::crates;
 use crate::source::Source;
 
-/// Files that decide, in crates that also act.
+/// Pure files in crates that also have side effects.
 const PURE_FILES: &[&str] = &[
     "broker/meta/src/sessions.rs",
     "broker/meta/src/voter_recovery.rs",
@@ -12,7 +12,7 @@ const PURE_FILES: &[&str] = &[
     "nemesis/src/schedule/timeline.rs",
 ];
 
-/// Whether it is code of a running broker.
+/// Whether the file is part of a running broker.
 fn is_broker(source: &Source) -> bool {
     crates::of(&source.path)
         .is_some_and(|known| known.part() == "broker" && known.dir != "broker/model")
@@ -49,7 +49,7 @@ pub fn purity(source: &Source) -> Vec<String> {
     breaches
 }
 
-/// What only some files of the broker may use: (text, where it is allowed, mend).
+/// APIs that only some broker files may use: (text, allowed paths, fix).
 const SEAMS: &[(&str, &[&str], &str)] = &[
     (
         "tokio::spawn(",
@@ -113,8 +113,8 @@ pub fn seams(source: &Source) -> Vec<String> {
     breaches
 }
 
-/// A lock that is not the broker's own has no name, no place in the order and no figures. What
-/// stands for a disk or a machine in simulations is no part of the broker.
+/// Only the broker's own locks have a name, a rank in the lock order and metrics. Simulated disks
+/// and machines are exempt, because they are not part of the broker.
 pub fn locks(source: &Source) -> Vec<String> {
     const EXCUSED: &[&str] = &[
         "broker/runtime/src/locks",

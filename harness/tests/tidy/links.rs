@@ -1,5 +1,4 @@
-//! The manual is true to the repository: here its links and paths, in the modules below its
-//! commands and examples.
+//! Checks the manual's links and paths. The submodules check its commands and examples.
 
 mod cargo;
 mod commands;
@@ -11,7 +10,7 @@ use std::path::{Component, Path, PathBuf};
 
 use page::{PAGES, Page, enforce, is_tracked};
 
-/// The path that a link of a file means, from the repository's root.
+/// Resolves a link in a file to a path from the repository's root.
 fn resolve(from: &str, target: &str) -> PathBuf {
     let mut path = PathBuf::from(from);
     if !target.is_empty() {
@@ -44,7 +43,7 @@ fn dead_links(page: &Page) -> Vec<String> {
     breaches
 }
 
-/// A word of code is taken for a path if it begins with one of the repository's folders.
+/// Inline code counts as a path if it begins with one of the repository's folders.
 fn dead_paths(page: &Page) -> Vec<String> {
     let is_dead = |word: &&String| {
         let top = word.split_once('/').map_or("", |(top, _)| top);

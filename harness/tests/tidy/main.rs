@@ -1,7 +1,7 @@
-//! Style as a test: what a reviewer would have to say again and again is said here once.
+//! Style rules as tests, so that reviewers need not repeat them.
 //!
-//! Each rule reads the sources that git tracks and names file, line and mend for every breach;
-//! each has a small test of its own below, so that a rule that stops biting is noticed.
+//! Each rule reads the sources that git tracks, and reports file, line and fix for every violation.
+//! Each has its own small test, so that a rule that stops working is noticed.
 
 mod circles;
 mod crates;

@@ -1,8 +1,8 @@
-//! The rules themselves: pure functions from one source to its breaches.
+//! The rules: pure functions from a source file to its violations.
 
 use crate::source::Source;
 
-/// Longest line, in characters; lines with a URL, a string literal or one long import are excused.
+/// In characters. Lines with a URL, a string literal or one long import are exempt.
 const COLUMNS_MAX: usize = 100;
 
 pub fn line_length(source: &Source) -> Vec<String> {
@@ -19,7 +19,7 @@ pub fn line_length(source: &Source) -> Vec<String> {
         .collect()
 }
 
-/// Markers that must not be committed. Written in halves, so that this file does not trip itself.
+/// Markers that must not be committed. They are split so that this file does not match them.
 fn leftover_markers() -> Vec<String> {
     let halves = [
         ("TO", "DO"),
@@ -75,8 +75,8 @@ pub fn module_doc(source: &Source) -> Vec<String> {
     }
 }
 
-/// A test that sleeps is slow when it passes and flaky when it does not. Polling helpers live in
-/// files named `wait.rs` or say `poll` on the line.
+/// A test that sleeps is slow when it passes and flaky when it does not. Polling helpers must be in
+/// a file named `wait.rs`, or have `poll` on the line.
 pub fn sleeping_tests(source: &Source) -> Vec<String> {
     if source.path.ends_with("/wait.rs") || source.path.contains("/tidy/") {
         return Vec::new();

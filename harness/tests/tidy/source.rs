@@ -1,4 +1,4 @@
-//! What is under the rules: every file that git tracks; of Rust files, what is test code.
+//! Lists the files that git tracks, and separates test code from production code in Rust files.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -7,14 +7,12 @@ use std::process::Command;
 pub struct Source {
     /// Path from the repository's root, with `/`.
     pub path: String,
-    /// Its lines, without line ends.
     pub lines: Vec<String>,
     /// Index of the first line that belongs to an inline test module; all lines for test files.
     pub tests_from: usize,
 }
 
 impl Source {
-    /// A source from its text.
     pub fn new(path: &str, text: &str) -> Self {
         let lines: Vec<String> = text.lines().map(str::to_owned).collect();
         let is_test = path.contains("/tests/")
@@ -56,7 +54,7 @@ impl Source {
             .map(move |(i, line)| (from + i + 1, code(line)))
     }
 
-    /// One breach.
+    /// Formats one violation.
     pub fn breach(&self, line: usize, what: &str) -> String {
         format!("  {}:{line}: {what}", self.path)
     }
@@ -76,7 +74,6 @@ fn code(line: &str) -> &str {
     line
 }
 
-/// The repository's root.
 pub fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .parent()
@@ -84,8 +81,7 @@ pub fn root() -> PathBuf {
         .into()
 }
 
-/// Every file that git tracks, from the repository's root (in an exported tree without git: every
-/// one that is there).
+/// The files that git tracks, relative to the root. In an exported tree without git, all files.
 pub fn files() -> Vec<String> {
     let root = root();
     let listed = Command::new("git")
@@ -101,7 +97,7 @@ pub fn files() -> Vec<String> {
     }
 }
 
-/// Every Rust file among them.
+/// The Rust files among [`files`].
 pub fn tracked() -> Vec<Source> {
     let root = root();
     let read = |path: &String| Some((path.clone(), std::fs::read_to_string(root.join(path)).ok()?));

@@ -1,4 +1,4 @@
-//! `--fail-on`: which runs turn a job red.
+//! `--fail-on`: selects the runs that fail a CI job.
 
 use std::str::FromStr;
 
@@ -17,7 +17,7 @@ const BAD: [Conclusion; 5] = [
     Conclusion::Unknown,
 ];
 
-/// Verdicts and anomalies that turn a job red.
+/// The verdicts and anomalies that fail a job.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FailOn {
     verdicts: Vec<Conclusion>,
@@ -25,7 +25,7 @@ pub struct FailOn {
 }
 
 impl FailOn {
-    /// Whether this run is one of them. An anomaly stands for its variants, too (`G1c-realtime`).
+    /// Whether this run matches. An anomaly also matches its variants (`G1c-realtime`).
     #[must_use]
     pub fn holds(&self, run: &Digest) -> bool {
         let named = |name: &str| self.anomalies.iter().any(|one| one == name);
@@ -36,7 +36,7 @@ impl FailOn {
             })
     }
 
-    /// The exit of the worst run that is one of them.
+    /// The exit code of the worst matching run.
     pub fn exit<'a>(&self, runs: impl IntoIterator<Item = &'a Digest>) -> Exit {
         let red = runs.into_iter().filter(|run| self.holds(run));
         red.map(|run| run.verdict)

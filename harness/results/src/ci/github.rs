@@ -1,4 +1,4 @@
-//! The job's summary and annotations, where the harness is a step of GitHub Actions.
+//! Writes the job summary and annotations when the harness runs in GitHub Actions.
 
 use std::io::{self, Write as _};
 use std::path::Path;
@@ -7,20 +7,18 @@ use checker::report::text::{clip, visible};
 
 use harness_base::output;
 
-/// GitHub drops the whole summary of a step that is larger, in bytes.
+/// In bytes. GitHub drops a step's whole summary if it is larger.
 const SUMMARY: u64 = 1 << 20;
-/// It shows so many errors of a step, and so many warnings.
+/// GitHub shows this many errors for a step, and this many warnings.
 const ANNOTATIONS: usize = 10;
 
 /// One line at the top of a workflow's page.
 pub struct Annotation {
-    /// Whether it turns the job red; else it is a warning.
+    /// An error that fails the job, as opposed to a warning.
     pub red: bool,
-    /// A few words.
     pub title: String,
-    /// What happened.
     pub text: String,
-    /// What repeats it.
+    /// The command that reproduces the run.
     pub command: String,
 }
 
@@ -39,8 +37,8 @@ impl Annotation {
     }
 }
 
-/// Tells GitHub; does nothing elsewhere. Annotations go to standard error, which the runner reads
-/// as well, so that `--json` stays one object.
+/// Reports to GitHub Actions, and does nothing elsewhere. Annotations go to standard error, which
+/// the runner also reads, so that the output of `--json` stays one object.
 pub fn tell(summary: &str, annotations: &[Annotation]) {
     if !output::on_github() {
         return;
@@ -51,7 +49,7 @@ pub fn tell(summary: &str, annotations: &[Annotation]) {
             .filter(|one| one.red == red)
             .take(ANNOTATIONS)
         {
-            // Lost where nobody can be told.
+            // There is nowhere to report a failure of standard error.
             let _ = writeln!(io::stderr(), "{}", one.line());
         }
     }

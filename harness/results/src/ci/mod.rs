@@ -1,5 +1,4 @@
-//! The harness as a job of a build server: which seeds are its share, what turns it red, and what
-//! it tells GitHub.
+//! CI support: sharding of seeds, the conditions that fail a job, and reports to GitHub.
 
 mod fail_on;
 pub mod github;

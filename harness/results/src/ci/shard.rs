@@ -4,11 +4,11 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// As many as an indexed job of Kubernetes can run at once.
+/// The maximum parallelism of an indexed Kubernetes job.
 const MOST: u64 = 100_000;
 
-/// Who says which job this is: the variable of its number, the first number, and the variable of
-/// how many there are. Build servers come first, since their jobs may run in somebody's pods.
+/// For each job runner: the variable with the job's index, the first index, and the variable with
+/// the job count. CI servers come first, because their jobs may run in Kubernetes pods.
 const ENGINES: [(&str, u64, Option<&str>); 6] = [
     ("CI_NODE_INDEX", 1, Some("CI_NODE_TOTAL")),
     ("CIRCLE_NODE_INDEX", 0, Some("CIRCLE_NODE_TOTAL")),
@@ -26,7 +26,7 @@ const ENGINES: [(&str, u64, Option<&str>); 6] = [
     ("AWS_BATCH_JOB_ARRAY_INDEX", 0, None),
 ];
 
-/// One of several jobs.
+/// One job's share of a series.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "(u64, u64)", into = "(u64, u64)")]
 pub struct Shard {
@@ -38,8 +38,8 @@ impl Shard {
     /// A series that is not divided.
     pub const WHOLE: Self = Self { number: 1, of: 1 };
 
-    /// Its share of `count` seeds from `first` on. They are dealt in turn, so that a longer series
-    /// leaves every seed with the shard that had it.
+    /// This shard's share of `count` seeds from `first` on. Seeds are assigned round-robin, so that
+    /// extending a series moves no seed to another shard.
     pub fn seeds(self, first: u64, count: u64) -> impl Iterator<Item = u64> + Clone {
         let places = (self.number - 1..count).step_by(self.of as usize);
         places.map(move |place| first.wrapping_add(place))
@@ -79,7 +79,7 @@ impl std::fmt::Display for Shard {
     }
 }
 
-/// What `--shard` says.
+/// The value of `--shard`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ShardFlag {
     /// `3/16`
@@ -104,10 +104,7 @@ impl FromStr for ShardFlag {
 }
 
 impl ShardFlag {
-    /// The shard, with these variables of the environment.
-    ///
-    /// # Errors
-    /// Where they do not say it, or contradict the flag.
+    /// Resolves the shard. Fails if the environment does not name one, or contradicts the flag.
     pub fn resolve(self, variable: impl Fn(&str) -> Option<String>) -> Result<Shard, String> {
         let asked = match self {
             Self::Given(shard) => return Ok(shard),

@@ -1,4 +1,4 @@
-//! The pictures of the index: verdicts by night as bars, and small lines for the rows of tables.
+//! The charts of the index: bars of verdicts by night, and sparklines for table rows.
 
 use checker::report::chart::scale::Scale;
 use checker::report::chart::{WIDTH, line};
@@ -23,7 +23,7 @@ fn blank(w: f64, h: f64, summary: String) -> Scene {
     }
 }
 
-/// The layers of a bar, from below.
+/// The layers of a bar, from the bottom up.
 fn layers() -> [(&'static str, Fill); 3] {
     let hatched = Fill {
         hatch: Some(FaultInk::Kill.hatch()),
@@ -36,7 +36,7 @@ fn layers() -> [(&'static str, Fill); 3] {
     ]
 }
 
-/// How many runs were valid, proved nothing, and failed.
+/// The numbers of valid, inconclusive and failed runs.
 pub fn layered(verdicts: &Verdicts) -> [u64; 3] {
     let mut sums = [0; 3];
     for (verdict, runs) in verdicts {
@@ -101,7 +101,7 @@ pub fn bars(nights: &[(&str, Verdicts)]) -> Scene {
         let (middle, mut y) = (plot.x + (at as f64 + 0.5) * step, plot.bottom());
         let sums = layered(verdicts);
         for ((_, fill), runs) in layers().into_iter().zip(sums).filter(|(_, runs)| *runs > 0) {
-            // One failure among thousands of runs must be seen.
+            // One failure among thousands of runs must stay visible.
             let h = (scale.share(runs as f64) * plot.h).max(4.0);
             y -= h;
             let bar = Frame {
@@ -134,8 +134,8 @@ pub fn bars(nights: &[(&str, Verdicts)]) -> Scene {
     scene
 }
 
-/// One figure from night to night, with its range beside it. The axis begins at 0, so that noise
-/// looks like noise.
+/// A sparkline of one metric by night, with its range. The axis starts at 0, so that noise is not
+/// exaggerated.
 pub fn spark(values: &[(&str, Option<u64>)], shown: fn(u64) -> String) -> Option<Scene> {
     let known = values.iter().filter_map(|(_, value)| *value);
     let (least, most) = (known.clone().min()?, known.max()?);
@@ -172,7 +172,7 @@ pub fn spark(values: &[(&str, Option<u64>)], shown: fn(u64) -> String) -> Option
         parts: vec![points],
         fill: Fill::plain(Ink::Ok, 0.14),
     });
-    // The dots on top, where they can be pointed at.
+    // Draw the dots last, so that the pointer can hover over them.
     scene.items.reverse();
     Some(scene)
 }

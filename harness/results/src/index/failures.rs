@@ -19,12 +19,12 @@ pub struct Group<'a> {
     pub symptom: String,
     /// The newest night first.
     pub runs: Vec<&'a Run>,
-    /// What they have in common, in sentences.
+    /// Sentences on what the runs have in common.
     pub common: Vec<String>,
 }
 
-/// The most severe anomaly, the demands that were not met, or else the verdict's sentence without
-/// its numbers; nothing for a valid run.
+/// The most severe anomaly, the unmet coverage requirements, or else the verdict's sentence with
+/// its numbers masked. `None` for a valid run.
 pub fn symptom(run: &Digest) -> Option<String> {
     Some(match (run.verdict, run.findings.first()) {
         (Conclusion::Valid, _) => return None,
@@ -46,7 +46,7 @@ pub fn symptom(run: &Digest) -> Option<String> {
     })
 }
 
-/// The worst first.
+/// Returns the groups, worst first.
 pub fn groups<'a>(all: &[&'a Run]) -> Vec<Group<'a>> {
     let mut by_symptom: BTreeMap<_, Vec<&Run>> = BTreeMap::new();
     for run in all {
@@ -82,7 +82,7 @@ pub fn groups<'a>(all: &[&'a Run]) -> Vec<Group<'a>> {
     groups
 }
 
-/// The settings of each setup among these runs, and how many runs have them.
+/// The settings of each setup among these runs, with its number of runs.
 fn settings<'a>(runs: &[&'a Run]) -> Vec<(&'a Json, usize)> {
     let mut setups = BTreeMap::new();
     for run in runs {
@@ -94,7 +94,7 @@ fn settings<'a>(runs: &[&'a Run]) -> Vec<(&'a Json, usize)> {
     setups.into_values().collect()
 }
 
-/// Of the settings that all of the group have, those that the fewest other runs have.
+/// Describes the settings that the whole group shares and the fewest other runs have.
 fn shared_settings(runs: &[&Run], everybody: &[(&Json, usize)]) -> Option<String> {
     let own = settings(runs);
     let shared = own
@@ -177,12 +177,12 @@ impl Group<'_> {
         )
     }
 
-    /// The run that stands for all: one of the newest night, whose build is most likely at hand.
+    /// A representative run from the newest night, whose build is most likely still available.
     pub fn example(&self) -> &Digest {
         &self.runs[0].digest
     }
 
-    /// The evidence of that run.
+    /// The evidence from [`Self::example`].
     pub fn story(&self) -> String {
         let run = self.example();
         run.findings

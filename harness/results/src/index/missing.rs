@@ -1,5 +1,5 @@
-//! Results that should be there and are not. Each is told as a run of unknown verdict: a night
-//! of which a machine vanished must not look green.
+//! Detects missing results. Each is reported as a run with an unknown verdict, so that a night in
+//! which a machine vanished does not look successful.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,12 +12,12 @@ use crate::stored::Found;
 use crate::stored::series::Progress;
 use harness_base::invocation::called;
 
-/// Whose results a folder is to have.
+/// The shards whose results a folder must contain.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Expected {
-    /// It was put together.
+    /// The folder merges the results of all jobs.
     AllShards,
-    /// It is that of a job, and the others have theirs elsewhere.
+    /// The folder belongs to one job. The other jobs store their results elsewhere.
     ShardsThatBegan,
 }
 

@@ -1,7 +1,7 @@
-//! All runs of a folder together: `index.html`, and one `junit.xml` and `summary.md` for them all.
+//! Aggregates all runs of a folder into one `index.html`, `junit.xml` and `summary.md`.
 //!
-//! [`overview`] sorts what [`crate::stored`] found, with [`failures`], [`missing`] and [`trends`];
-//! [`page`] (with [`charts`]) and [`summary`] tell it.
+//! [`overview`] groups the runs that [`crate::stored`] found, using [`failures`], [`missing`] and
+//! [`trends`]. [`page`] (with [`charts`]) and [`summary`] render the result.
 
 mod args;
 mod charts;
@@ -31,7 +31,7 @@ use overview::Overview;
 pub use args::IndexArgs;
 
 const PAGE: &str = "index.html";
-/// Levels of folders between the one that is named and a run: night, job, shard, `results`.
+/// The folder levels between the given folder and a run: night, job, shard, `results`.
 const DEPTH: usize = 4;
 
 /// `harness index`.
@@ -75,7 +75,7 @@ fn index(args: &IndexArgs) -> anyhow::Result<Exit> {
     Ok(fail_on.exit(all.digests()))
 }
 
-/// Brings the files of a folder of runs up to date after a run. Its verdict stands without them.
+/// Updates a folder's index files after a run. A failure here does not affect the verdict.
 pub fn refresh(dir: &Path) {
     let refreshed = turn(dir).and_then(|_turn| {
         let found = stored::find(dir, DEPTH);
@@ -87,13 +87,13 @@ pub fn refresh(dir: &Path) {
     }
 }
 
-/// Tells GitHub of the runs of a series, of which those are `red` that turn the job so.
+/// Reports the runs of a series to GitHub. `red` selects those that fail the job.
 pub fn tell_github(runs: &[Run], red: &dyn Fn(&Digest) -> bool) {
     let all = Overview::new(runs, Vec::new(), Vec::new());
     github::tell(&summary::document(&all), &summary::annotations(&all, red));
 }
 
-/// Waits until nobody else indexes the folder, so that the last page is of the latest state.
+/// Locks the folder against other indexers, so that the last page written shows the latest state.
 fn turn(dir: &Path) -> anyhow::Result<File> {
     let shown = dir.display();
     ensure!(
@@ -106,7 +106,7 @@ fn turn(dir: &Path) -> anyhow::Result<File> {
         "{shown} is the folder of one run: give the folder that it is in"
     );
     let folder = File::open(dir).with_context(|| format!("{shown} cannot be read"))?;
-    // Some shared volumes have no locks. Each file is whole there, too, and at worst a run behind.
+    // Some shared volumes lack locks. Files are still written atomically, at worst one run behind.
     let _ = folder.lock();
     Ok(folder)
 }
@@ -131,9 +131,9 @@ fn write(dir: &Path, all: &Overview<'_>) -> anyhow::Result<()> {
     written.into_iter().collect()
 }
 
-/// Writes a file whole or not at all.
+/// Writes a file atomically.
 fn replace(path: &Path, text: &str) -> anyhow::Result<()> {
-    // Not the process's number: in containers on one volume everybody has the same.
+    // A process id would not be unique among containers that share a volume.
     let half = path.with_file_name(format!(".{}.half", uuid::Uuid::new_v4()));
     let written = std::fs::write(&half, text).and_then(|()| std::fs::rename(&half, path));
     written

@@ -1,4 +1,4 @@
-//! Many runs, sorted by setup, night and symptom: what page, summary and JSON all say.
+//! Runs grouped by setup, night and symptom: the data behind the page, the summary and the JSON.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,15 +14,14 @@ use super::trends::{self, Point, Verdicts, verdicts_of};
 use crate::power::{Tally, bound};
 use crate::stored::Run;
 
-/// All of it.
 pub struct Overview<'a> {
-    /// The newest night first, and in each by seed.
+    /// Sorted by night, newest first, and then by seed.
     pub runs: Vec<&'a Run>,
-    /// The one with the worst run first.
+    /// The setup with the worst run comes first.
     pub setups: Vec<Setup<'a>>,
     pub failures: Vec<Group<'a>>,
     pub missing: Vec<Digest>,
-    /// In order of time, those of earlier nights included.
+    /// In chronological order, including earlier nights.
     pub points: Vec<Point>,
 }
 
@@ -32,7 +31,7 @@ pub struct Setup<'a> {
     /// In the order of [`Overview::runs`]; at least one.
     pub runs: Vec<&'a Run>,
     pub verdicts: Verdicts,
-    /// What the runs of the newest build support: those of another say nothing of it.
+    /// Counts only the newest build's runs, because other builds prove nothing about it.
     pub power: Tally,
     pub builds: usize,
 }
@@ -45,7 +44,7 @@ pub fn in_words(verdicts: &Verdicts) -> String {
     each.collect::<Vec<_>>().join(", ")
 }
 
-/// A setup's title, and as many of its settings as tell it from the others of that title.
+/// A setup's title, plus enough settings to distinguish it from others with that title.
 fn name(run: &Run, setups: &[&Run]) -> String {
     let (mut name, own) = (run.digest.title.clone(), &run.sort.json);
     let alike = setups.iter().filter(|other| other.digest.title == name);
@@ -89,7 +88,7 @@ impl<'a> Setup<'a> {
         self.runs.chunk_by(|a, b| a.night() == b.night())
     }
 
-    /// How likely a run is to fail, for a table.
+    /// The bound on the failure probability, as a table cell.
     pub fn bound(&self) -> String {
         match self.power.clean + self.power.failed {
             0 => "no run counts".to_owned(),
@@ -125,7 +124,7 @@ impl<'a> Overview<'a> {
         }
     }
 
-    /// The runs, and what stands for those that are missing.
+    /// The runs, and the placeholders for missing results.
     pub fn digests(&self) -> impl Iterator<Item = &Digest> {
         self.runs.iter().map(|run| &run.digest).chain(&self.missing)
     }
@@ -163,7 +162,7 @@ impl<'a> Overview<'a> {
             .collect()
     }
 
-    /// In which nights a group's symptom was seen, where there are several.
+    /// Describes the nights on which a group's symptom occurred. `None` if there is only one night.
     pub fn seen(&self, group: &Group<'_>) -> Option<String> {
         let all: BTreeSet<&str> = self.points.iter().map(Point::night).collect();
         let with = self
@@ -196,8 +195,8 @@ impl<'a> Overview<'a> {
             .collect()
     }
 
-    /// A checksum of every run's settings, seed, verdict, findings and figures, and not of when or
-    /// where it ran: a simulated series has the same however it was divided.
+    /// A checksum of every run's settings, seed, verdict, findings and metrics. It omits time and
+    /// place, so a simulated series has the same fingerprint however it was sharded.
     pub fn fingerprint(&self) -> String {
         let sums = self.runs.iter().map(
             |Run {

@@ -1,4 +1,4 @@
-//! `index.html`: what its template (`templates/index.html`) shows, as strings that it escapes.
+//! Builds the values for `templates/index.html`, which escapes them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::ffi::OsStrExt as _;
@@ -21,11 +21,11 @@ use crate::stored::Run;
 const STYLE: &str = include_str!("../../templates/index.css");
 const SCRIPT: &str = include_str!("../../templates/index.js");
 
-/// Nights in pictures.
+/// The number of nights in a chart.
 const NIGHTS: usize = 60;
-/// Valid runs with a row of their own, the newest; all others have one.
+/// Only this many of the newest valid runs get a row. Every other run gets one.
 const VALID_ROWS: usize = 20_000;
-/// Runs named on the card of a group.
+/// The number of runs listed on a group's card.
 const NAMED: usize = 30;
 
 #[derive(Template)]
@@ -34,7 +34,7 @@ struct Page<'a> {
     shell: Shell,
     dir: &'a Path,
     all: &'a Overview<'a>,
-    /// Label, value, and whether it is bad news.
+    /// Label, value, and whether it indicates a failure.
     tiles: Vec<(&'static str, String, bool)>,
     nights: Vec<(&'a str, Verdicts)>,
     bars: String,
@@ -44,12 +44,12 @@ struct Page<'a> {
 
 /// One setup over the nights.
 struct Trend<'a> {
-    /// Nothing where its runs are gone.
+    /// `None` if the setup's runs have been deleted.
     setup: Option<&'a Setup<'a>>,
     points: Vec<&'a Point>,
     last: &'a Point,
     throughput: String,
-    /// Kind, and the pictures of recovery and availability.
+    /// The fault kind, and its recovery and availability charts.
     faults: Vec<(&'a str, String, String)>,
 }
 
@@ -188,7 +188,7 @@ fn throughput(point: &Point) -> String {
     or_dash(point.throughput, count)
 }
 
-/// How many, median recovery, worst recovery, availability.
+/// Count, median recovery time, worst recovery time and availability.
 fn costs(point: &Point, kind: &str) -> [String; 4] {
     let faults = point.faults.get(kind);
     [
@@ -225,7 +225,7 @@ fn settings<'a>(setup: &Setup<'a>) -> Vec<(&'a String, String)> {
 }
 
 impl Page<'_> {
-    /// The address of a run's report from the page, so that the folder can be moved.
+    /// The URL of a run's report. It is relative, so that the folder can be moved.
     fn link(&self, run: &Run) -> Option<String> {
         let report = Some(run.folder.as_ref()?.join("report.html")).filter(|path| path.exists())?;
         let mut address = String::new();

@@ -1,4 +1,4 @@
-//! Many runs as Markdown, and as annotations: one section, and one annotation, for each symptom.
+//! Renders runs as Markdown and annotations, with one section and one annotation per symptom.
 
 use checker::report::ci::markdown::{self, block, cell, prose};
 use checker::report::ci::summary::sign;
@@ -9,11 +9,11 @@ use super::failures::Group;
 use super::overview::{Overview, in_words};
 use crate::ci::github::Annotation;
 
-/// Rows of the table of setups.
+/// The maximum number of rows in the table of setups.
 const SETUPS: usize = 40;
-/// Runs named in a group.
+/// The number of runs listed for a group.
 const NAMED: usize = 10;
-/// Nights in the row of signs.
+/// The number of nights in the row of verdict icons.
 const NIGHTS: usize = 14;
 
 pub fn document(all: &Overview<'_>) -> String {

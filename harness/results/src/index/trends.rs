@@ -1,5 +1,5 @@
-//! What one setup did in one night, in a line: all that trends are drawn from, and all that
-//! `--trends FILE` keeps when the runs themselves are gone.
+//! One line of statistics for each setup and night. Trends are drawn from these lines alone, and
+//! `--trends FILE` keeps them after the runs are deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -14,7 +14,7 @@ use crate::stored::{self, Run};
 
 const SCHEMA: u32 = 1;
 
-/// How many runs had which verdict, the worst first.
+/// The number of runs with each verdict, worst first.
 pub type Verdicts = BTreeMap<Conclusion, u64>;
 
 /// The runs of one setup in one night.
@@ -22,7 +22,7 @@ pub type Verdicts = BTreeMap<Conclusion, u64>;
 #[serde(rename_all = "kebab-case")]
 pub struct Point {
     schema: u32,
-    /// When the first and the last of them began.
+    /// The start times of the first and the last run.
     from: String,
     until: String,
     /// See [`stored::Sort::setup`].
@@ -36,16 +36,16 @@ pub struct Point {
     pub faults: BTreeMap<String, Faults>,
 }
 
-/// What the faults of one kind cost.
+/// The impact of the faults of one kind.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Faults {
     pub count: u64,
-    /// After so many writers gave up; they have no part in the two times.
+    /// Faults after which producers gave up. They are excluded from the two recovery times.
     pub unrecovered: u64,
     pub median_recovery_ms: Option<u64>,
     pub worst_recovery_ms: Option<u64>,
-    /// Of the time of all partitions during these faults, the share in which writers did not wait.
+    /// The share of partition time during these faults in which producers did not wait.
     pub available_permille: u64,
 }
 
@@ -55,7 +55,6 @@ fn median(numbers: impl Iterator<Item = u64>) -> Option<u64> {
     numbers.get(numbers.len() / 2).copied()
 }
 
-/// Adds counts up.
 pub fn verdicts(counts: impl IntoIterator<Item = (Conclusion, u64)>) -> Verdicts {
     let mut all = Verdicts::new();
     for (verdict, runs) in counts {
@@ -64,7 +63,6 @@ pub fn verdicts(counts: impl IntoIterator<Item = (Conclusion, u64)>) -> Verdicts
     all
 }
 
-/// Counts runs.
 pub fn verdicts_of(runs: &[&Run]) -> Verdicts {
     verdicts(runs.iter().map(|run| (run.digest.verdict, 1)))
 }
@@ -85,10 +83,10 @@ impl Faults {
 }
 
 impl Point {
-    /// Of at least one run.
+    /// `runs` must not be empty.
     pub fn of(name: &str, runs: &[&Run]) -> Self {
         let digests = runs.iter().map(|run| &run.digest);
-        // What a broken test bed or half a run measured says nothing of the broker.
+        // Measurements from a broken test bed or a partial run prove nothing about the broker.
         let measured = digests.clone().filter(|run| {
             run.checked && !run.interrupted && run.verdict != Conclusion::Infrastructure
         });
@@ -119,8 +117,8 @@ impl Point {
     }
 }
 
-/// Both, in order of time. A point of the same setup and time replaces an earlier one, so that
-/// indexing twice counts nothing twice, and a second job of one day hides nothing of the first.
+/// Merges points chronologically. A new point replaces one with the same setup and overlapping
+/// time, so indexing twice counts nothing twice, and two jobs on one day are both kept.
 pub fn merged(mut earlier: Vec<Point>, now: Vec<Point>) -> Vec<Point> {
     earlier.retain(|old| {
         !now.iter()
@@ -131,7 +129,7 @@ pub fn merged(mut earlier: Vec<Point>, now: Vec<Point>) -> Vec<Point> {
     earlier
 }
 
-/// The points of a file; none on the first night, when it is not there.
+/// Reads a trends file. A missing file, as on the first night, has no points.
 pub fn read(path: &Path) -> anyhow::Result<Vec<Point>> {
     let shown = path.display();
     let text = match std::fs::read_to_string(path) {

@@ -1,13 +1,11 @@
-//! How likely a run may be to fail, for all that the runs so far say: the exact upper bound of
-//! C. J. Clopper and E. S. Pearson ("The use of confidence or fiducial limits illustrated in the
-//! case of the binomial", Biometrika 26, 1934), one-sided. Without a failure in n runs it is
-//! 1 - 0.05^(1/n), about 3/n.
+//! Bounds the probability that a run fails: the exact one-sided upper bound of C. J. Clopper and E.
+//! S. Pearson ("The use of confidence or fiducial limits illustrated in the case of the binomial",
+//! Biometrika 26, 1934). With no failure in n runs it is 1 - 0.05^(1/n), about 3/n.
 
-/// The confidence of all bounds here.
 pub const CONFIDENCE: f64 = 0.95;
 
-/// The largest probability of a failure under which `failed` or fewer of `runs` would still be
-/// seen with a probability of 1 - [`CONFIDENCE`]. 1 where there was no run.
+/// The largest failure probability at which `failed` or fewer failures in `runs` still have a
+/// probability of 1 - [`CONFIDENCE`]. It is 1 if there are no runs.
 #[must_use]
 pub fn upper(failed: u64, runs: u64) -> f64 {
     if failed >= runs {
@@ -17,7 +15,7 @@ pub fn upper(failed: u64, runs: u64) -> f64 {
         return 1.0 - (1.0 - CONFIDENCE).powf(1.0 / runs as f64);
     }
     let (mut low, mut high) = (0.0, 1.0);
-    // The probability falls as p grows; 60 halvings are all that a double can tell apart.
+    // Bisect: the probability falls as p grows, and 60 steps exhaust the precision of an `f64`.
     for _ in 0..60 {
         let p = f64::midpoint(low, high);
         if at_most(failed, runs, p) > 1.0 - CONFIDENCE {
@@ -29,15 +27,13 @@ pub fn upper(failed: u64, runs: u64) -> f64 {
     high
 }
 
-/// The smallest probability of a failure under which `failed` or more of `runs` would still be seen
-/// so often.
+/// The corresponding lower bound, for `failed` or more failures in `runs`.
 #[must_use]
 pub fn lower(failed: u64, runs: u64) -> f64 {
     1.0 - upper(runs - failed, runs)
 }
 
-/// How often `who` fails, in words: at most so often, or at least, where nothing but failures was
-/// seen and there is no other limit.
+/// States how often `who` fails: the upper bound, or the lower bound if every run failed.
 #[must_use]
 pub fn sentence(who: &str, failed: u64, runs: u64) -> String {
     let bound = limit(failed, runs);
@@ -45,7 +41,7 @@ pub fn sentence(who: &str, failed: u64, runs: u64) -> String {
     format!("with {confidence:.0} % confidence {who} fails with a probability {bound} %")
 }
 
-/// `below 0.30`, or `above 74`: the same limit alone, in percent.
+/// The bound of [`sentence`] alone, in percent: `below 0.30` or `above 74`.
 #[must_use]
 pub fn limit(failed: u64, runs: u64) -> String {
     match failed == runs {
@@ -67,8 +63,7 @@ fn at_most(failed: u64, runs: u64, p: f64) -> f64 {
     sum
 }
 
-/// A bound in percent, with two digits that say something, rounded up: it must not look smaller
-/// than it is.
+/// Formats a bound in percent with two significant digits, rounded up so as not to understate it.
 #[must_use]
 pub fn percent(bound: f64) -> String {
     rounded(bound, f64::ceil)
@@ -103,7 +98,7 @@ mod tests {
 
     #[test]
     fn with_failures_it_agrees_with_sums_of_exact_terms() {
-        // Solved apart from this, with binomial coefficients as integers.
+        // Computed independently, with integer binomial coefficients.
         for (failed, runs, bound) in [(1, 10, 0.394_163), (2, 20, 0.282_619), (5, 50, 0.198_833)] {
             let found = upper(failed, runs);
             assert!((found - bound).abs() < 1e-6, "{failed}/{runs}: {found}");

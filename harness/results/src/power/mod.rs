@@ -1,9 +1,8 @@
-//! What the runs so far support: how many of one sort were clean, and below which probability a
-//! failure lies then.
+//! Counts the clean runs of each setup, and derives an upper bound on the failure probability.
 //!
-//! A run counts when it proves something: its verdict is valid (nothing forbidden, and every
-//! demand on what it had to exercise met), or it failed (invalid or stalled). Vacuous, unknown,
-//! broken and interrupted runs say nothing. Each seed counts once: a replay is no new draw.
+//! A run counts if it is valid (no violation, and all coverage requirements met) or failed (invalid
+//! or stalled). Vacuous, unknown, broken and interrupted runs do not count. Each seed counts once,
+//! because a replay is not an independent sample.
 
 mod args;
 pub mod bound;
@@ -20,32 +19,30 @@ use harness_base::exit::Exit;
 
 pub use args::PowerArgs;
 
-/// What a run adds.
+/// A run's contribution to a tally.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Worth {
-    /// Nothing was wrong, and it would have shown.
+    /// Nothing was wrong, and the run would have detected it.
     Clean,
-    /// Something was.
     Failed,
-    /// It proves nothing, and why.
+    /// The run is inconclusive, for this reason.
     Nothing(&'static str),
 }
 
-/// Runs of one sort together.
+/// The counts for the runs of one setup.
 #[derive(Clone, Debug, Default)]
 pub struct Tally {
-    /// Seeds of which every run that counts was clean.
+    /// Seeds whose counted runs were all clean.
     pub clean: u64,
-    /// Seeds of which a run failed.
+    /// Seeds with a failed run.
     pub failed: u64,
     /// Runs that do not count, by reason.
     pub left_out: BTreeMap<&'static str, u64>,
-    /// Runs that count and have a folder, by its name.
+    /// The folder names of the counted runs that have a folder.
     pub runs: Vec<String>,
 }
 
 impl Tally {
-    /// Counts runs of one sort.
     pub fn of<'a>(runs: impl IntoIterator<Item = &'a Run>) -> Self {
         let mut tally = Self::default();
         let mut seeds: BTreeMap<Option<u64>, bool> = BTreeMap::new();
@@ -79,13 +76,13 @@ impl Tally {
         tally
     }
 
-    /// Below this lies the probability that such a run fails, with [`bound::CONFIDENCE`].
+    /// The upper bound on the failure probability, at [`bound::CONFIDENCE`].
     #[must_use]
     pub fn upper(&self) -> f64 {
         bound::upper(self.failed, self.clean + self.failed)
     }
 
-    /// What they support, in words.
+    /// Describes the counts and the bound.
     #[must_use]
     pub fn sentence(&self) -> String {
         let counted = self.clean + self.failed;
@@ -107,7 +104,7 @@ impl Tally {
         text
     }
 
-    /// As `power.json` holds it.
+    /// The contents of `power.json`.
     #[must_use]
     pub fn to_json(&self) -> Json {
         json!({
@@ -125,7 +122,7 @@ impl Tally {
 fn worth(run: &Run) -> Worth {
     match run.digest.verdict {
         _ if !run.sample => Worth::Nothing("kept only because they were not valid"),
-        // However a run ended: what it proved is proved.
+        // A violation counts however the run ended.
         Conclusion::Invalid => Worth::Failed,
         _ if run.digest.interrupted => Worth::Nothing("interrupted"),
         _ if !run.digest.checked => Worth::Nothing("without a verdict"),
@@ -134,7 +131,7 @@ fn worth(run: &Run) -> Worth {
         Conclusion::Stalled => Worth::Failed,
         Conclusion::Vacuous => Worth::Nothing("vacuous"),
         Conclusion::Unknown => Worth::Nothing("unknown"),
-        // In a simulation the test bed is the brokers: one of their assertions failed, most likely.
+        // In a simulation the brokers are the test bed, so one of their assertions probably failed.
         Conclusion::Infrastructure if run.sort.json["settings"]["runtime"] == "sim" => {
             Worth::Failed
         }
@@ -142,21 +139,17 @@ fn worth(run: &Run) -> Worth {
     }
 }
 
-/// Reads a run's folder; nothing where it is none, or no sample of its sort.
+/// Reads a run's folder. `None` if it holds no run, or the run is not a sample.
 fn read(dir: &Path) -> Option<Run> {
     Run::read(dir, &mut Sorts::default()).filter(|run| run.sample)
 }
 
-/// Every run of a folder of runs that is a sample of its sort.
 fn runs_of(out: &Path) -> Vec<Run> {
     let runs = stored::find(out, 0).runs.into_iter();
     runs.filter(|run| run.sample).collect()
 }
 
-/// What the runs beside a run support, its own among them, as `power.json` in its folder.
-///
-/// # Errors
-/// Where it cannot be written.
+/// Tallies this run and its siblings of the same setup, and writes `power.json` into its folder.
 pub fn store(run: &Path) -> std::io::Result<Option<Tally>> {
     let (Some(own), Some(out)) = (read(run), run.parent()) else {
         return Ok(None);

@@ -1,12 +1,12 @@
-//! Which runs are of one sort: those that differ in their seed alone. Everything else that could
-//! make one run find what another cannot is compared: settings, the runtime, the builds of the
-//! harness and of the broker, and, where the faults were not drawn from the seed, the faults.
+//! Names and compares setups. Runs share a setup if they differ only in their seed. Everything else
+//! that affects what a run can find must match: settings, runtime, the builds of harness and
+//! broker, and the faults unless they were drawn from the seed.
 
 use std::collections::BTreeSet;
 
 use serde_json::Value as Json;
 
-/// The same without the builds, to compare across them.
+/// Removes the builds from a setup, to compare runs across builds.
 #[must_use]
 pub fn across_builds(sort: &Json) -> Json {
     let mut sort = sort.clone();
@@ -16,7 +16,7 @@ pub fn across_builds(sort: &Json) -> Json {
     sort
 }
 
-/// The names of several sorts; two that would be called alike are told apart by what differs.
+/// Names several setups. Those with equal names are distinguished by the fields that differ.
 #[must_use]
 pub fn names(sorts: &[&Json]) -> Vec<String> {
     let names: Vec<String> = sorts.iter().map(|sort| name(sort)).collect();
@@ -49,7 +49,7 @@ pub fn names(sorts: &[&Json]) -> Vec<String> {
     named.collect()
 }
 
-/// A sort in a few words: its nemesis, runtime, and what is not as it is by default.
+/// A short name for a setup: its nemesis, runtime, main settings and non-default options.
 fn name(sort: &Json) -> String {
     let settings = &sort["settings"];
     let text = |name: &str| match &settings[name] {

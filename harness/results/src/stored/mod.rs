@@ -1,5 +1,4 @@
-//! What a folder of runs holds: runs with folders of their own, and the records of [`series`].
-//! No history is read here.
+//! Finds the runs in a folder, in their own folders or in [`series`] records. Reads no history.
 
 mod run;
 mod run_file;
@@ -11,14 +10,13 @@ use std::path::{Path, PathBuf};
 pub use run::{DRAWN, Run, Sort, Sorts, night};
 pub use run_file::RunFile;
 
-/// All that was found.
 #[derive(Default)]
 pub struct Found {
-    /// The runs, each once.
+    /// The runs, without duplicates.
     pub runs: Vec<Run>,
-    /// How far each series, or shard of one, came.
+    /// The progress of each series or shard.
     pub series: Vec<series::Progress>,
-    /// What could not be read, in words.
+    /// A message for each path that could not be read.
     pub unreadable: Vec<String>,
     sorts: Sorts,
 }
@@ -62,7 +60,7 @@ impl Found {
         }
     }
 
-    /// Links are not followed: `latest` is one, to a run that is found anyway.
+    /// Symlinks are not followed: `latest` links to a run that is found anyway.
     fn entries(
         &mut self,
         dir: &Path,
@@ -78,7 +76,7 @@ impl Found {
                     entry.path(),
                 )
             })
-            // The top of a volume has the latter, and only root may read it.
+            // The root of a volume has `lost+found`, which only the root user may read.
             .filter(|(name, _)| !name.starts_with('.') && name != "lost+found")
             .collect()
     }

@@ -1,4 +1,4 @@
-//! One stored run, as far as it is needed among thousands.
+//! The summary of a stored run, small enough to load thousands.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -13,41 +13,39 @@ use serde_json::{Value as Json, json};
 
 use super::RunFile;
 
-/// What follows from the seed, or is the same by definition; and the broker's program, which its
-/// checksum tells better.
+/// Settings that are not part of a setup: those that follow from the seed or are equal by
+/// definition, and the broker's program, which its checksum identifies better.
 pub const DRAWN: [&str; 5] = ["seed", "faults", "clock-rates", "links", "broker-program"];
 
-/// A run.
 #[derive(Clone, Debug)]
 pub struct Run {
-    /// What came of it.
     pub digest: Digest,
-    /// All that it shares with runs that differ in their seed alone.
+    /// The setup, shared with runs that differ only in their seed.
     pub sort: Arc<Sort>,
-    /// Whether it was stored whatever its verdict would be: only such runs support a bound.
+    /// Whether it was stored regardless of its verdict. Only such runs count towards a bound.
     pub sample: bool,
     /// Whether it did too little for a valid verdict to count.
     pub slight: bool,
-    /// Its folder; the valid seeds of a simulated series have none.
+    /// `None` for the valid seeds of a simulated series.
     pub folder: Option<PathBuf>,
 }
 
-/// Settings, written faults and builds.
+/// A run's setup: its settings, explicit fault schedule and builds.
 #[derive(Debug)]
 pub struct Sort {
     /// As in `run.json`.
     pub json: Json,
-    /// The same for all runs of the sort.
+    /// Identifies the setup, including its builds.
     pub key: String,
-    /// The same for other builds, too: the runs of one setup are compared from night to night.
+    /// Identifies the setup across builds, so that its runs can be compared from night to night.
     pub setup: String,
 }
 
 impl Sort {
-    /// Of what `run.json` calls `sort`.
+    /// Takes the `sort` field of `run.json`.
     #[must_use]
     pub fn new(mut json: Json) -> Arc<Self> {
-        // The last of seventeen digits changes when a quotient is written and read again.
+        // A float's seventeenth digit can change when it is written and parsed again.
         if let Some(rate) = json.pointer_mut("/settings/rate") {
             *rate = json!(rate.as_f64().map(|rate| (rate * 1e3).round() / 1e3));
         }
@@ -58,7 +56,7 @@ impl Sort {
     }
 }
 
-/// Each sort once, however many runs have it.
+/// Interns setups, so that runs share one copy of each.
 #[derive(Default)]
 pub struct Sorts(BTreeMap<String, Arc<Sort>>);
 
@@ -79,8 +77,8 @@ fn parsed<T: DeserializeOwned>(dir: &Path, name: &str) -> Option<T> {
 }
 
 impl Run {
-    /// Reads a run's folder; nothing where it is none. What cannot be read of it makes a run
-    /// without a verdict, never one that is overlooked.
+    /// Reads a run's folder, or returns `None` if it is not one. A run with unreadable files is
+    /// never skipped: it is returned without a verdict.
     #[must_use]
     pub fn read(dir: &Path, sorts: &mut Sorts) -> Option<Self> {
         let marks = [RunFile::NAME, "verdict.json", digest::FILE, "history.jsonl"];
@@ -105,20 +103,20 @@ impl Run {
         })
     }
 
-    /// The day on which it began, in UTC.
+    /// The UTC date on which the run started.
     #[must_use]
     pub fn night(&self) -> &str {
         night(&self.digest.started)
     }
 }
 
-/// The day of a moment as digests hold it.
+/// The date part of a digest's timestamp.
 #[must_use]
 pub fn night(started: &str) -> &str {
     started.get(..10).unwrap_or("(no date)")
 }
 
-/// A folder without `digest.json` has no figures: reading its history would take seconds.
+/// A folder without `digest.json` gets no metrics, because reading its history would take seconds.
 fn without_history(dir: &Path, name: &str, run: &Json) -> Digest {
     let verdict = parsed::<Verdict>(dir, "verdict.json");
     let mut digest = Digest::of(name, run, verdict.as_ref(), None);

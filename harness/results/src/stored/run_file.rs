@@ -52,10 +52,8 @@ pub struct RunFile {
 }
 
 impl RunFile {
-    /// The file's name in a run's folder.
     pub const NAME: &str = "run.json";
 
-    /// Reads the file in a run's folder.
     pub fn read(dir: &Path) -> anyhow::Result<Self> {
         let path = dir.join(Self::NAME);
         let shown = path.display();

@@ -1,7 +1,7 @@
 //! The record of a series: `series/<time>-<first seed>-<K>of<N>.jsonl` in a folder of runs.
 //!
-//! Its first line says which seeds were to be run, and each further line what came of one. So the
-//! seeds that leave no folder are known, and so are those that nobody ran.
+//! The first line lists the planned seeds, and each further line has the result of one. This
+//! accounts for seeds that leave no folder, and for seeds that never ran.
 
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -15,23 +15,20 @@ use serde_json::Value as Json;
 use super::run::{Run, Sort};
 use crate::ci::Shard;
 
-/// The folder of the records.
 pub const FOLDER: &str = "series";
-/// Version of a record's shape.
+/// The version of the record format.
 pub const SCHEMA: u32 = 1;
-/// As many as `--seeds` takes.
+/// The maximum of `--seeds`.
 const MOST_SEEDS: u64 = 100_000_000;
 
-/// What was to be run.
+/// The planned seeds and flags: the first line of a record.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Plan {
-    /// [`SCHEMA`].
     pub schema: u32,
     /// The first seed of the whole series.
     pub first: u64,
-    /// How many the whole series has.
+    /// The number of seeds in the whole series.
     pub seeds: u64,
-    /// Which share of them.
     pub shard: Shard,
     /// The flags that all its shards have in common.
     pub flags: Vec<String>,
@@ -42,26 +39,22 @@ pub struct Plan {
 #[derive(Serialize, Deserialize)]
 struct Line {
     run: Digest,
-    /// Where it is another than that of the line before.
+    /// Present only if it differs from the previous line's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     sort: Option<Json>,
     sample: bool,
     slight: bool,
-    /// The series ends with this failure, as it was asked to.
+    /// The series stops at this failure, as requested.
     last: bool,
 }
 
-/// A record that is being written.
 pub struct Writer {
     file: File,
     sort: String,
 }
 
 impl Writer {
-    /// Begins one in a folder of runs.
-    ///
-    /// # Errors
-    /// Where it cannot be written.
+    /// Creates a record in a folder of runs.
     pub fn create(out: &Path, plan: &Plan) -> io::Result<Self> {
         let folder = out.join(FOLDER);
         std::fs::create_dir_all(&folder)?;
@@ -76,10 +69,7 @@ impl Writer {
         })
     }
 
-    /// Adds a run; `last` if the series stops at it.
-    ///
-    /// # Errors
-    /// Where it cannot be written.
+    /// Appends a run. `last` is true if the series stops at it.
     pub fn add(&mut self, run: &Run, last: bool) -> io::Result<()> {
         let line = Line {
             run: run.digest.clone(),
@@ -94,17 +84,16 @@ impl Writer {
     }
 }
 
-/// What a shard did of its plan.
+/// A shard's progress through its plan.
 pub struct Progress {
-    /// What was to be run.
     pub plan: Plan,
-    /// The seeds that were.
+    /// The seeds that ran.
     pub done: Vec<u64>,
-    /// Whether it stopped at a failure, as it was asked to.
+    /// Whether it stopped at a failure, as requested.
     pub stopped: bool,
 }
 
-/// Adds the runs of a record to `runs`. Half a line at its end is what a killed job leaves.
+/// Appends a record's runs to `runs`. Ignores a partial last line, which a killed job leaves.
 pub(super) fn read(path: &Path, runs: &mut Vec<Run>) -> anyhow::Result<Progress> {
     let bytes = std::fs::read(path)?;
     let text = String::from_utf8_lossy(&bytes);

@@ -1,8 +1,6 @@
-//! Records that come and go beside those that are checked: a topic of which little is kept. All
-//! partitions of a broker share its log's files, so that these roll, are given up, and what the
-//! checked topic has in them is copied, in every run and in the midst of faults.
-//!
-//! Nothing of it is recorded: it is deleted by intention.
+//! Background writes to a topic with short retention. All partitions of a broker share its WAL
+//! files, so this makes every run roll them, delete them and copy the checked topic's records out
+//! of them, during faults. These writes are not recorded, because they are meant to be deleted.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,11 +22,11 @@ const PAUSE: Duration = Duration::from_millis(100);
 const WITHIN: Duration = Duration::from_secs(2);
 const PRODUCE_VERSION_MAX: i16 = 9;
 
-/// Produces until it is stopped; what goes wrong is tried again with the next batch.
+/// Produces until it is stopped. After a failure it tries again with the next batch.
 pub async fn run(brokers: &Brokers, addresses: &[(i32, String)], mut stop: watch::Receiver<bool>) {
     tokio::select! {
         biased;
-        // An error says that nobody can stop it any more.
+        // An error means that the sender was dropped.
         _ = stop.wait_for(|stop| *stop) => {}
         () = churn(brokers, addresses) => {}
     }
@@ -82,7 +80,7 @@ async fn churn(brokers: &Brokers, addresses: &[(i32, String)]) {
     }
 }
 
-/// Whether the leader took it.
+/// Returns whether the leader accepted the batch.
 async fn produce(line: &mut Conn, partition: i32, records: Bytes) -> bool {
     let Ok(version) = line.version_of::<ProduceRequest>(PRODUCE_VERSION_MAX) else {
         return false;

@@ -1,7 +1,7 @@
-//! Where nothing is wrong, consumers have what was acknowledged before long.
+//! Checks that, in runs without faults, consumers receive acknowledged records promptly.
 //!
-//! A broker that forgets to wake a fetch loses nothing, and no anomaly tells of it: the records
-//! come with the next ones. So it is looked at while it happens, in runs without a fault.
+//! A broker that fails to wake a waiting fetch loses nothing and causes no anomaly, because the
+//! records arrive with the next ones. So the delay is checked while the run is in progress.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use harness_workload::workload::Clients;
 
 const LOOK: Duration = Duration::from_millis(10);
 
-/// How late is too late: a few times what these links cost, each segment lost once.
+/// The longest allowed delay: a few times the links' latency if each segment is lost once.
 pub fn bound(links: &Links) -> Duration {
     match links.loss == 0.0 && links.latency.1 <= Duration::from_millis(2) {
         true => Duration::from_millis(150),
@@ -35,7 +35,7 @@ impl Activity for Lateness {
     }
 }
 
-/// Notes a breach when an acknowledged record is unread for long, until the consumers stop.
+/// Records a violation if an acknowledged record stays unread too long. Ends with the consumers.
 async fn watch(clients: Clients, within: Duration) {
     let mut waiting: Vec<Option<(i64, Instant)>> = vec![None; clients.seen_to().len()];
     while !clients.stopping() {

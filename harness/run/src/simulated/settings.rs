@@ -14,14 +14,12 @@ use harness_cluster::target::DurabilityName;
 
 /// Small WAL files, so that they roll in every run.
 const WAL_ROLL_BYTES: u64 = 256 << 10;
-/// Checkpoints are often, too, and old records are looked for often.
+/// Checkpoints and retention checks are frequent too.
 const CHECKPOINT_BYTES: u64 = 512 << 10;
 const RETENTION_CHECK: Duration = Duration::from_millis(500);
 
-/// What all brokers have in common: the defaults, as in the containers, and `--broker-config`.
-///
-/// # Errors
-/// Names a setting that is unknown or wrong, or that a simulation decides itself.
+/// The configuration that all brokers share: the defaults, as in containers, and `--broker-config`.
+/// Fails on a setting that is unknown, invalid, or controlled by the simulation.
 pub fn of_brokers(run: &Config) -> Result<BrokerConfig, String> {
     let mut usual = BrokerConfig::default();
     usual.groups.initial_rebalance_delay = Duration::ZERO;
@@ -67,7 +65,6 @@ pub fn of_brokers(run: &Config) -> Result<BrokerConfig, String> {
     Ok(brokers)
 }
 
-/// Identities, addresses, files and randomness.
 fn is_decided_by_the_simulation(name: &str) -> bool {
     ["id", "voters", "data-dir", "seed"].contains(&name)
         || ["-listen", "-advertised"]
@@ -78,8 +75,8 @@ fn is_decided_by_the_simulation(name: &str) -> bool {
             .any(|start| name.starts_with(start))
 }
 
-/// The settings in force. They are read from the brokers' configuration, because a request for them
-/// would change what every seed stands for.
+/// The effective settings. They are read from the brokers' configuration, because sending a request
+/// for them would change the history of every seed.
 pub(super) fn in_force(run: &Config, brokers: &BrokerConfig, faults: usize) -> Json {
     let mut config = planned(run, None, faults);
     for name in RETENTION {

@@ -1,8 +1,8 @@
-//! A producer that is replaced by its next incarnation again and again, while the old one goes on
-//! sending: what a paused process does when it wakes up.
+//! Repeatedly replaces a producer with a new instance while the old one keeps sending, as a paused
+//! process does when it resumes.
 //!
-//! The successor has the same producer id and the next epoch (KIP-360). Once a write of it is
-//! acknowledged, its predecessor is fenced: whatever that sends has to be refused.
+//! The successor has the same producer id and the next epoch (KIP-360). Once one of its writes is
+//! acknowledged, the predecessor is fenced, and all its writes must be rejected.
 
 use std::time::Duration;
 
@@ -48,7 +48,7 @@ async fn run(clients: Clients, mut plan: Plan, mut stopped: watch::Receiver<bool
         let pause = sleep(PAUSE);
         tokio::select! {
             biased;
-            // An error says that nobody can stop it any more.
+            // An error means that the sender was dropped.
             _ = stopped.wait_for(|stop| *stop) => return,
             () = pause => {}
         }
@@ -62,7 +62,7 @@ async fn run(clients: Clients, mut plan: Plan, mut stopped: watch::Receiver<bool
         let Some(mut successor) = predecessor.successor() else {
             continue;
         };
-        // Only what is acknowledged to the successor fences the predecessor for certain.
+        // Only an acknowledged write of the successor guarantees that the predecessor is fenced.
         if send(&clients, &mut successor, &plan.one_each()).await == Kind::Ok {
             send(&clients, &mut predecessor, &plan.one_each()).await;
             old = Some(successor);
@@ -70,7 +70,7 @@ async fn run(clients: Clients, mut plan: Plan, mut stopped: watch::Receiver<bool
     }
 }
 
-/// One operation of a process of its own, with the producer's id and epoch.
+/// Sends a batch as a new process, and records it with the producer's id and epoch.
 async fn send(clients: &Clients, producer: &mut OwnProducer, batch: &[Outgoing]) -> Kind {
     let process = clients.new_process();
     if producer.identity().is_none() && !producer.introduce(&clients.topic).await {

@@ -1,4 +1,4 @@
-//! What it takes to be a client of the cluster under test, for as long as that is up.
+//! The settings, proxy and secrets that clients need while the cluster under test is up.
 
 use std::sync::Arc;
 
@@ -12,21 +12,19 @@ use harness_kafka::wire::Addresses;
 
 use crate::config::ClientConfig;
 
-/// Nothing, by default.
+/// The default is plaintext without authentication.
 #[derive(Default)]
 #[non_exhaustive]
 pub struct ClientAccess {
-    /// The clients' settings.
     pub access: Access,
-    /// Speaks TLS and SASL to somebody else's brokers; a runtime of ours has fronts of its own.
+    /// Handles TLS and SASL for an external cluster. A managed runtime has its own proxies.
     _proxy: Option<Arc<Addresses>>,
-    /// The secrets of our own brokers.
+    /// The secrets of managed brokers.
     _private: Option<PrivateDir>,
 }
 
 impl ClientAccess {
-    /// To a cluster of ours, which is secured if that is asked for, and whose arguments lose their
-    /// secrets to files.
+    /// For a managed cluster. Secures it if requested, and moves secrets from arguments to files.
     pub(super) fn to_managed(
         spec: &mut ClusterSpec,
         clients: &ClientConfig,
@@ -77,7 +75,7 @@ impl ClientAccess {
         })
     }
 
-    /// To somebody else's cluster, with the addresses that clients are to begin with.
+    /// For an external cluster. Also returns the bootstrap addresses that clients must use.
     pub(super) async fn to_external(
         bootstrap: &str,
         access: &Access,

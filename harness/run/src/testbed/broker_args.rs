@@ -6,8 +6,8 @@ use crate::config::Config;
 
 /// WAL files are small, so that every run rolls them and reads from disk.
 const WAL_ROLL_BYTES: u64 = 8 << 20;
-/// A follower that is cut off leaves the ISR during the fault, so that acknowledgements then rest
-/// on the fewest replicas that the settings allow.
+/// A partitioned follower leaves the ISR during the fault, so that acknowledgements then depend on
+/// the fewest replicas that the settings allow.
 pub const LAG_MAX_MS: u64 = 2_000;
 
 /// The arguments that all brokers of a run share.

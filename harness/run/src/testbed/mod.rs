@@ -1,4 +1,4 @@
-//! The cluster under test: one of our own in some runtime, or somebody else's.
+//! The cluster under test: either managed by one of the runtimes, or external.
 
 mod access;
 mod broker_args;
@@ -27,17 +27,16 @@ pub use broker_args::durability_args;
 pub(crate) use broker_args::{LAG_MAX_MS, broker_args};
 pub(crate) use topic::Topic;
 
-/// The cluster comes up within this time, or never.
+/// The timeout for cluster startup.
 pub const UP_WITHIN: Duration = Duration::from_secs(120);
-/// A broker that is coming up knows its users by then.
+/// A starting broker has loaded its users within this time.
 const ADMITS_WITHIN: Duration = Duration::from_secs(10);
 /// A broker that is listed in Metadata can be reached at its advertised address within this time.
 const ADVERTISED_WITHIN: Duration = Duration::from_secs(5);
-/// An external cluster that names no controller for so long has none that it would name.
+/// An external cluster that reports no controller for this long is assumed to expose none.
 const CONTROLLER_WITHIN: Duration = Duration::from_secs(10);
 const WITHIN: Duration = Duration::from_secs(2);
 const AGAIN: Duration = Duration::from_millis(100);
-/// Why a cluster is not ready.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum NotReady {
@@ -51,24 +50,23 @@ pub enum NotReady {
     },
 }
 
-/// A cluster that is up.
+/// A running cluster.
 #[non_exhaustive]
 pub struct Testbed {
-    /// Who can kill and cut; nobody in somebody else's cluster.
+    /// Kills brokers and cuts links. `None` for an external cluster without a driver.
     pub runtime: Option<Arc<dyn Runtime>>,
-    /// Each broker, to ask it as its clients do.
+    /// The brokers, at the addresses that clients use.
     pub brokers: Arc<Brokers>,
-    /// The same, past whoever makes them odd: the nemesis has to hit.
+    /// The brokers, bypassing the `--odd` proxies, so that the nemesis finds the right target.
     pub direct: Arc<Brokers>,
-    /// `bootstrap.servers`: those of the proxy, where the cluster is secured.
+    /// `bootstrap.servers`. For a secured cluster these are the proxy's addresses.
     pub bootstrap: String,
-    /// Where each broker's `/metrics` are.
+    /// The address of each broker's `/metrics`.
     pub admin: Vec<(i32, String)>,
-    /// Who works the processes, where they are somebody else's.
+    /// The driver that controls an external cluster's processes.
     pub driven: Option<Arc<Driven>>,
-    /// How clients get in.
     pub client_access: ClientAccess,
-    /// What is made there, where the cluster is somebody else's.
+    /// The topics and groups that the run creates on an external cluster.
     pub claim: Option<Claim>,
 }
 
@@ -88,7 +86,7 @@ impl Testbed {
         }
     }
 
-    /// Starts a managed cluster. On an error nothing of it is left.
+    /// Starts a managed cluster. On an error it leaves nothing behind.
     pub async fn start(
         managed: &ManagedRuntime,
         spec: &ClusterSpec,
@@ -133,7 +131,7 @@ impl Testbed {
         })
     }
 
-    /// Brokers that are odd are so to everybody.
+    /// Routes the harness's own requests through the `--odd` proxies, like those of clients.
     fn through_proxies(self, runtime: &dyn Runtime) -> anyhow::Result<Self> {
         let address = |id: i32| {
             let node = NodeId(u32::try_from(id).context("a broker without a node")?);
@@ -147,10 +145,8 @@ impl Testbed {
         })
     }
 
-    /// Takes hold of somebody else's cluster, and of its processes.
-    ///
-    /// # Errors
-    /// Where a broker does not answer, or is not the one that the driver says.
+    /// Connects to an external cluster and takes control of its processes. Fails if a broker does
+    /// not respond, or is not the one that the driver reports.
     pub(crate) async fn driven(
         driver: Arc<dyn Driver>,
         run_id: String,
@@ -173,7 +169,7 @@ impl Testbed {
                 ..Self::around(driven.clone(), Program::Kafka, client_access)?
             };
             if access.connector.is_some() {
-                // By their names, which are in their certificates.
+                // Connect by host name, because the certificates contain the names.
                 let by_name = testbed
                     .brokers
                     .ids()
@@ -192,7 +188,7 @@ impl Testbed {
         testbed
     }
 
-    /// From that time on, a broker that turns our clients away is not waited for.
+    /// From `time` on, fails if a broker rejects the clients, so that the caller stops waiting.
     async fn admitted_by(&self, time: Instant) -> Result<(), RequestError> {
         if Instant::now() >= time {
             let addresses: Vec<&str> = self.direct.addresses().map(|(_, at)| at).collect();
@@ -201,7 +197,7 @@ impl Testbed {
         Ok(())
     }
 
-    /// Removes what killed runs left on this cluster, and begins the list of what this one makes.
+    /// Removes what killed runs left on this cluster, and opens this run's claim.
     async fn claimed(
         mut self,
         named: &str,
@@ -222,8 +218,8 @@ impl Testbed {
         Ok(self)
     }
 
-    /// That brokers are where the driver says, by what they themselves say: a fault must not hit
-    /// another one than it is told to.
+    /// Checks the driver's broker ids and addresses against the cluster's metadata, so that a fault
+    /// cannot hit the wrong broker.
     async fn check_ids(&self, named: &str) -> anyhow::Result<()> {
         let deadline = Instant::now() + UP_WITHIN;
         let ids: BTreeSet<i32> = self.brokers.ids().into_iter().collect();
@@ -257,13 +253,13 @@ impl Testbed {
                 bail!("the driver says that broker {id} is at {at}, where broker {is} is");
             }
         }
-        // Clients go where brokers say that they are, which a certificate has to fit as well.
+        // Clients connect to the advertised addresses, so the certificates must match those too.
         let told = views.values().take(1).flat_map(|view| &view.brokers);
         let told = Vec::from_iter(told.map(|broker| (broker.id, broker.address.as_str())));
         self.check_advertised(&told).await
     }
 
-    /// Checks that clients can reach and enter each broker at the address that it advertises.
+    /// Checks that clients can connect and authenticate at each broker's advertised address.
     async fn check_advertised(&self, advertised: &[(i32, &str)]) -> anyhow::Result<()> {
         let addresses: Vec<&str> = advertised.iter().map(|(_, at)| *at).collect();
         admission::check(&addresses, self.client_access.access.connector.as_deref()).await?;
@@ -285,8 +281,8 @@ impl Testbed {
         futures_util::future::try_join_all(reached).await.map(drop)
     }
 
-    /// Between two looks at a cluster that is not ready. Only processes of the reference broker,
-    /// the ones with an admin port, are ready so soon that looking more often saves time.
+    /// The polling interval for a cluster that is not ready. Only reference brokers, which have an
+    /// admin port, start fast enough for a shorter interval to save time.
     #[must_use]
     pub fn pause(&self) -> Duration {
         if self.admin.is_empty() {
@@ -296,10 +292,7 @@ impl Testbed {
         }
     }
 
-    /// Finds somebody else's cluster.
-    ///
-    /// # Errors
-    /// Where none of the addresses answers.
+    /// Discovers an external cluster. Fails if none of the addresses responds.
     pub async fn external(named: &str, clients: &ClientConfig, out: &Path) -> anyhow::Result<Self> {
         let connector = &clients.access.connector;
         admission::check(&named.split(',').collect::<Vec<_>>(), connector.as_deref()).await?;
@@ -318,10 +311,8 @@ impl Testbed {
         testbed.claimed(named, clients, out).await
     }
 
-    /// Waits until every broker answers, knows all the others and a controller.
-    ///
-    /// # Errors
-    /// Where that takes too long; the message says what was seen last.
+    /// Waits until every broker responds, and knows all other brokers and a controller. On a
+    /// timeout, the error describes the last state seen.
     pub async fn ready(&self, limit: Duration) -> Result<(), NotReady> {
         let all: BTreeSet<i32> = self.brokers.ids().into_iter().collect();
         let began = Instant::now();
@@ -359,10 +350,7 @@ impl Testbed {
         }
     }
 
-    /// Starts whichever brokers are stopped, and leaves the cluster to the user.
-    ///
-    /// # Errors
-    /// Where a broker does not come up, or the mark that keeps it cannot be written.
+    /// Marks the cluster as kept for the user, and starts any stopped brokers.
     pub(crate) async fn keep(&self) -> anyhow::Result<()> {
         let Some(runtime) = &self.runtime else {
             return Ok(());
@@ -376,10 +364,7 @@ impl Testbed {
         Ok(self.ready(UP_WITHIN).await?)
     }
 
-    /// Takes the cluster down, if it is ours.
-    ///
-    /// # Errors
-    /// Where something is left.
+    /// Tears down a managed cluster. Fails if anything is left behind.
     pub async fn down(&self) -> anyhow::Result<()> {
         if let Some(runtime) = &self.runtime {
             runtime.down().await?;

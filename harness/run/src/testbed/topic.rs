@@ -1,4 +1,4 @@
-//! Creates a run's topic, and finds out what the cluster made of it.
+//! Creates a run's topic, and reads back its actual partitions and replicas.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,18 +17,15 @@ pub(crate) struct Topic {
     pub partitions: i32,
     /// The fewest replicas of any partition, if Metadata lists any.
     pub replicas: Option<i64>,
-    /// The cluster has no CreateTopics, and created it with its own defaults.
+    /// The cluster lacks CreateTopics, and auto-created the topic with its own defaults.
     pub auto_created: bool,
 }
 
 impl Testbed {
-    /// Creates a topic and waits until every broker knows a leader, and all replicas in sync, for
-    /// each of its partitions.
-    ///
-    /// # Errors
-    /// Where the topic cannot be created, or has no leaders in time.
+    /// Creates a topic, and waits until every broker reports a leader and a full ISR for each
+    /// partition. Fails if that takes longer than [`UP_WITHIN`].
     pub(crate) async fn create_topic(&self, name: &str, config: &Config) -> anyhow::Result<Topic> {
-        // The size of an external cluster is known only once it has been asked.
+        // The size of an external cluster is known only after discovery.
         let brokers = i16::try_from(self.brokers.ids().len()).unwrap_or(i16::MAX);
         let (wanted, is_explicit) = (&config.topic, |flag| config.explicit.contains(flag));
         let factor = match is_explicit("replication-factor") {
@@ -57,7 +54,7 @@ impl Testbed {
         };
         let auto_create = match self.brokers.create_topic(&topic, WITHIN * 5).await {
             Ok(()) => false,
-            // A broker without CreateTopics may make topics that are asked for.
+            // A broker without CreateTopics may auto-create a topic on request.
             Err(RequestError::Unsupported { .. }) => true,
             Err(error) => return Err(error).context(format!("topic {name} cannot be created")),
         };

@@ -1,4 +1,4 @@
-//! What an ambush sees, and what it can do.
+//! The observations and faults that are available to an ambush.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -19,65 +19,55 @@ use harness_kafka::kafka::{Brokers, newest};
 
 const TAG: &str = "ambush";
 const ASK_WITHIN: Duration = Duration::from_millis(200);
-/// The last ambush begins at the latest this long before the main phase is over.
+/// No ambush starts with less than this time left in the main phase.
 const LEAST: Duration = Duration::from_secs(9);
 
-/// A partition, and who plays what for it.
+/// A target partition and the brokers' roles for it.
 #[derive(Clone, Debug)]
 pub struct Scene {
-    /// Which partition of the topic.
     pub partition: i32,
-    /// Its leader.
     pub leader: NodeId,
-    /// The other replicas, all in sync; who would be elected first comes first.
+    /// The followers, all in the ISR, in election order.
     pub others: Vec<NodeId>,
-    /// Who leads the metadata, if that is known.
     pub controller: Option<NodeId>,
 }
 
-/// The cluster in the eyes, and the hands, of an ambush.
+/// An ambush's handle for observing the cluster and injecting faults.
 pub struct Ambusher {
-    /// The machines.
     pub cluster: Arc<SimCluster>,
-    /// Who is asked who leads.
     pub brokers: Brokers,
-    /// The topic that is checked.
+    /// The topic under test.
     pub topic: Arc<str>,
-    /// How many partitions it has.
     pub partitions: i32,
-    /// Where it is told what is done.
     pub recorder: Recorder,
-    /// What is left to chance.
     pub rng: ChaCha8Rng,
-    /// When the main phase is over.
+    /// The end of the main phase.
     pub until: Instant,
 }
 
-/// Whose traffic, on which port.
 pub const REPLICATION: Listener = Listener::Replication;
-/// See [`REPLICATION`].
 pub const CONTROLLER: Listener = Listener::Controller;
 
 impl Ambusher {
-    /// Whether there is time for one more.
+    /// Whether there is time for another ambush.
     pub fn has_time(&self) -> bool {
         Instant::now() + LEAST < self.until
     }
 
-    /// Writes into the history what is done.
+    /// Records a step of the ambush in the history.
     pub fn tell(&self, what: &str) {
         let value = Value::Json(json!({"ambush": what}));
         let event = Event::new(Process::Nemesis, Kind::Info, "ambush", value);
         self.recorder.record(event);
     }
 
-    /// So many milliseconds, at random.
+    /// Sleeps for a random number of milliseconds in this range.
     pub async fn pause(&mut self, least: u64, most: u64) {
         let millis = self.rng.random_range(least..=most);
         sleep(Duration::from_millis(millis)).await;
     }
 
-    /// A partition all of whose replicas are in sync.
+    /// Picks a random partition. Returns `None` unless it has a full ISR of three or more.
     pub async fn scene(&mut self) -> Option<Scene> {
         let partition = self.rng.random_range(0..self.partitions);
         let views = self.brokers.views(Some(&self.topic), ASK_WITHIN).await;
@@ -97,7 +87,6 @@ impl Ambusher {
         })
     }
 
-    /// Who leads `partition` now.
     pub async fn leader(&self, partition: i32) -> Option<NodeId> {
         let views = self.brokers.views(Some(&self.topic), ASK_WITHIN).await;
         let leader = newest(&views).get(&partition)?.leader?;
@@ -108,18 +97,18 @@ impl Ambusher {
         self.cluster.world()
     }
 
-    /// From now on `at` hears nothing of `from` on this port, nor `from` of `at`'s answers to
-    /// what came from there; what `at` sends itself still arrives.
+    /// Drops packets from `from` to `at` on this port, so `at` no longer responds to them. Packets
+    /// that `at` sends still arrive.
     pub fn deafen(&self, at: NodeId, from: &[NodeId], port: Listener) {
         deafen(self.world(), at, from, port);
     }
 
-    /// Cuts this port between a node and some others, both ways.
+    /// Cuts this port between `node` and `others` in both directions.
     pub fn cut(&self, node: NodeId, others: &[NodeId], port: Listener) {
         cut(self.world(), node, others, port);
     }
 
-    /// Holds back what leaves the replication port of `node`.
+    /// Delays outbound packets of the replication port of `node`.
     pub fn hold_back(&self, node: NodeId, millis: u64) {
         let delay = Delay {
             tag: TAG.to_owned(),
@@ -131,12 +120,12 @@ impl Ambusher {
         self.world().delay(address_of(node), delay);
     }
 
-    /// Takes back every cut and every delay of a node.
+    /// Removes every cut and delay of a node.
     pub fn mend(&self, node: NodeId) {
         mend(self.world(), node);
     }
 
-    /// Takes back everything, and starts who is down.
+    /// Heals all faults, and restarts the brokers that are down.
     pub fn heal(&self) {
         self.world().unwatch();
         for node in self.cluster.nodes() {
@@ -147,17 +136,16 @@ impl Ambusher {
         self.cluster.start_all();
     }
 
-    /// What each sync of a node takes at least, from now on.
+    /// Sets the minimum duration of each fsync on a node.
     pub fn slow(&self, node: NodeId, sync: Duration) {
         self.cluster.order(node, DiskOrder::Slow(sync));
     }
 
-    /// Ends a broker.
     pub fn crash(&self, node: NodeId, how: Crash) {
         self.cluster.crash(node, how);
     }
 
-    /// Stops a broker's process, or lets it go on.
+    /// Pauses or resumes a broker's process.
     pub async fn freeze(&self, node: NodeId, stop: bool) {
         let done = match stop {
             true => self.cluster.pause(node).await,
@@ -166,24 +154,22 @@ impl Ambusher {
         done.expect("the node is one of the cluster's");
     }
 
-    /// Takes back the cuts of one port at one node.
+    /// Removes the cuts of one port at one node.
     pub fn mend_port(&self, node: NodeId, port: Listener) {
         self.world().heal(address_of(node), Some(&tag_of(port)));
     }
 
-    /// Starts a broker that is down.
     pub fn start(&self, node: NodeId) {
         self.cluster.start_one(node);
     }
 
-    /// All nodes but these.
     pub fn all_but(&self, these: &[NodeId]) -> Vec<NodeId> {
         let nodes = self.cluster.nodes().into_iter();
         nodes.filter(|node| !these.contains(node)).collect()
     }
 
-    /// Has `strike` done in the very moment in which `when` holds for the first time, and waits
-    /// until it was done, at most `within`. Returns whether it was.
+    /// Calls `strike` at the instant when `when` first holds. Waits up to `within` for that, and
+    /// returns whether it happened.
     pub async fn when(
         &self,
         within: Duration,

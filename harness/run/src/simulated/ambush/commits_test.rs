@@ -1,6 +1,5 @@
-//! Brokers die between the steps of a commit of the metadata: appended, synced, committed,
-//! applied. What was acknowledged is there afterwards, at every broker, and after a power loss of
-//! all of them.
+//! Crashes brokers between the steps of a metadata commit: appended, synced, committed, applied.
+//! Acknowledged changes must survive on every broker, even after all of them lose power.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +23,7 @@ const PARTITIONS: i32 = 2;
 const ROUNDS: u32 = 6;
 const WITHIN: Duration = Duration::from_secs(1);
 
-/// By topic and partition, the leader epoch that some broker told last.
+/// The last leader epoch that any broker reported, by topic and partition.
 type Epochs = BTreeMap<(String, i32), i32>;
 
 fn ambusher(seed: u64, world: &World) -> Ambusher {
@@ -47,7 +46,7 @@ fn ambusher(seed: u64, world: &World) -> Ambusher {
     }
 }
 
-/// Creates a topic, whatever that takes within a simulated minute.
+/// Creates a topic, retrying for up to a simulated minute.
 async fn created(brokers: &Brokers, name: &str) {
     let topic = CreateTopic {
         name,
@@ -64,8 +63,8 @@ async fn created(brokers: &Brokers, name: &str) {
     }
 }
 
-/// Every broker knows all these topics, and tells no leader epoch that is below one that it, or
-/// another, told before.
+/// Asserts that every broker knows all these topics, and that no leader epoch is lower than one
+/// that any broker reported before.
 async fn all_there(brokers: &Brokers, names: &[String], told: &mut Epochs) {
     for name in names {
         let began = Instant::now();
@@ -93,7 +92,7 @@ async fn all_there(brokers: &Brokers, names: &[String], told: &mut Epochs) {
     }
 }
 
-/// One broker dies at each of `ROUNDS` commits; returns how many did.
+/// Tries to crash one broker at each of `ROUNDS` commits. Returns the number of crashes.
 fn play(seed: u64, moment: &'static str, how: Crash) -> u32 {
     let runtime = simulated::runtime(seed).expect("a runtime");
     let world = World::new(seed, Links::default());
@@ -117,7 +116,7 @@ fn play(seed: u64, moment: &'static str, how: Crash) -> u32 {
                 },
                 move |cluster, node| cluster.crash(node, how),
             );
-            // Who is dead comes back meanwhile: a topic wants three live brokers.
+            // Restart the crashed broker meanwhile: creating a topic needs three live brokers.
             let dies_and_returns = async {
                 let died = dies.await;
                 sleep(Duration::from_secs(2)).await;
@@ -154,7 +153,7 @@ fn nothing_acknowledged_is_lost_when_a_broker_dies_between_the_steps_of_a_commit
         "meta-applied",
     ];
     let ways = [Crash::Kill, Crash::PowerLoss, Crash::TornWrites];
-    // A power loss takes the most; the nightly job tries every way.
+    // A power loss discards the most. The nightly job tries every kind of crash.
     let all = std::env::var("ALL_FAULTS").is_ok_and(|value| value == "1");
     for (seed, moment) in (100..).step_by(10).zip(moments) {
         let plays = (seed..)

@@ -10,19 +10,19 @@ use tokio::time::sleep;
 use super::ambusher::{self, Ambusher, CONTROLLER, REPLICATION, Scene};
 use harness_cluster::runtime::sim::Crash;
 
-/// Longer than a follower may lag, and shorter than two of it.
+/// Between one and two times the maximum follower lag, in milliseconds.
 const LEAVES_AFTER: (u64, u64) = (2_600, 3_300);
 const JOINS_WITHIN: Duration = Duration::from_secs(4);
 
-/// Whether a leader is about to let this node join this partition (of any topic: ids are not
-/// known here, and the others are of no account).
+/// Whether a leader proposes to add `node` to the ISR of this partition. Any topic matches: topic
+/// ids are unknown here, and the other topics do not matter.
 fn joins(moment: Moment, number: i32, node: NodeId) -> bool {
     matches!(moment, Moment::ExpandProposed { partition, joiner }
         if partition.partition == number && joiner.get() == node.0.cast_signed())
 }
 
 impl Ambusher {
-    /// Has a follower leave the ISR for lag, and be about to come back.
+    /// Makes a follower lag until it leaves the ISR, then lets it catch up.
     async fn leaves(&mut self, scene: &Scene, joiner: NodeId) {
         let others = self.all_but(&[joiner]);
         self.cut(joiner, &others, REPLICATION);
@@ -38,7 +38,7 @@ impl Ambusher {
     pub(super) async fn joiner(&mut self, scene: &Scene) {
         let (joiner, number, leader) = (scene.others[0], scene.partition, scene.leader);
         if scene.controller == Some(leader) {
-            // It would hear itself.
+            // The leader cannot be cut off from a controller on its own node.
             return;
         }
         self.leaves(scene, joiner).await;
@@ -49,7 +49,7 @@ impl Ambusher {
                 JOINS_WITHIN,
                 move |node, moment| {
                     proposed |= node == leader && joins(moment, number, joiner);
-                    // The controller has it committed, and has told nobody.
+                    // The controller has committed the expansion, but not yet published it.
                     proposed && node != leader && moment == Moment::MetaCommitted
                 },
                 move |cluster, _| {
@@ -74,7 +74,7 @@ impl Ambusher {
         for node in self.all_but(&[]) {
             self.mend_port(node, CONTROLLER);
         }
-        // It is elected before it gets what it lacks.
+        // The joiner is elected before it can fetch the records that it lacks.
         self.pause(800, 1_500).await;
         for node in self.all_but(&[]) {
             self.mend(node);
@@ -87,7 +87,7 @@ impl Ambusher {
     pub(super) async fn fenced_joiner(&mut self, scene: &Scene) {
         let leader = scene.leader;
         let (joiner, next) = (scene.others[1], scene.others[0]);
-        // It is fenced, and goes on fetching.
+        // The joiner is fenced, but keeps fetching.
         self.cut(joiner, &self.all_but(&[joiner]), CONTROLLER);
         self.pause(2_000, 2_600).await;
         let late = self.rng.random_range(300..=800);
@@ -97,7 +97,7 @@ impl Ambusher {
         self.pause(20, 200).await;
         self.tell(&format!("{leader} is killed, {next} is to lead"));
         self.crash(leader, Crash::Kill);
-        // Two of three can elect; it still gets no records.
+        // Two of three nodes can elect a leader. The joiner still receives no records.
         for node in self.all_but(&[]) {
             self.mend_port(node, CONTROLLER);
         }
@@ -128,7 +128,7 @@ impl Ambusher {
             )
             .await;
         if joined {
-            // The controller commits it, and nothing more arrives.
+            // The controller commits the expansion, and nothing more arrives.
             sleep(Duration::from_millis(self.rng.random_range(15..=150))).await;
             self.tell(&format!("{next} is killed, {joiner} has joined"));
             self.crash(next, Crash::Kill);
@@ -168,7 +168,7 @@ impl Ambusher {
         self.pause(10, 60).await;
         self.start(joiner);
         self.pause(350, 700).await;
-        // What the leader proposed arrives now; of the joiner it still hears nothing.
+        // The leader's proposal arrives now, while the joiner is still cut off from the leader.
         let others = self.all_but(&[joiner]);
         for node in &others {
             self.mend(*node);

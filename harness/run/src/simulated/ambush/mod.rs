@@ -1,12 +1,11 @@
-//! Ambushes: faults that wait for a moment in a broker, and strike then.
+//! Ambushes: faults that are triggered when a broker reaches a specific point in its code.
 //!
-//! A schedule of faults is drawn without looking at the brokers, and rarely hits the few
-//! milliseconds in which two things have to go wrong together. An ambush sees what the brokers
-//! come to (`broker::moments`) and who leads. Each one is a story that is told in a paper, a KIP or
-//! a catalogue of bugs, with what is random in it drawn from the seed; it is played again and again
-//! until the main phase is over, with time to recover in between.
+//! A fault schedule is drawn without observing the brokers, so it rarely hits the few milliseconds
+//! in which two things must go wrong together. An ambush observes `broker::moments` and partition
+//! leaders. Each is a scenario from a paper, a KIP or a bug catalogue, randomised by the seed. It
+//! repeats until the main phase ends, with time to recover in between.
 //!
-//! It does nothing to a broker that the nemesis could not do, so a correct one must bear it.
+//! An ambush injects only faults that the nemesis could, so a correct broker must tolerate it.
 
 mod ambusher;
 mod joins;
@@ -18,11 +17,11 @@ pub use ambusher::Ambusher;
 use harness_cluster::runtime::sim::Ambush;
 
 impl Ambusher {
-    /// Plays `ambush` until the main phase is over, or until it is stopped.
+    /// Repeats `ambush` until the main phase ends or it is stopped.
     pub async fn run(mut self, ambush: Ambush, mut stopped: watch::Receiver<bool>) {
         tokio::select! {
             biased;
-            // An error says that nobody can stop it any more.
+            // An error means that the sender was dropped.
             _ = stopped.wait_for(|stop| *stop) => {}
             () = self.play(ambush) => {}
         }

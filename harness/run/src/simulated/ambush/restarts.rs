@@ -1,4 +1,4 @@
-//! Ambushes made of restarts.
+//! Ambushes that restart or pause brokers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -11,7 +11,6 @@ use tokio::time::{Instant, sleep};
 use super::ambusher::{Ambusher, REPLICATION, Scene};
 use harness_cluster::runtime::sim::Crash;
 
-/// For a new leader to be there.
 const ELECTED_WITHIN: Duration = Duration::from_millis(1_200);
 
 impl Ambusher {
@@ -23,7 +22,7 @@ impl Ambusher {
         }
         let mut leader = scene.leader;
         for _ in 0..self.rng.random_range(2..=3) {
-            // It appends what nobody else gets, and who led before it may be back.
+            // The leader appends unreplicated records, and the previous leader may be back.
             self.pause(100, 1_300).await;
             self.tell(&format!("{leader} restarts"));
             self.crash(leader, Crash::Kill);
@@ -74,7 +73,7 @@ impl Ambusher {
         let leader = scene.leader;
         self.slow(leader, Duration::from_secs(8));
         self.pause(300, 800).await;
-        // The controller hears all of them: the followers leave for lag.
+        // All brokers still reach the controller, so the followers leave the ISR because they lag.
         self.cut(leader, &scene.others, REPLICATION);
         self.pause(2_600, 3_800).await;
         self.tell(&format!("{leader} loses power"));
@@ -100,7 +99,7 @@ impl Ambusher {
         let moment = moments[self.rng.random_range(0..moments.len())];
         let how = [Crash::Kill, Crash::PowerLoss, Crash::TornWrites];
         let how = how[self.rng.random_range(0..how.len())];
-        // Not always the first who comes to it.
+        // Do not always crash the first broker that reaches this point.
         let skip = self.rng.random_range(0..4);
         let (seen, hit) = (AtomicU32::new(0), Arc::new(AtomicU32::new(0)));
         let told = hit.clone();
@@ -123,7 +122,7 @@ impl Ambusher {
             self.pause(50, 2_500).await;
         }
         self.cluster.start_all();
-        // No time to recover: the next one comes while elections and joins are under way.
+        // Leave no time to recover: the next crash hits during elections and ISR expansions.
         self.pause(0, 500).await;
     }
 }
