@@ -1,5 +1,4 @@
-//! The agent's command line, in both directions: [`AgentCommand::arguments`] writes what
-//! [`Cli`] reads.
+//! The agent's command line: [`AgentCommand::arguments`] builds it, and [`Cli`] parses it.
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::path::PathBuf;
@@ -232,7 +231,7 @@ pub struct ProbeArgs {
     say: Option<String>,
 }
 
-/// No argument of a process may hold a zero byte, and questions in Kafka's protocol do.
+/// Process arguments cannot contain zero bytes, but Kafka requests do.
 fn escaped(say: &str) -> String {
     say.replace('\\', r"\\").replace('\0', r"\0")
 }
@@ -308,7 +307,7 @@ impl From<DiskArgs> for DiskSpec {
 }
 
 impl DiskSpec {
-    /// The arguments that make `nemesis-agent` be this disk.
+    /// The arguments that make `nemesis-agent` serve this disk.
     #[must_use]
     pub fn arguments(&self) -> Vec<std::ffi::OsString> {
         let option = |name: &str, value: &std::ffi::OsStr| {
@@ -347,7 +346,7 @@ pub struct EchoArgs {
 }
 
 impl Order {
-    /// The command, if it is one of those that a cluster's runtime sends.
+    /// Converts to an [`AgentCommand`] if this is one that a cluster's runtime sends.
     pub fn command(self) -> Result<AgentCommand, Self> {
         Ok(match self {
             Self::Cut(CutArgs {
@@ -415,7 +414,7 @@ impl Order {
 }
 
 impl AgentCommand {
-    /// The arguments that make `nemesis-agent` do this.
+    /// The arguments that make `nemesis-agent` execute this command.
     pub fn arguments(&self) -> Vec<String> {
         let mut words = Words::default();
         match self {
@@ -471,7 +470,7 @@ impl AgentCommand {
         words.0
     }
 
-    /// What it is called in messages.
+    /// The command's name in messages.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Cut(_) => "cut",
@@ -499,7 +498,7 @@ impl Words {
         self
     }
 
-    /// In one word, so that a value that begins with `-` stays a value.
+    /// Uses one argument, so that a value that begins with `-` is not parsed as a flag.
     fn option(&mut self, name: &str, value: impl ToString) -> &mut Self {
         self.0.push(format!("{name}={}", value.to_string()));
         self

@@ -16,34 +16,34 @@ use rand_chacha::ChaCha8Rng;
 use super::nfqueue::{Packet, PacketId, Queue};
 use super::{LineStatus, Manner};
 
-/// Queue numbers in use; others on the machine may use small ones.
+/// The range of queue numbers. Other programs on the machine may use small ones.
 const NUMBER_FIRST: u16 = 7_100;
 const NUMBER_LAST: u16 = 7_163;
-/// What a slow link holds at most, in time; more is lost, as in a router.
+/// The longest backlog of a rate-limited link. Further packets are dropped, as in a router.
 const BACKLOG: Duration = Duration::from_secs(10);
 
-/// Which way, seen from this node.
+/// The direction of a packet, relative to this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
-    /// What arrives.
+    /// Received packets.
     Inbound,
-    /// What leaves.
+    /// Sent packets.
     Outbound,
 }
 
-/// What becomes of the packets of one line, without a kernel.
+/// Schedules the packets of one line. It makes no system calls.
 struct Course {
     manner: Manner,
     rng: ChaCha8Rng,
-    /// Numbers the packets in the order in which they come.
+    /// The sequence number of the next packet to arrive.
     next: u64,
-    /// The number of the newest one that was let go.
+    /// The highest sequence number released so far.
     newest: Option<u64>,
-    /// When it is due, its number, and which.
+    /// Held packets, by due time and sequence number.
     held: BTreeMap<(Instant, u64), PacketId>,
-    /// When the last one that keeps the order is due.
+    /// The due time of the last packet that was not reordered.
     last_due: Option<Instant>,
-    /// When the link has carried what was put on it.
+    /// The time at which the link finishes transmitting its backlog.
     free_at: Option<Instant>,
     passed: u64,
     lost: u64,
@@ -70,7 +70,7 @@ impl Course {
         percent > 0 && self.rng.random_range(0..100) < percent
     }
 
-    /// Takes a packet in; false: it is lost.
+    /// Enqueues a packet. Returns false if it is dropped.
     fn admit(&mut self, packet: Packet, now: Instant) -> bool {
         let manner = self.manner;
         if self.chance(manner.loss_percent) {
@@ -105,7 +105,7 @@ impl Course {
         true
     }
 
-    /// The next packet that is due, if one is.
+    /// Releases the next packet that is due, if any.
     fn let_go(&mut self, now: Instant) -> Option<PacketId> {
         let entry = self.held.first_entry()?;
         let (due, number) = *entry.key();
@@ -121,7 +121,7 @@ impl Course {
         Some(packet)
     }
 
-    /// From now on in another manner; what is held is due at once, in its order.
+    /// Changes the impairment. Held packets become due immediately, in arrival order.
     fn change(&mut self, manner: Manner, now: Instant) {
         self.manner = manner;
         let held = std::mem::take(&mut self.held);
@@ -153,14 +153,14 @@ pub struct Delayer {
 }
 
 impl Delayer {
-    /// Opens the line of a fault and direction, or changes its manner. Its queue number.
+    /// Opens or reconfigures the line of a fault and direction. Returns its queue number.
     pub fn open(&mut self, tag: &str, direction: Direction, manner: Manner) -> io::Result<u16> {
         let known = |line: &&mut Line| line.tag == tag && line.direction == direction;
         if let Some(line) = self.lines.iter_mut().find(known) {
             line.course.change(manner, Instant::now());
             return Ok(line.number);
         }
-        // What happens to each packet is to happen to packets as they are on the wire.
+        // Any impairment but a fixed delay must apply to wire packets, not to whole GSO segments.
         let whole = manner
             == Manner {
                 delay_ms: manner.delay_ms,
@@ -189,7 +189,7 @@ impl Delayer {
         Err(last)
     }
 
-    /// Ends what a tag (or all) does, and lets go what is held.
+    /// Ends the impairments of a tag (or of all), and releases the held packets.
     pub fn release(&mut self, tag: Option<&str>) -> io::Result<()> {
         let now = Instant::now();
         for line in self.lines.iter_mut().filter(|line| concerns(tag, line)) {
@@ -205,7 +205,7 @@ impl Delayer {
         Ok(())
     }
 
-    /// Takes what came, lets go what is due. When to call again at the latest.
+    /// Enqueues new packets and releases those that are due. Returns the next due time.
     pub fn turn(&mut self, now: Instant) -> io::Result<Option<Instant>> {
         let mut next: Option<Instant> = None;
         let mut arrived = Vec::new();
@@ -231,13 +231,13 @@ impl Delayer {
         self.lines.iter().map(|line| line.queue.as_fd())
     }
 
-    /// Packets held now.
+    /// The number of packets currently held.
     pub fn held(&self) -> u64 {
         let held = self.lines.iter().map(|line| line.course.held.len() as u64);
         held.sum()
     }
 
-    /// What has become of the packets of each line.
+    /// The packet counters of each line.
     pub fn lines(&self) -> Vec<LineStatus> {
         let status = |line: &Line| LineStatus {
             tag: line.tag.clone(),
@@ -310,7 +310,7 @@ mod tests {
         };
         let mut line = course(loss, 1_000, now);
         assert!((150..250).contains(&line.lost), "{}", line.lost);
-        // Healed: everything that is held goes, and nothing more is lost.
+        // After healing, all held packets are released and no more are dropped.
         let mut held = course(rate, 50, now);
         held.change(Manner::default(), now);
         assert_eq!(all(&mut held, now).len(), 50);

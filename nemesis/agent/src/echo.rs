@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use nix::sys::signal::{SigSet, Signal};
 
-/// Between two bytes to a peer, and two lines to a file.
+/// The interval between bytes sent to a peer, and between lines written to a file.
 const PAUSE: Duration = Duration::from_millis(50);
 const CONNECT: Duration = Duration::from_secs(1);
 /// The file that is synced after each line.
@@ -31,7 +31,7 @@ pub fn run(
 ) -> io::Result<()> {
     let mut wanted = SigSet::empty();
     wanted.add(Signal::SIGTERM);
-    // Before any thread: they all leave the signal to the one that waits for it.
+    // Block it before spawning threads, so that only the waiting thread receives it.
     wanted.thread_block()?;
     let bind = |port: &u16| TcpListener::bind((address, *port));
     let listeners = ports.iter().map(bind).collect::<io::Result<Vec<_>>>()?;
@@ -66,13 +66,13 @@ fn answer(mut stream: TcpStream) {
     }
 }
 
-/// A connection with a byte on it now and then, for as long as it holds; then another.
+/// Periodically sends a byte to a peer, and reconnects when the connection breaks.
 fn keep_in_use(peer: SocketAddrV4) {
     loop {
         if let Ok(mut stream) = TcpStream::connect_timeout(&SocketAddr::V4(peer), CONNECT) {
             let _ = stream.set_read_timeout(Some(CONNECT));
             let mut byte = [0];
-            // No answer in time is no reason to give the connection up.
+            // A read timeout does not close the connection.
             while stream.write_all(b".").is_ok() {
                 match stream.read(&mut byte) {
                     Ok(0) => break,
@@ -85,7 +85,7 @@ fn keep_in_use(peer: SocketAddrV4) {
     }
 }
 
-/// Lines of one length, at the end of a file.
+/// Appends fixed-length lines to a file.
 struct Lines {
     file: File,
     count: u64,
@@ -107,16 +107,16 @@ impl Lines {
         self.file
             .write_all_at(LINE, self.count * LINE.len() as u64)?;
         self.count += 1;
-        // What cannot be read is not relied on; whoever makes reads fail wants to see one.
+        // The result is unused. The read only gives a read fault something to fail.
         let _ = self.file.read_at(&mut [0; LINE.len()], 0);
         Ok(())
     }
 }
 
-/// Writes until a sync fails, which is the end of this process, as it is a broker's.
+/// Writes until an fsync fails, and then exits the process, as a broker does.
 fn write(synced: &mut Lines, loose: &mut Lines) {
     loop {
-        // A full disk is waited for.
+        // On a full disk, wait and retry.
         let written = synced.add().and_then(|()| loose.add());
         if written.is_ok()
             && let Err(error) = synced.file.sync_data()
@@ -128,7 +128,7 @@ fn write(synced: &mut Lines, loose: &mut Lines) {
     }
 }
 
-/// Lines in one of the two files of a data directory; none where it is not there.
+/// Counts the lines in one of the two data files. A missing file has none.
 pub fn lines(data: &Path, name: &str) -> u64 {
     let length = fs::metadata(data.join(name)).map_or(0, |file| file.len());
     length / LINE.len() as u64

@@ -1,10 +1,10 @@
-//! `nemesis-agent enter -- COMMAND`: runs a command as the master of fresh namespaces (user,
-//! network, mounts, and processes where possible), with root's powers inside and none outside.
+//! `nemesis-agent enter -- COMMAND`: runs a command in new user, network, mount and (if possible)
+//! PID namespaces, with root privileges inside and none outside.
 //!
-//! Three processes: this one, which waits outside and passes signals on; an init inside, which
-//! reaps; the command. When any of them dies, all of them die, and with them every process inside
-//! and every namespace: nothing can be left behind. A process namespace does that by itself;
-//! where a fresh `/proc` is refused (inside some containers) init kills what is left.
+//! There are three processes: this one waits outside and forwards signals, an init process inside
+//! reaps children, and the third is the command. If any of them dies, all processes inside and all
+//! namespaces go too, so nothing is left behind. A PID namespace guarantees that. Where mounting a
+//! new `/proc` is denied, as in some containers, init kills the remaining processes.
 
 use std::convert::Infallible;
 use std::ffi::CString;
@@ -21,12 +21,12 @@ use nix::unistd::{ForkResult, Pid, execvp, fork, getegid, geteuid, getppid};
 
 use super::link::Links;
 
-/// Which namespaces are made.
+/// The optional namespaces to create.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Plan {
     /// A user namespace: needed without root.
     pub user: bool,
-    /// A process namespace.
+    /// A PID namespace.
     pub processes: bool,
 }
 
@@ -50,7 +50,7 @@ const PLANS: [Plan; 4] = [
     },
 ];
 
-/// What a fork gave: in the child, or in the parent with the child's id.
+/// The result of a fork.
 enum Side {
     Child,
     Parent(Pid),
@@ -65,8 +65,8 @@ fn split() -> io::Result<Side> {
     }
 }
 
-/// The first plan that works here, tried in processes that are thrown away; with a process
-/// namespace only if `processes` allows it. Call it in a process that has one thread.
+/// Returns the first plan that works, trying each in a throwaway process. It uses a PID namespace
+/// only if `processes` is set. The calling process must be single-threaded.
 pub fn choose(processes: bool) -> io::Result<Plan> {
     let mut refusal = io::Error::other("no plan was tried");
     for plan in PLANS
@@ -94,7 +94,7 @@ fn attempt(plan: Plan) -> io::Result<io::Result<()>> {
     })
 }
 
-/// The errno of the first refusal, or 0, as an exit code.
+/// Returns the errno of the first failure, or 0, as an exit code.
 fn trial(plan: Plan) -> i32 {
     let code = |error: io::Error| error.raw_os_error().unwrap_or(libc::EIO);
     if let Err(error) = separate(plan) {
@@ -114,12 +114,12 @@ fn trial(plan: Plan) -> i32 {
     }
 }
 
-/// Leaves the old namespaces. The process namespace takes effect for children.
+/// Unshares the namespaces. The PID namespace applies only to children.
 fn separate(plan: Plan) -> io::Result<()> {
     let (user, group) = (geteuid(), getegid());
     if plan.user {
-        // Apart from the rest: where a security module grants a user namespace without powers
-        // in it, the next call is the one that fails.
+        // Unshare this one separately: if a security module grants a user namespace without
+        // capabilities, the next call is the one that fails.
         unshare(CloneFlags::CLONE_NEWUSER)?;
         fs::write("/proc/self/setgroups", "deny")?;
         fs::write("/proc/self/uid_map", format!("0 {user} 1"))?;
@@ -142,7 +142,7 @@ fn settle(plan: Plan) -> io::Result<()> {
     Links::open()?.up("lo")
 }
 
-/// Runs the command inside; ends this process with its exit code.
+/// Runs the command in the namespaces, and exits with its exit code.
 pub fn run(command: &[String], processes: bool) -> io::Result<Infallible> {
     let plan = choose(processes)?;
     let signals = signals();
@@ -165,7 +165,7 @@ pub fn run(command: &[String], processes: bool) -> io::Result<Infallible> {
 
 fn die_with(parent: u32, plan: Plan) -> io::Result<()> {
     prctl::set_pdeathsig(Signal::SIGKILL)?;
-    // It may have died before that. Inside a process namespace its id is 0.
+    // The parent may have died already. Inside a PID namespace its id is 0.
     let expected = if plan.processes { 0 } else { parent as i32 };
     if getppid().as_raw() == expected {
         Ok(())
@@ -225,8 +225,8 @@ fn signals() -> SigSet {
     set
 }
 
-/// Waits for the child, reaping others if `reap`, and passes on signals that were sent to this
-/// process alone. What a terminal sends, every process of the group gets by itself.
+/// Waits for the child, reaping others if `reap`, and forwards signals sent only to this process.
+/// Signals from a terminal already reach the whole process group.
 fn attend(child: Pid, signals: &SigSet, reap: bool) -> io::Result<i32> {
     let source = SignalFd::new(signals)?;
     loop {
@@ -248,13 +248,13 @@ fn attend(child: Pid, signals: &SigSet, reap: bool) -> io::Result<i32> {
         };
         let signal = Signal::try_from(info.ssi_signo as i32)?;
         if signal != Signal::SIGCHLD && info.ssi_code != libc::SI_KERNEL {
-            // It may have ended this very moment.
+            // The child may have just exited.
             let _ = kill(child, signal);
         }
     }
 }
 
-/// `None` while it has not ended; 128 + n for a signal n.
+/// `None` if the process has not exited; 128 + n for signal n.
 fn exit_code(status: WaitStatus) -> Option<i32> {
     match status {
         WaitStatus::Exited(_, code) => Some(code),
@@ -263,7 +263,7 @@ fn exit_code(status: WaitStatus) -> Option<i32> {
     }
 }
 
-/// Kills this process's children, and their children as they fall to it, until there are none.
+/// Kills this process's children, including reparented orphans, until none remain.
 fn kill_all_children() {
     let me = std::process::id();
     while let Ok(status) = waitpid(Pid::from_raw(-1), Some(WaitPidFlag::WNOHANG)) {

@@ -24,57 +24,57 @@ use super::{LineStatus, Manner};
 
 const NAME: &[u8] = b"nemesis-agent.hold";
 const REQUEST_BYTES_MAX: u64 = 4_096;
-/// The other end is on this machine and writes its line at once.
+/// The timeout is short because the peer is local and writes its line immediately.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// What the other commands ask of the holder.
+/// A request from another command to the holder.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Request {
-    /// Open the lines of a fault.
+    /// Opens the delay lines of a fault.
     Open {
-        /// Which fault.
+        /// The fault's tag.
         tag: String,
-        /// Milliseconds; 0: no line.
+        /// The inbound delay; 0 opens no line.
         inbound_ms: u32,
-        /// Milliseconds; 0: no line.
+        /// The outbound delay; 0 opens no line.
         outbound_ms: u32,
     },
-    /// Open both lines of a fault.
+    /// Opens both lines of a fault.
     Impair {
-        /// Which fault.
+        /// The fault's tag.
         tag: String,
-        /// What they do to packets.
+        /// The impairment of both lines.
         manner: Manner,
     },
-    /// Take processors and memory.
+    /// Applies CPU and memory pressure.
     Press {
-        /// Which fault.
+        /// The fault's tag.
         tag: String,
         /// Busy threads for each processor.
         threads_per_cpu: u32,
-        /// MiB.
+        /// The memory to allocate.
         mib: u32,
     },
-    /// Let everything go at once from now on, and give back what was taken.
+    /// Flushes held packets, stops delaying new ones, and ends CPU and memory pressure.
     Release {
-        /// Which fault; none: all.
+        /// The fault's tag, or `None` for all faults.
         tag: Option<String>,
     },
-    /// Close lines whose rules are gone.
+    /// Closes lines whose rules have been deleted.
     Close {
-        /// Which fault; none: all.
+        /// The fault's tag, or `None` for all faults.
         tag: Option<String>,
     },
-    /// How much is held.
+    /// Only reports the counters.
     Count,
 }
 
-/// The holder's answer.
+/// The holder's response.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub struct Response {
-    /// Why it was not done.
+    /// The reason if the request failed.
     pub error: Option<String>,
     /// The queue of the inbound line.
     pub inbound: Option<u16>,
@@ -82,15 +82,15 @@ pub struct Response {
     pub outbound: Option<u16>,
     /// Packets held.
     pub held: u64,
-    /// What has become of the packets of each line.
+    /// The packet counters of each line.
     pub lines: Vec<LineStatus>,
     /// Busy threads.
     pub threads: u64,
-    /// MiB taken.
+    /// Allocated memory.
     pub mib: u64,
 }
 
-/// What the holder holds.
+/// The holder's state.
 #[derive(Default)]
 struct Held {
     delayer: Delayer,
@@ -116,7 +116,7 @@ pub fn run(on_ready: impl FnOnce()) -> io::Result<()> {
             return Ok(());
         }
         if asked {
-            // A client that breaks off harms only itself.
+            // A client that disconnects must not stop the holder.
             let _ = listener
                 .accept()
                 .and_then(|(stream, _)| serve(&stream, &mut held));
@@ -124,7 +124,7 @@ pub fn run(on_ready: impl FnOnce()) -> io::Result<()> {
     }
 }
 
-/// Sleeps until something is to be done: (a signal came, somebody asks).
+/// Waits for an event. Returns whether a signal arrived, and whether a request did.
 fn wait(
     signals: &SignalFd,
     listener: &UnixListener,
@@ -154,7 +154,7 @@ fn wait(
     Ok((ready(0), ready(1)))
 }
 
-/// Reaps; false once somebody asked the holder to end.
+/// Reaps children. Returns false once a signal has requested shutdown.
 fn still_wanted(signals: &SignalFd) -> io::Result<bool> {
     while let Some(info) = signals.read_signal()? {
         if info.ssi_signo != Signal::SIGCHLD as u32 {
@@ -242,7 +242,7 @@ fn execute(request: Request, held: &mut Held) -> io::Result<Response> {
     Ok(response)
 }
 
-/// Asks the holder of this network namespace. `ConnectionRefused`: there is none.
+/// Sends a request to this network namespace's holder. `ConnectionRefused` means there is none.
 pub fn ask(request: &Request) -> io::Result<Response> {
     let stream = UnixStream::connect_addr(&SocketAddr::from_abstract_name(NAME)?)?;
     stream.set_read_timeout(Some(PATIENCE))?;

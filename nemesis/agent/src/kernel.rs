@@ -10,8 +10,8 @@ use super::nft::Rules;
 /// The modules that are needed, in the order in which they are tried.
 pub const MODULES: [&str; 3] = ["bridge", "veth", "nf_tables"];
 
-/// The place in [`MODULES`] of the first that does not work. It leaves links behind: call it in a
-/// network namespace that is thrown away.
+/// Returns the index in [`MODULES`] of the first module that does not work. It leaves links behind,
+/// so call it in a throwaway network namespace.
 pub fn first_missing() -> Option<usize> {
     let trials: [fn() -> io::Result<()>; MODULES.len()] = [
         || Links::open()?.add_bridge("trial"),

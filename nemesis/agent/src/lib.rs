@@ -32,32 +32,32 @@ use serde::{Deserialize, Serialize};
 /// to, so that it can be healed separately.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AgentCommand {
-    /// Drops what arrives from these addresses.
+    /// Drops packets from these addresses.
     Cut(Cut),
-    /// Nothing arrives and nothing leaves, as when the machine has no power.
+    /// Drops packets in both directions, as if the machine had no power.
     Silence(Silence),
-    /// Holds back packets of some ports.
+    /// Delays the packets of some ports.
     Delay(Delay),
     /// Removes the rules and delays of one tag, or everything the agent ever installed.
     Heal {
-        /// Which fault's; `None`: all.
+        /// The fault's tag, or `None` for all faults.
         tag: Option<String>,
     },
     /// Reports rules with their counters, and delays.
     Status,
-    /// Connects to each address, and reports how that went.
+    /// Connects to each address, and reports the results.
     Probe(Probe),
-    /// Makes the link of this node bad.
+    /// Delays, reorders, drops or rate-limits this node's packets.
     Impair(Impair),
-    /// Answers what arrives at some ports with a TCP reset.
+    /// Responds to packets for some ports with a TCP reset.
     Reset(PortsOf),
-    /// Drops what arrives over the connections that some ports have at this moment.
+    /// Drops inbound packets on the connections that currently exist at some ports.
     Strand(PortsOf),
-    /// Connects, and measures how long it takes to send so much.
+    /// Connects, and measures how long it takes to send a number of bytes.
     Flood(Flood),
-    /// Takes processors and memory.
+    /// Applies CPU and memory pressure.
     Press(Press),
-    /// Measures what it is like to need a processor here: [`AgentReply::strain`].
+    /// Measures CPU contention: [`AgentReply::strain`].
     Strain,
 }
 
@@ -66,9 +66,9 @@ pub enum AgentCommand {
 pub struct Cut {
     /// The fault it belongs to.
     pub tag: String,
-    /// Senders that are no longer heard.
+    /// The senders whose packets are dropped.
     pub from: Vec<Ipv4Addr>,
-    /// TCP ports whose connections, at either end, are left alone.
+    /// Connections with one of these TCP ports at either end are exempt.
     pub spare: Vec<u16>,
     /// If not empty: only connections with one of these TCP ports at either end are cut.
     pub only: Vec<u16>,
@@ -79,7 +79,7 @@ pub struct Cut {
 pub struct Silence {
     /// The fault it belongs to.
     pub tag: String,
-    /// With whom. This node still hears itself.
+    /// The peers to cut off. This node can still reach itself.
     pub peers: Vec<Ipv4Addr>,
 }
 
@@ -90,11 +90,11 @@ pub struct Delay {
     pub tag: String,
     /// TCP ports of this node whose traffic is delayed.
     pub ports: Vec<u16>,
-    /// Peers concerned; empty: all.
+    /// The affected peers; empty for all.
     pub peers: Vec<Ipv4Addr>,
-    /// What arrives at these ports is held this long, in milliseconds.
+    /// The delay of packets to these ports, in milliseconds.
     pub inbound_ms: u32,
-    /// What leaves from these ports is held this long, in milliseconds.
+    /// The delay of packets from these ports, in milliseconds.
     pub outbound_ms: u32,
 }
 
@@ -103,11 +103,11 @@ pub struct Delay {
 pub struct Impair {
     /// The fault it belongs to.
     pub tag: String,
-    /// With whom. Nobody else is concerned, this node itself least of all.
+    /// The affected peers. Other traffic, including this node's to itself, is unaffected.
     pub peers: Vec<Ipv4Addr>,
-    /// TCP ports whose connections, at either end, are left alone.
+    /// Connections with one of these TCP ports at either end are exempt.
     pub spare: Vec<u16>,
-    /// What happens to each packet, each way.
+    /// The impairment, in each direction.
     pub manner: Manner,
 }
 
@@ -115,21 +115,21 @@ pub struct Impair {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub struct Manner {
-    /// Each is held this long, in milliseconds.
+    /// The delay of each packet, in milliseconds.
     pub delay_ms: u32,
-    /// And up to this much longer, in milliseconds; none overtakes another for it.
+    /// The maximum random extra delay, in milliseconds. It does not reorder packets.
     pub jitter_ms: u32,
-    /// So many of a hundred are held for `reorder_ms` more, and overtaken.
+    /// The percentage of packets that are held `reorder_ms` longer, so that others overtake them.
     pub reorder_percent: u32,
     /// See `reorder_percent`, in milliseconds.
     pub reorder_ms: u32,
-    /// So many of a hundred are lost.
+    /// The percentage of packets that are dropped.
     pub loss_percent: u32,
-    /// So many bytes a second pass; 0: all.
+    /// The rate limit; 0 for none.
     pub bytes_per_second: u32,
 }
 
-/// Ports of this node, as some peers use them. See [`AgentCommand::Reset`] and
+/// Selects the traffic from some peers to some ports of this node. See [`AgentCommand::Reset`] and
 /// [`AgentCommand::Strand`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PortsOf {
@@ -137,7 +137,7 @@ pub struct PortsOf {
     pub tag: String,
     /// TCP ports of this node.
     pub ports: Vec<u16>,
-    /// Peers concerned.
+    /// The affected peers.
     pub peers: Vec<Ipv4Addr>,
 }
 
@@ -146,9 +146,9 @@ pub struct PortsOf {
 pub struct Flood {
     /// Where to connect.
     pub to: SocketAddrV4,
-    /// How many bytes are sent: the beginning of a request of Kafka's protocol that never ends.
+    /// The number of bytes to send. They begin a Kafka request that is never completed.
     pub bytes: u32,
-    /// How long to wait until the other kernel has them, in milliseconds.
+    /// The timeout for the remote kernel to acknowledge them, in milliseconds.
     pub timeout_ms: u32,
 }
 
@@ -159,14 +159,14 @@ pub struct Press {
     pub tag: String,
     /// Busy threads for each processor.
     pub threads_per_cpu: u32,
-    /// MiB that are written to again and again.
+    /// The memory to allocate and rewrite continually, in MiB.
     pub mib: u32,
 }
 
 /// See [`AgentCommand::Probe`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Probe {
-    /// Where to connect, all at once.
+    /// The addresses, which are probed concurrently.
     pub to: Vec<SocketAddrV4>,
     /// How long to wait for each, in milliseconds.
     pub timeout_ms: u32,
@@ -178,18 +178,18 @@ pub struct Probe {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub struct AgentReply {
-    /// Whether the order was carried out.
+    /// Whether the command succeeded.
     pub ok: bool,
-    /// Why not.
+    /// The reason if it failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
-    /// The rules that stand now (those of the order's tag, or all for `status`).
+    /// The installed rules with the command's tag, or all rules for `status`.
     pub rules: Vec<RuleStatus>,
     /// One for each address probed, in order.
     pub probes: Vec<ProbeResult>,
     /// Packets that the delayer holds now.
     pub held: u64,
-    /// What has become of the packets of each line.
+    /// The packet counters of each line.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub lines: Vec<LineStatus>,
     /// See [`AgentCommand::Strain`].
@@ -197,17 +197,17 @@ pub struct AgentReply {
     pub strain: Option<Strain>,
 }
 
-/// One line of the delayer.
+/// The counters of one line of the delayer: the packet queue of one fault and direction.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub struct LineStatus {
     /// The fault it belongs to.
     pub tag: String,
-    /// Packets that were let go.
+    /// Packets released.
     pub passed: u64,
-    /// Packets that were lost.
+    /// Packets dropped.
     pub lost: u64,
-    /// Packets that were let go after one that had come later.
+    /// Packets released after one that arrived later.
     pub overtaken: u64,
 }
 
@@ -215,11 +215,11 @@ pub struct LineStatus {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub struct Strain {
-    /// How much longer than its processor time a busy thread takes, in thousandths (1000: not).
+    /// A busy thread's wall time divided by its CPU time, in thousandths (1000: no contention).
     pub stretch: u64,
-    /// Busy threads of ours.
+    /// The agent's busy threads.
     pub threads: u64,
-    /// MiB that we hold.
+    /// The memory that the agent holds, in MiB.
     pub mib: u64,
 }
 
@@ -229,24 +229,24 @@ pub struct Strain {
 pub struct RuleStatus {
     /// The fault it belongs to.
     pub tag: String,
-    /// What it does, in words.
+    /// A description of the rule.
     pub what: String,
-    /// Packets that it has met.
+    /// The number of packets matched.
     pub packets: u64,
-    /// Their bytes.
+    /// The number of bytes matched.
     pub bytes: u64,
 }
 
-/// How one connection went.
+/// The result of probing one address.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct ProbeResult {
-    /// Where to.
+    /// The probed address.
     pub to: SocketAddrV4,
-    /// Time to connect in microseconds; absent if it did not come about.
+    /// The time to connect, in microseconds; absent if the connection failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub connect_us: Option<u64>,
-    /// Time from sending to the first byte of an answer in microseconds, if one was asked for.
+    /// The time from sending to the first response byte, in microseconds, if a request was sent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub answer_us: Option<u64>,
     /// Why it failed (`timeout`, `refused`, ...).
@@ -255,7 +255,7 @@ pub struct ProbeResult {
 }
 
 impl ProbeResult {
-    /// What [`Self::error`] calls an error of a socket.
+    /// The name of a socket error in [`Self::error`].
     pub fn error_name(error: &std::io::Error) -> String {
         match error.kind() {
             ErrorKind::TimedOut | ErrorKind::WouldBlock => TIMEOUT.to_owned(),
@@ -266,11 +266,11 @@ impl ProbeResult {
         }
     }
 
-    /// It got nowhere in the time that it had; nobody refused it.
+    /// Whether the probe timed out, as opposed to being refused.
     pub fn is_too_late(&self) -> bool {
         self.error.as_deref() == Some(TIMEOUT)
     }
 }
 
-/// [`ProbeResult::error`] of what took too long.
+/// The [`ProbeResult::error`] of a probe that timed out.
 pub(crate) const TIMEOUT: &str = "timeout";

@@ -1,5 +1,5 @@
-//! Links over rtnetlink: a bridge, a veth pair with one end in another network namespace, an
-//! address. What the namespaces runtime needs in place of iproute2.
+//! Creates bridges, veth pairs across network namespaces, and addresses over rtnetlink, so that the
+//! namespaces runtime does not need iproute2.
 
 use std::io;
 use std::net::Ipv4Addr;
@@ -29,13 +29,13 @@ pub struct Links {
 }
 
 impl Links {
-    /// Opens the kernel's door.
+    /// Opens a netlink socket.
     pub fn open() -> io::Result<Self> {
         let socket = Socket::open(SockProtocol::NetlinkRoute)?;
         Ok(Self { socket })
     }
 
-    /// Creates a bridge, up.
+    /// Creates a bridge and brings it up.
     pub fn add_bridge(&mut self, name: &str) -> io::Result<()> {
         self.new_link(CREATE | EXCL, header(0, UP, UP), |m| {
             m.text(IFNAME, name)
@@ -67,7 +67,7 @@ impl Links {
         self.new_link(0, header(index, UP, UP), |m| m.ne32(MASTER, master))
     }
 
-    /// Removes a link, and its peer with it; one that is not there is removed.
+    /// Removes a link and its peer. Succeeds if the link does not exist.
     pub fn remove(&mut self, name: &str) -> io::Result<()> {
         let index = match if_nametoindex(name) {
             Err(nix::errno::Errno::ENODEV) => return Ok(()),
@@ -81,7 +81,7 @@ impl Links {
         self.socket.ask(message.fixed(&header(index, 0, 0)))
     }
 
-    /// Sets a link up.
+    /// Brings a link up.
     pub fn up(&mut self, name: &str) -> io::Result<()> {
         let index = if_nametoindex(name)?;
         self.new_link(0, header(index, UP, UP), |m| m)

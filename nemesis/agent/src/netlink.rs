@@ -1,8 +1,7 @@
-//! Netlink by hand: a socket, a writer and a reader of messages and attributes.
+//! A minimal netlink client: a socket, and a writer and reader of messages and attributes.
 //!
-//! Enough for nftables, NFQUEUE and links, and no more. The layouts are those of
-//! `linux/netlink.h`; integers in headers are in the machine's order, integers in nfnetlink
-//! attributes in the network's.
+//! It covers only nftables, NFQUEUE and links. The layouts are those of `linux/netlink.h`. Integers
+//! in headers are in host byte order, and those in nfnetlink attributes in network byte order.
 
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
@@ -28,13 +27,13 @@ pub const APPEND: u16 = libc::NLM_F_APPEND as u16;
 pub const DUMP: u16 = libc::NLM_F_DUMP as u16;
 /// `NLA_F_NESTED`
 const NESTED: u16 = 1 << 15;
-/// What is left of an attribute's type without its two flags.
+/// Masks the two flags out of an attribute's type.
 const TYPE_MASK: u16 = 0x3fff;
 
 const HEADER: usize = 16;
-/// No answer of the kernel is larger; dumps come in several datagrams.
+/// No kernel response is larger. Dumps arrive in several datagrams.
 const RECEIVE_BYTES: usize = 64 << 10;
-/// The kernel answers at once or not at all.
+/// The receive timeout. The kernel responds immediately or never.
 const PATIENCE: Duration = Duration::from_secs(3);
 
 /// One netlink socket.
@@ -66,7 +65,7 @@ impl Socket {
         self.fd.as_fd()
     }
 
-    /// A number for the next message, which its answers carry.
+    /// Returns the sequence number for the next message, which its responses echo.
     pub fn next_sequence(&mut self) -> u32 {
         self.sequence += 1;
         self.sequence
@@ -78,7 +77,8 @@ impl Socket {
         Ok(())
     }
 
-    /// Receives one datagram. `WouldBlock`: none came in time, or (with `DONTWAIT`) none is there.
+    /// Receives one datagram. Fails with `WouldBlock` on a timeout, or with `DONTWAIT` if none
+    /// waits.
     pub fn receive(&self, flags: MsgFlags) -> io::Result<Vec<u8>> {
         let mut buffer = vec![0; RECEIVE_BYTES];
         let got = recv(self.fd.as_raw_fd(), &mut buffer, flags)?;
@@ -86,7 +86,7 @@ impl Socket {
         Ok(buffer)
     }
 
-    /// A larger receive buffer, in bytes, as far as this process may.
+    /// Enlarges the receive buffer to `bytes`, as far as this process is permitted.
     pub fn set_receive_buffer(&self, bytes: usize) {
         if setsockopt(&self.fd, sockopt::RcvBufForce, &bytes).is_err() {
             // Without the privilege the ordinary limit holds, which only costs throughput.
@@ -94,7 +94,7 @@ impl Socket {
         }
     }
 
-    /// Sends one message that asks for an acknowledgement, and waits for it.
+    /// Sends one message that requests an acknowledgement, and waits for it.
     pub fn ask(&mut self, message: Message) -> io::Result<()> {
         let sequence = message.sequence;
         self.send(&message.finish())?;
@@ -109,7 +109,7 @@ impl Socket {
         }
     }
 
-    /// Sends a dump request; gives every answer's body, header stripped, to `each`.
+    /// Sends a dump request, and passes each response's body, without its header, to `each`.
     pub fn dump(&mut self, message: Message, each: &mut dyn FnMut(&[u8])) -> io::Result<()> {
         let sequence = message.sequence;
         self.send(&message.finish())?;
@@ -132,7 +132,7 @@ impl Socket {
     }
 }
 
-/// An error as the kernel tells it in a message: a negative errno.
+/// Converts the negative errno in a kernel message.
 pub fn os(code: i32) -> io::Error {
     io::Error::from_raw_os_error(code.unsigned_abs() as i32)
 }
@@ -169,29 +169,29 @@ impl Message {
         self
     }
 
-    /// Adds an integer in the network's order.
+    /// Adds a `u32` in network byte order.
     pub fn be32(self, kind: u16, value: u32) -> Self {
         self.attr(kind, &value.to_be_bytes())
     }
 
-    /// Adds a short integer in the network's order.
+    /// Adds a `u16` in network byte order.
     pub fn be16(self, kind: u16, value: u16) -> Self {
         self.attr(kind, &value.to_be_bytes())
     }
 
-    /// Adds an integer in the machine's order.
+    /// Adds a `u32` in host byte order.
     pub fn ne32(self, kind: u16, value: u32) -> Self {
         self.attr(kind, &value.to_ne_bytes())
     }
 
-    /// Adds a string that ends in a zero byte.
+    /// Adds a NUL-terminated string.
     pub fn text(self, kind: u16, value: &str) -> Self {
         let mut bytes = value.as_bytes().to_vec();
         bytes.push(0);
         self.attr(kind, &bytes)
     }
 
-    /// Adds an attribute that holds what `fill` adds.
+    /// Adds a nested attribute, whose contents `fill` writes.
     pub fn nest(mut self, kind: u16, fill: impl FnOnce(Self) -> Self) -> Self {
         let at = self.bytes.len();
         self.put(kind | NESTED, &[]);
@@ -222,18 +222,18 @@ impl Message {
     }
 }
 
-/// One message of the kernel.
+/// One message from the kernel.
 pub struct Answer<'a> {
     /// Its type.
     pub kind: u16,
-    /// The sequence number of the request that it answers.
+    /// The sequence number of the corresponding request.
     pub sequence: u32,
-    /// What follows the header.
+    /// The bytes after the header.
     pub body: &'a [u8],
 }
 
 impl Answer<'_> {
-    /// The code of an acknowledgement (0: done; negative: an errno), if it is one.
+    /// If this is an acknowledgement, its code: 0 for success, or a negative errno.
     pub fn error(&self) -> Option<i32> {
         if self.kind != libc::NLMSG_ERROR as u16 {
             return None;
@@ -243,7 +243,7 @@ impl Answer<'_> {
     }
 }
 
-/// The messages in one datagram. What is cut short or contradicts itself ends the iteration.
+/// The messages in one datagram. A truncated or malformed message ends the iteration.
 pub struct Answers<'a> {
     rest: &'a [u8],
 }
@@ -280,7 +280,7 @@ pub struct Attributes<'a> {
 }
 
 impl<'a> Attributes<'a> {
-    /// Reads what follows a protocol's fixed header of `skip` bytes.
+    /// Reads the attributes after a protocol's fixed header of `skip` bytes.
     pub fn after(body: &'a [u8], skip: usize) -> Self {
         Self {
             rest: body.get(skip..).unwrap_or_default(),

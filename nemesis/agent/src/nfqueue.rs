@@ -1,8 +1,8 @@
-//! NFQUEUE over raw netlink: packets that a rule hands to this process, and its verdicts.
+//! NFQUEUE over raw netlink: receives the packets that a rule queues, and sends their verdicts.
 //!
-//! Only a packet's number and length cross over (of the packet itself, its first bytes), so holding
-//! ten thousand packets costs ten thousand entries here. A queue that is closed, or whose process
-//! died, lets packets pass (the rules say `bypass`). Layouts: `linux/netfilter/nfnetlink_queue.h`.
+//! Only a packet's id, length and first bytes are copied, so each held packet costs one small entry
+//! here. If a queue is closed or its process dies, packets pass, because the rules set `bypass`.
+//! Layouts: `linux/netfilter/nfnetlink_queue.h`.
 
 use std::io;
 use std::os::fd::BorrowedFd;
@@ -17,23 +17,22 @@ const VERDICT: u16 = SUBSYSTEM << 8 | 1;
 const CONFIG: u16 = SUBSYSTEM << 8 | 2;
 /// `struct nfgenmsg`
 const GENERIC: usize = 4;
-/// Packets the kernel keeps for us; beyond that they pass undelayed (fail-open).
+/// The kernel's queue length. Further packets pass undelayed (fail-open).
 const LENGTH_MAX: u32 = 65_536;
 const RECEIVE_BUFFER_BYTES: usize = 8 << 20;
 /// `NFQA_CFG_F_FAIL_OPEN`
 const FAIL_OPEN: u32 = 1;
-/// `NFQA_CFG_F_GSO`: large segments come whole; without it they come as they are on the wire.
+/// `NFQA_CFG_F_GSO`: large segments arrive whole, not split into wire packets.
 const WHOLE: u32 = 4;
-/// `NFQNL_COPY_PACKET`, of which the IP header: with it comes the packet's length.
+/// `NFQNL_COPY_PACKET`, limited to the IP header. This mode also reports the packet's length.
 const COPY: [u8; 5] = [0, 0, 0, 20, 2];
 
-/// A packet waiting for its verdict.
+/// Identifies a packet that is waiting for its verdict.
 pub type PacketId = u32;
 
-/// A packet that waits, as it comes.
+/// A queued packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Packet {
-    /// Which.
     pub id: PacketId,
     /// Its length, with its headers.
     pub bytes: u32,
@@ -69,7 +68,7 @@ impl Queue {
         self.socket.as_fd()
     }
 
-    /// Takes the packets that wait, without blocking, in the order in which they came.
+    /// Appends the waiting packets to `packets` in arrival order, without blocking.
     pub fn take(&self, packets: &mut Vec<Packet>) -> io::Result<()> {
         loop {
             match self.socket.receive(MsgFlags::MSG_DONTWAIT) {
@@ -79,27 +78,25 @@ impl Queue {
                     }
                     let header = Attributes::find(answer.body, GENERIC, 1)?;
                     let id = u32::from_be_bytes(*header.first_chunk::<4>()?);
-                    // `NFQA_CAP_LEN`; a packet no longer than what is copied has none.
+                    // `NFQA_CAP_LEN`, which is absent if the whole packet was copied.
                     let length = Attributes::find(answer.body, GENERIC, 13);
                     let length = length.and_then(|l| l.first_chunk::<4>());
                     let bytes = length.map_or(COPY[3].into(), |l| u32::from_be_bytes(*l));
                     Some(Packet { id, bytes })
                 })),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
-                // A rule was deleted under a held packet (ENOENT), or the kernel's buffer ran
-                // over (ENOBUFS): both tell of packets that are no longer ours.
+                // A held packet's rule was deleted (ENOENT), or the kernel's buffer overflowed
+                // (ENOBUFS). Either way, those packets are no longer queued.
                 Err(error) if ignorable(&error) => {}
                 Err(error) => return Err(error),
             }
         }
     }
 
-    /// Lets a packet go on.
     pub fn accept(&self, packet: PacketId) -> io::Result<()> {
         self.decide(packet, libc::NF_ACCEPT as u32)
     }
 
-    /// Loses a packet.
     pub fn drop_packet(&self, packet: PacketId) -> io::Result<()> {
         self.decide(packet, libc::NF_DROP as u32)
     }

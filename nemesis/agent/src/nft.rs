@@ -1,9 +1,9 @@
-//! Rules of nftables over raw netlink: one table of ours per network namespace, one rule for each
-//! thing that a fault does, each with a counter and with its fault's name in its user data.
+//! nftables over raw netlink. The agent has one table per network namespace. Each rule has a
+//! counter, and its fault's tag in its user data.
 //!
-//! The kernel holds the truth: rules are found by the tag that they carry, not by memory. When the
-//! last rule goes the table goes. No `nft` binary is needed, only CAP_NET_ADMIN over the
-//! namespace. Layouts: `linux/netfilter/nf_tables.h`.
+//! The kernel is the source of truth: rules are looked up there by tag. The table is deleted with
+//! its last rule. No `nft` binary is needed, only CAP_NET_ADMIN in the namespace. Layouts:
+//! `linux/netfilter/nf_tables.h`.
 
 use std::io;
 use std::net::Ipv4Addr;
@@ -30,12 +30,12 @@ const NEWCHAIN: u16 = SUBSYSTEM << 8 | 3;
 const NEWRULE: u16 = SUBSYSTEM << 8 | 6;
 const GETRULE: u16 = SUBSYSTEM << 8 | 7;
 const DELRULE: u16 = SUBSYSTEM << 8 | 8;
-/// Between the two halves of a rule's user data.
+/// Separates the tag from the description in a rule's user data.
 const SEPARATOR: char = '\n';
 /// `NFT_USERDATA_MAXLEN`
 const USERDATA_BYTES_MAX: usize = 256;
 
-/// Where a rule looks.
+/// The netfilter hook of a rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hook {
     /// Packets for this node.
@@ -61,7 +61,7 @@ impl Hook {
     }
 }
 
-/// What a packet must be for a rule to apply; all of a rule's tests must hold.
+/// A match condition. A rule applies if all its conditions hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Test {
     /// Sent from this address.
@@ -76,14 +76,14 @@ pub enum Test {
     NotPort(u16),
 }
 
-/// What happens to a packet that passed the tests.
+/// The action for a matching packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It never arrived.
+    /// Drops it silently.
     Drop,
-    /// Some process decides, listening on this NFQUEUE; if none listens the packet passes.
+    /// Passes it to the process bound to this NFQUEUE, or accepts it if there is none.
     Queue(u16),
-    /// Its sender is told that there is no such connection. For TCP alone.
+    /// Responds with a TCP reset. Matches only TCP.
     Reset,
 }
 
@@ -92,13 +92,10 @@ pub enum Verdict {
 pub struct Rule {
     /// The fault it belongs to.
     pub tag: String,
-    /// What it does, in words; with the tag it names the rule.
+    /// A description. Together with the tag, it identifies the rule.
     pub what: String,
-    /// Where it looks.
     pub hook: Hook,
-    /// For which packets.
     pub tests: Vec<Test>,
-    /// What it does to them.
     pub verdict: Verdict,
 }
 
@@ -122,14 +119,14 @@ pub struct Rules {
 }
 
 impl Rules {
-    /// Opens the kernel's door; fails without CAP_NET_ADMIN only when it is used.
+    /// Opens a netlink socket. Without CAP_NET_ADMIN this succeeds, but later requests fail.
     pub fn open() -> io::Result<Self> {
         let socket = Socket::open(SockProtocol::NetlinkNetFilter)?;
         Ok(Self { socket })
     }
 
-    /// Makes the rules of a tag exactly these, in one transaction. Rules that stand already are
-    /// left as they are, counters included.
+    /// Replaces the rules of a tag in one transaction. If the same rules are installed already,
+    /// they are left unchanged, including their counters.
     pub fn install(&mut self, tag: &str, rules: &[Rule]) -> io::Result<()> {
         debug_assert!(rules.iter().all(|rule| rule.tag == tag));
         let standing = self.of(tag)?;
@@ -138,7 +135,7 @@ impl Rules {
             return Ok(());
         }
         match self.replace(&standing, rules, QueueForm::Native) {
-            // This kernel has no `queue` expression; the xt target is the same thing.
+            // This kernel has no `queue` expression. The xt target is equivalent.
             Err(error) if error.raw_os_error() == Some(Errno::ENOENT as i32) => {
                 self.replace(&standing, rules, QueueForm::XtTarget)
             }
@@ -182,7 +179,7 @@ impl Rules {
         batch.commit()
     }
 
-    /// Removes everything of ours.
+    /// Removes the agent's table, with all its rules.
     pub fn remove_all(&mut self) -> io::Result<()> {
         let mut batch = Batch::new(&mut self.socket);
         batch.add(DELTABLE, 0, |m| m.text(1, TABLE));
@@ -192,7 +189,7 @@ impl Rules {
         }
     }
 
-    /// All rules as they stand, with their counters.
+    /// All installed rules, with their counters.
     pub fn status(&mut self) -> io::Result<Vec<RuleStatus>> {
         Ok(self.all()?.into_iter().map(|i| i.status).collect())
     }
@@ -210,7 +207,7 @@ impl Rules {
             .text(1, TABLE);
         let mut rules = Vec::new();
         self.socket.dump(request, &mut |body| {
-            // A kernel that ignores the filter sends other people's tables too.
+            // A kernel that ignores the filter also sends the rules of other tables.
             if Attributes::find(body, GENERIC, 1).map(text).as_deref() == Some(TABLE) {
                 rules.extend(decode(body));
             }
@@ -271,7 +268,7 @@ fn chain(message: Message, hook: Hook) -> Message {
         .text(7, "filter")
 }
 
-/// How NFQUEUE is asked for.
+/// The way in which a rule selects NFQUEUE.
 #[derive(Clone, Copy)]
 enum QueueForm {
     /// nftables' own expression.
@@ -369,7 +366,7 @@ fn xt_queue(message: Message, number: u16) -> Message {
     })
 }
 
-/// One transaction: all of it or nothing.
+/// One atomic transaction.
 struct Batch<'a> {
     socket: &'a mut Socket,
     bytes: Vec<u8>,
@@ -396,7 +393,7 @@ impl<'a> Batch<'a> {
         self.expected.push(sequence);
     }
 
-    /// The first error the kernel names, if it names one; waits for every acknowledgement.
+    /// Waits for every acknowledgement, and returns the first error that the kernel reports.
     fn commit(mut self) -> io::Result<()> {
         if self.expected.is_empty() {
             return Ok(());

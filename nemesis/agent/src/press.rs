@@ -9,14 +9,14 @@ use std::time::{Duration, Instant};
 
 const MIB: usize = 1 << 20;
 const PAGE: usize = 4 << 10;
-/// A measurement takes this much of a processor's time.
+/// The CPU time that one measurement uses.
 const SAMPLE: Duration = Duration::from_millis(30);
-/// Between two passes over the memory taken.
+/// The pause between sweeps over the allocated memory.
 const REST: Duration = Duration::from_millis(50);
-/// More than anybody means to ask for.
+/// A sanity limit.
 const THREADS_MAX: usize = 1_024;
 
-/// What was taken for one fault; given back when this is dropped.
+/// The threads and memory of one fault. They are released on drop.
 pub struct Pressed {
     pub tag: String,
     stop: Arc<AtomicBool>,
@@ -26,7 +26,7 @@ pub struct Pressed {
 }
 
 impl Pressed {
-    /// Takes it. Memory is taken by a thread: it is all there when [`Self::mib`] says so.
+    /// Starts the pressure. A thread allocates the memory, and [`Self::mib`] shows its progress.
     pub fn begin(tag: &str, threads_per_cpu: u32, mib: u32) -> io::Result<Self> {
         let stop = Arc::new(AtomicBool::new(false));
         let taken = Arc::new(AtomicU64::new(0));
@@ -55,7 +55,7 @@ impl Pressed {
         Ok(pressed)
     }
 
-    /// Busy threads, and MiB taken so far.
+    /// The number of busy threads, and the MiB allocated so far.
     pub fn taken(&self) -> (u64, u64) {
         let mib = self.mib.load(Ordering::Relaxed);
         let busy = self.threads.len() as u64;
@@ -67,7 +67,7 @@ impl Drop for Pressed {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         for thread in self.threads.drain(..) {
-            // Neither kind of thread panics; if one did, nothing is held all the same.
+            // Neither kind of thread panics, and one that did would hold nothing.
             let _ = thread.join();
         }
     }
@@ -90,7 +90,7 @@ fn hold(mib: usize, taken: &AtomicU64, stop: &AtomicBool) {
     }
 }
 
-/// How much longer than its processor time a busy thread takes just now, in thousandths.
+/// Measures a busy thread's wall time divided by its CPU time, in thousandths.
 pub fn stretch() -> io::Result<u64> {
     let (began, first) = (Instant::now(), used()?);
     loop {
@@ -102,7 +102,7 @@ pub fn stretch() -> io::Result<u64> {
     }
 }
 
-/// The processor time of this thread.
+/// The CPU time of this thread.
 fn used() -> io::Result<Duration> {
     let mut time = libc::timespec {
         tv_sec: 0,

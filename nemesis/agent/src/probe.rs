@@ -66,13 +66,13 @@ fn answer(mut stream: TcpStream, timeout: Duration, say: &str) -> std::io::Resul
     }
 }
 
-/// The announced length of the request that a flood begins: below what brokers take for hostile.
+/// The declared length of a flood's request. It is below the size that brokers reject.
 const ANNOUNCED: u32 = 900 << 10;
-/// Between two questions to the kernel.
+/// The interval for polling the send queue.
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// Connects and sends so many bytes: the beginning of one request, so that a broker waits for the
-/// rest. `answer_us` is the time until the kernel at the other end has them all.
+/// Connects and sends the beginning of one request, so that a broker waits for the rest.
+/// `answer_us` is the time until the remote kernel has acknowledged every byte.
 pub fn flood(order: &Flood) -> ProbeResult {
     let timeout = Duration::from_millis(u64::from(order.timeout_ms.max(1)));
     let mut result = ProbeResult {
@@ -149,7 +149,7 @@ mod tests {
         };
         let results = run(&probe);
         server.join().unwrap();
-        // The kernel accepts for the silent one: a connection, but no answer.
+        // The kernel accepts on behalf of the silent server: it connects, but gets no response.
         assert!(results[0].connect_us.is_some() && results[0].answer_us.is_none());
         assert_eq!(results[0].error.as_deref(), Some("timeout"));
         assert!(results[1].answer_us.is_some() && results[1].error.is_none());

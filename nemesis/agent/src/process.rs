@@ -14,7 +14,7 @@ use super::{AgentReply, disk, echo, enter, hold, relay, work};
 
 const USAGE: u8 = 64;
 
-/// Does what the arguments say, the program's name first.
+/// Runs the command in `arguments`, which begin with the program's name.
 #[must_use]
 pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     let cli = match Cli::try_parse_from(arguments) {
@@ -66,7 +66,7 @@ fn run(order: Order) -> io::Result<()> {
         Order::Disk(args) => disk::run(&args.into()),
         Order::Echo(args) => echo::run(args.address, &args.port, &args.peer, args.data.as_deref()),
         Order::Relay(args) => relay::run(args.first_port, &args.to),
-        // `Order::command` takes these.
+        // `Order::command` handles these.
         Order::Cut(_)
         | Order::Silence(_)
         | Order::Delay(_)

@@ -1,7 +1,7 @@
-//! `nemesis-agent relay`: passes connections on to other machines of its network.
+//! `nemesis-agent relay`: forwards connections to other machines on its network.
 //!
-//! Rootless Podman delivers what comes to a published port from inside the container itself, where
-//! no rule can tell it from the node's own traffic. Behind a relay, clients have its address.
+//! Rootless Podman delivers a published port's traffic from inside the container, where no rule can
+//! distinguish it from the node's own. Through a relay, clients have the relay's address.
 
 use std::io;
 use std::net::{Ipv4Addr, Shutdown, SocketAddrV4, TcpListener, TcpStream};
@@ -13,7 +13,7 @@ pub fn run(first_port: u16, to: &[SocketAddrV4]) -> io::Result<()> {
         let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port))?;
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
-                // A client learns of a failure by the end of its connection.
+                // On a failure, the client just sees its connection close.
                 thread::spawn(move || forward(&client, to));
             }
         });

@@ -1,4 +1,4 @@
-//! The connections that a node has at some of its ports, as the kernel lists them.
+//! Lists a node's established connections at some of its ports, from `/proc`.
 
 use std::fs;
 use std::io;
@@ -6,16 +6,16 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 
 /// `TCP_ESTABLISHED`
 const ESTABLISHED: &str = "01";
-/// More rules than this help nobody.
+/// Limits the number of rules, since each connection needs one.
 const CONNECTIONS_MAX: usize = 256;
 
-/// Both ends of each established connection at one of `ports` with one of `peers`: ours, theirs.
+/// The (local, remote) addresses of each established connection at one of `ports` with `peers`.
 pub fn connections(
     ports: &[u16],
     peers: &[Ipv4Addr],
 ) -> io::Result<Vec<(SocketAddrV4, SocketAddrV4)>> {
     let mut all = parse(&fs::read_to_string("/proc/self/net/tcp")?);
-    // Who listens for both families has its connections there; a kernel may have only one family.
+    // Dual-stack listeners have their connections in `tcp6`, which a kernel without IPv6 lacks.
     all.extend(parse(
         &fs::read_to_string("/proc/self/net/tcp6").unwrap_or_default(),
     ));
@@ -36,8 +36,8 @@ fn parse(table: &str) -> Vec<(SocketAddrV4, SocketAddrV4)> {
     table.lines().filter_map(connection).collect()
 }
 
-/// `0100007F:1F90`: words in the machine's order, the port as it is written. Of the six family,
-/// addresses of the four family as it has them.
+/// Parses `0100007F:1F90`: the address in host byte order, then the port in hexadecimal. It also
+/// accepts IPv4-mapped IPv6 addresses.
 fn address(text: &str) -> Option<SocketAddrV4> {
     let (ip, port) = text.split_once(':')?;
     let word = match ip.len() {

@@ -16,7 +16,7 @@ use super::{
 #[doc(hidden)]
 pub use execute as obey;
 
-/// Carries it out; every failure is in the reply.
+/// Executes the command. Any failure is reported in the response.
 pub fn execute(command: &AgentCommand) -> AgentReply {
     let done = match command {
         AgentCommand::Cut(order) => cut(order),
@@ -271,7 +271,7 @@ fn strain() -> io::Result<AgentReply> {
 
 fn heal(tag: Option<&str>) -> io::Result<AgentReply> {
     let owned = tag.map(str::to_owned);
-    // Answered when everything held has been let go.
+    // The holder responds after it has released all held packets.
     let holder = hold::ask(&Request::Release { tag: owned.clone() });
     let mut rules = Rules::open()?;
     match tag {

@@ -12,31 +12,31 @@ use std::time::{Duration, Instant, SystemTime};
 
 use rand::Rng;
 
-/// A write reaches the disk in sectors of this many bytes, each or not.
+/// The sector size. Each sector of a write reaches the disk entirely or not at all.
 const SECTOR: u64 = 512;
-/// How likely a sector of a torn write is there; drawn for each write, so that whole writes stay
-/// and go often enough.
+/// The probability that a sector of a torn write survives. One is drawn for each write, so that
+/// whole writes survive and vanish often enough.
 const ODDS: [f64; 4] = [0.0, 0.5, 0.9, 1.0];
 
-/// What there was before one change.
+/// An undo log entry: the state before one change.
 #[derive(Debug)]
 struct Note {
     at: u64,
-    /// Bytes that the change wrote; 0 for a change of the length alone.
+    /// The number of bytes written; 0 if only the length changed.
     wrote: u64,
     old: Vec<u8>,
     old_len: u64,
     made: Instant,
 }
 
-/// What a power loss did to a file, or to all.
+/// The effect of a power loss on one file or on all.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lost {
-    /// Changes that were not synced.
+    /// The number of unsynced changes.
     pub writes: u64,
-    /// Their bytes.
+    /// The number of unsynced bytes.
     pub bytes: u64,
-    /// Bytes of them that are there all the same.
+    /// The number of unsynced bytes that survived.
     pub kept: u64,
 }
 
@@ -48,18 +48,18 @@ impl Lost {
     }
 }
 
-/// A file.
+/// A file and its undo log.
 #[derive(Debug)]
 pub struct Content {
     file: Arc<File>,
     len: u64,
     notes: Vec<Note>,
-    /// Notes that are void.
+    /// The number of undo entries discarded so far.
     voided: u64,
     pub changed: SystemTime,
 }
 
-/// How far a file had come when a sync began.
+/// The position in the undo log at which an fsync began.
 #[derive(Clone, Copy, Debug)]
 pub struct Mark(u64);
 
@@ -79,12 +79,12 @@ impl Content {
         self.len
     }
 
-    /// Where the bytes are.
+    /// The backing file.
     pub fn file(&self) -> Arc<File> {
         self.file.clone()
     }
 
-    /// Bytes of changes that no sync has made durable.
+    /// The number of bytes written but not yet durable.
     pub fn unsynced(&self) -> u64 {
         self.notes.iter().map(|note| note.wrote).sum()
     }
@@ -126,12 +126,12 @@ impl Content {
         self.changed = SystemTime::now();
     }
 
-    /// For a sync that begins now.
+    /// Returns the mark for an fsync that begins now.
     pub fn mark(&self) -> Mark {
         Mark(self.voided + self.notes.len() as u64)
     }
 
-    /// A sync that began at `mark` is done.
+    /// Completes the fsync that began at `mark`.
     pub fn synced(&mut self, mark: Mark) {
         let void = mark.0.saturating_sub(self.voided);
         let void = void.min(self.notes.len() as u64);
@@ -139,8 +139,8 @@ impl Content {
         self.voided += void;
     }
 
-    /// The kernel looks at that time for what to write back: as there, a file is written whole once
-    /// its oldest change has waited for as long as `expire`.
+    /// Periodic writeback. As in Linux, the whole file is written once its oldest change is at
+    /// least `expire` old.
     pub fn write_back(&mut self, now: Instant, expire: Duration) {
         let oldest = self.notes.first().map(|note| note.made);
         if oldest.is_some_and(|made| now.saturating_duration_since(made) >= expire) {
@@ -148,7 +148,7 @@ impl Content {
         }
     }
 
-    /// A power loss: the file is what was synced, or with `tear` that and some sectors more.
+    /// Simulates a power loss: reverts to the synced contents, plus some sectors if `tear` is set.
     pub fn lose(&mut self, tear: Option<&mut impl Rng>) -> io::Result<Lost> {
         let notes = std::mem::take(&mut self.notes);
         self.voided += notes.len() as u64;
@@ -174,7 +174,7 @@ impl Content {
         Ok(lost)
     }
 
-    /// The sectors, or parts of sectors, of what was written that reached the disk.
+    /// Draws the written sectors, or parts of sectors, that reached the disk.
     fn survivors(&self, notes: &[Note], rng: &mut impl Rng) -> io::Result<Vec<(u64, Vec<u8>)>> {
         let mut kept = Vec::new();
         for note in notes {
@@ -191,7 +191,7 @@ impl Content {
         Ok(kept)
     }
 
-    /// Changes one bit, behind everybody's back: no note is left, and nothing is said.
+    /// Silently flips one bit, without an undo entry.
     pub fn flip(&mut self, at: u64, bit: u8) -> io::Result<()> {
         let mut byte = self.read(at, 1)?;
         if let Some(byte) = byte.first_mut() {
@@ -236,7 +236,7 @@ mod tests {
             kept: 0,
         };
         assert_eq!((all(&content).as_slice(), lost), (&b"abcdef"[..], told));
-        // A sync that was under way makes nothing durable any more.
+        // An fsync that was in progress no longer makes anything durable.
         content.write(0, b"Z").unwrap();
         content.synced(mark);
         content.lose(WHOLE).unwrap();
@@ -257,7 +257,7 @@ mod tests {
         content.write(3, b"new").unwrap();
         content.write_back(now + expire, expire);
         assert_eq!(content.unsynced(), 0);
-        // The next change waits as long again.
+        // The next change waits for the full time again.
         content.write(6, b"next").unwrap();
         content.write_back(now + expire / 2, expire);
         content.lose(WHOLE).unwrap();

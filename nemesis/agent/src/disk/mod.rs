@@ -29,54 +29,54 @@ use self::mount::Mounted;
 pub use self::protocol::{DiskOrder, DiskReport};
 use self::volume::{Volume, WRITE_BACK_EVERY, locked};
 
-/// What the kernel lists it under: mounts that outlived their disk are found by it.
+/// The mount's source name, by which stale mounts are found.
 pub const SOURCE: &str = "nemesis-disk";
-/// Requests that are worked on at the same time.
+/// The number of requests served concurrently.
 const THREADS: usize = 4;
 
-/// One line to a disk. Every one is answered with a report.
+/// One request line to a disk. Each gets a [`DiskReply`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum DiskRequest {
-    /// Do this.
+    /// Executes a command.
     Order(DiskOrder),
-    /// Only report.
+    /// Only reports the counters.
     Report,
 }
 
-/// One line from it.
+/// One response line from a disk.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub struct DiskReply {
-    /// Why it was not done.
+    /// The reason if the request failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
-    /// How it is.
+    /// The disk's counters.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub report: Option<DiskReport>,
 }
 
-/// What a disk is to be.
+/// The configuration of a disk.
 #[derive(Debug, Clone)]
 pub struct DiskSpec {
-    /// Where it is mounted: an empty directory.
+    /// The mount point: an empty directory.
     pub at: PathBuf,
-    /// Where its bytes are: another one.
+    /// Another empty directory, which stores the data.
     pub backing: PathBuf,
-    /// Names become durable in order with any sync, as on ext4 and XFS; else each directory by a
-    /// sync of its own, which is all that POSIX promises.
+    /// If set, any fsync makes all directory entries durable, as on ext4 and XFS. Otherwise each
+    /// directory needs its own fsync, which is all that POSIX guarantees.
     pub ordered: bool,
-    /// For tears and flipped bits.
+    /// The seed for torn writes and bit flips.
     pub seed: u64,
 }
 
-/// Mounts, and serves until standard input ends.
+/// Mounts the disk, and serves it until standard input closes.
 pub fn run(spec: &DiskSpec) -> io::Result<()> {
     many_files()?;
     let volume = Arc::new(Volume::new(&spec.backing, spec.ordered, spec.seed));
     let mut config = Config::default();
     config.mount_options = vec![MountOption::FSName(SOURCE.to_owned()), MountOption::NoAtime];
-    // The broker is another user than the one who mounts.
+    // The broker does not run as the user who mounts.
     config.acl = SessionACL::All;
     config.n_threads = Some(THREADS);
     let session = Session::new(Mounted(volume.clone()), &spec.at, &config)?.spawn()?;
@@ -93,8 +93,8 @@ pub fn run(spec: &DiskSpec) -> io::Result<()> {
         let done = match serde_json::from_str(&line?) {
             Ok(DiskRequest::Order(order)) => {
                 let done = volume.execute(&order);
-                // Of a file that was mapped the kernel has pages; of others nothing. It writes
-                // those that were changed to us first: nothing may be locked meanwhile.
+                // The kernel caches pages only of mapped files. It writes the dirty ones back to
+                // this process first, so no lock may be held during invalidation.
                 let numbers = locked(&volume.tree).numbers();
                 for number in numbers {
                     let _ = notifier.inval_inode(INodeNo(number), 0, 0);
@@ -107,7 +107,7 @@ pub fn run(spec: &DiskSpec) -> io::Result<()> {
         answer(&done, &volume)?;
     }
     unmount(&spec.at)?;
-    // Requests that are under way have nobody any more to be answered for.
+    // Requests in flight no longer need a response.
     std::process::exit(0)
 }
 
@@ -125,7 +125,7 @@ fn answer(done: &io::Result<()>, volume: &Volume) -> io::Result<()> {
     output.flush()
 }
 
-/// Takes a mount away, whoever is still in it.
+/// Unmounts lazily, even if the mount is still in use.
 pub fn unmount(at: &Path) -> io::Result<()> {
     match umount2(at, MntFlags::MNT_DETACH) {
         Err(nix::errno::Errno::EPERM) => {}
@@ -144,15 +144,14 @@ pub fn unmount(at: &Path) -> io::Result<()> {
     }
 }
 
-/// The program that mounts and unmounts for a user who is not root, if it is installed. A disk's
-/// process has no `PATH`.
+/// Finds the program that mounts and unmounts for non-root users. A disk's process has no `PATH`.
 pub fn fusermount() -> Option<PathBuf> {
     let places = |name| ["/bin", "/usr/bin"].map(|dir| Path::new(dir).join(name));
     let mut all = ["fusermount3", "fusermount"].into_iter().flat_map(places);
     all.find(|path| path.is_file())
 }
 
-/// Each file of the broker is an open file here.
+/// Raises the open-file limit, because each of the broker's files stays open here.
 fn many_files() -> io::Result<()> {
     let (_, most) = getrlimit(Resource::RLIMIT_NOFILE)?;
     setrlimit(Resource::RLIMIT_NOFILE, most, most)?;

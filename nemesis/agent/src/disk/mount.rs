@@ -19,7 +19,7 @@ use fuser::{
 use super::tree::{Kind, Node, ROOT, Tree};
 use super::volume::{Volume, locked};
 
-/// Nothing is remembered.
+/// Disables caching.
 const TTL: Duration = Duration::ZERO;
 const GENERATION: Generation = Generation(0);
 const NO_HANDLE: FileHandle = FileHandle(0);
@@ -28,7 +28,7 @@ const DIRECT: FopenFlags = FopenFlags::FOPEN_DIRECT_IO;
 const BLOCK: u32 = 4096;
 const NAME_MAX: u32 = 255;
 
-/// A volume, as the kernel asks for it.
+/// Serves a volume to the kernel.
 pub struct Mounted(pub Arc<Volume>);
 
 fn attributes(number: u64, node: &Node) -> FileAttr {
@@ -68,7 +68,7 @@ impl Mounted {
         }
     }
 
-    /// Changes names, and forgets what has none any more.
+    /// Changes directory entries, and deletes the files that become unreachable.
     fn names(&self, change: impl FnOnce(&mut Tree) -> Result<(), Errno>, reply: ReplyEmpty) {
         let mut tree = locked(&self.0.tree);
         let done = change(&mut tree);
@@ -90,7 +90,7 @@ fn permissions(mode: u32) -> u16 {
 
 impl Filesystem for Mounted {
     fn init(&mut self, _: &Request, config: &mut KernelConfig) -> io::Result<()> {
-        // For brokers that map their index files; older kernels cannot, and refuse the mapping.
+        // For brokers that map their index files. Older kernels lack this, and reject the mapping.
         let _ = config.add_capabilities(InitFlags::FUSE_DIRECT_IO_ALLOW_MMAP);
         Ok(())
     }
@@ -277,7 +277,7 @@ impl Filesystem for Mounted {
 
     fn fsync(&self, _: &Request, ino: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
         let volume = self.0.clone();
-        // A sync takes long, and others go on meanwhile.
+        // An fsync is slow, and must not block other requests.
         thread::spawn(move || {
             let content = locked(&volume.tree).content(ino.0);
             match content.and_then(|content| volume.sync(&content)) {
@@ -305,8 +305,8 @@ impl Filesystem for Mounted {
             Err(error) => return reply.error(error),
         };
         let directory = |number| tree.node(number).is_ok_and(Node::is_dir);
-        // The place of an entry is its number: it stays when others go while somebody reads. The
-        // way up is the kernel's business; of what is above the top it knows better.
+        // An entry's offset is its inode number, so it is stable if others are removed during a
+        // listing. The kernel resolves `..` itself, including above the root.
         let dots = [(0, ino.0, OsStr::new(".")), (1, ROOT, OsStr::new(".."))];
         let named = names.iter().map(|(name, n)| (*n + 1, *n, name.as_os_str()));
         let mut entries: Vec<_> = dots.into_iter().chain(named).collect();

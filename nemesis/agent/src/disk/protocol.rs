@@ -8,22 +8,22 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum DiskOrder {
-    /// The machine loses power, and what was not synced.
+    /// Simulates a power loss, which discards unsynced data.
     LosePower {
-        /// Some blocks of what was not synced are there all the same.
+        /// Some unsynced sectors survive.
         torn: bool,
     },
-    /// Nothing more fits, or everything fits again.
+    /// Makes the disk full, or frees it again.
     Full(bool),
-    /// The next sync fails; or does not, if it was to and has not come yet.
+    /// Makes the next fsync fail, or cancels such a pending failure.
     FailSync(bool),
-    /// Every read fails with an I/O error; or no more.
+    /// Starts or stops failing every read with an I/O error.
     FailReads(bool),
-    /// Each sync takes this long; zero: as long as it takes.
+    /// Adds this delay to each fsync. Zero removes it.
     Slow(Duration),
-    /// One bit of what is stored turns over.
+    /// Flips one stored bit.
     FlipBit,
-    /// The newest file of records loses some of its end.
+    /// Truncates the tail of the most recently written record file.
     CutTail,
 }
 
@@ -31,34 +31,34 @@ pub enum DiskOrder {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub struct DiskReport {
-    /// Bytes that still fit.
+    /// Free space in bytes.
     pub room: u64,
     /// Bytes that were written and not synced.
     pub unsynced_bytes: u64,
-    /// Writes that were not synced when power was last lost.
+    /// Unsynced writes at the last power loss.
     pub lost_writes: u64,
-    /// Bytes of them that are gone.
+    /// The bytes of those writes that were lost.
     pub lost_bytes: u64,
-    /// Bytes of them that are there all the same.
+    /// The bytes of those writes that survived.
     pub kept_bytes: u64,
-    /// Names made, changed or removed that were not durable when power was last lost.
+    /// Directory entry changes that were not durable at the last power loss.
     pub lost_names: u64,
-    /// Writes that were refused because nothing fits.
+    /// Writes rejected because the disk was full.
     pub refused: u64,
     /// Syncs that succeeded.
     pub syncs: u64,
-    /// What the last of them took, in microseconds.
+    /// The duration of the last successful fsync, in microseconds.
     pub last_sync_us: u64,
-    /// Syncs that failed by order.
+    /// Injected fsync failures.
     pub failed_syncs: u64,
-    /// Whether a sync that is to fail has not come yet.
+    /// Whether an injected fsync failure is still pending.
     pub sync_will_fail: bool,
-    /// Reads that failed by order, since the last order.
+    /// Injected read failures since that fault last began.
     pub failed_reads: u64,
-    /// The last bit that was turned over: in which file, at which byte.
+    /// The file and byte offset of the last bit flip.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub flipped: Option<String>,
-    /// What was cut off last.
+    /// The size and file of the last truncation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cut: Option<String>,
 }

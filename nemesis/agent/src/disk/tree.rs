@@ -13,12 +13,12 @@ use fuser::Errno;
 
 use super::content::Content;
 
-/// Of the top directory.
+/// The inode number of the root directory.
 pub const ROOT: u64 = 1;
 
 type Names = BTreeMap<OsString, u64>;
 
-/// What a number stands for.
+/// The type and contents of an inode.
 #[derive(Debug)]
 pub enum Kind {
     Dir { now: Names, durable: Names },
@@ -33,7 +33,7 @@ pub struct Node {
     pub owner: (u32, u32),
     pub made: SystemTime,
     opens: u32,
-    /// Of a directory: since when it has had changes that are not durable.
+    /// For a directory, the time of its oldest change that is not durable.
     dirty: Option<Instant>,
 }
 
@@ -63,7 +63,7 @@ impl Node {
         matches!(self.kind, Kind::Dir { .. })
     }
 
-    /// Its names, if it has any, are on the disk as they are now.
+    /// Makes a directory's current entries durable.
     fn names_synced(&mut self) {
         self.dirty = None;
         if let Kind::Dir { now, durable } = &mut self.kind {
@@ -72,12 +72,12 @@ impl Node {
     }
 }
 
-/// All names.
+/// All inodes, by number.
 #[derive(Debug)]
 pub struct Tree {
     nodes: BTreeMap<u64, Node>,
     next: u64,
-    /// Names become durable in order, with the next sync of anything.
+    /// Whether any fsync makes all directory entries durable.
     ordered: bool,
 }
 
@@ -105,7 +105,7 @@ impl Tree {
         }
     }
 
-    /// Every file that has a name, with it.
+    /// Every linked file, with its name.
     pub fn files(&self) -> Vec<(OsString, Arc<Mutex<Content>>)> {
         let mut found = Vec::new();
         for node in self.nodes.values() {
@@ -121,7 +121,7 @@ impl Tree {
         found
     }
 
-    /// Every number there is.
+    /// All inode numbers.
     pub fn numbers(&self) -> Vec<u64> {
         self.nodes.keys().copied().collect()
     }
@@ -148,7 +148,7 @@ impl Tree {
         self.names(dir)?.get(name).copied().ok_or(Errno::ENOENT)
     }
 
-    /// The number that the next node gets.
+    /// The next inode number.
     pub fn next(&self) -> u64 {
         self.next
     }
@@ -213,7 +213,7 @@ impl Tree {
         }
     }
 
-    /// A directory was synced.
+    /// Handles an fsync of a directory.
     pub fn dir_synced(&mut self, dir: u64) -> Result<(), Errno> {
         if self.ordered {
             self.all_synced();
@@ -223,7 +223,7 @@ impl Tree {
         Ok(())
     }
 
-    /// A file was synced.
+    /// Handles an fsync of a file.
     pub fn file_synced(&mut self) {
         if self.ordered {
             self.all_synced();
@@ -234,8 +234,8 @@ impl Tree {
         self.nodes.values_mut().for_each(Node::names_synced);
     }
 
-    /// The kernel looks at that time for what to write back: directories whose changes have waited
-    /// for as long as `expire`, and where names keep order, all with them.
+    /// Periodic writeback of directories whose changes are at least `expire` old. On an ordered
+    /// disk, one such directory causes all to be written.
     pub fn write_back(&mut self, now: Instant, expire: Duration) {
         let waited = |since| now.saturating_duration_since(since) >= expire;
         let old = |node: &Node| node.dirty.is_some_and(waited);
@@ -246,7 +246,7 @@ impl Tree {
         expired.for_each(Node::names_synced);
     }
 
-    /// A power loss: how many names were not durable, or no longer.
+    /// Simulates a power loss. Returns the number of entries that were added or removed by it.
     pub fn lose(&mut self) -> u64 {
         let mut lost = 0;
         for node in self.nodes.values_mut() {
@@ -261,7 +261,7 @@ impl Tree {
         lost
     }
 
-    /// Takes out what has no name and is not open; the numbers of the files among it.
+    /// Removes inodes that are neither linked nor open. Returns the numbers of the removed files.
     pub fn sweep(&mut self) -> Vec<u64> {
         let mut reached = BTreeSet::new();
         let mut left = vec![ROOT];

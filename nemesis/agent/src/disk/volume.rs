@@ -15,17 +15,17 @@ use super::content::{Content, Lost};
 use super::protocol::{DiskOrder, DiskReport};
 use super::tree::{Node, Tree};
 
-/// Files that hold records are called so; what holds metadata is left alone when a disk rots:
-/// nothing replicates that.
+/// The extensions of record files. Metadata files are never corrupted, because nothing replicates
+/// them.
 const RECORDS: [&str; 2] = [".wal", ".log"];
-/// How old a change has to be for the kernel to write it back without being asked, and how often it
-/// looks: Linux's defaults of `vm.dirty_expire_centisecs` and `vm.dirty_writeback_centisecs`.
+/// The age at which a change is written back, and the interval between checks: Linux's defaults for
+/// `vm.dirty_expire_centisecs` and `vm.dirty_writeback_centisecs`.
 const EXPIRE: Duration = Duration::from_secs(30);
 pub const WRITE_BACK_EVERY: Duration = Duration::from_secs(5);
-/// So much is cut off a file at most.
+/// The most bytes that a truncation removes.
 const CUT_BYTES_MAX: u64 = 64 << 10;
 
-/// What is wrong.
+/// The active faults.
 #[derive(Debug, Default)]
 struct Wrong {
     full: bool,
@@ -48,13 +48,13 @@ fn no_records() -> io::Error {
     io::Error::other("no file holds records yet")
 }
 
-/// A panic while it is held leaves nothing half done that matters more than going on.
+/// Ignores poisoning: continuing matters more than any update that a panic left incomplete.
 pub fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Volume {
-    /// An empty disk whose bytes are files in the directory `backing`.
+    /// Creates an empty disk that stores its files in the directory `backing`.
     pub fn new(backing: &Path, ordered: bool, seed: u64) -> Self {
         let owner = (
             nix::unistd::getuid().as_raw(),
@@ -73,7 +73,7 @@ impl Volume {
         self.backing.join(number.to_string())
     }
 
-    /// A new file of that name.
+    /// Creates and opens a file.
     pub fn create(
         &self,
         dir: u64,
@@ -91,10 +91,10 @@ impl Volume {
         Ok(number)
     }
 
-    /// Forgets what nobody can reach any more.
+    /// Deletes unreachable files.
     pub fn sweep(&self, tree: &mut Tree) {
         for number in tree.sweep() {
-            // What cannot be removed now goes with the directory.
+            // A file that cannot be removed now is removed with the backing directory.
             let _ = std::fs::remove_file(self.place(number));
         }
     }
@@ -131,7 +131,7 @@ impl Volume {
         Ok(())
     }
 
-    /// Makes what a file holds durable; takes the time that it takes.
+    /// Makes a file's contents durable. Blocks for the injected delay and the real fsync.
     pub fn sync(&self, content: &Mutex<Content>) -> Result<(), Errno> {
         let began = Instant::now();
         let (mark, file) = {
@@ -156,8 +156,8 @@ impl Volume {
         Ok(())
     }
 
-    /// What the kernel does every [`WRITE_BACK_EVERY`], at that time: what nobody has synced is not
-    /// at risk for ever.
+    /// Imitates the kernel's writeback, every [`WRITE_BACK_EVERY`], so that unsynced data does not
+    /// stay at risk forever.
     pub fn write_back(&self, now: Instant) {
         let mut tree = locked(&self.tree);
         for number in tree.numbers() {
@@ -169,7 +169,7 @@ impl Volume {
         self.sweep(&mut tree);
     }
 
-    /// (all, free) bytes.
+    /// Returns the total and the free bytes.
     pub fn room(&self) -> io::Result<(u64, u64)> {
         let stat = nix::sys::statvfs::statvfs(&self.backing)?;
         let unit = stat.fragment_size();
@@ -180,7 +180,7 @@ impl Volume {
         Ok((stat.blocks() * unit, free))
     }
 
-    /// Does what a fault asks for.
+    /// Injects or heals a fault.
     pub fn execute(&self, order: &DiskOrder) -> io::Result<()> {
         let mut wrong = locked(&self.wrong);
         match order {
@@ -213,7 +213,7 @@ impl Volume {
         let mut tree = locked(&self.tree);
         let mut rng = locked(&self.rng);
         let mut lost = Lost::default();
-        // A file that has only a durable name left is read again, too: so all of them.
+        // Include every inode: a file with only a durable entry becomes visible again.
         for number in tree.numbers() {
             let Ok(content) = tree.content(number) else {
                 continue;
@@ -231,7 +231,7 @@ impl Volume {
         Ok(())
     }
 
-    /// One bit of one of the files that hold records.
+    /// Flips a random bit in a random record file.
     fn flip(&self) -> io::Result<()> {
         let files = self.records();
         let mut rng = locked(&self.rng);
@@ -243,7 +243,7 @@ impl Volume {
         Ok(())
     }
 
-    /// The end of the file of records that was written last, as if it had never been synced.
+    /// Truncates the most recently written record file, as if its tail had never been synced.
     fn cut(&self) -> io::Result<()> {
         let files = self.records();
         let last = files
@@ -261,7 +261,7 @@ impl Volume {
         Ok(())
     }
 
-    /// Files with records in them, and their names.
+    /// The non-empty record files, with their names.
     fn records(&self) -> Vec<(String, Arc<Mutex<Content>>)> {
         let files = locked(&self.tree).files();
         let named = files.into_iter().map(|(name, content)| {
@@ -274,7 +274,7 @@ impl Volume {
         named.filter(holds).collect()
     }
 
-    /// What has come of it all.
+    /// Returns the current counters.
     pub fn report(&self) -> io::Result<DiskReport> {
         let mut report = locked(&self.report).clone();
         report.room = self.room()?.1;

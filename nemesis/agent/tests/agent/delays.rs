@@ -1,4 +1,4 @@
-//! Delays.
+//! Tests of packet delays.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
@@ -52,7 +52,7 @@ pub fn a_delay_holds_established_connections_too() {
     let rules = b.obeys(&AgentCommand::Status).rules;
     assert_eq!(rules.len(), 2);
     assert!(rules.iter().all(|rule| rule.packets > 0), "{rules:?}");
-    // Another amount, one way, one peer; then a peer that nobody is.
+    // A different delay, in one direction, for one peer; then for a nonexistent peer.
     b.obeys(&delay(&[a.ip], 0, 150));
     let took = echo(&mut delayed);
     assert!(took >= ms(150), "{took:?}");
@@ -98,7 +98,7 @@ pub fn a_dead_agent_is_no_partition() {
     b.holder.kill().unwrap();
     b.holder.wait().unwrap();
     assert!(a.connects(&b, 9093), "packets pass");
-    // Whoever heals finds the rules in the kernel, without the holder's help.
+    // Healing finds the rules in the kernel, without the holder.
     assert_eq!(b.obeys(&AgentCommand::Status).rules.len(), 1);
     assert!(b.obeys(&HEAL).rules.is_empty());
     assert!(echo(&mut stream) < ms(5_000), "the connection survives");

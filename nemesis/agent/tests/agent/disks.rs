@@ -1,5 +1,4 @@
-//! The disk, mounted: what programs see of files, of a power loss, and of everything else that can
-//! be wrong with it.
+//! Tests of the mounted disk: file semantics, power loss and the other disk faults.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -72,7 +71,7 @@ impl Disk {
         File::open(&self.at).unwrap().sync_all().unwrap();
     }
 
-    /// As when the one who mounted it is gone.
+    /// Stops the disk as if its parent had exited.
     fn end(mut self) {
         drop(self.input.take());
         assert!(self.process.wait().unwrap().success());
@@ -107,7 +106,7 @@ pub fn a_power_loss_takes_what_was_not_synced() {
     drop(file);
     let report = disk.order(DiskOrder::LosePower { torn: false });
     assert_eq!((report.lost_writes, report.lost_bytes), (1, 30));
-    // 55 lines became the 50 that were synced, under the name that was.
+    // Of 55 lines, the 50 synced ones remain, under the synced name.
     assert_eq!(read(&disk.file("a")), lines(0, 50).as_bytes());
     assert!(!disk.file("b").exists() && !disk.file("new").exists());
     assert_eq!(report.lost_names, 4, "{report:?}");

@@ -1,4 +1,4 @@
-//! `enter`: exit codes, signals, and the end of everybody inside.
+//! Tests of `enter`: exit codes, signals, and the termination of all processes inside.
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::process::ExitStatusExt;
@@ -10,7 +10,7 @@ use nix::unistd::Pid;
 
 use crate::require::{self, AGENT, NAMESPACES};
 
-/// With a process namespace, and as where there is none.
+/// With and without a PID namespace.
 const WAYS: [&[&str]; 2] = [&["enter"], &["enter", "--no-process-namespace"]];
 
 fn enter(way: &[&str], script: &str) -> Command {
@@ -42,13 +42,13 @@ pub fn keeps_exit_codes_and_passes_signals_on() {
         let mut child = enter(way, waiting).spawn().unwrap();
         assert_eq!(line(&mut child), "ready");
         kill(Pid::from_raw(child.id() as i32), Signal::SIGTERM).unwrap();
-        // The shell looks at its traps between two commands, and the signal may come after a line.
+        // The shell runs its traps between commands, and the signal may arrive after a line.
         let mut input = child.stdin.take().unwrap();
         let status = loop {
             if let Some(status) = child.try_wait().unwrap() {
                 break status;
             }
-            // It may have gone by now.
+            // The shell may have exited by now.
             let _ = input.write_all(b"\n");
             std::thread::sleep(Duration::from_millis(2)); // a poll's pause
         };
@@ -64,9 +64,9 @@ pub fn takes_everybody_along_when_killed() {
     if !require::namespaces("takes_everybody_along_when_killed", &[NAMESPACES]) {
         return;
     }
-    // Everybody has the pipe to this test open: it ends when the last of them has ended. With a
-    // process namespace that holds for whoever is inside; without one for the command itself
-    // (what it starts is told by it to die with it, as the harness does with brokers).
+    // Every process holds the pipe to this test, so it closes when the last one exits. With a PID
+    // namespace all processes inside are killed. Without one only the command is, and it must make
+    // its children die with it, as the harness does with brokers.
     let scripts = [
         "setsid sh -c 'echo ready; exec sleep 1000' & wait",
         "echo ready; exec sleep 1000",

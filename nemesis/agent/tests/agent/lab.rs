@@ -1,4 +1,4 @@
-//! Two nodes on a bridge, each a holder in a network namespace of its own; and ways to act there.
+//! A test network: two nodes on a bridge, each a holder in its own network namespace.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};
@@ -109,7 +109,7 @@ impl Node {
         node
     }
 
-    /// An order to this node's agent, as a runtime gives it.
+    /// Sends a command to this node's agent, as a runtime does.
     pub fn agent(&self, command: &AgentCommand) -> AgentReply {
         let mut agent = Command::new(AGENT);
         agent.args(command.arguments());
@@ -120,7 +120,7 @@ impl Node {
         reply
     }
 
-    /// An order that is carried out.
+    /// Sends a command, and asserts that it succeeds.
     pub fn obeys(&self, command: &AgentCommand) -> AgentReply {
         let reply = self.agent(command);
         assert!(reply.ok, "{command:?}: {reply:?}");
@@ -140,7 +140,7 @@ impl Node {
         self.probe(to, port).connect_us.is_some()
     }
 
-    /// Runs something on a thread that is in this node's network.
+    /// Runs `work` on a thread in this node's network namespace.
     pub fn within<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
         in_namespace(&self.namespace, work)
     }

@@ -1,5 +1,5 @@
-//! The agent against a real kernel: rules, delays and namespaces, in network namespaces of the
-//! tests' own. They need no privilege, and skip aloud where the kernel forbids user namespaces.
+//! Tests the agent's rules, delays and namespaces against a real kernel, in private network
+//! namespaces. They need no privileges, and print `SKIPPED` if user namespaces are forbidden.
 
 mod delays;
 mod disks;

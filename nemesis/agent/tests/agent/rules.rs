@@ -1,4 +1,4 @@
-//! Cuts.
+//! Tests of network cuts.
 
 use std::net::{Ipv4Addr, UdpSocket};
 use std::time::Duration;
@@ -22,7 +22,7 @@ fn heal(tag: &str) -> AgentCommand {
     }
 }
 
-/// Whether a datagram arrives: TCP would need both ways.
+/// Whether a datagram arrives. TCP would need both directions.
 fn hears(listener: &Node, speaker: &Node) -> bool {
     const PORT: u16 = 7_777;
     let bound = listener.within(|| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, PORT)).unwrap());
@@ -75,16 +75,16 @@ pub fn orders_can_be_repeated_and_healed_one_by_one() {
     assert!(!a.connects(&b, 9092));
     let counted = b.obeys(&AgentCommand::Status).rules;
     assert!(counted[0].packets > 0);
-    // The same again changes nothing, not even the counter.
+    // Repeating the command changes nothing, not even the counter.
     assert_eq!(b.obeys(&cut("f1", &a, &[9094], &[])).rules, counted);
-    // Something else under the same name takes its place.
+    // A different cut with the same tag replaces the first.
     let replaced = b.obeys(&cut("f1", &a, &[9092], &[])).rules;
     assert!(
         replaced.len() == 1 && replaced[0].packets == 0,
         "{replaced:?}"
     );
     assert!(a.connects(&b, 9092) && !a.connects(&b, 9094));
-    // A second fault on the same link, and the first goes: the second stays.
+    // Of two faults on one link, healing the first leaves the second.
     b.obeys(&cut("f2", &a, &[], &[9093]));
     b.obeys(&heal("f1"));
     assert!(a.connects(&b, 9094) && !a.connects(&b, 9093));
@@ -93,7 +93,7 @@ pub fn orders_can_be_repeated_and_healed_one_by_one() {
         left.len() == 2 && left.iter().all(|rule| rule.tag == "f2"),
         "{left:?}"
     );
-    // What is not there can be healed; and everything at once.
+    // Healing an unknown tag succeeds, and so does healing everything.
     b.obeys(&heal("never"));
     assert!(b.obeys(&AgentCommand::Heal { tag: None }).rules.is_empty());
     assert!(b.obeys(&AgentCommand::Heal { tag: None }).rules.is_empty());
