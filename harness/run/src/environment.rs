@@ -2,7 +2,6 @@
 
 use serde_json::{Value as Json, json};
 
-/// Describes the machine and the software.
 #[must_use]
 pub fn describe() -> Json {
     let (_, librdkafka) = rdkafka::util::get_rdkafka_version();
@@ -17,7 +16,6 @@ pub fn describe() -> Json {
     })
 }
 
-/// Returns the machine's CPU and I/O pressure, and its load average.
 #[must_use]
 pub fn pressure() -> Json {
     json!({

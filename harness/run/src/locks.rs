@@ -10,7 +10,6 @@ use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixListener};
 use std::path::Path;
 
-/// The locks are released on drop.
 #[derive(Default)]
 pub struct Locks(Vec<UnixListener>);
 

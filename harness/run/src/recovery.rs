@@ -36,7 +36,6 @@ pub struct Recovered {
     pub unknown: BTreeSet<i32>,
 }
 
-/// The recovery timeout.
 #[derive(Clone, Copy, Debug)]
 pub struct Limit {
     pub time: Duration,

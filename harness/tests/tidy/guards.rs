@@ -12,7 +12,6 @@ const PURE_FILES: &[&str] = &[
     "nemesis/src/schedule/timeline.rs",
 ];
 
-/// Whether the file is part of a running broker.
 fn is_broker(source: &Source) -> bool {
     crates::of(&source.path)
         .is_some_and(|known| known.part() == "broker" && known.dir != "broker/model")

@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// One Rust file.
 pub struct Source {
     /// Path from the repository's root, with `/`.
     pub path: String,
@@ -54,7 +53,6 @@ impl Source {
             .map(move |(i, line)| (from + i + 1, code(line)))
     }
 
-    /// Formats one violation.
     pub fn breach(&self, line: usize, what: &str) -> String {
         format!("  {}:{line}: {what}", self.path)
     }

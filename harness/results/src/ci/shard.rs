@@ -45,7 +45,6 @@ impl Shard {
         places.map(move |place| first.wrapping_add(place))
     }
 
-    /// All shards of its series.
     pub fn all(self) -> impl Iterator<Item = Self> {
         (1..=self.of).map(move |number| Self { number, ..self })
     }
@@ -79,7 +78,6 @@ impl std::fmt::Display for Shard {
     }
 }
 
-/// The value of `--shard`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ShardFlag {
     /// `3/16`

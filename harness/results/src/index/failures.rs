@@ -12,10 +12,8 @@ use serde_json::Value as Json;
 
 use crate::stored::Run;
 
-/// Runs with one verdict and one symptom.
 pub struct Group<'a> {
     pub verdict: Conclusion,
-    /// See [`symptom`].
     pub symptom: String,
     /// The newest night first.
     pub runs: Vec<&'a Run>,
@@ -182,7 +180,6 @@ impl Group<'_> {
         &self.runs[0].digest
     }
 
-    /// The evidence from [`Self::example`].
     pub fn story(&self) -> String {
         let run = self.example();
         run.findings

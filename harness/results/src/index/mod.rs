@@ -34,7 +34,6 @@ const PAGE: &str = "index.html";
 /// The folder levels between the given folder and a run: night, job, shard, `results`.
 const DEPTH: usize = 4;
 
-/// `harness index`.
 #[must_use]
 pub fn main(args: &IndexArgs) -> Exit {
     index(args).unwrap_or_else(|error| {

@@ -181,7 +181,6 @@ impl<'a> Overview<'a> {
         })
     }
 
-    /// For `junit.xml`.
     pub fn suites(&self) -> Vec<(&str, Vec<&Digest>)> {
         let setups = self.setups.iter().map(|setup| {
             (

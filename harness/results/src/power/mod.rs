@@ -19,7 +19,6 @@ use harness_base::exit::Exit;
 
 pub use args::PowerArgs;
 
-/// A run's contribution to a tally.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Worth {
     /// Nothing was wrong, and the run would have detected it.
@@ -34,7 +33,6 @@ enum Worth {
 pub struct Tally {
     /// Seeds whose counted runs were all clean.
     pub clean: u64,
-    /// Seeds with a failed run.
     pub failed: u64,
     /// Runs that do not count, by reason.
     pub left_out: BTreeMap<&'static str, u64>,
@@ -82,7 +80,6 @@ impl Tally {
         bound::upper(self.failed, self.clean + self.failed)
     }
 
-    /// Describes the counts and the bound.
     #[must_use]
     pub fn sentence(&self) -> String {
         let counted = self.clean + self.failed;
@@ -162,7 +159,6 @@ pub fn store(run: &Path) -> std::io::Result<Option<Tally>> {
     Ok(Some(tally))
 }
 
-/// `harness power`.
 #[must_use]
 pub fn main(args: &PowerArgs) -> Exit {
     let mut sorts: Vec<(Json, Vec<Run>)> = Vec::new();

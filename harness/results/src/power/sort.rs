@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 
 use serde_json::Value as Json;
 
-/// Removes the builds from a setup, to compare runs across builds.
 #[must_use]
 pub fn across_builds(sort: &Json) -> Json {
     let mut sort = sort.clone();

@@ -14,7 +14,6 @@ pub use run_file::RunFile;
 pub struct Found {
     /// The runs, without duplicates.
     pub runs: Vec<Run>,
-    /// The progress of each series or shard.
     pub series: Vec<series::Progress>,
     /// A message for each path that could not be read.
     pub unreadable: Vec<String>,

@@ -42,7 +42,6 @@ pub struct Sort {
 }
 
 impl Sort {
-    /// Takes the `sort` field of `run.json`.
     #[must_use]
     pub fn new(mut json: Json) -> Arc<Self> {
         // A float's seventeenth digit can change when it is written and parsed again.

@@ -41,7 +41,6 @@ pub struct RunFile {
     pub environment: Json,
     /// The machine's load `before` and `after` the run.
     pub pressure: Json,
-    /// Failures of the test bed.
     #[serde(rename = "broken")]
     pub testbed_failures: Vec<String>,
     /// Brokers that exited although no fault stopped them.

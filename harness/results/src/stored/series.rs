@@ -54,7 +54,6 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Creates a record in a folder of runs.
     pub fn create(out: &Path, plan: &Plan) -> io::Result<Self> {
         let folder = out.join(FOLDER);
         std::fs::create_dir_all(&folder)?;
@@ -84,10 +83,8 @@ impl Writer {
     }
 }
 
-/// A shard's progress through its plan.
 pub struct Progress {
     pub plan: Plan,
-    /// The seeds that ran.
     pub done: Vec<u64>,
     /// Whether it stopped at a failure, as requested.
     pub stopped: bool,

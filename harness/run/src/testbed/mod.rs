@@ -27,7 +27,6 @@ pub use broker_args::durability_args;
 pub(crate) use broker_args::{LAG_MAX_MS, broker_args};
 pub(crate) use topic::Topic;
 
-/// The timeout for cluster startup.
 pub const UP_WITHIN: Duration = Duration::from_secs(120);
 /// A starting broker has loaded its users within this time.
 const ADMITS_WITHIN: Duration = Duration::from_secs(10);
@@ -50,7 +49,6 @@ pub enum NotReady {
     },
 }
 
-/// A running cluster.
 #[non_exhaustive]
 pub struct Testbed {
     /// Kills brokers and cuts links. `None` for an external cluster without a driver.

@@ -49,7 +49,6 @@ pub const REPLICATION: Listener = Listener::Replication;
 pub const CONTROLLER: Listener = Listener::Controller;
 
 impl Ambusher {
-    /// Whether there is time for another ambush.
     pub fn has_time(&self) -> bool {
         Instant::now() + LEAST < self.until
     }
@@ -145,7 +144,6 @@ impl Ambusher {
         self.cluster.crash(node, how);
     }
 
-    /// Pauses or resumes a broker's process.
     pub async fn freeze(&self, node: NodeId, stop: bool) {
         let done = match stop {
             true => self.cluster.pause(node).await,
@@ -154,7 +152,6 @@ impl Ambusher {
         done.expect("the node is one of the cluster's");
     }
 
-    /// Removes the cuts of one port at one node.
     pub fn mend_port(&self, node: NodeId, port: Listener) {
         self.world().heal(address_of(node), Some(&tag_of(port)));
     }
@@ -205,7 +202,6 @@ fn addresses(nodes: &[NodeId]) -> Vec<Ipv4Addr> {
     nodes.iter().map(|node| address_of(*node)).collect()
 }
 
-/// See [`Ambusher::deafen`].
 pub fn deafen(world: &World, at: NodeId, from: &[NodeId], port: Listener) {
     let cut = Cut {
         tag: tag_of(port),
@@ -216,7 +212,6 @@ pub fn deafen(world: &World, at: NodeId, from: &[NodeId], port: Listener) {
     world.cut(address_of(at), cut);
 }
 
-/// See [`Ambusher::cut`].
 pub fn cut(world: &World, node: NodeId, others: &[NodeId], port: Listener) {
     deafen(world, node, others, port);
     for other in others {
@@ -224,7 +219,6 @@ pub fn cut(world: &World, node: NodeId, others: &[NodeId], port: Listener) {
     }
 }
 
-/// See [`Ambusher::mend`].
 pub fn mend(world: &World, node: NodeId) {
     for tag in [TAG.to_owned(), tag_of(REPLICATION), tag_of(CONTROLLER)] {
         world.heal(address_of(node), Some(&tag));
