@@ -1,8 +1,7 @@
-//! What a run ran on: versions, machine, load. Stored with the run; never read again by us.
+//! Software versions, hardware and load. They are stored with a run for information only.
 
 use serde_json::{Value as Json, json};
 
-/// The machine and the software.
 #[must_use]
 pub fn describe() -> Json {
     let (_, librdkafka) = rdkafka::util::get_rdkafka_version();
@@ -17,7 +16,6 @@ pub fn describe() -> Json {
     })
 }
 
-/// How starved of CPU the machine is: `/proc/pressure/cpu`, and the load.
 #[must_use]
 pub fn pressure() -> Json {
     json!({

@@ -41,7 +41,6 @@ pub struct RunFile {
     pub environment: Json,
     /// The machine's load `before` and `after` the run.
     pub pressure: Json,
-    /// Failures of the test bed.
     #[serde(rename = "broken")]
     pub testbed_failures: Vec<String>,
     /// Brokers that exited although no fault stopped them.
@@ -52,10 +51,8 @@ pub struct RunFile {
 }
 
 impl RunFile {
-    /// The file's name in a run's folder.
     pub const NAME: &str = "run.json";
 
-    /// Reads the file in a run's folder.
     pub fn read(dir: &Path) -> anyhow::Result<Self> {
         let path = dir.join(Self::NAME);
         let shown = path.display();
