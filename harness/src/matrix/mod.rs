@@ -24,6 +24,7 @@ use clap::ValueEnum as _;
 use crate::args::{RunArgs, RuntimeName, schedule_of};
 use crate::run::seeds::{Job, Runner};
 use harness_base::exit::Exit;
+use harness_results::stored::RunFile;
 use plan::Experiment;
 use table::{Matrix, Row};
 use trial::{Tally, Trial};
@@ -127,6 +128,12 @@ fn run_all(args: &MatrixArgs, all: &[Experiment]) -> anyhow::Result<Vec<Row>> {
     let runner = Runner::new(args.jobs(), true);
     runner.run_all(jobs, |index, finished| {
         let (one, row) = (&all[index / args.seeds], &mut rows[index / args.seeds]);
+        // A run without a setup never had a cluster, and no later one will fare better.
+        if let Some(folder) = &finished.outcome.folder
+            && RunFile::read(folder.path())?.setup.is_none()
+        {
+            anyhow::bail!("seed {}: {}", finished.schedule.seed, finished.outcome.verdict.sentence);
+        }
         let trial = Trial::of(&finished).without(&one.truths());
         row.tally.add(finished.schedule.seed, &trial);
         if (index + 1).is_multiple_of(args.seeds) {

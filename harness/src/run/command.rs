@@ -136,6 +136,8 @@ fn testbed_failed(args: &RunArgs, seed: u64, folder: Option<Folder>, why: &str) 
     to_stderr!("error: {why}");
     let assigned = || Folder::open(std::env::var_os(seeds::FOLDER)?.as_ref()).ok();
     let stored = store::failure(args, seed, folder.or_else(assigned).as_ref(), why);
+    // The run's own history may be what is broken.
+    let stored = stored.or_else(|_| store::failure(args, seed, None, why));
     if args.json {
         let sentence = match &stored {
             Ok(outcome) => outcome.verdict.sentence.clone(),

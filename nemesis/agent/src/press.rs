@@ -26,7 +26,7 @@ pub struct Pressed {
 }
 
 impl Pressed {
-    /// Starts the pressure. A thread allocates the memory, and [`Self::mib`] shows its progress.
+    /// Starts the pressure. A thread allocates the memory, and [`Self::taken`] shows its progress.
     pub fn begin(tag: &str, threads_per_cpu: u32, mib: u32) -> io::Result<Self> {
         let stop = Arc::new(AtomicBool::new(false));
         let taken = Arc::new(AtomicU64::new(0));
