@@ -20,7 +20,7 @@ pub mod schedule_file;
 pub use {
     deprecated::power,
     harness_base::{
-        exit, history, invocation as called, output, payload as value, seed, source as located,
+        exit, history, invocation as called, output, payload as value, seed, source as resolve_path,
     },
     harness_cluster::{artifacts, runtime},
     harness_kafka::{kafka, metrics, secure, wire},

@@ -11,10 +11,10 @@ use harness::exit::Exit;
 
 fn main() -> ExitCode {
     let role = std::env::args_os().nth(1).and_then(|word| Role::of(&word));
-    let as_said = std::env::args_os().skip(1);
+    let arguments = std::env::args_os().skip(1);
     match role {
-        Some(Role::Broker) => return broker::process::main(as_said),
-        Some(Role::Agent) => return nemesis::agent::process::main(as_said),
+        Some(Role::Broker) => return broker::process::main(arguments),
+        Some(Role::Agent) => return nemesis::agent::process::main(arguments),
         None => {}
     }
     // A panic has already been printed, and the next start cleans up what it left behind.

@@ -152,7 +152,7 @@ mod tests {
     fn an_audit_says_nothing_of_what_could_not_be_read() {
         let topic = Uuid::from_u128(7);
         let topics = Topics::from([(topic, "orders".to_owned())]);
-        let told = encode(2, &topics, 1, |found| {
+        let shared = encode(2, &topics, 1, |found| {
             found(Found::Partition {
                 tp: TopicPartition {
                     topic: TopicId(topic),
@@ -170,8 +170,8 @@ mod tests {
             found(Found::Damage { offset: Offset(1) });
             Ok(())
         });
-        let told: Json = serde_json::from_str(&told.expect("it is told")).expect("JSON");
-        let log = &told["orders-0"];
+        let shared: Json = serde_json::from_str(&shared.expect("it is told")).expect("JSON");
+        let log = &shared["orders-0"];
         assert_eq!((&log["log-start"], &log["log-end"]), (&json!(0), &json!(1)));
         assert_eq!(log["records"].as_array().map(Vec::len), Some(1));
     }

@@ -59,10 +59,10 @@ impl Roles for MetadataRoles {
     }
 
     async fn leader(&self, partition: u32) -> Option<Leadership> {
-        let told = self.ask_driver("leader", Some(partition)).await;
+        let shared = self.ask_driver("leader", Some(partition)).await;
         let view = self.partition(partition).await?;
         Some(Leadership {
-            node: told.or_else(|| node(view.leader?))?,
+            node: shared.or_else(|| node(view.leader?))?,
             epoch: view.epoch,
         })
     }
@@ -73,8 +73,8 @@ impl Roles for MetadataRoles {
     }
 
     async fn controller(&self) -> Option<NodeId> {
-        if let Some(told) = self.ask_driver("controller", None).await {
-            return Some(told);
+        if let Some(shared) = self.ask_driver("controller", None).await {
+            return Some(shared);
         }
         if let Ok(leader) = self.brokers.quorum_leader(WITHIN).await {
             return node(leader?.id);

@@ -36,18 +36,18 @@ pub struct ClientArgs {
 }
 
 impl ClientArgs {
-    /// Reads and validates the client settings. `theirs` is true for an external cluster.
-    pub fn read(&mut self, theirs: bool) -> Result<(), String> {
+    /// Reads and validates the client settings. `is_external` is true for an external cluster.
+    pub fn read(&mut self, is_external: bool) -> Result<(), String> {
         let source = Source {
             dir: std::env::current_dir().unwrap_or_default(),
             file: self.client_config_file.clone(),
             settings: self.client_config.clone(),
         };
         self.access = source.read().map_err(|error| error.0)?;
-        if theirs && self.secure {
+        if is_external && self.secure {
             return Err("--secure is for a cluster that the harness starts; somebody else's is entered by --client-config-file FILE".to_owned());
         }
-        if !theirs && self.access.connector.is_some() {
+        if !is_external && self.access.connector.is_some() {
             return Err("security.protocol is for somebody else's cluster: give --bootstrap, --driver or --compose; one that the harness starts gets TLS and SASL by --secure".to_owned());
         }
         let names_a_cluster = self
@@ -55,7 +55,7 @@ impl ClientArgs {
             .unused
             .iter()
             .any(|it| it == "bootstrap.servers");
-        if let (Some(file), true) = (&self.client_config_file, names_a_cluster && !theirs) {
+        if let (Some(file), true) = (&self.client_config_file, names_a_cluster && !is_external) {
             return Err(format!(
                 "{}: bootstrap.servers names a cluster, but this run would test one that the \
                  harness starts; give the addresses with --bootstrap, or remove that line",

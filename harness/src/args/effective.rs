@@ -32,8 +32,8 @@ impl RunArgs {
 
     #[must_use]
     pub fn nemesis(&self) -> NemesisList {
-        let theirs = self.runtime() == RuntimeName::External;
-        let bare = self.workload == Workload::LargeBatch || theirs;
+        let is_external = self.runtime() == RuntimeName::External;
+        let bare = self.workload == Workload::LargeBatch || is_external;
         match &self.nemesis {
             Some(NemesisList(named, Choice::Named)) => NemesisList(named.clone(), Choice::Named),
             Some(NemesisList(_, choice)) => {

@@ -234,7 +234,7 @@ pub enum Form {
 }
 
 #[derive(clap::Parser)]
-struct Alone {
+struct Standalone {
     #[command(flatten)]
     args: RunArgs,
 }
@@ -244,10 +244,10 @@ impl RunArgs {
     pub fn parsed(flags: impl IntoIterator<Item = String>) -> Result<Self, String> {
         use clap::{CommandFactory as _, FromArgMatches as _};
         let line = std::iter::once("run".to_owned()).chain(flags);
-        let clap = Alone::command();
+        let clap = Standalone::command();
         let said = |error: clap::Error| error.to_string();
         let matches = clap.clone().try_get_matches_from(line).map_err(said)?;
-        let mut args = Alone::from_arg_matches(&matches).map_err(said)?.args;
+        let mut args = Standalone::from_arg_matches(&matches).map_err(said)?.args;
         args.given = settings::given(&clap, settings::RUN, &matches);
         Ok(args)
     }
@@ -255,7 +255,7 @@ impl RunArgs {
     #[must_use]
     pub fn is_switch(flag: &str) -> bool {
         use clap::CommandFactory as _;
-        settings::is_switch_of(&Alone::command(), settings::RUN, flag)
+        settings::is_switch_of(&Standalone::command(), settings::RUN, flag)
     }
 
     /// Whether the flag was given, even if with its default value.

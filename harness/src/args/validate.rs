@@ -205,8 +205,8 @@ impl RunArgs {
             );
         }
         let factor = self.replication_factor();
-        let theirs = self.runtime() == RuntimeName::External;
-        if !theirs && i64::from(factor) > i64::from(self.brokers) {
+        let is_external = self.runtime() == RuntimeName::External;
+        if !is_external && i64::from(factor) > i64::from(self.brokers) {
             let brokers = self.brokers;
             return Err(format!(
                 "--replication-factor {factor} needs as many brokers; there are {brokers}"

@@ -106,12 +106,12 @@ impl BenchArgs {
     }
 
     pub(super) fn read_secrets(&mut self) -> Result<(), String> {
-        let theirs = self.bootstrap.is_some();
+        let is_external = self.bootstrap.is_some();
         read_broker_config(
             &mut self.broker_config,
-            !theirs && self.targets.contains(&Target::Broker),
+            !is_external && self.targets.contains(&Target::Broker),
         )?;
-        self.clients.read(theirs)
+        self.clients.read(is_external)
     }
 
     fn validate(&self) -> Result<(), String> {
@@ -156,14 +156,14 @@ mod tests {
     use super::*;
 
     #[derive(clap::Parser)]
-    struct Alone {
+    struct Standalone {
         #[command(flatten)]
         bench: BenchArgs,
     }
 
     fn args(line: &[&str]) -> anyhow::Result<RunArgs> {
         let line = std::iter::once("bench").chain(line.iter().copied());
-        Alone::try_parse_from(line)?.bench.as_run_args()
+        Standalone::try_parse_from(line)?.bench.as_run_args()
     }
 
     #[test]

@@ -13,7 +13,7 @@ use nemesis::{NodeId, Roles as _};
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::bed::Bed;
+use super::cluster::BenchCluster;
 use super::plan::{Case, Load};
 use crate::roles::MetadataRoles;
 use harness_base::threads::on_thread;
@@ -39,7 +39,7 @@ pub struct Failover {
 }
 
 /// Kills `deaths` leaders that are not the controller, and as many that are.
-pub async fn all(bed: &Bed, deaths: u32) -> anyhow::Result<Vec<Failover>> {
+pub async fn all(bed: &BenchCluster, deaths: u32) -> anyhow::Result<Vec<Failover>> {
     let mut failovers = Vec::new();
     for controller_too in [false, true] {
         for _ in 0..deaths {
@@ -59,7 +59,7 @@ pub async fn all(bed: &Bed, deaths: u32) -> anyhow::Result<Vec<Failover>> {
     Ok(failovers)
 }
 
-async fn one(bed: &Bed, controller_too: bool) -> anyhow::Result<Failover> {
+async fn one(bed: &BenchCluster, controller_too: bool) -> anyhow::Result<Failover> {
     let runtime = bed
         .testbed
         .runtime

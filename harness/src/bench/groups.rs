@@ -12,13 +12,13 @@ use kafka_protocol::ResponseError;
 use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::bed::Bed;
+use super::cluster::BenchCluster;
 use super::plan::{GroupCase, WARM_UP};
 use harness_kafka::kafka::{Coordinator, GroupError, Membership};
 
 const PARTITIONS: i32 = 6;
 const SESSION: Duration = Duration::from_secs(20);
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+const RESPONSE_WITHIN: Duration = Duration::from_secs(10);
 /// Timeout for a coordinator to become available, and for one rebalance.
 const DONE_WITHIN: Duration = Duration::from_secs(60);
 const AGAIN: Duration = Duration::from_millis(50);
@@ -35,7 +35,7 @@ pub struct Timed {
 }
 
 /// Measures one case on a topic of its own.
-pub async fn run(bed: &Bed, case: GroupCase, seconds: Duration) -> anyhow::Result<Timed> {
+pub async fn run(bed: &BenchCluster, case: GroupCase, seconds: Duration) -> anyhow::Result<Timed> {
     let topic = bed.topic(PARTITIONS).await?;
     let (clients, groups) = match case {
         GroupCase::Rebalance { members } => (members, 1),
@@ -49,7 +49,7 @@ pub async fn run(bed: &Bed, case: GroupCase, seconds: Duration) -> anyhow::Resul
     let deadline = Instant::now() + DONE_WITHIN;
     for (_, group) in (0..clients).zip(groups.iter().cycle()) {
         let mut coordinator =
-            Coordinator::new(&bed.testbed.bootstrap, group, &topic, ANSWER_WITHIN);
+            Coordinator::new(&bed.testbed.bootstrap, group, &topic, RESPONSE_WITHIN);
         while let Err(error) = coordinator.committed(&[0]).await {
             anyhow::ensure!(
                 !error.is_unsupported() && Instant::now() < deadline,

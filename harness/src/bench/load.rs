@@ -25,7 +25,7 @@ use rdkafka::producer::{
 use rdkafka::{Offset, TopicPartitionList};
 use serde::Serialize;
 
-use super::bed::Bed;
+use super::cluster::BenchCluster;
 use super::plan::{Case, Load, WARM_UP};
 use super::usage;
 use harness_base::threads::on_thread;
@@ -129,7 +129,7 @@ impl ProducerContext<NoCustomPartitioner> for Reports {
 }
 
 /// Measures one case on a topic of its own.
-pub async fn run(bed: &Bed, case: &Case, seconds: Duration) -> anyhow::Result<Measured> {
+pub async fn run(bed: &BenchCluster, case: &Case, seconds: Duration) -> anyhow::Result<Measured> {
     let topic = bed.topic(case.partitions).await?;
     let epoch = Instant::now();
     let meter = Arc::new(Meter {

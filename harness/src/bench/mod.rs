@@ -1,13 +1,13 @@
 //! `harness bench`: measures throughput, latency and failover time.
 //!
 //! * [`plan`] lists the cases; [`load`], [`failover`] and [`groups`] measure them
-//! * [`bed`]: the cluster; [`usage`]: its CPU and memory; [`table`]: formats the results
+//! * [`cluster`]: the cluster; [`usage`]: its CPU and memory; [`table`]: formats the results
 //!
 //! The reference broker and any other (`--bootstrap`) get the same client, cases and clock, so
 //! results taken at the same time are comparable. A benchmark has no verdict.
 
 mod args;
-mod bed;
+mod cluster;
 mod failover;
 mod groups;
 mod load;
@@ -19,7 +19,7 @@ mod usage;
 use anyhow::Context as _;
 
 use crate::args::{DurabilityName, Target};
-use bed::Bed;
+use cluster::BenchCluster;
 use harness_base::exit::Exit;
 use harness_kafka::secure::{claim, concealed};
 use harness_run::ManagedRuntime;
@@ -146,7 +146,7 @@ async fn on_one_cluster(
     target: Target,
     durability: Option<DurabilityName>,
 ) -> anyhow::Result<Results> {
-    let mut bed = Bed::up(args, own, target, durability).await?;
+    let mut bed = BenchCluster::up(args, own, target, durability).await?;
     to_stderr!("{} is up; results in {}", bed.named, bed.folder.shown(""));
     bed.testbed.client_access.access.report();
     let measured = measure(args, &mut bed, own, target, durability).await;
@@ -170,7 +170,7 @@ async fn on_one_cluster(
 
 async fn measure(
     args: &BenchArgs,
-    bed: &mut Bed,
+    bed: &mut BenchCluster,
     own: Option<&ManagedRuntime>,
     target: Target,
     durability: Option<DurabilityName>,

@@ -176,14 +176,14 @@ mod tests {
     use super::*;
 
     #[derive(clap::Parser)]
-    struct Alone {
+    struct Standalone {
         #[command(flatten)]
         bench: BenchArgs,
     }
 
     fn args(line: &[&str]) -> BenchArgs {
         let line = std::iter::once("bench").chain(line.iter().copied());
-        Alone::try_parse_from(line).expect("parses").bench
+        Standalone::try_parse_from(line).expect("parses").bench
     }
 
     #[test]

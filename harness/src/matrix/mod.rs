@@ -132,7 +132,11 @@ fn run_all(args: &MatrixArgs, all: &[Experiment]) -> anyhow::Result<Vec<Row>> {
         if let Some(folder) = &finished.outcome.folder
             && RunFile::read(folder.path())?.setup.is_none()
         {
-            anyhow::bail!("seed {}: {}", finished.schedule.seed, finished.outcome.verdict.sentence);
+            anyhow::bail!(
+                "seed {}: {}",
+                finished.schedule.seed,
+                finished.outcome.verdict.sentence
+            );
         }
         let trial = Trial::of(&finished).without(&one.truths());
         row.tally.add(finished.schedule.seed, &trial);

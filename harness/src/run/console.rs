@@ -10,7 +10,7 @@ use harness_run::{Event, Observer, Shutdown};
 use nemesis::Schedule;
 use tokio::sync::watch;
 
-use super::progress::Board;
+use super::progress::Progress;
 use super::store;
 use crate::args::RunArgs;
 
@@ -35,7 +35,7 @@ fn print_brief(event: Event<'_>) {
 pub struct Console {
     args: RunArgs,
     schedule: Schedule,
-    board: Board,
+    board: Progress,
     state: Mutex<State>,
 }
 
@@ -50,7 +50,7 @@ impl Console {
         Arc::new(Self {
             args: args.clone(),
             schedule: schedule.clone(),
-            board: Board::new(args.messages(), schedule),
+            board: Progress::new(args.messages(), schedule),
             state: Mutex::default(),
         })
     }

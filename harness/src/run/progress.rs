@@ -20,7 +20,7 @@ const BAR_EVERY: Duration = Duration::from_millis(200);
 
 /// The progress display's shared state.
 #[derive(Clone)]
-pub struct Board {
+pub struct Progress {
     inner: Arc<Mutex<Shown>>,
     changed: Arc<watch::Sender<u64>>,
 }
@@ -42,7 +42,7 @@ struct Shown {
 
 const UPCOMING: usize = 2;
 
-impl Board {
+impl Progress {
     /// The bar is full at `wanted` acknowledged messages.
     #[must_use]
     pub fn new(wanted: u64, schedule: &Schedule) -> Self {

@@ -15,7 +15,7 @@ use harness_results::ci::Shard;
 use harness_results::ci::github::{self, Annotation};
 use harness_results::index;
 use harness_results::stored::series::{self, Plan, Writer};
-use harness_results::stored::{Run, Sorts};
+use harness_results::stored::{Run, Setups};
 
 /// Whether a run fails the CI job.
 fn is_red(args: &RunArgs, run: &Digest) -> bool {
@@ -33,7 +33,7 @@ pub fn one(args: &RunArgs, folder: &Path, usual: Exit) -> Exit {
         return usual;
     }
     index::refresh(&args.out);
-    let Some(Run { digest: run, .. }) = Run::read(folder, &mut Sorts::default()) else {
+    let Some(Run { digest: run, .. }) = Run::read(folder, &mut Setups::default()) else {
         return usual;
     };
     let of_the_run = (run.verdict != Conclusion::Valid).then(|| {
@@ -52,7 +52,7 @@ pub fn one(args: &RunArgs, folder: &Path, usual: Exit) -> Exit {
             text,
             command: run.command.clone(),
         });
-    github::tell(&summary::document(&run), &Vec::from_iter(annotations));
+    github::report(&summary::document(&run), &Vec::from_iter(annotations));
     chosen(args, [&run], usual)
 }
 
@@ -140,7 +140,7 @@ impl<'a> Series<'a> {
     pub fn end(self, usual: Exit) -> Exit {
         index::refresh(&self.args.out);
         to_stderr!("index: {}", self.args.out.join("index.html").display());
-        index::tell_github(&self.runs, &|run| is_red(self.args, run));
+        index::report_to_github(&self.runs, &|run| is_red(self.args, run));
         chosen(self.args, self.runs.iter().map(|run| &run.digest), usual)
     }
 }

@@ -103,7 +103,7 @@ fn settings(args: &ReplayArgs, stored: &RunFile) -> anyhow::Result<RunArgs> {
     };
     let words = words.iter().map(String::as_str).filter(otherwise);
     let directory = Path::new(stored.directory.as_deref().unwrap_or_default());
-    let mut words: Vec<String> = words.map(|word| located(word, directory)).collect();
+    let mut words: Vec<String> = words.map(|word| resolve_path(word, directory)).collect();
     if let Some(file) = &args.client_config_file {
         words.push(format!("--client-config-file={}", file.display()));
     }
@@ -132,7 +132,7 @@ fn settings(args: &ReplayArgs, stored: &RunFile) -> anyhow::Result<RunArgs> {
 }
 
 /// Resolves a flag's path against the run's original working `directory`, if the file is there.
-fn located(word: &str, directory: &Path) -> String {
+fn resolve_path(word: &str, directory: &Path) -> String {
     let of_files = [
         "--client-config-file",
         "--driver",

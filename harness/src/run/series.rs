@@ -14,7 +14,7 @@ use harness_cluster::artifacts::{Artifacts, Executable};
 use harness_kafka::secure::concealed;
 use harness_results::ci::Shard;
 use harness_results::power::bound;
-use harness_results::stored::{Run, Sort, Sorts};
+use harness_results::stored::{Run, Setup, Setups};
 use harness_run::{IS_DETERMINISTIC, Outcome};
 use serde_json::{Value as Json, json};
 
@@ -59,7 +59,7 @@ pub fn run(args: &RunArgs, first: u64, shard: Shard) -> anyhow::Result<Exit> {
         } else {
             tally.add(finished.exit, finished.schedule.seed);
             let folder = finished.outcome.folder.as_ref().map(Folder::path);
-            let run = folder.and_then(|dir| Run::read(dir, &mut Sorts::default()));
+            let run = folder.and_then(|dir| Run::read(dir, &mut Setups::default()));
             run.context("the folder of a run is gone")?
         };
         last_folder.clone_from(&run.folder);
@@ -128,7 +128,7 @@ impl Tally {
         self.simulated += outcome.summary.elapsed;
 
         let mut file = store::run_file(args, seed, &finished.start, outcome);
-        let setup = Sort::new(file.setup.clone().unwrap_or_default());
+        let setup = Setup::new(file.setup.clone().unwrap_or_default());
         // A run stored only because it failed would bias the statistics of its setup.
         file.setup.take_if(|_| args.seeds > 1);
         let mut folder = None;

@@ -22,7 +22,7 @@ target = { role = "leader", partition = 0 }
 pub fn is_wanted() -> bool {
     let wanted = std::env::var("REQUIRE_KAFKA").is_ok_and(|value| value == "1");
     if !wanted {
-        skipped::tell("Apache Kafka takes minutes; REQUIRE_KAFKA=1 asks for it");
+        skipped::report("Apache Kafka takes minutes; REQUIRE_KAFKA=1 asks for it");
     }
     wanted
 }
@@ -61,7 +61,7 @@ fn apache_kafka_survives_a_killed_node_and_the_history_names_the_target() {
 fn a_missing_image_is_named_with_the_fix() {
     let docker = Command::new("docker").arg("version").output();
     if !docker.is_ok_and(|output| output.status.success()) {
-        skipped::tell("no Docker");
+        skipped::report("no Docker");
         return;
     }
     let out = tempfile::tempdir().expect("temp dir");

@@ -144,7 +144,7 @@ pub fn sample(mut all: Vec<(&'static str, Action)>, names: &[&str]) -> Vec<(&'st
 }
 
 pub fn skipped(test: &str, why: &str) {
-    crate::skipped::tell(&format!("{test}: {why}"));
+    crate::skipped::report(&format!("{test}: {why}"));
 }
 
 /// The harness's path, for a test that re-executes itself as a user who cannot read the original.

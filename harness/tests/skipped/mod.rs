@@ -1,6 +1,6 @@
 //! Reports skipped tests. The test runner hides the output of tests that pass.
 
-pub fn tell(why: &str) {
+pub fn report(why: &str) {
     // Only the print macros are captured. If stderr is closed, there is no one to report to.
     let line = format!("SKIPPED: {why}\n");
     let _ = std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes());

@@ -39,7 +39,7 @@ impl Annotation {
 
 /// Reports to GitHub Actions, and does nothing elsewhere. Annotations go to standard error, which
 /// the runner also reads, so that the output of `--json` stays one object.
-pub fn tell(summary: &str, annotations: &[Annotation]) {
+pub fn report(summary: &str, annotations: &[Annotation]) {
     if !output::on_github() {
         return;
     }
@@ -76,6 +76,10 @@ fn append(path: &Path, summary: &str) -> io::Result<()> {
     }
     file.write_all(text.as_bytes())
 }
+
+#[doc(hidden)]
+#[deprecated = "renamed"]
+pub use report as tell;
 
 #[cfg(test)]
 mod tests {

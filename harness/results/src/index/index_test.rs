@@ -5,7 +5,7 @@ use checker::verdict::Conclusion::{self, Invalid, Stalled, Vacuous, Valid};
 
 use super::*;
 use crate::ci::{FailOn, Shard};
-use crate::stored::Sort;
+use crate::stored::Setup;
 use crate::stored::series::{Plan, Writer};
 
 fn run(day: u32, seed: u64, acks: &str, verdict: Conclusion) -> Run {
@@ -38,7 +38,7 @@ fn run(day: u32, seed: u64, acks: &str, verdict: Conclusion) -> Run {
             }),
             ..Digest::of("", &stored, None, None)
         },
-        sort: Sort::new(json!({"settings": config, "builds": {"harness": day}})),
+        sort: Setup::new(json!({"settings": config, "builds": {"harness": day}})),
         sample: true,
         slight: false,
         folder: None,
@@ -92,8 +92,8 @@ fn the_bound_is_of_the_newest_build_and_of_runs_that_did_enough() {
 #[test]
 fn a_sort_is_the_same_when_it_was_stored_and_read() {
     for seconds in 1..100 {
-        let sort = Sort::new(json!({"settings": {"rate": 3_750.0 / f64::from(seconds)}}));
-        let read = Sort::new(sort.json.to_string().parse().expect("JSON"));
+        let sort = Setup::new(json!({"settings": {"rate": 3_750.0 / f64::from(seconds)}}));
+        let read = Setup::new(sort.json.to_string().parse().expect("JSON"));
         assert_eq!(sort.key, read.key, "{seconds}");
     }
 }

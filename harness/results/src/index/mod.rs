@@ -23,7 +23,7 @@ use checker::report::text::visible;
 use serde_json::json;
 
 use crate::ci::github;
-use crate::stored::{self, Run, Sorts};
+use crate::stored::{self, Run, Setups};
 use harness_base::exit::Exit;
 use missing::Expected;
 use overview::Overview;
@@ -70,7 +70,7 @@ fn index(args: &IndexArgs) -> anyhow::Result<Exit> {
     }
     let fail_on = args.fail_on.clone().unwrap_or_default();
     let annotations = summary::annotations(&all, &|run| fail_on.holds(run));
-    github::tell(&summary::document(&all), &annotations);
+    github::report(&summary::document(&all), &annotations);
     Ok(fail_on.exit(all.digests()))
 }
 
@@ -87,9 +87,9 @@ pub fn refresh(dir: &Path) {
 }
 
 /// Reports the runs of a series to GitHub. `red` selects those that fail the job.
-pub fn tell_github(runs: &[Run], red: &dyn Fn(&Digest) -> bool) {
+pub fn report_to_github(runs: &[Run], red: &dyn Fn(&Digest) -> bool) {
     let all = Overview::new(runs, Vec::new(), Vec::new());
-    github::tell(&summary::document(&all), &summary::annotations(&all, red));
+    github::report(&summary::document(&all), &summary::annotations(&all, red));
 }
 
 /// Locks the folder against other indexers, so that the last page written shows the latest state.
@@ -99,7 +99,7 @@ fn turn(dir: &Path) -> anyhow::Result<File> {
         dir.is_dir(),
         "{shown} is no folder: give the one that --out named"
     );
-    let is_run = Run::read(dir, &mut Sorts::default()).is_some();
+    let is_run = Run::read(dir, &mut Setups::default()).is_some();
     ensure!(
         !is_run,
         "{shown} is the folder of one run: give the folder that it is in"
@@ -139,6 +139,10 @@ fn replace(path: &Path, text: &str) -> anyhow::Result<()> {
         .inspect_err(|_| _ = std::fs::remove_file(&half))
         .with_context(|| format!("{} cannot be written", path.display()))
 }
+
+#[doc(hidden)]
+#[deprecated = "renamed"]
+pub use report_to_github as tell_github;
 
 #[cfg(test)]
 #[path = "index_test.rs"]

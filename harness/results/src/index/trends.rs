@@ -25,7 +25,7 @@ pub struct Point {
     /// The start times of the first and the last run.
     from: String,
     until: String,
-    /// See [`stored::Sort::setup`].
+    /// See [`stored::Setup::setup`].
     pub setup: String,
     pub name: String,
     pub verdicts: Verdicts,

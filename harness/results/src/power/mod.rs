@@ -14,13 +14,13 @@ use std::path::Path;
 use checker::verdict::Conclusion;
 use serde_json::{Value as Json, json};
 
-use crate::stored::{self, Run, Sorts};
+use crate::stored::{self, Run, Setups};
 use harness_base::exit::Exit;
 
 pub use args::PowerArgs;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Worth {
+enum Evidence {
     /// Nothing was wrong, and the run would have detected it.
     Clean,
     Failed,
@@ -45,13 +45,13 @@ impl Tally {
         let mut tally = Self::default();
         let mut seeds: BTreeMap<Option<u64>, bool> = BTreeMap::new();
         for run in runs {
-            let clean = match worth(run) {
-                Worth::Nothing(why) => {
+            let clean = match evidence(run) {
+                Evidence::Nothing(why) => {
                     *tally.left_out.entry(why).or_default() += 1;
                     continue;
                 }
-                Worth::Clean => true,
-                Worth::Failed => false,
+                Evidence::Clean => true,
+                Evidence::Failed => false,
             };
             tally
                 .runs
@@ -116,29 +116,29 @@ impl Tally {
     }
 }
 
-fn worth(run: &Run) -> Worth {
+fn evidence(run: &Run) -> Evidence {
     match run.digest.verdict {
-        _ if !run.sample => Worth::Nothing("kept only because they were not valid"),
+        _ if !run.sample => Evidence::Nothing("kept only because they were not valid"),
         // A violation counts however the run ended.
-        Conclusion::Invalid => Worth::Failed,
-        _ if run.digest.interrupted => Worth::Nothing("interrupted"),
-        _ if !run.digest.checked => Worth::Nothing("without a verdict"),
-        Conclusion::Valid if run.slight => Worth::Nothing("that did too little"),
-        Conclusion::Valid => Worth::Clean,
-        Conclusion::Stalled => Worth::Failed,
-        Conclusion::Vacuous => Worth::Nothing("vacuous"),
-        Conclusion::Unknown => Worth::Nothing("unknown"),
+        Conclusion::Invalid => Evidence::Failed,
+        _ if run.digest.interrupted => Evidence::Nothing("interrupted"),
+        _ if !run.digest.checked => Evidence::Nothing("without a verdict"),
+        Conclusion::Valid if run.slight => Evidence::Nothing("that did too little"),
+        Conclusion::Valid => Evidence::Clean,
+        Conclusion::Stalled => Evidence::Failed,
+        Conclusion::Vacuous => Evidence::Nothing("vacuous"),
+        Conclusion::Unknown => Evidence::Nothing("unknown"),
         // In a simulation the brokers are the test bed, so one of their assertions probably failed.
         Conclusion::Infrastructure if run.sort.json["settings"]["runtime"] == "sim" => {
-            Worth::Failed
+            Evidence::Failed
         }
-        Conclusion::Infrastructure => Worth::Nothing("with a broken test bed"),
+        Conclusion::Infrastructure => Evidence::Nothing("with a broken test bed"),
     }
 }
 
 /// Reads a run's folder. `None` if it holds no run, or the run is not a sample.
 fn read(dir: &Path) -> Option<Run> {
-    Run::read(dir, &mut Sorts::default()).filter(|run| run.sample)
+    Run::read(dir, &mut Setups::default()).filter(|run| run.sample)
 }
 
 fn runs_of(out: &Path) -> Vec<Run> {
@@ -161,7 +161,7 @@ pub fn store(run: &Path) -> std::io::Result<Option<Tally>> {
 
 #[must_use]
 pub fn main(args: &PowerArgs) -> Exit {
-    let mut sorts: Vec<(Json, Vec<Run>)> = Vec::new();
+    let mut setups: Vec<(Json, Vec<Run>)> = Vec::new();
     for dir in &args.dirs {
         if !dir.is_dir() {
             to_stderr!("error: {} is no folder", dir.display());
@@ -178,14 +178,14 @@ pub fn main(args: &PowerArgs) -> Exit {
             } else {
                 run.sort.json.clone()
             };
-            match sorts.iter_mut().find(|(other, _)| *other == sort) {
+            match setups.iter_mut().find(|(other, _)| *other == sort) {
                 Some((_, runs)) => runs.push(run),
-                None => sorts.push((sort, vec![run])),
+                None => setups.push((sort, vec![run])),
             }
         }
     }
-    let names = sort::names(&sorts.iter().map(|(sort, _)| sort).collect::<Vec<_>>());
-    let named = names.into_iter().zip(&sorts);
+    let names = sort::names(&setups.iter().map(|(sort, _)| sort).collect::<Vec<_>>());
+    let named = names.into_iter().zip(&setups);
     let tallies = named.map(|(name, (sort, runs))| (name, sort, Tally::of(runs)));
     if args.json {
         let list: Vec<Json> = tallies
@@ -202,7 +202,7 @@ pub fn main(args: &PowerArgs) -> Exit {
     for (name, _, tally) in tallies {
         to_stdout!("{name}\n  {}", tally.sentence());
     }
-    if sorts.is_empty() {
+    if setups.is_empty() {
         to_stdout!("no runs");
     }
     Exit::Valid

@@ -17,10 +17,10 @@ pub fn across_builds(sort: &Json) -> Json {
 
 /// Names several setups. Those with equal names are distinguished by the fields that differ.
 #[must_use]
-pub fn names(sorts: &[&Json]) -> Vec<String> {
-    let names: Vec<String> = sorts.iter().map(|sort| name(sort)).collect();
-    let named = names.iter().zip(sorts).map(|(name, sort)| {
-        let alike = names.iter().zip(sorts).filter(|(other, _)| *other == name);
+pub fn names(setups: &[&Json]) -> Vec<String> {
+    let names: Vec<String> = setups.iter().map(|sort| name(sort)).collect();
+    let named = names.iter().zip(setups).map(|(name, sort)| {
+        let alike = names.iter().zip(setups).filter(|(other, _)| *other == name);
         let alike: Vec<&Json> = alike.map(|(_, sort)| *sort).collect();
         let mut words = vec![name.clone()];
         for part in ["settings", "builds"] {
@@ -93,17 +93,17 @@ mod tests {
                 "builds": {"harness": harness},
             })
         };
-        let sorts = [
+        let setups = [
             sort("kill", 1, "a"),
             sort("kill", 2, "a"),
             sort("pause", 2, "b"),
         ];
-        let names = names(&sorts.iter().collect::<Vec<_>>());
+        let names = names(&setups.iter().collect::<Vec<_>>());
         assert!(names[0].ends_with(", min.insync.replicas 1"), "{names:?}");
         assert!(names[1].ends_with(", min.insync.replicas 2"), "{names:?}");
         assert!(!names[2].contains("min.insync") && !names[2].contains("build"));
-        let sorts = [sort("kill", 1, "a"), sort("kill", 1, "b")];
-        let names = super::names(&sorts.iter().collect::<Vec<_>>());
+        let setups = [sort("kill", 1, "a"), sort("kill", 1, "b")];
+        let names = super::names(&setups.iter().collect::<Vec<_>>());
         assert!(names[1].ends_with(", build of harness b"), "{names:?}");
     }
 }

@@ -7,7 +7,7 @@ pub mod series;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-pub use run::{DRAWN, Run, Sort, Sorts, night};
+pub use run::{DRAWN, Run, Setup, Setups, night};
 pub use run_file::RunFile;
 
 #[derive(Default)]
@@ -17,7 +17,7 @@ pub struct Found {
     pub series: Vec<series::Progress>,
     /// A message for each path that could not be read.
     pub unreadable: Vec<String>,
-    sorts: Sorts,
+    setups: Setups,
 }
 
 /// The runs of a folder, and of folders up to `depth` levels below it.
@@ -36,7 +36,7 @@ impl Found {
             if name == series::FOLDER {
                 self.records(&path, &mut recorded);
             }
-            match Run::read(&path, &mut self.sorts) {
+            match Run::read(&path, &mut self.setups) {
                 Some(run) => _ = folders.insert(name, run),
                 None if depth > 0 => self.search(&path, depth - 1),
                 None => {}
@@ -85,3 +85,7 @@ impl Found {
             .push(format!("{} cannot be read: {why:#}", path.display()));
     }
 }
+
+#[doc(hidden)]
+#[deprecated = "renamed"]
+pub use run::{Setup as Sort, Setups as Sorts};

@@ -21,7 +21,7 @@ pub const DRAWN: [&str; 5] = ["seed", "faults", "clock-rates", "links", "broker-
 pub struct Run {
     pub digest: Digest,
     /// The setup, shared with runs that differ only in their seed.
-    pub sort: Arc<Sort>,
+    pub sort: Arc<Setup>,
     /// Whether it was stored regardless of its verdict. Only such runs count towards a bound.
     pub sample: bool,
     /// Whether it did too little for a valid verdict to count.
@@ -32,7 +32,7 @@ pub struct Run {
 
 /// A run's setup: its settings, explicit fault schedule and builds.
 #[derive(Debug)]
-pub struct Sort {
+pub struct Setup {
     /// As in `run.json`.
     pub json: Json,
     /// Identifies the setup, including its builds.
@@ -41,7 +41,7 @@ pub struct Sort {
     pub setup: String,
 }
 
-impl Sort {
+impl Setup {
     #[must_use]
     pub fn new(mut json: Json) -> Arc<Self> {
         // A float's seventeenth digit can change when it is written and parsed again.
@@ -57,11 +57,11 @@ impl Sort {
 
 /// Interns setups, so that runs share one copy of each.
 #[derive(Default)]
-pub struct Sorts(BTreeMap<String, Arc<Sort>>);
+pub struct Setups(BTreeMap<String, Arc<Setup>>);
 
-impl Sorts {
-    fn shared(&mut self, json: Json) -> Arc<Sort> {
-        let sort = Sort::new(json);
+impl Setups {
+    fn shared(&mut self, json: Json) -> Arc<Setup> {
+        let sort = Setup::new(json);
         self.0.entry(sort.key.clone()).or_insert(sort).clone()
     }
 }
@@ -79,7 +79,7 @@ impl Run {
     /// Reads a run's folder, or returns `None` if it is not one. A run with unreadable files is
     /// never skipped: it is returned without a verdict.
     #[must_use]
-    pub fn read(dir: &Path, sorts: &mut Sorts) -> Option<Self> {
+    pub fn read(dir: &Path, setups: &mut Setups) -> Option<Self> {
         let marks = [RunFile::NAME, "verdict.json", digest::FILE, "history.jsonl"];
         if !marks.iter().any(|file| dir.join(file).exists()) {
             return None;
@@ -92,7 +92,7 @@ impl Run {
         Some(Self {
             digest: stored.unwrap_or_else(|| without_history(dir, &name, &json!(file))),
             sample: sort.is_some(),
-            sort: sorts.shared(sort.unwrap_or_else(|| {
+            sort: setups.shared(sort.unwrap_or_else(|| {
                 let mut settings = file.config.as_object().cloned().unwrap_or_default();
                 settings.retain(|name, _| !DRAWN.contains(&name.as_str()));
                 json!({"settings": settings})

@@ -12,7 +12,7 @@ use checker::report::digest::Digest;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
-use super::run::{Run, Sort};
+use super::run::{Run, Setup};
 use crate::ci::Shard;
 
 pub const FOLDER: &str = "series";
@@ -114,10 +114,10 @@ pub(super) fn read(path: &Path, runs: &mut Vec<Run>) -> anyhow::Result<Progress>
         done: Vec::new(),
         stopped: false,
     };
-    let mut sort = Sort::new(Json::Null);
+    let mut sort = Setup::new(Json::Null);
     for (line, number) in lines.zip(2..) {
         let line: Line = serde_json::from_str(line).with_context(|| format!("line {number}"))?;
-        sort = line.sort.map_or(sort, Sort::new);
+        sort = line.sort.map_or(sort, Setup::new);
         progress.done.extend(line.run.seed);
         progress.stopped = line.last;
         runs.push(Run {

@@ -95,9 +95,9 @@ async fn produce(line: &mut Conn, partition: i32, records: Bytes) -> bool {
         .with_acks(1)
         .with_timeout_ms(1000)
         .with_topic_data(vec![topic]);
-    let answer = line.request("Produce", &request, version, WITHIN).await;
-    let first = answer.ok().and_then(|answer| {
-        let topic = answer.responses.into_iter().next()?;
+    let response = line.request("Produce", &request, version, WITHIN).await;
+    let first = response.ok().and_then(|response| {
+        let topic = response.responses.into_iter().next()?;
         topic.partition_responses.into_iter().next()
     });
     first.is_some_and(|partition| partition.error_code == 0)

@@ -242,9 +242,9 @@ impl Testbed {
             tokio::time::sleep(self.pause()).await;
         }
         let views = self.brokers.views(None, WITHIN).await;
-        let told = views.values().flat_map(|view| &view.brokers);
+        let shared = views.values().flat_map(|view| &view.brokers);
         let ours: Vec<(&str, i32)> = named.split(',').zip(self.brokers.ids()).collect();
-        for broker in told {
+        for broker in shared {
             let named = ours.iter().find(|(at, _)| *at == broker.address);
             if let Some((at, id)) = named.filter(|(_, id)| *id != broker.id) {
                 let is = broker.id;
@@ -252,9 +252,9 @@ impl Testbed {
             }
         }
         // Clients connect to the advertised addresses, so the certificates must match those too.
-        let told = views.values().take(1).flat_map(|view| &view.brokers);
-        let told = Vec::from_iter(told.map(|broker| (broker.id, broker.address.as_str())));
-        self.check_advertised(&told).await
+        let shared = views.values().take(1).flat_map(|view| &view.brokers);
+        let shared = Vec::from_iter(shared.map(|broker| (broker.id, broker.address.as_str())));
+        self.check_advertised(&shared).await
     }
 
     /// Checks that clients can connect and authenticate at each broker's advertised address.

@@ -6,12 +6,12 @@ use super::*;
 use crate::cli::Cli;
 
 /// Configuration files in a temporary directory.
-struct Place {
+struct Fixture {
     dir: tempfile::TempDir,
     around: Surroundings,
 }
 
-impl Place {
+impl Fixture {
     fn new(variables: &[(&str, &str)], project: &str, user: &str) -> Self {
         let dir = tempfile::tempdir().expect("temp dir");
         let file = |name: &str, text: &str| {
@@ -61,7 +61,7 @@ fn told(value: &str, origin: &str) -> (String, String) {
 
 #[test]
 fn a_flag_wins_over_the_environment_that_over_the_project_and_that_over_the_user() {
-    let place = Place::new(
+    let place = Fixture::new(
         &[("HARNESS_CONSUMERS", "5"), ("PATH", "/bin")],
         "producers = 8\nconsumers = 3\n",
         "producers = 9\nconsumers = 9\npartitions = 9\n",
@@ -81,7 +81,7 @@ fn switches_lists_and_pairs_are_written_as_toml_has_them() {
     let project = "overlap = true\nnemesis = [\"partition\", \"kill\"]\n\
                    [topic-config]\nretention.ms = 600_000\n\
                    [bench]\nsizes = [100, 1_000]\n";
-    let place = Place::new(&[("HARNESS_CUT_CLIENTS", "true")], project, "");
+    let place = Fixture::new(&[("HARNESS_CUT_CLIENTS", "true")], project, "");
     let all = place.resolved(&[]);
     assert_eq!(all["overlap"], told("true", "harness.toml:1"));
     assert_eq!(all["nemesis"], told("partition,kill", "harness.toml:2"));
@@ -97,7 +97,7 @@ fn switches_lists_and_pairs_are_written_as_toml_has_them() {
 
 #[test]
 fn a_mistake_in_a_file_is_told_with_its_line_and_the_mend() {
-    let mistake = |project: &str| Place::new(&[], project, "").mistake();
+    let mistake = |project: &str| Fixture::new(&[], project, "").mistake();
     let unknown = mistake("seed = 1\nmesages = 5\n");
     let first = "harness.toml:2:1: unknown setting `mesages`; did you mean `messages`?";
     assert!(unknown.starts_with(first), "{unknown}");
@@ -122,7 +122,7 @@ fn a_mistake_in_a_file_is_told_with_its_line_and_the_mend() {
 
 #[test]
 fn a_mistake_in_the_environment_names_the_variable() {
-    let mistake = |name: &str, value: &str| Place::new(&[(name, value)], "", "").mistake();
+    let mistake = |name: &str, value: &str| Fixture::new(&[(name, value)], "", "").mistake();
     let unknown = mistake("HARNESS_MESAGES", "5");
     assert!(
         unknown.contains("did you mean HARNESS_MESSAGES?"),
@@ -133,12 +133,12 @@ fn a_mistake_in_the_environment_names_the_variable() {
     let number = mistake("HARNESS_POWER_LOSS_SEEDS", "0");
     assert!(number.starts_with("HARNESS_POWER_LOSS_SEEDS: "), "{number}");
     let own = [("HARNESS_INTERNAL_NAMESPACES", "1")];
-    assert!(layers(&Cli::command(), &Place::new(&own, "", "").around).is_ok());
+    assert!(layers(&Cli::command(), &Fixture::new(&own, "", "").around).is_ok());
 }
 
 #[test]
 fn a_setting_of_a_file_that_is_wrong_is_a_usage_error() {
-    let place = Place::new(&[], "mesages = 5\n", "");
+    let place = Fixture::new(&[], "mesages = 5\n", "");
     let exit =
         |words: &[&str]| crate::cli::main_in(words.iter().map(OsString::from), &place.around);
     assert_eq!(

@@ -40,7 +40,7 @@ fn with_pods(options: &[&str], test: fn(&mut Pods)) {
         .output();
     let python = String::from_utf8(python.expect("sh runs").stdout).expect("a path");
     if python.is_empty() {
-        return crate::skipped::tell("pods need Python 3.10, iproute2 and iptables");
+        return crate::skipped::report("pods need Python 3.10, iproute2 and iptables");
     }
     let dir = tempfile::tempdir().expect("temp dir");
     let harness = Executable::open(Path::new(HARNESS)).expect("it is built");
@@ -182,7 +182,7 @@ fn a_fault_that_would_have_no_effect_is_refused_with_the_fix() {
             .args(["-Kt", "dst", &address(1)])
             .output();
         if ended.is_ok() && own.peer_addr().is_ok() {
-            return crate::skipped::tell("this kernel does not let ss end connections");
+            return crate::skipped::report("this kernel does not let ss end connections");
         }
         pods.set("SEVER_IMAGE", "iproute2");
         assert_exit(&pods.command("cut"), 0, "");

@@ -54,7 +54,7 @@ impl Ambusher {
     }
 
     /// Records a step of the ambush in the history.
-    pub fn tell(&self, what: &str) {
+    pub fn record(&self, what: &str) {
         let value = Value::Json(json!({"ambush": what}));
         let event = Event::new(Process::Nemesis, Kind::Info, "ambush", value);
         self.recorder.record(event);
@@ -120,15 +120,15 @@ impl Ambusher {
     }
 
     /// Removes every cut and delay of a node.
-    pub fn mend(&self, node: NodeId) {
-        mend(self.world(), node);
+    pub fn heal_node(&self, node: NodeId) {
+        heal_node(self.world(), node);
     }
 
     /// Heals all faults, and restarts the brokers that are down.
     pub fn heal(&self) {
         self.world().unwatch();
         for node in self.cluster.nodes() {
-            self.mend(node);
+            self.heal_node(node);
             self.slow(node, Duration::ZERO);
             self.cluster.go_on(node);
         }
@@ -152,7 +152,7 @@ impl Ambusher {
         done.expect("the node is one of the cluster's");
     }
 
-    pub fn mend_port(&self, node: NodeId, port: Listener) {
+    pub fn heal_port(&self, node: NodeId, port: Listener) {
         self.world().heal(address_of(node), Some(&tag_of(port)));
     }
 
@@ -174,14 +174,14 @@ impl Ambusher {
         strike: impl FnOnce(&Arc<SimCluster>, NodeId) + Send + 'static,
     ) -> bool {
         let struck = Arc::new(Notify::new());
-        let (told, cluster) = (struck.clone(), self.cluster.clone());
+        let (shared, cluster) = (struck.clone(), self.cluster.clone());
         let mut strike = Some(strike);
         self.world().watch(Box::new(move |machine, moment| {
             let node = node_at(machine);
             if strike.is_some() && when(node, moment) {
                 let strike = strike.take().expect("it is there");
                 strike(&cluster, node);
-                told.notify_one();
+                shared.notify_one();
             }
         }));
         let done = timeout(within, struck.notified()).await.is_ok();
@@ -219,7 +219,7 @@ pub fn cut(world: &World, node: NodeId, others: &[NodeId], port: Listener) {
     }
 }
 
-pub fn mend(world: &World, node: NodeId) {
+pub fn heal_node(world: &World, node: NodeId) {
     for tag in [TAG.to_owned(), tag_of(REPLICATION), tag_of(CONTROLLER)] {
         world.heal(address_of(node), Some(&tag));
     }

@@ -65,7 +65,7 @@ async fn created(brokers: &Brokers, name: &str) {
 
 /// Asserts that every broker knows all these topics, and that no leader epoch is lower than one
 /// that any broker reported before.
-async fn all_there(brokers: &Brokers, names: &[String], told: &mut Epochs) {
+async fn all_there(brokers: &Brokers, names: &[String], shared: &mut Epochs) {
     for name in names {
         let began = Instant::now();
         loop {
@@ -76,7 +76,7 @@ async fn all_there(brokers: &Brokers, names: &[String], told: &mut Epochs) {
             {
                 for view in views.values() {
                     for (partition, seen) in &view.partitions {
-                        let known = told.entry((name.clone(), *partition)).or_insert(-1);
+                        let known = shared.entry((name.clone(), *partition)).or_insert(-1);
                         *known = (*known).max(seen.epoch);
                     }
                 }
@@ -103,7 +103,7 @@ fn play(seed: u64, moment: &'static str, how: Crash) -> u32 {
         ambusher.cluster.start_all();
         let mut names = vec!["first".to_owned()];
         created(&ambusher.brokers, &names[0]).await;
-        let mut told = Epochs::new();
+        let mut shared = Epochs::new();
         for round in 0..ROUNDS {
             let name = format!("t{round}");
             let skip = ambusher.rng.random_range(0..3);
@@ -127,14 +127,18 @@ fn play(seed: u64, moment: &'static str, how: Crash) -> u32 {
             deaths += u32::from(died);
             names.push(name);
             ambusher.cluster.start_all();
-            all_there(&ambusher.brokers, &names, &mut told).await;
+            all_there(&ambusher.brokers, &names, &mut shared).await;
         }
-        let before = told.clone();
+        let before = shared.clone();
         ambusher.cluster.end_all(Crash::PowerLoss);
         ambusher.cluster.start_all();
-        all_there(&ambusher.brokers, &names, &mut told).await;
+        all_there(&ambusher.brokers, &names, &mut shared).await;
         for (key, epoch) in before {
-            assert!(told[&key] >= epoch, "{key:?} went back to {}", told[&key]);
+            assert!(
+                shared[&key] >= epoch,
+                "{key:?} went back to {}",
+                shared[&key]
+            );
         }
         let unasked: Vec<_> = ambusher.cluster.ended();
         assert_eq!(unasked, [], "seed {seed}, {moment}, {how:?}");

@@ -27,11 +27,11 @@ impl Ambusher {
         let others = self.all_but(&[joiner]);
         self.cut(joiner, &others, REPLICATION);
         self.pause(LEAVES_AFTER.0, LEAVES_AFTER.1).await;
-        self.tell(&format!("{joiner} may join partition {}", scene.partition));
+        self.record(&format!("{joiner} may join partition {}", scene.partition));
         for node in others {
-            self.mend(node);
+            self.heal_node(node);
         }
-        self.mend(joiner);
+        self.heal_node(joiner);
     }
 
     /// See [`super::Ambush::Joiner`].
@@ -68,16 +68,16 @@ impl Ambusher {
             return;
         }
         self.pause(150, 1_200).await;
-        self.tell(&format!("{leader} is killed"));
+        self.record(&format!("{leader} is killed"));
         self.crash(leader, Crash::Kill);
         self.pause(20, 300).await;
         for node in self.all_but(&[]) {
-            self.mend_port(node, CONTROLLER);
+            self.heal_port(node, CONTROLLER);
         }
         // The joiner is elected before it can fetch the records that it lacks.
         self.pause(800, 1_500).await;
         for node in self.all_but(&[]) {
-            self.mend(node);
+            self.heal_node(node);
         }
         self.pause(400, 1_200).await;
         self.start(leader);
@@ -95,11 +95,11 @@ impl Ambusher {
         self.pause(900, 1_300).await;
         self.cut(joiner, &[leader, next], REPLICATION);
         self.pause(20, 200).await;
-        self.tell(&format!("{leader} is killed, {next} is to lead"));
+        self.record(&format!("{leader} is killed, {next} is to lead"));
         self.crash(leader, Crash::Kill);
         // Two of three nodes can elect a leader. The joiner still receives no records.
         for node in self.all_but(&[]) {
-            self.mend_port(node, CONTROLLER);
+            self.heal_port(node, CONTROLLER);
         }
         let number = scene.partition;
         let led = self
@@ -117,7 +117,7 @@ impl Ambusher {
             return;
         }
         for node in [joiner, leader, next] {
-            self.mend(node);
+            self.heal_node(node);
         }
         self.hold_back(next, late);
         let joined = self
@@ -130,7 +130,7 @@ impl Ambusher {
         if joined {
             // The controller commits the expansion, and nothing more arrives.
             sleep(Duration::from_millis(self.rng.random_range(15..=150))).await;
-            self.tell(&format!("{next} is killed, {joiner} has joined"));
+            self.record(&format!("{next} is killed, {joiner} has joined"));
             self.crash(next, Crash::Kill);
             self.pause(300, 900).await;
             self.start(leader);
@@ -171,16 +171,16 @@ impl Ambusher {
         // The leader's proposal arrives now, while the joiner is still cut off from the leader.
         let others = self.all_but(&[joiner]);
         for node in &others {
-            self.mend(*node);
+            self.heal_node(*node);
         }
-        self.mend(joiner);
+        self.heal_node(joiner);
         self.cut(joiner, &others, REPLICATION);
         self.pause(150, 700).await;
-        self.tell(&format!("{leader} is killed"));
+        self.record(&format!("{leader} is killed"));
         self.crash(leader, Crash::Kill);
         self.pause(50, 200).await;
         for node in self.all_but(&[]) {
-            self.mend(node);
+            self.heal_node(node);
         }
         self.pause(1_200, 2_200).await;
         self.start(leader);

@@ -35,7 +35,7 @@ impl Ambusher {
                 self.pause(300, 500).await;
                 continue;
             };
-            self.tell(&format!("{ambush:?}: {scene:?}"));
+            self.record(&format!("{ambush:?}: {scene:?}"));
             match ambush {
                 Ambush::Blips => self.blips(&scene).await,
                 Ambush::Joiner => self.joiner(&scene).await,
@@ -47,7 +47,7 @@ impl Ambusher {
                 Ambush::Stutter => self.stutter(&scene).await,
             }
             self.heal();
-            self.tell("healed");
+            self.record("healed");
             self.pause(3_000, 5_000).await;
         }
     }

@@ -24,7 +24,7 @@ impl Ambusher {
         for _ in 0..self.rng.random_range(2..=3) {
             // The leader appends unreplicated records, and the previous leader may be back.
             self.pause(100, 1_300).await;
-            self.tell(&format!("{leader} restarts"));
+            self.record(&format!("{leader} restarts"));
             self.crash(leader, Crash::Kill);
             self.pause(10, 150).await;
             self.start(leader);
@@ -48,7 +48,7 @@ impl Ambusher {
             let leader = self.leader(scene.partition).await.unwrap_or(scene.leader);
             self.slow(leader, Duration::from_millis(600));
             self.pause(700, 1_400).await;
-            self.tell(&format!("{leader} loses power"));
+            self.record(&format!("{leader} loses power"));
             self.crash(leader, Crash::TornWrites);
             self.slow(leader, Duration::ZERO);
             self.pause(20, 300).await;
@@ -76,12 +76,12 @@ impl Ambusher {
         // All brokers still reach the controller, so the followers leave the ISR because they lag.
         self.cut(leader, &scene.others, REPLICATION);
         self.pause(2_600, 3_800).await;
-        self.tell(&format!("{leader} loses power"));
+        self.record(&format!("{leader} loses power"));
         self.crash(leader, Crash::PowerLoss);
         self.slow(leader, Duration::ZERO);
-        self.mend(leader);
+        self.heal_node(leader);
         for other in &scene.others {
-            self.mend(*other);
+            self.heal_node(*other);
         }
         self.pause(50, 1_500).await;
         self.start(leader);
@@ -102,7 +102,7 @@ impl Ambusher {
         // Do not always crash the first broker that reaches this point.
         let skip = self.rng.random_range(0..4);
         let (seen, hit) = (AtomicU32::new(0), Arc::new(AtomicU32::new(0)));
-        let told = hit.clone();
+        let shared = hit.clone();
         let struck = self
             .when(
                 Duration::from_secs(4),
@@ -112,13 +112,13 @@ impl Ambusher {
                 },
                 move |cluster, node| {
                     cluster.crash(node, how);
-                    told.store(node.0, Ordering::Relaxed);
+                    shared.store(node.0, Ordering::Relaxed);
                 },
             )
             .await;
         if struck {
             let node = hit.load(Ordering::Relaxed);
-            self.tell(&format!("n{node} ended by {how:?} at {moment}"));
+            self.record(&format!("n{node} ended by {how:?} at {moment}"));
             self.pause(50, 2_500).await;
         }
         self.cluster.start_all();

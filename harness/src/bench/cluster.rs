@@ -28,7 +28,7 @@ const AGAIN: Duration = Duration::from_millis(50);
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A cluster to benchmark, and the directory for its results.
-pub struct Bed {
+pub struct BenchCluster {
     pub testbed: Testbed,
     pub folder: Folder,
     /// Human-readable description of the cluster.
@@ -41,7 +41,7 @@ pub struct Bed {
     clients: ClientConfig,
 }
 
-impl Bed {
+impl BenchCluster {
     pub async fn up(
         args: &BenchArgs,
         own: Option<&ManagedRuntime>,
