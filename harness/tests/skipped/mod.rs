@@ -13,5 +13,5 @@ pub fn unless_required(feature: &str, why: &str) {
     let variable = format!("REQUIRE_{}", feature.to_uppercase());
     let required = std::env::var(&variable).is_ok_and(|value| value == "1");
     assert!(!required, "{variable}=1, but {why}");
-    tell(why);
+    report(why);
 }
