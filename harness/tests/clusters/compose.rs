@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::image::containers::{docker_works, free_port};
-use crate::support::{HARNESS, LIGHT, assert_exit, harness, healed_faults, schedule};
+use crate::support::{LIGHT, assert_exit, healed_faults, run, schedule};
 
 const LABEL: &str = "com.docker.compose.project.config_files";
 const NODES: u32 = 3;
@@ -44,28 +44,17 @@ impl Project {
         for (id, port) in (1..).zip(&ports) {
             let name = project.container(id);
             let file = file.canonicalize().expect("it is there");
-            engine(&[
-                "run",
-                "-d",
-                "--name",
-                &name,
-                "--network",
-                &project.name,
-                "--label",
-                &format!("{LABEL}={}", file.display()),
-                "-p",
-                &format!("127.0.0.1:{port}:9092"),
-                image,
-                &format!("--id={id}"),
-                &format!("--voters={}", voters.join(",")),
-                "--data-dir=/data",
-                "--client-listen=0.0.0.0:9092",
-                &format!("--client-advertised=127.0.0.1:{port}"),
-                "--replication-listen=0.0.0.0:9093",
-                &format!("--replication-advertised={name}:9093"),
-                "--controller-listen=0.0.0.0:9094",
-                "--replica-lag-time-max-ms=2000",
-            ]);
+            let (network, voters) = (&project.name, voters.join(","));
+            let label = format!("--label={LABEL}={}", file.display());
+            let words = format!(
+                "--name {name} --network {network} -p 127.0.0.1:{port}:9092 {image} --id={id} \
+                 --voters={voters} --data-dir=/data --client-listen=0.0.0.0:9092 \
+                 --client-advertised=127.0.0.1:{port} --replication-listen=0.0.0.0:9093 \
+                 --replication-advertised={name}:9093 --controller-listen=0.0.0.0:9094 \
+                 --replica-lag-time-max-ms=2000"
+            );
+            let words = ["run", "-d", &label].into_iter().chain(words.split(' '));
+            engine(&Vec::from_iter(words));
         }
         project
     }
@@ -97,18 +86,11 @@ async fn containers_of_an_external_cluster_are_killed_and_paused_behind_their_pu
     let file = dir.path().join("compose.yaml");
     std::fs::write(&file, "name: under-test\n").expect("written");
     let project = Project::up(&image, &file);
-    let output = harness(LIGHT)
-        .arg("--compose")
-        .arg(&file)
-        .arg("--out")
-        .arg(dir.path())
-        .arg("--schedule")
-        .arg(schedule(
-            dir.path(),
-            &[("kill", "leader", 6_000), ("pause", "follower", 1_000)],
-        ))
-        .output()
-        .expect("the binary runs");
+    let faults = [("kill", "leader", 6_000), ("pause", "follower", 1_000)];
+    let faults = schedule(dir.path(), &faults);
+    let (file, faults) = (file.display(), faults.display());
+    let flags = format!("{LIGHT} --compose {file} --schedule {faults}");
+    let output = run(&flags, dir.path());
     assert_exit(&output, 0, "");
     assert_eq!(healed_faults(dir.path()), ["kill", "pause"]);
     // Each broker is running again, and its log is kept.
@@ -122,13 +104,9 @@ async fn containers_of_an_external_cluster_are_killed_and_paused_behind_their_pu
     }
 
     // An external cluster can be benchmarked too.
-    let output = Command::new(HARNESS)
-        .args(["bench", "--bootstrap", &project.bootstrap])
-        .args(["--only", "base", "--seconds", "1", "--out"])
-        .arg(dir.path())
-        .output()
-        .expect("the binary runs");
-    assert_exit(&output, 0, "");
+    let at = &project.bootstrap;
+    let bench = format!("bench --bootstrap {at} --only base --seconds 1");
+    assert_exit(&run(&bench, dir.path()), 0, "");
     let results = std::fs::read_dir(dir.path().join("bench")).expect("a folder");
     assert!(results.count() > 0, "nothing is stored");
 }
@@ -141,12 +119,7 @@ async fn a_project_that_does_not_run_is_reported_with_the_fix() {
     let dir = tempfile::tempdir().expect("temp dir");
     let file = dir.path().join("compose.yaml");
     std::fs::write(&file, "name: under-test\n").expect("written");
-    let output = Command::new(HARNESS)
-        .arg("--compose")
-        .arg(&file)
-        .arg("--out")
-        .arg(dir.path().join("results"))
-        .output()
-        .expect("the binary runs");
+    let flags = format!("--compose {}", file.display());
+    let output = run(&flags, &dir.path().join("results"));
     assert_exit(&output, 5, "compose -f");
 }

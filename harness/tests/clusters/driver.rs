@@ -7,12 +7,12 @@
 
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::sync::atomic::{AtomicU8, Ordering};
 
 use harness_cluster::artifacts::{self, Artifacts, Executable, Wanted};
 
-use crate::support::{HARNESS, LIGHT, assert_exit, harness, healed_faults, stored, until};
+use crate::support::{LIGHT, assert_exit, harness, healed_faults, run, stored, until};
 
 /// Brokers that are started, killed and paused by commands of a file.
 struct Cluster {
@@ -91,10 +91,8 @@ impl Drop for Cluster {
     fn drop(&mut self) {
         for node in 1..=3 {
             if self.state(node).is_some() {
-                let kill = format!("kill -9 $(cat {node}.pid)");
-                let mut kill = sh(self.dir.path(), &kill);
                 // Best effort.
-                let _ = kill.status();
+                let _ = sh(self.dir.path(), &format!("kill -9 $(cat {node}.pid)")).status();
             }
         }
     }
@@ -160,17 +158,6 @@ fn a_seeded_bug_is_caught_through_the_commands() {
     assert_eq!(verdict["verdict"], "invalid");
 }
 
-fn started(cluster: &Cluster, arguments: &[&str]) -> Child {
-    let said = std::fs::File::create(cluster.path("said")).expect("created");
-    cluster
-        .harness()
-        .args(arguments)
-        .stdout(Stdio::null())
-        .stderr(said)
-        .spawn()
-        .expect("the binary runs")
-}
-
 /// Waits until some broker's process is in this state (`None`: exited), and returns its id.
 fn hit(cluster: &Cluster, state: Option<char>) -> u32 {
     let mut node = 0;
@@ -192,17 +179,16 @@ fn what_a_killed_harness_left_is_healed_by_the_next_one() {
         for node in 1..=3 {
             start(&cluster, node);
         }
-        let mut harness = started(&cluster, &["--nemesis", nemesis, "--time", "60"]);
+        let mut command = cluster.harness();
+        command.args(["--nemesis", nemesis, "--time", "60"]);
+        command.stdout(Stdio::null()).stderr(Stdio::null());
+        let mut harness = command.spawn().expect("the binary runs");
         let node = hit(&cluster, state);
         harness.kill().expect("it was running");
         harness.wait().expect("it is ours");
         assert_eq!(cluster.state(node), state, "nobody mends it by itself");
 
-        let healed = Command::new(HARNESS)
-            .args(["heal", "--out"])
-            .arg(cluster.path("results"))
-            .output()
-            .expect("the binary runs");
+        let healed = run("heal", &cluster.path("results"));
         assert_exit(&healed, 0, "");
         let said = String::from_utf8_lossy(&healed.stdout).into_owned();
         assert!(
@@ -252,10 +238,7 @@ fn a_command_that_does_nothing_is_found_out() {
 fn mistakes_are_reported_before_anything_is_done() {
     let cluster = Cluster::new("");
     let path = cluster.path("driver.toml");
-    let refused = |arguments: &[&str], code: i32, expected: &str| {
-        let output = cluster.run(arguments);
-        assert_exit(&output, code, expected);
-    };
+    let refused = |flags: &[&str], code, text| assert_exit(&cluster.run(flags), code, text);
     let partition = ["--nemesis", "partition"];
     refused(&partition, 64, "somebody else's network");
     let text = std::fs::read_to_string(&path).expect("a file");

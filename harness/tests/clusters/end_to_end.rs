@@ -8,7 +8,7 @@ use std::process::{Child, Command, Output, Stdio};
 
 use serde_json::Value as Json;
 
-use crate::support::{LIGHT, assert_exit, harness, run, schedule, stored, until};
+use crate::support::{LIGHT, assert_exit, harness, run, schedule, stored, stored_text, until};
 
 /// Whether `harness doctor` finds that a runtime works here. Reports a skip if not.
 fn works(runtime: &str) -> bool {
@@ -36,7 +36,7 @@ fn assert_names_its_broker(output: &Output, out: &Path) {
         0,
         &format!("{choice}, {with} switches of seeded bugs"),
     );
-    let report = std::fs::read_to_string(out.join("latest/report.html")).expect("it is stored");
+    let report = stored_text(out, "report.html");
     assert!(report.contains(choice), "no `{choice}` in the report");
     for row in [">broker.seeded-bugs<", ">config.brokers<"] {
         assert_eq!(report.matches(row).count(), 1, "{row}");
@@ -95,12 +95,8 @@ fn a_partition_is_survived_and_everything_is_left_behind_but_the_cluster() {
         );
     }
     assert_names_its_broker(&output, out.path());
-    let last: Vec<String> = String::from_utf8_lossy(&output.stdout)
-        .lines()
-        .rev()
-        .take(4)
-        .map(str::to_owned)
-        .collect();
+    let printed = String::from_utf8_lossy(&output.stdout);
+    let last: Vec<&str> = printed.lines().rev().take(4).collect();
     assert!(last[0].starts_with("report: "), "{last:?}");
     assert!(last[1].contains("--seed 1"), "{last:?}");
     assert!(last[2].starts_with("power: "), "{last:?}");
@@ -144,7 +140,7 @@ fn the_clock_of_faults_starts_when_every_producer_has_had_an_acknowledgement() {
         faults.display()
     );
     assert_exit(&run(&flags, out.path()), 0, "Valid");
-    let history = std::fs::read_to_string(out.path().join("latest/history.jsonl")).expect("stored");
+    let history = stored_text(out.path(), "history.jsonl");
     let events: Vec<Json> = history
         .lines()
         .map(|line| serde_json::from_str(line).expect("JSON"))

@@ -20,11 +20,8 @@ pub fn harness(words: &str) -> Command {
 
 /// Runs the harness, with its results in `out`.
 pub fn run(words: &str, out: &Path) -> Output {
-    harness(words)
-        .arg("--out")
-        .arg(out)
-        .output()
-        .expect("the binary runs")
+    let output = harness(words).arg("--out").arg(out).output();
+    output.expect("the binary runs")
 }
 
 /// Asserts the exit code, and that `text` is on stdout or stderr.
@@ -36,10 +33,20 @@ pub fn assert_exit(output: &Output, code: i32, text: &str) {
     assert!(printed.contains(text), "no `{text}` in {printed}");
 }
 
+/// [`assert_exit`] for a command that has yet to run.
+#[track_caller]
+pub fn assert_runs(command: &mut Command, code: i32, text: &str) {
+    assert_exit(&command.output().expect("the binary runs"), code, text);
+}
+
 /// A file of the last run.
+pub fn stored_text(out: &Path, file: &str) -> String {
+    std::fs::read_to_string(out.join("latest").join(file)).expect(file)
+}
+
+/// A JSON file of the last run.
 pub fn stored(out: &Path, file: &str) -> Json {
-    let text = std::fs::read_to_string(out.join("latest").join(file));
-    serde_json::from_str(&text.expect("it is stored")).expect("it is JSON")
+    serde_json::from_str(&stored_text(out, file)).expect("it is JSON")
 }
 
 /// The kinds of the last run's faults that were measured to take effect and to heal.

@@ -9,7 +9,9 @@ use std::process::{Child, Output, Stdio};
 use serde_json::{Value as Json, json};
 
 use crate::image::containers::free_port;
-use crate::support::{HARNESS, LIGHT, assert_exit, harness, run, stored, until};
+use crate::support::{
+    HARNESS, LIGHT, assert_exit, assert_runs, harness, run, stored, stored_text, until,
+};
 
 pub const SMALL: &str = "--seed 1 --time 1 --messages 200 --batch 100 --size 100..200 --trickles 0 \
                          --producers 1 --consumers 1 --partitions 1";
@@ -128,12 +130,8 @@ fn the_history_states_the_settings_in_force_and_inherited_retention_is_no_loss()
     assert_eq!(stated, [&json!(1), &json!(1), &json!(1), &Json::Null]);
     assert_eq!(config["topic-config"]["retention.bytes"], "50000");
     for file in ["report.html", "summary.md", "junit.xml", "verdict.json"] {
-        let text = std::fs::read_to_string(broker.out().join("latest").join(file));
-        assert!(
-            text.expect("it is stored")
-                .contains("there were no transactions"),
-            "{file}"
-        );
+        let text = stored_text(&broker.out(), file);
+        assert!(text.contains("there were no transactions"), "{file}");
     }
 }
 
@@ -163,13 +161,8 @@ fn a_run_that_proves_nothing_says_why() {
     let broker = Broker::start("");
     let output = broker.run(&format!("{SMALL} --transactions"));
     assert_exit(&output, 3, "the most frequent producer error");
-    let history = std::fs::read_to_string(broker.out().join("latest/history.jsonl"));
-    assert!(
-        !history
-            .expect("it is stored")
-            .contains(r#""value":"healed""#),
-        "it went on"
-    );
+    let history = stored_text(&broker.out(), "history.jsonl");
+    assert!(!history.contains(r#""value":"healed""#), "it went on");
     assert_checks_agree(&broker.out());
     for (flag, reason) in [
         ("--topic-config=retention.ms=soon", "retention.ms"),
@@ -194,12 +187,8 @@ fn an_advertised_address_that_cannot_be_reached_is_named_and_the_run_can_be_repl
         "--bootstrap 127.0.0.1:{} --client-config-file client.properties",
         broker.port
     );
-    let output = harness(&flags).current_dir(broker.dir.path()).output();
-    assert_exit(
-        &output.expect("it runs"),
-        5,
-        &format!("broker 1 advertises {elsewhere}"),
-    );
+    let named = format!("broker 1 advertises {elsewhere}");
+    assert_runs(harness(&flags).current_dir(&broker.dir), 5, &named);
     let replay = format!("replay {} --dry-run", broker.out().join("latest").display());
     assert_exit(&run(&replay, &broker.out()), 0, "");
 }
@@ -214,10 +203,8 @@ fn a_broker_that_does_not_shut_down_draws_a_warning_only() {
 #[test]
 fn a_second_run_is_refused_and_a_killed_one_accuses_nobody() {
     let dir = tempfile::tempdir().expect("temp dir");
-    let (flags, out) = (
-        driver(dir.path(), "kill $(cat pid)"),
-        dir.path().join("results"),
-    );
+    let flags = driver(dir.path(), "kill $(cat pid)");
+    let out = dir.path().join("results");
     let mut command = harness(&flags.replace("--time 1 ", "--time 600 "));
     command
         .arg("--out")
@@ -237,6 +224,5 @@ fn a_second_run_is_refused_and_a_killed_one_accuses_nobody() {
     // It stops the broker that the first run started.
     run("heal", &out);
     assert_exit(&second, 64, "another run is using the broker");
-    let checked = harness("check").arg(out.join("latest")).output();
-    assert_exit(&checked.expect("it runs"), 2, "was killed");
+    assert_runs(harness("check").arg(out.join("latest")), 2, "was killed");
 }

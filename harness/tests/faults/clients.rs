@@ -5,24 +5,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use harness_base::history;
-use harness_cluster::artifacts::{self, Wanted};
-use harness_cluster::runtime::{Program, RuntimeKind};
+
+use harness_cluster::runtime::RuntimeKind;
 use harness_workload::clients::{
     Acks, ClientIdentity, ClientOptions, ClientSettings, ClientSlots, Library,
 };
 use harness_workload::workload::pace::Pace;
 use harness_workload::workload::plan::{Plan, PlanSpec};
 use harness_workload::workload::{Clients, consumers, producers};
-use nemesis::{Action, Blow, Client, ClientControl, Executor, NodeState, Target, WireFault};
+use nemesis::{Action, Blow, Client, ClientControl, NodeState, Target, WireFault};
 use serde_json::Value;
-use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::effects::{Steps, executor, schedule};
+use crate::effects::executed;
 use crate::rows;
 use crate::stage::{self, Stage};
 
@@ -63,8 +62,7 @@ fn every_fault() -> Vec<(&'static str, Action)> {
 }
 
 pub async fn every_fault_of_clients(kind: RuntimeKind) {
-    let found = artifacts::find(&stage::harness(), Wanted::default());
-    let stage = Stage::of(kind, Program::Broker, &found.expect("the harness is one")).await;
+    let mut stage = Stage::of_brokers(kind).await;
     stage.make_topic(TOPIC, PARTITIONS).await;
     let path = stage.dir.join("history.jsonl");
     let (recorder, writing) = history::start(&path).unwrap();
@@ -73,23 +71,16 @@ pub async fn every_fault_of_clients(kind: RuntimeKind) {
     let clients = Clients::new(recorder, settings, TOPIC.into(), PARTITIONS, RUN);
     let clients = clients.in_subprocesses(Some(places.clone()));
     let threads = at_work(&clients);
-    makes_progress(&clients).await;
+    stage.clients = Some(places);
+    let stats = &clients.stats;
+    makes_progress(&stats.acknowledged, &stats.polled, 50).await;
     let mut rows = Vec::new();
     for (name, action) in every_fault() {
-        let (_stop, stopped) = watch::channel(false);
-        let executor = Executor {
-            clients: Some(places.clone()),
-            ..executor(&stage, Arc::new(Steps::default()))
-        };
-        let schedule = schedule(&action, HELD_MS);
-        let execution = executor.run(&schedule, Instant::now(), stopped).await;
-        assert!(execution.error.is_none(), "{name}: {:?}", execution.error);
-        let executed = &execution.faults[0];
-        assert!(executed.skipped.is_none(), "{name}: {executed:?}");
+        let executed = &executed(&stage, name, &action, HELD_MS).await;
         eprintln!("{name}: {}", executed.measured);
         check(&action, &executed.measured);
         rows.push(rows::row(name, executed));
-        makes_progress(&clients).await;
+        makes_progress(&stats.acknowledged, &stats.polled, 50).await;
     }
     clients.stop();
     let ended = threads.into_iter().map(std::thread::JoinHandle::join);
@@ -118,7 +109,7 @@ pub async fn freeze_one_and_print(done: &str) {
     std::future::pending::<()>().await;
 }
 
-fn settings(bootstrap: String) -> ClientSettings {
+pub fn settings(bootstrap: String) -> ClientSettings {
     ClientSettings {
         bootstrap,
         acks: Acks::All,
@@ -144,10 +135,8 @@ fn at_work(clients: &Clients) -> Vec<std::thread::JoinHandle<()>> {
     let start = Instant::now();
     let mut threads = Vec::new();
     for number in 0..PRODUCERS {
-        let (plan, pace) = (
-            Plan::new(&spec, number),
-            Pace::every(Duration::from_millis(100)),
-        );
+        let plan = Plan::new(&spec, number);
+        let pace = Pace::every(Duration::from_millis(100));
         threads.push(producers::spawn(clients, number, plan, pace, start).unwrap());
     }
     let all = (0..PARTITIONS).collect();
@@ -155,16 +144,12 @@ fn at_work(clients: &Clients) -> Vec<std::thread::JoinHandle<()>> {
     threads
 }
 
-/// Waits until more was acknowledged, and more was read.
-async fn makes_progress(clients: &Clients) {
-    let stats = &clients.stats;
-    let now = || {
-        let (sent, read) = (&stats.acknowledged, &stats.polled);
-        (sent.load(Ordering::Relaxed), read.load(Ordering::Relaxed))
-    };
+/// Waits until `more` messages were acknowledged, and as many were read.
+pub async fn makes_progress(sent: &AtomicU64, read: &AtomicU64, more: u64) {
+    let now = || (sent.load(Ordering::Relaxed), read.load(Ordering::Relaxed));
     let before = now();
     let deadline = Instant::now() + UP_WITHIN;
-    while now().0 < before.0 + 50 || now().1 < before.1 + 50 {
+    while now().0 < before.0 + more || now().1 < before.1 + more {
         assert!(Instant::now() < deadline, "{before:?}, {:?}", now());
         tokio::time::sleep(Duration::from_millis(20)).await; // a poll's pause
     }

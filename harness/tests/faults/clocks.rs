@@ -4,17 +4,14 @@
 //! It needs the image of `targets/kafka/build-image.sh`, and runs only with `REQUIRE_KAFKA=1`.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::sync::Arc;
 use std::time::Duration;
 
 use harness_cluster::runtime::docker::clocks;
-use harness_cluster::runtime::{self, Program, RuntimeKind};
-use tokio::sync::watch;
+use harness_cluster::runtime::{Program, RuntimeKind};
 use tokio::time::Instant;
 
-use crate::effects::{executor, schedule, table_of};
-use crate::killed::{DIR, PrintEffective, folder, left_in_docker, until_effective};
+use crate::effects::{UNTIL_KILLED_MS, execute, table_of};
+use crate::killed::{DIR, folder, heal, kill, left_in_docker, run_of, until_effective};
 use crate::stage::{self, Stage, every_clock_action};
 
 /// Three JVMs start at once on a busy machine.
@@ -26,7 +23,9 @@ pub fn in_apache_kafka(test: &str) {
         return;
     }
     if !std::env::var("REQUIRE_KAFKA").is_ok_and(|value| value == "1") {
-        return stage::skipped(test, "it takes minutes; REQUIRE_KAFKA=1 runs it");
+        return crate::skipped::report(&format!(
+            "{test}: it takes minutes; REQUIRE_KAFKA=1 runs it"
+        ));
     }
     stage::block_on(clocks::examine()).expect("the image has libfaketime");
     if let Some(dir) = std::env::var_os(DIR) {
@@ -35,14 +34,10 @@ pub fn in_apache_kafka(test: &str) {
     stage::agent();
     let parent = tempfile::tempdir().unwrap();
     let dir = folder(parent.path(), kind);
-    let run = dir.file_name().unwrap().to_string_lossy().into_owned();
-    let mut command = Command::new(std::env::current_exe().unwrap());
-    command.args(["--exact", test, "--nocapture"]);
-    let mut victim = until_effective(command, "clock", &dir);
-    victim.kill().unwrap();
-    victim.wait().unwrap();
+    let run = run_of(&dir);
+    kill(until_effective(stage::rerun(test), "clock", &dir));
     assert!(!left_in_docker(&run).is_empty());
-    stage::block_on(runtime::heal(&dir.join("journal"), false)).unwrap();
+    heal(&dir);
     assert_eq!(left_in_docker(&run), Vec::<String>::new());
     assert!(
         !dir.join("data").exists(),
@@ -52,7 +47,7 @@ pub fn in_apache_kafka(test: &str) {
 
 async fn each_and_hold_the_last(dir: &Path) {
     let begun = Instant::now();
-    let run = dir.file_name().unwrap().to_string_lossy();
+    let run = run_of(dir);
     let what = (Program::Kafka, false, false);
     let stage = Stage::made(RuntimeKind::Docker, dir, &run, what, &stage::agent()).await;
     for node in stage.cluster.nodes() {
@@ -64,9 +59,6 @@ async fn each_and_hold_the_last(dir: &Path) {
     let mut actions = every_clock_action();
     eprintln!("{}", table_of(&stage, begun, actions.clone()).await);
     let (_, last) = actions.remove(0);
-    let (_stop, stopped) = watch::channel(false);
-    let held = schedule(&last, 600_000);
-    let executor = executor(&stage, Arc::new(PrintEffective));
-    let execution = executor.run(&held, Instant::now(), stopped).await;
+    let execution = execute(&stage, &last, UNTIL_KILLED_MS).await;
     panic!("it was to be killed: {execution:?}");
 }

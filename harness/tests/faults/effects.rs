@@ -1,15 +1,15 @@
 //! Runs faults through the executor, checks its measurements again, and prints them as a table.
 
 use std::fmt::Write;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use harness_cluster::runtime::RuntimeKind;
+use harness_cluster::runtime::{self, RuntimeKind};
 use nemesis::agent::AgentCommand;
 use nemesis::executor::ExecutedFault;
 use nemesis::{
     Action, Execution, Executor, Fault, FaultKind, Listener, NodeId, NodeState, Observer, Schedule,
-    ScheduleSpec, Step,
+    ScheduleSpec, Step, StepKind,
 };
 use serde_json::Value;
 use tokio::sync::watch;
@@ -19,19 +19,28 @@ use crate::rows;
 use crate::stage::{Stage, Succession, every_action, every_disk_action, sample, started};
 
 const HELD_MS: u64 = 100;
+/// Longer than any test waits before it kills the process.
+pub const UNTIL_KILLED_MS: u64 = 600_000;
 const REACH: Duration = Duration::from_secs(10);
 
-#[derive(Default)]
-pub struct Steps(pub Mutex<Vec<Step>>);
+/// Printed when a held fault takes effect.
+pub const EFFECTIVE: &str = "the fault bites";
 
-impl Observer for Steps {
+/// Prints [`EFFECTIVE`], if the fault is held until the process is killed.
+struct Announce {
+    is_held: bool,
+}
+
+impl Observer for Announce {
     fn step(&self, step: &Step) {
-        self.0.lock().unwrap().push(step.clone());
+        if self.is_held && step.kind == StepKind::Effective {
+            println!("{EFFECTIVE}");
+        }
     }
 }
 
 /// A schedule of one fault that starts at once.
-pub fn schedule(action: &Action, for_ms: u64) -> Schedule {
+fn schedule(action: &Action, for_ms: u64) -> Schedule {
     Schedule {
         seed: 0,
         spec: ScheduleSpec {
@@ -53,22 +62,28 @@ pub fn schedule(action: &Action, for_ms: u64) -> Schedule {
     }
 }
 
-pub fn executor(stage: &Stage, observer: Arc<dyn Observer>) -> Executor {
-    Executor {
+/// Executes one fault, which lasts `for_ms`.
+pub async fn execute(stage: &Stage, action: &Action, for_ms: u64) -> Execution {
+    let is_held = for_ms == UNTIL_KILLED_MS;
+    let executor = Executor {
         cluster: stage.cluster.clone(),
         roles: Arc::new(Succession(stage.cluster.clone())),
-        clients: None,
-        observer,
+        clients: stage.clients.clone(),
+        observer: Arc::new(Announce { is_held }),
         journal: stage.journal.clone(),
-    }
+    };
+    let (_stop, stopped) = watch::channel(false);
+    let schedule = schedule(action, for_ms);
+    executor.run(&schedule, Instant::now(), stopped).await
 }
 
-async fn execute(stage: &Stage, action: &Action) -> Execution {
-    let (_stop, stopped) = watch::channel(false);
-    let executor = executor(stage, Arc::new(Steps::default()));
-    executor
-        .run(&schedule(action, HELD_MS), Instant::now(), stopped)
-        .await
+/// [`execute`] for a fault that must neither fail nor be skipped.
+pub async fn executed(stage: &Stage, name: &str, action: &Action, for_ms: u64) -> ExecutedFault {
+    let mut execution = execute(stage, action, for_ms).await;
+    assert!(execution.error.is_none(), "{name}: {:?}", execution.error);
+    let executed = execution.faults.remove(0);
+    assert!(executed.skipped.is_none(), "{name}: {executed:?}");
+    executed
 }
 
 pub async fn every_fault(kind: RuntimeKind) {
@@ -150,9 +165,7 @@ pub async fn table_of(
         if action.kind().is_of_disks() {
             something_to_lose(stage).await;
         }
-        let execution = execute(stage, &action).await;
-        assert!(execution.error.is_none(), "{name}: {:?}", execution.error);
-        let executed = &execution.faults[0];
+        let executed = &executed(stage, name, &action, HELD_MS).await;
         check(name, executed);
         if action.kind().is_of_disks() {
             check_disk(stage, name, executed).await;
@@ -216,20 +229,18 @@ fn row(name: &str, executed: &ExecutedFault) -> String {
 }
 
 fn check(name: &str, executed: &ExecutedFault) {
-    assert!(executed.skipped.is_none(), "{name}");
+    let effect = |what| measured(executed, "effective", what);
     assert!(executed.measured["effective"].is_object(), "{name}");
     match &executed.fault.action {
         Action::Partition { spares, .. } => {
-            let packets = measured(executed, "effective", "dropped-packets");
+            let packets = effect("dropped-packets");
             // This test sends no client traffic.
             let clients_alone = executed.fault.action.kind() == FaultKind::ClientPartition;
             assert!(clients_alone || packets.as_u64().unwrap() > 0, "{name}");
             if !executed.measured["about"]["only"].is_null() {
                 return;
             }
-            let spared = measured(executed, "effective", "spared")
-                .as_array()
-                .unwrap();
+            let spared = effect("spared").as_array().unwrap();
             assert_eq!(spared.is_empty(), spares.is_empty(), "{name}");
         }
         Action::DelayWatermark {
@@ -238,21 +249,13 @@ fn check(name: &str, executed: &ExecutedFault) {
             ..
         } => {
             let added = u64::from(inbound_ms + outbound_ms) * 1_000;
-            let during = measured(executed, "effective", "connect-us")
-                .as_u64()
-                .unwrap();
-            let after = measured(executed, "verified", "connect-us")
-                .as_u64()
-                .unwrap();
+            let connect_us = |step| measured(executed, step, "connect-us").as_u64().unwrap();
+            let (during, after) = (connect_us("effective"), connect_us("verified"));
             assert!(during >= added, "{name}: {during} us");
             assert!(after < added / 2, "{name}: {after} us");
         }
-        Action::Kill { .. } => {
-            assert_eq!(measured(executed, "effective", "client-port"), "refused");
-        }
-        Action::Pause { .. } => {
-            assert_eq!(measured(executed, "effective", "answers"), false);
-        }
+        Action::Kill { .. } => assert_eq!(effect("client-port"), "refused"),
+        Action::Pause { .. } => assert_eq!(effect("answers"), false),
         // The executor fails if its measurements do not find the effect.
         _ => assert!(executed.verified_ms.is_some(), "{name}"),
     }
@@ -261,26 +264,17 @@ fn check(name: &str, executed: &ExecutedFault) {
 /// Checks the disk's counters, and what its writer found after restarting.
 async fn check_disk(stage: &Stage, name: &str, executed: &ExecutedFault) {
     let effect = |what| measured(executed, "effective", what);
-    let counted = |node: NodeId, what: &str| effect_of(executed, node, what);
+    let counted = |node: NodeId, what: &str| {
+        let counts = measured(executed, "effective", &node.to_string());
+        counts[what].as_u64().expect("the disk counts")
+    };
     match &executed.fault.action {
         Action::PowerLoss { torn, .. } => {
             assert!(counted(NodeId(2), "lost-writes") > 0, "{name}");
-            let (gone, kept) = (
-                counted(NodeId(2), "lost-bytes"),
-                counted(NodeId(2), "kept-bytes"),
-            );
-            assert!(
-                if *torn {
-                    gone + kept > 0
-                } else {
-                    gone > 0 && kept == 0
-                },
-                "{name}"
-            );
-            found(stage, NodeId(2), |synced, loose| {
-                synced > 0 && (*torn || loose == 0)
-            })
-            .await;
+            let [gone, kept] = ["lost-bytes", "kept-bytes"].map(|what| counted(NodeId(2), what));
+            assert!(gone + kept > 0 && (*torn || kept == 0), "{name}");
+            let wanted = |synced, loose| synced > 0 && (*torn || loose == 0);
+            found(stage, NodeId(2), wanted).await;
         }
         Action::Blackout { nodes, .. } => {
             for node in nodes {
@@ -299,11 +293,6 @@ async fn check_disk(stage: &Stage, name: &str, executed: &ExecutedFault) {
         Action::Truncation { .. } => assert!(effect("cut").as_str().unwrap().contains(".log")),
         _ => assert!(executed.measured["verified"].is_object(), "{name}"),
     }
-}
-
-fn effect_of(executed: &ExecutedFault, node: NodeId, what: &str) -> u64 {
-    let counts = &executed.measured["effective"][node.to_string()];
-    counts[what].as_u64().expect("the disk counts")
 }
 
 /// Waits until a node logs the wanted numbers of synced and unsynced lines found at its last start.
@@ -360,23 +349,11 @@ pub async fn two_clusters(kind: RuntimeKind) {
     assert_ne!(ip(&first), ip(&second));
     // Healing leaves both alone, because their harness is this process.
     let journals = first.dir.join("journal");
-    let healed = harness_cluster::runtime::heal(&journals, false)
-        .await
-        .unwrap();
-    assert!(
-        healed
-            .alive
-            .iter()
-            .any(|line| line.contains(first.cluster.run_id()))
-    );
+    let alive = runtime::heal(&journals, false).await.unwrap().alive;
+    let is_alive = |it: &Stage| alive.iter().any(|line| line.contains(it.cluster.run_id()));
+    assert!(is_alive(&first));
     // An engine also reports runs whose journals are elsewhere.
-    assert!(
-        kind != RuntimeKind::Docker
-            || healed
-                .alive
-                .iter()
-                .any(|line| line.contains(second.cluster.run_id()))
-    );
+    assert!(kind != RuntimeKind::Docker || is_alive(&second));
     nothing_is_left(&first, "first").await;
     nothing_is_left(&second, "second").await;
     first.down().await;
@@ -398,15 +375,10 @@ pub async fn data_and_logs(kind: RuntimeKind) {
     for node in cluster.nodes() {
         assert_eq!(cluster.state(node).await.unwrap(), NodeState::Running);
     }
-    cluster
-        .stop(node, Duration::from_millis(200))
-        .await
-        .unwrap();
+    let grace = Duration::from_millis(200);
+    cluster.stop(node, grace).await.unwrap();
     // It is idempotent.
-    cluster
-        .stop(node, Duration::from_millis(200))
-        .await
-        .unwrap();
+    cluster.stop(node, grace).await.unwrap();
     cluster.kill(node).await.unwrap();
     let state = cluster.state(node).await.unwrap();
     assert!(

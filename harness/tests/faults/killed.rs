@@ -5,37 +5,22 @@ use std::io::{BufRead, BufReader};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use harness_cluster::artifacts::{Executable, Role};
 use harness_cluster::runtime::local::ledger::ProcessId;
 use harness_cluster::runtime::{self, RuntimeKind, namespaces};
-use nemesis::{Observer, Step, StepKind};
-use tokio::sync::watch;
 
 use crate::clients;
-use crate::effects::{executor, schedule};
+use crate::effects::{EFFECTIVE, UNTIL_KILLED_MS, execute};
 use crate::stage::{self, Stage, every_action, every_disk_action};
 
 /// The victim's fault and directory.
 const FAULT: &str = "TEST_VICTIM_FAULT";
 pub const DIR: &str = "TEST_VICTIM_DIR";
-/// Printed by the victim when its fault takes effect.
-const EFFECTIVE: &str = "the fault bites";
 const DEATH_LIMIT: Duration = Duration::from_secs(10);
 /// The time for a fault to take effect.
 const READY_LIMIT: Duration = Duration::from_secs(90);
-
-pub struct PrintEffective;
-
-impl Observer for PrintEffective {
-    fn step(&self, step: &Step) {
-        if step.kind == StepKind::Effective {
-            println!("{EFFECTIVE}");
-        }
-    }
-}
 
 /// In the victim: holds its fault until it is killed. False in the test itself.
 fn be_victim(kind: RuntimeKind) -> bool {
@@ -43,33 +28,19 @@ fn be_victim(kind: RuntimeKind) -> bool {
         return false;
     };
     let actions = [every_action(kind), every_disk_action()].concat();
-    let (_, action) = actions
-        .iter()
-        .find(|(name, _)| *name == fault)
-        .expect("a fault");
+    let found = actions.iter().find(|(name, _)| *name == fault);
+    let (_, action) = found.expect("a fault");
     let dir = PathBuf::from(dir);
-    let run = dir
-        .file_name()
-        .expect("a name")
-        .to_string_lossy()
-        .into_owned();
     stage::block_on(async {
         let disks = action.kind().is_of_disks();
-        let stage = Stage::up_in(kind, &dir, &run, disks).await;
-        let (_stop, stopped) = watch::channel(false);
-        let executor = executor(&stage, Arc::new(PrintEffective));
-        let begun = tokio::time::Instant::now();
-        let schedule = schedule(action, 600_000);
-        let execute = || {
-            let now = tokio::time::Instant::now();
-            executor.run(&schedule, now, stopped.clone())
-        };
-        let mut execution = execute().await;
+        let stage = Stage::up_in(kind, &dir, &run_of(&dir), disks).await;
+        let begun = Instant::now();
+        let mut execution = execute(&stage, action, UNTIL_KILLED_MS).await;
         // A disk has nothing to lose before its node has written, and on a busy machine a node may
         // not listen at each of its ports yet.
         while execution.error.is_some() && begun.elapsed() < READY_LIMIT {
             tokio::time::sleep(Duration::from_millis(20)).await; // a poll's pause
-            execution = execute().await;
+            execution = execute(&stage, action, UNTIL_KILLED_MS).await;
         }
         panic!("it was to be killed: {execution:?}");
     })
@@ -92,6 +63,36 @@ pub fn until_effective(mut command: Command, fault: &str, dir: &Path) -> Child {
         "{fault}: the victim ended before its fault took effect"
     );
     victim
+}
+
+pub fn kill(mut victim: Child) {
+    victim.kill().and_then(|()| victim.wait()).unwrap();
+}
+
+/// Gives processes up to [`DEATH_LIMIT`] to exit.
+fn wait_while(dying: impl Fn() -> bool) {
+    let deadline = Instant::now() + DEATH_LIMIT;
+    while dying() && Instant::now() < deadline {
+        std::thread::sleep(Duration::from_millis(5)); // a poll's pause
+    }
+}
+
+pub fn heal(dir: &Path) -> runtime::Healed {
+    stage::block_on(runtime::heal(&dir.join("journal"), false)).unwrap()
+}
+
+/// Heals a run without containers, which must remove its data and its journal.
+fn heal_processes(fault: &str, dir: &Path) {
+    let removed = heal(dir).removed;
+    let is_run = |line: &String| line.starts_with("run ");
+    assert!(removed.iter().any(is_run), "{removed:?}");
+    assert!(!dir.join("data").exists(), "{fault}: data is left");
+    let left = std::fs::read_dir(dir.join("journal")).unwrap().count();
+    assert_eq!(left, 0, "{fault}: a journal or a list of processes is left");
+}
+
+pub fn run_of(dir: &Path) -> String {
+    dir.file_name().unwrap().to_string_lossy().into_owned()
 }
 
 pub fn folder(parent: &Path, kind: RuntimeKind) -> PathBuf {
@@ -134,10 +135,8 @@ pub fn in_docker(test: &str) {
     let parent = tempfile::tempdir().unwrap();
     for (at, (fault, of_disks)) in every_fault(kind, test).into_iter().enumerate() {
         let dir = folder(parent.path(), kind);
-        let run = dir.file_name().unwrap().to_string_lossy().into_owned();
-        let mut command = Command::new(std::env::current_exe().unwrap());
-        command.args(["--exact", test, "--nocapture"]);
-        let mut victim = until_effective(command, fault, &dir);
+        let run = run_of(&dir);
+        let victim = until_effective(stage::rerun(test), fault, &dir);
         // Three sidecars, three brokers, a network, and three volumes unless there are FUSE disks.
         let made = left_in_docker(&run);
         assert!(made.len() >= if of_disks { 7 } else { 10 }, "{made:?}");
@@ -147,14 +146,13 @@ pub fn in_docker(test: &str) {
         } else {
             Vec::new()
         };
-        victim.kill().unwrap();
-        victim.wait().unwrap();
+        kill(victim);
         for pid in &servers {
             let pid = nix::unistd::Pid::from_raw(*pid as i32);
             // It may have exited since.
             let _ = nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGKILL);
         }
-        let healed = stage::block_on(runtime::heal(&dir.join("journal"), false)).unwrap();
+        let healed = heal(&dir);
         // Any harness that starts meanwhile may remove the containers, but not the journal.
         let closed = |line: &String| line.starts_with(&format!("run {run}, killed during"));
         assert!(healed.removed.iter().any(closed), "{fault}: {healed:?}");
@@ -162,7 +160,7 @@ pub fn in_docker(test: &str) {
         if of_disks {
             nothing_of_disks(fault, &dir);
         }
-        let again = stage::block_on(runtime::heal(&dir.join("journal"), false)).unwrap();
+        let again = heal(&dir);
         assert!(
             again.removed.iter().all(|line| !line.contains(&run)),
             "{again:?}"
@@ -175,10 +173,7 @@ fn nothing_of_disks(fault: &str, dir: &Path) {
     let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap();
     let name = dir.to_string_lossy();
     assert!(!mounts.contains(name.as_ref()), "{fault}: {mounts}");
-    let deadline = Instant::now() + DEATH_LIMIT;
-    while !processes_of(dir).is_empty() && Instant::now() < deadline {
-        std::thread::sleep(Duration::from_millis(5)); // a poll's pause
-    }
+    wait_while(|| !processes_of(dir).is_empty());
     assert_eq!(processes_of(dir), Vec::<u32>::new(), "{fault}");
     assert!(!dir.join("data").exists(), "{fault}");
 }
@@ -196,11 +191,8 @@ pub fn left_in_docker(run: &str) -> Vec<String> {
         let output = output.expect("the engine comes with its command line");
         assert!(output.status.success(), "docker {list:?}: {output:?}");
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
-        left.extend(
-            text.lines()
-                .filter(|line| line.contains(run))
-                .map(str::to_owned),
-        );
+        let of_run = text.lines().filter(|line| line.contains(run));
+        left.extend(of_run.map(str::to_owned));
     }
     left
 }
@@ -221,7 +213,7 @@ pub fn in_namespaces(test: &str) {
         let exe = std::env::current_exe().unwrap();
         let mut command = namespaces::reentry(&copied, &exe, ["--exact", test, "--nocapture"]);
         command.env(stage::HARNESS, &agent);
-        let mut victim = until_effective(command, fault, &dir);
+        let victim = until_effective(command, fault, &dir);
         let running = processes_of(&agent);
         // The outer process, init, three sidecars, and three brokers unless some are killed.
         assert!(running.len() >= 6, "{fault}: {running:?}");
@@ -233,38 +225,22 @@ pub fn in_namespaces(test: &str) {
         // Track processes, because the kernel reuses namespace ids.
         let within = |pid: &u32| namespace_of(*pid).is_some_and(|one| ours.contains(&one));
         let inside: Vec<u32> = pids().into_iter().filter(within).collect();
-        victim.kill().unwrap();
-        victim.wait().unwrap();
+        kill(victim);
         // Once the outer process is killed, the rest exit promptly: our processes, the inner
         // harness that holds the journal, and their children (a tool that sets rules exits on its
         // own).
         let journal = dir.join("journal").join(dir.file_name().unwrap());
         let journal = journal.with_extension("jsonl");
         let left = || -> Vec<u32> { inside.iter().copied().filter(within).collect() };
-        let dying = || {
+        wait_while(|| {
             let processes = !processes_of(&agent).is_empty() || !left().is_empty();
             processes || nemesis::journal::alive(&journal)
-        };
-        let deadline = Instant::now() + DEATH_LIMIT;
-        while dying() && Instant::now() < deadline {
-            std::thread::sleep(Duration::from_millis(5)); // a poll's pause
-        }
+        });
         assert_eq!(processes_of(&agent), Vec::<u32>::new(), "{fault}");
         let left = left();
         assert_eq!(left, Vec::<u32>::new(), "{fault}: in network namespaces");
         assert!(dir.join("data").exists());
-        let healed = stage::block_on(runtime::heal(&dir.join("journal"), false)).unwrap();
-        assert!(
-            healed.removed.iter().any(|line| line.starts_with("run ")),
-            "{healed:?}"
-        );
-        assert!(!dir.join("data").exists(), "{fault}: data is left");
-        assert!(
-            std::fs::read_dir(dir.join("journal"))
-                .unwrap()
-                .next()
-                .is_none()
-        );
+        heal_processes(fault, &dir);
     }
 }
 
@@ -277,9 +253,7 @@ pub fn in_local(test: &str) {
     let parent = tempfile::tempdir().unwrap();
     for (fault, _) in stage::sample(every_action(kind), &SAMPLE) {
         let dir = folder(parent.path(), kind);
-        let mut command = Command::new(std::env::current_exe().unwrap());
-        command.args(["--exact", test, "--nocapture"]);
-        let mut victim = until_effective(command, fault, &dir);
+        let victim = until_effective(stage::rerun(test), fault, &dir);
         let journal = dir.join("journal").join(dir.file_name().unwrap());
         let written = std::fs::read_to_string(journal.with_extension("processes")).unwrap();
         let brokers: Vec<ProcessId> = written
@@ -289,17 +263,9 @@ pub fn in_local(test: &str) {
         let alive = || brokers.iter().filter(|noted| noted.exists()).count();
         // The fault may have killed one or two of the three.
         assert!(alive() >= 1, "{fault}: {brokers:?}");
-        victim.kill().unwrap();
-        victim.wait().unwrap();
-        let healed = stage::block_on(runtime::heal(&dir.join("journal"), false)).unwrap();
-        assert!(
-            healed.removed.iter().any(|line| line.starts_with("run ")),
-            "{healed:?}"
-        );
+        kill(victim);
+        heal_processes(fault, &dir);
         assert_eq!(alive(), 0, "{fault}");
-        assert!(!dir.join("data").exists(), "{fault}: data is left");
-        let left = std::fs::read_dir(dir.join("journal")).unwrap().count();
-        assert_eq!(left, 0, "{fault}: a journal or a list of processes is left");
     }
 }
 
@@ -309,21 +275,15 @@ pub fn with_clients(test: &str) {
         stage::block_on(clients::freeze_one_and_print(EFFECTIVE));
     }
     let dir = tempfile::tempdir().unwrap();
-    let mut command = Command::new(std::env::current_exe().unwrap());
-    command.args(["--exact", test, "--nocapture"]);
-    let mut victim = until_effective(command, "a frozen client", dir.path());
+    let victim = until_effective(stage::rerun(test), "a frozen client", dir.path());
     let of_victim = |pid: &u32| parent_of(*pid) == Some(victim.id());
     let processes = pids().into_iter().filter(of_victim);
     let clients: Vec<ProcessId> = processes.filter_map(ProcessId::now).collect();
     // The frozen client, and its replacement.
     assert!(clients.len() >= 2, "{clients:?}");
-    victim.kill().unwrap();
-    victim.wait().unwrap();
-    let deadline = Instant::now() + DEATH_LIMIT;
-    while clients.iter().any(ProcessId::exists) {
-        assert!(Instant::now() < deadline, "{clients:?}");
-        std::thread::sleep(Duration::from_millis(5)); // a poll's pause
-    }
+    kill(victim);
+    wait_while(|| clients.iter().any(ProcessId::exists));
+    assert!(!clients.iter().any(ProcessId::exists), "{clients:?}");
 }
 
 fn parent_of(pid: u32) -> Option<u32> {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use harness_cluster::artifacts::{Artifacts, Executable, Role};
+use harness_cluster::artifacts::{self, Artifacts, Executable, Role, Wanted};
 use harness_cluster::runtime::{
     self, ClusterSpec, Program, Runtime, RuntimeChoice, RuntimeKind, disks, namespaces,
 };
@@ -16,8 +16,8 @@ use harness_kafka::kafka::{Brokers, CreateTopic};
 use nemesis::agent::disk::DiskSpec;
 use nemesis::journal::Owner;
 use nemesis::{
-    Action, Impairment, Journal, Leadership, Listener, NodeId, NodeState, Roles, Shape, Skew,
-    Target,
+    Action, ClientControl, Impairment, Journal, Leadership, Listener, NodeId, NodeState, Roles,
+    Shape, Skew, Target,
 };
 use tokio::time::Instant;
 
@@ -51,26 +51,28 @@ const PUBLISH: &str = "HARNESS_DOCKER_PUBLISH";
 const NOBODY: u32 = 65_534;
 
 /// Runs a test in its runtime, or reports a skip.
-pub fn on<T: Future<Output = ()>>(place: Where, test: &str, body: impl FnOnce(RuntimeKind) -> T) {
+pub fn on<T: Future<Output = ()>>(place: Where, body: impl FnOnce(RuntimeKind) -> T, test: &str) {
     let kind = place.kind();
     if !available(kind, test) {
         return;
     }
     if kind == RuntimeKind::Namespaces && !namespaces::inside() {
-        again_inside(place, test);
-        return;
+        return again_inside(place, test);
     }
     if place == Where::DockerPublished && std::env::var_os(PUBLISH).is_none() {
-        let exe = std::env::current_exe().expect("a test knows its file");
-        let mut command = Command::new(exe);
-        command
-            .args(["--exact", test, "--nocapture"])
-            .env(PUBLISH, "1");
-        let status = command.status().expect("the test runs itself");
+        let status = rerun(test).env(PUBLISH, "1").status();
+        let status = status.expect("the test runs itself");
         assert!(status.success(), "{test} failed with {PUBLISH}=1");
         return;
     }
     block_on(body(kind));
+}
+
+/// A command that runs one test of this program in a process of its own.
+pub fn rerun(test: &str) -> Command {
+    let mut command = Command::new(std::env::current_exe().expect("a test knows its file"));
+    command.args(["--exact", test, "--nocapture"]);
+    command
 }
 
 pub fn block_on<T>(future: impl Future<Output = T>) -> T {
@@ -134,17 +136,10 @@ pub fn all_faults() -> bool {
 /// The faults with these names, or all of them with [`all_faults`].
 pub fn sample(mut all: Vec<(&'static str, Action)>, names: &[&str]) -> Vec<(&'static str, Action)> {
     let known = [every_action(RuntimeKind::Docker), every_disk_action()].concat();
-    assert!(
-        names
-            .iter()
-            .all(|name| known.iter().any(|it| it.0 == *name))
-    );
+    let is_known = |name: &&str| known.iter().any(|it| it.0 == *name);
+    assert!(names.iter().all(is_known));
     all.retain(|(name, _)| all_faults() || names.contains(name));
     all
-}
-
-pub fn skipped(test: &str, why: &str) {
-    crate::skipped::report(&format!("{test}: {why}"));
 }
 
 /// The harness's path, for a test that re-executes itself as a user who cannot read the original.
@@ -219,6 +214,8 @@ pub struct Stage {
     pub cluster: Arc<dyn Runtime>,
     pub journal: Arc<Journal>,
     pub dir: PathBuf,
+    /// The targets of client faults.
+    pub clients: Option<Arc<dyn ClientControl>>,
     _owned: Option<tempfile::TempDir>,
 }
 
@@ -237,12 +234,13 @@ impl Stage {
         stage
     }
 
-    /// Three nodes of this program, behind Kafka proxies.
-    pub async fn of(kind: RuntimeKind, program: Program, artifacts: &Artifacts) -> Self {
+    /// Three reference brokers, behind Kafka proxies.
+    pub async fn of_brokers(kind: RuntimeKind) -> Self {
+        let found = artifacts::find(&harness(), Wanted::default()).expect("the harness is one");
         let owned = tempfile::tempdir().unwrap();
         let run = format!("test-{}", uuid::Uuid::new_v4().simple());
-        let mut stage =
-            Self::made(kind, owned.path(), &run, (program, false, true), artifacts).await;
+        let what = (Program::Broker, false, true);
+        let mut stage = Self::made(kind, owned.path(), &run, what, &found).await;
         stage._owned = Some(owned);
         stage
     }
@@ -324,6 +322,7 @@ impl Stage {
             cluster: cluster.expect("the cluster comes up"),
             journal,
             dir: dir.to_owned(),
+            clients: None,
             _owned: None,
         }
     }
@@ -392,7 +391,6 @@ pub fn every_action(kind: RuntimeKind) -> Vec<(&'static str, Action)> {
 
 /// Every way in which a disk can fail.
 pub fn every_disk_action() -> Vec<(&'static str, Action)> {
-    let target = leader;
     let power = |torn| Action::PowerLoss {
         target: leader(),
         torn,
@@ -402,19 +400,19 @@ pub fn every_disk_action() -> Vec<(&'static str, Action)> {
         torn: false,
     };
     let slow = Action::SlowDisk {
-        target: target(),
+        target: leader(),
         sync_ms: 300,
     };
     vec![
         ("lose unsynced", power(false)),
         ("torn writes", power(true)),
         ("blackout", blackout),
-        ("disk full", Action::DiskFull { target: target() }),
+        ("disk full", Action::DiskFull { target: leader() }),
         ("slow disk", slow),
-        ("sync error", Action::SyncError { target: target() }),
-        ("read error", Action::ReadError { target: target() }),
-        ("bit flip", Action::BitFlip { target: target() }),
-        ("truncation", Action::Truncation { target: target() }),
+        ("sync error", Action::SyncError { target: leader() }),
+        ("read error", Action::ReadError { target: leader() }),
+        ("bit flip", Action::BitFlip { target: leader() }),
+        ("truncation", Action::Truncation { target: leader() }),
     ]
 }
 
@@ -481,16 +479,10 @@ fn cuts() -> Vec<(&'static str, Action)> {
 }
 
 fn processes() -> Vec<(&'static str, Action)> {
-    let target = leader;
-    let cpu = Action::Pressure {
+    let pressure = |threads_per_cpu, mib| Action::Pressure {
         target: leader(),
-        threads_per_cpu: 4,
-        mib: 0,
-    };
-    let memory = Action::Pressure {
-        target: leader(),
-        threads_per_cpu: 0,
-        mib: 64,
+        threads_per_cpu,
+        mib,
     };
     let rolling = Action::RollingRestart {
         order: [3, 1, 2].map(NodeId).to_vec(),
@@ -501,14 +493,14 @@ fn processes() -> Vec<(&'static str, Action)> {
         times: 3,
     };
     vec![
-        ("kill", Action::Kill { target: target() }),
-        ("pause", Action::Pause { target: target() }),
-        ("stop", Action::Stop { target: target() }),
+        ("kill", Action::Kill { target: leader() }),
+        ("pause", Action::Pause { target: leader() }),
+        ("stop", Action::Stop { target: leader() }),
         ("rolling restart", rolling),
         ("chase", chase),
         ("kill followers", Action::KillFollowers { partition: 0 }),
-        ("cpu", cpu),
-        ("memory", memory),
+        ("cpu", pressure(4, 0)),
+        ("memory", pressure(0, 64)),
     ]
 }
 

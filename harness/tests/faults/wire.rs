@@ -5,23 +5,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use harness_cluster::artifacts::{self, Wanted};
-use harness_cluster::runtime::{Program, RuntimeKind};
-use harness_workload::clients::{Acks, ClientSettings, Library};
+use harness_cluster::runtime::RuntimeKind;
 use nemesis::wire::{Lie, Request};
 use nemesis::{Action, Target, WireFault};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::producer::{FutureProducer, FutureRecord};
 use rdkafka::{Offset, TopicPartitionList};
-use tokio::sync::watch;
-use tokio::time::Instant;
 
-use crate::effects::{Steps, executor, schedule};
-use crate::stage::{self, Stage};
+use crate::clients::{makes_progress, settings};
+use crate::effects::executed;
+use crate::stage::Stage;
 
 const TOPIC: &str = "wire";
 const PARTITIONS: i32 = 6;
-const UP_WITHIN: Duration = Duration::from_secs(60);
 const HELD_MS: u64 = 300;
 
 fn every_fault() -> Vec<WireFault> {
@@ -63,22 +59,13 @@ fn every_fault() -> Vec<WireFault> {
 }
 
 pub async fn every_fault_of_the_wire(kind: RuntimeKind) {
-    let found = artifacts::find(&stage::harness(), Wanted::default());
-    let stage = Stage::of(kind, Program::Broker, &found.expect("the harness is one")).await;
+    let stage = Stage::of_brokers(kind).await;
     let traffic = Traffic::begin(&stage).await;
     let mut table = format!("\n{}\n{:<18} measured\n", kind.name(), "fault");
     for wire in every_fault() {
         let target = (wire != WireFault::StaleMetadata).then_some(Target::Leader { partition: 0 });
         let action = Action::Wire { target, wire };
-        let (_stop, stopped) = watch::channel(false);
-        let executor = executor(&stage, Arc::new(Steps::default()));
-        let begun = Instant::now();
-        let execution = executor
-            .run(&schedule(&action, HELD_MS), begun, stopped)
-            .await;
-        assert!(execution.error.is_none(), "{wire:?}: {:?}", execution.error);
-        let executed = &execution.faults[0];
-        assert!(executed.skipped.is_none(), "{wire:?}: {executed:?}");
+        let executed = executed(&stage, &format!("{wire:?}"), &action, HELD_MS).await;
         let measured = &executed.measured;
         assert!(
             measured["effective"]["hit"].as_u64().unwrap() > 0,
@@ -87,14 +74,15 @@ pub async fn every_fault_of_the_wire(kind: RuntimeKind) {
         assert_eq!(measured["verified"]["holds"], false, "{wire:?}");
         let (name, all) = (wire.kind().name(), &measured["verified"]["all-in-all"]);
         table.push_str(&format!("{name:<18} {}: {all}\n", wire.describe()));
-        traffic.makes_progress().await;
+        makes_progress(&traffic.acknowledged, &traffic.read, 20).await;
     }
     eprintln!("{table}");
-    traffic.end();
+    traffic.stop.store(true, Ordering::Relaxed);
     stage.down().await;
 }
 
 /// Continuous traffic from the same clients as in a run.
+#[derive(Default)]
 struct Traffic {
     stop: Arc<AtomicBool>,
     acknowledged: Arc<AtomicU64>,
@@ -103,23 +91,9 @@ struct Traffic {
 
 impl Traffic {
     async fn begin(stage: &Stage) -> Self {
-        let cluster = &stage.cluster;
         stage.make_topic(TOPIC, PARTITIONS).await;
-        let settings = ClientSettings {
-            bootstrap: cluster.bootstrap(),
-            acks: Acks::All,
-            idempotence: true,
-            delivery_timeout: Duration::from_secs(30),
-            tuning: Vec::new(),
-            library: Library::Librdkafka,
-            manners: harness_workload::clients::ClientOptions::default(),
-            who: harness_workload::clients::ClientIdentity::default(),
-        };
-        let traffic = Self {
-            stop: Arc::default(),
-            acknowledged: Arc::default(),
-            read: Arc::default(),
-        };
+        let settings = settings(stage.cluster.bootstrap());
+        let traffic = Self::default();
         let producer: FutureProducer = settings.producer().create().unwrap();
         for partition in 0..PARTITIONS {
             let (producer, stop) = (producer.clone(), traffic.stop.clone());
@@ -152,25 +126,7 @@ impl Traffic {
                 }
             }
         });
-        traffic.makes_progress().await;
+        makes_progress(&traffic.acknowledged, &traffic.read, 20).await;
         traffic
-    }
-
-    /// Waits until more was acknowledged, and more was read.
-    async fn makes_progress(&self) {
-        let now = || {
-            let (sent, read) = (&self.acknowledged, &self.read);
-            (sent.load(Ordering::Relaxed), read.load(Ordering::Relaxed))
-        };
-        let before = now();
-        let deadline = Instant::now() + UP_WITHIN;
-        while now().0 < before.0 + 20 || now().1 < before.1 + 20 {
-            assert!(Instant::now() < deadline, "{before:?}, {:?}", now());
-            tokio::time::sleep(Duration::from_millis(20)).await; // a poll's pause
-        }
-    }
-
-    fn end(self) {
-        self.stop.store(true, Ordering::Relaxed);
     }
 }

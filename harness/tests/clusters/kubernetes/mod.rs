@@ -10,7 +10,9 @@ use harness_cluster::artifacts::{Executable, Role};
 use harness_cluster::runtime::namespaces;
 use toml::{Table, Value};
 
-use crate::support::{self, HARNESS, LIGHT, assert_exit, healed_faults, schedule, until};
+use crate::support::{
+    self, HARNESS, LIGHT, assert_exit, assert_runs, healed_faults, schedule, until,
+};
 
 const TARGET: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../targets/kubernetes");
 /// The real Python binary for the inner test, which avoids a wrapper's startup time.
@@ -49,8 +51,7 @@ fn with_pods(options: &[&str], test: fn(&mut Pods)) {
     let exe = exe.expect("a test knows its file");
     let mut inside = namespaces::reentry(&harness.playing(Role::Agent), &exe, arguments);
     inside.env(PYTHON, python.trim()).env("PATH", path);
-    let output = inside.current_dir(&dir).output().expect("it runs");
-    assert_exit(&output, 0, "1 passed");
+    assert_runs(inside.current_dir(&dir), 0, "1 passed");
 }
 
 fn address(id: i64) -> String {
@@ -130,11 +131,7 @@ fn pods_are_cut_off_paused_killed_and_restarted() {
             ("kill", "follower", 300),
             ("stop", "follower", 300),
         ];
-        assert_exit(
-            &pods.harness(&faults).output().expect("it runs"),
-            0,
-            "Valid",
-        );
+        assert_runs(&mut pods.harness(&faults), 0, "Valid");
         assert_eq!(
             healed_faults(&pods.dir.join("results")),
             faults.map(|(kind, ..)| kind)
@@ -159,8 +156,7 @@ fn the_policies_of_a_killed_harness_are_removed_by_the_next_one() {
         until("a policy for each pod", || pods.policies() == 3);
         run.kill().expect("it was running");
         run.wait().expect("it is ours");
-        let healed = support::harness("heal").output().expect("it runs");
-        assert_exit(&healed, 0, "killed during partition");
+        assert_runs(&mut support::harness("heal"), 0, "killed during partition");
         assert_eq!(pods.policies(), 0);
         assert_exit(&pods.command("reaches"), 0, "yes");
     });
@@ -192,16 +188,8 @@ fn a_fault_that_would_have_no_effect_is_refused_with_the_fix() {
 #[test]
 fn the_schedule_that_is_shipped_fits_its_driver() {
     let mut dry = support::harness("--driver driver.toml --schedule schedule.toml --dry-run");
-    assert_exit(
-        &dry.current_dir(TARGET).output().expect("it runs"),
-        0,
-        "isolate",
-    );
+    assert_runs(dry.current_dir(TARGET), 0, "isolate");
     let mut clients =
         support::harness("--driver driver.toml --nemesis partition --cut-clients --dry-run");
-    assert_exit(
-        &clients.current_dir(TARGET).output().expect("it runs"),
-        64,
-        "no clients",
-    );
+    assert_runs(clients.current_dir(TARGET), 64, "no clients");
 }
