@@ -90,13 +90,14 @@ async fn list(
     docker: &Docker,
     run: Option<&str>,
 ) -> Result<BTreeMap<String, Resources>, RuntimeError> {
+    type Names = fn(&mut Resources) -> &mut Vec<String>;
     let filters = engine::filter(run);
     let mut all: BTreeMap<String, Resources> = BTreeMap::new();
-    let mut note = |labels: HashMap<String, String>, put: &dyn Fn(&mut Resources)| {
+    let mut note = |labels: HashMap<String, String>, name, names: Names| {
         let run = labels.get(engine::RUN).cloned().unwrap_or_default();
         let left = all.entry(run).or_default();
         left.labels = labels;
-        put(left);
+        names(left).push(name);
     };
     let listing = |what: &str| engine::failed(format!("listing our {what}"));
     let options = ListContainersOptionsBuilder::default()
@@ -107,9 +108,8 @@ async fn list(
         engine::retry_unparsable(|| docker.list_containers(Some(options.clone()))).await;
     for container in containers.map_err(listing("containers"))? {
         let name = engine::name_of(&container);
-        note(container.labels.unwrap_or_default(), &|left| {
-            left.containers.push(name.clone());
-        });
+        let labels = container.labels.unwrap_or_default();
+        note(labels, name, |left| &mut left.containers);
     }
     let options = ListNetworksOptionsBuilder::default()
         .filters(&filters)
@@ -117,22 +117,16 @@ async fn list(
     let networks = docker.list_networks(Some(options)).await;
     for network in networks.map_err(listing("networks"))? {
         let name = network.name.unwrap_or_default();
-        note(network.labels.unwrap_or_default(), &|left| {
-            left.networks.push(name.clone());
-        });
+        let labels = network.labels.unwrap_or_default();
+        note(labels, name, |left| &mut left.networks);
     }
     let options = ListVolumesOptionsBuilder::default()
         .filters(&filters)
         .build();
     let volumes = docker.list_volumes(Some(options)).await;
-    for volume in volumes
-        .map_err(listing("volumes"))?
-        .volumes
-        .unwrap_or_default()
-    {
-        note(volume.labels, &|left| {
-            left.volumes.push(volume.name.clone())
-        });
+    let volumes = volumes.map_err(listing("volumes"))?.volumes;
+    for volume in volumes.unwrap_or_default() {
+        note(volume.labels, volume.name, |left| &mut left.volumes);
     }
     Ok(all)
 }
@@ -176,7 +170,6 @@ pub async fn remove_container(docker: &Docker, name: &str) -> Result<(), bollard
 
 async fn remove_all(docker: &Docker, left: &Resources) -> Result<Vec<String>, RuntimeError> {
     let failed = |what: &str, name: &str| engine::failed(format!("removing the {what} {name}"));
-    let mut removed = Vec::new();
     // Podman refuses to remove a sidecar while a broker shares its network.
     let is_sidecar = |name: &&String| name.ends_with(network::SIDECAR_SUFFIX);
     let (sidecars, brokers): (Vec<_>, Vec<_>) = left.containers.iter().partition(is_sidecar);
@@ -191,11 +184,8 @@ async fn remove_all(docker: &Docker, left: &Resources) -> Result<Vec<String>, Ru
         });
         futures_util::future::try_join_all(containers).await?;
     }
-    removed.extend(
-        left.containers
-            .iter()
-            .map(|name| format!("container {name}")),
-    );
+    let containers = left.containers.iter();
+    let mut removed = Vec::from_iter(containers.map(|name| format!("container {name}")));
     for name in &left.volumes {
         let options = RemoveVolumeOptionsBuilder::default().force(true).build();
         let result = docker.remove_volume(name, Some(options)).await;

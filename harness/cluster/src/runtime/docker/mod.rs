@@ -141,7 +141,13 @@ pub async fn up(
         true => Access::Relayed,
         false => Access::Published,
     };
-    let images = images(&docker, spec, artifacts).await?;
+    let images = match spec.program {
+        Program::Broker | Program::Echo => image::prepare(&docker, artifacts).await?,
+        Program::Kafka => {
+            let name = spec.image.as_deref().unwrap_or(kafka::IMAGE);
+            image::beside(&docker, artifacts, name).await?
+        }
+    };
     let name = format!("harness-{}", spec.run_id);
     let labels = engine::labels(&spec.run_id, &spec.journal);
     let begun = async {
@@ -174,20 +180,6 @@ pub async fn up(
             // Leftovers in the run's own folder are harmless.
             let _ = data::remove(&spec.dir, &mut Healed::default());
             Err(error.after(removed.map(|_| ())))
-        }
-    }
-}
-
-async fn images(
-    docker: &Docker,
-    spec: &ClusterSpec,
-    artifacts: &Artifacts,
-) -> Result<Images, RuntimeError> {
-    match spec.program {
-        Program::Broker | Program::Echo => image::prepare(docker, artifacts).await,
-        Program::Kafka => {
-            let name = spec.image.as_deref().unwrap_or(kafka::IMAGE);
-            image::beside(docker, artifacts, name).await
         }
     }
 }
@@ -290,14 +282,14 @@ impl Containers {
     /// The mount for the broker's data directory: a volume, or a FUSE disk that is already mounted
     /// on the host.
     async fn data_of(&self, id: NodeId, name: &str) -> Result<Mount, ClusterError> {
-        let target = Some(DATA.to_owned());
+        let mount = |typ, source| Mount {
+            target: Some(DATA.to_owned()),
+            source: Some(source),
+            typ: Some(typ),
+            ..Mount::default()
+        };
         if let Some(disk) = self.disks.0.get(&id) {
-            return Ok(Mount {
-                target,
-                source: Some(disk.at().display().to_string()),
-                typ: Some(MountType::BIND),
-                ..Mount::default()
-            });
+            return Ok(mount(MountType::BIND, disk.at().display().to_string()));
         }
         let volume = VolumeCreateRequest {
             name: Some(name.to_owned()),
@@ -306,12 +298,7 @@ impl Containers {
         };
         let made = self.docker.create_volume(volume).await;
         made.map_err(engine::on(id, "creating a volume"))?;
-        Ok(Mount {
-            target,
-            source: Some(name.to_owned()),
-            typ: Some(MountType::VOLUME),
-            ..Mount::default()
-        })
+        Ok(mount(MountType::VOLUME, name.to_owned()))
     }
 
     /// An engine in its own mount namespace may see the directory under the FUSE mount.

@@ -153,12 +153,11 @@ impl Cluster for Driven {
 
     async fn state(&self, node: NodeId) -> Result<NodeState, ClusterError> {
         let broker = self.broker(node)?;
-        Ok(
-            match self.probe(vec![broker.at], RESPONSE_TIMEOUT).await.first() {
-                Some(probe) => self.state_by(broker, probe).await,
-                None => NodeState::Stopped { code: None },
-            },
-        )
+        let probes = self.probe(vec![broker.at], RESPONSE_TIMEOUT).await;
+Ok(match probes.first() {
+Some(probe) => self.state_by(broker, probe).await,
+None => NodeState::Stopped { code: None },
+})
     }
 }
 
@@ -218,8 +217,7 @@ impl Runtime for Driven {
     }
 
     fn keep(&self) -> Result<(), RuntimeError> {
-        let mut started = lock(&self.started);
-        started.clear();
+        lock(&self.started).clear();
         Ok(())
     }
 

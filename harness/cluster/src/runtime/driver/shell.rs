@@ -64,7 +64,9 @@ impl Shell {
         let mut process = self.command(command, variables);
         process.stdout(text.try_clone().map_err(unwritable)?);
         process.stderr(text);
-        let status = self.ended(spawned(&mut process)?).await?;
+        let mut child = spawned(&mut process)?;
+        // This does not wait for its background children.
+        let status = self.within_limit(child.id(), child.wait()).await?;
         if status.success() {
             return Ok(());
         }
@@ -84,13 +86,7 @@ impl Shell {
         process.stdout(Stdio::piped()).stderr(Stdio::piped());
         let child = spawned(&mut process)?;
         let group = child.id();
-        let output = match timeout(self.limit, child.wait_with_output()).await {
-            Ok(output) => output.map_err(|error| format!("it cannot be waited for: {error}"))?,
-            Err(_) => {
-                kill_group(group);
-                return Err(self.timeout_message());
-            }
-        };
+        let output = self.within_limit(group, child.wait_with_output()).await?;
         match output.status.success() {
             true => Ok(output.stdout),
             false => Err(failure(
@@ -116,23 +112,24 @@ impl Shell {
         process
     }
 
-    /// Waits for a command, but not for its background children.
-    async fn ended(&self, mut child: Child) -> Result<ExitStatus, String> {
-        match timeout(self.limit, child.wait()).await {
-            Ok(status) => status.map_err(|error| format!("it cannot be waited for: {error}")),
-            Err(_) => {
-                kill_group(child.id());
-                Err(self.timeout_message())
-            }
+    /// Waits for a command, and kills its process group if it takes too long.
+    async fn within_limit<T>(
+        &self,
+        group: Option<u32>,
+        exit: impl Future<Output = std::io::Result<T>>,
+    ) -> Result<T, String> {
+        if let Ok(ended) = timeout(self.limit, exit).await {
+            return ended.map_err(|error| format!("it cannot be waited for: {error}"));
         }
-    }
-
-    fn timeout_message(&self) -> String {
-        format!(
+        if let Some(group) = group.and_then(|id| i32::try_from(id).ok()) {
+            // It may have just exited.
+            let _ = killpg(Pid::from_raw(group), Signal::SIGKILL);
+        }
+        Err(format!(
             "it did not end within {} s and was killed; what is to go on belongs into the \
              background (`&`), what needs longer wants a larger `timeout-seconds`",
             self.limit.as_secs_f64()
-        )
+        ))
     }
 }
 
@@ -140,15 +137,6 @@ fn spawned(process: &mut Command) -> Result<Child, String> {
     process
         .spawn()
         .map_err(|error| format!("sh cannot be run: {error}"))
-}
-
-/// Sends SIGKILL to a command's process group.
-fn kill_group(group: Option<u32>) {
-    let Some(group) = group.and_then(|id| i32::try_from(id).ok()) else {
-        return;
-    };
-    // It may have just exited.
-    let _ = killpg(Pid::from_raw(group), Signal::SIGKILL);
 }
 
 fn failure(status: ExitStatus, text: &str) -> String {
@@ -163,19 +151,17 @@ fn failure(status: ExitStatus, text: &str) -> String {
 mod tests {
     use super::*;
 
-    fn shell(dir: &Path, limit: Duration) -> Shell {
-        Shell {
-            dir: dir.to_owned(),
-            limit,
-            common: Vec::new(),
-        }
+    /// A shell in a temporary directory, and the path of a log there.
+    fn shell(limit: Duration) -> (tempfile::TempDir, Shell, PathBuf) {
+        let owned = tempfile::tempdir().expect("temp dir");
+        let (dir, common) = (owned.path().to_owned(), Vec::new());
+        let log = dir.join("log");
+        (owned, Shell { dir, limit, common }, log)
     }
 
     #[tokio::test]
     async fn an_action_does_not_wait_for_what_it_leaves_in_the_background() {
-        let dir = tempfile::tempdir().expect("temp dir");
-        let shell = shell(dir.path(), Duration::from_secs(10));
-        let log = dir.path().join("log");
+        let (_dir, shell, log) = shell(Duration::from_secs(10));
         let command = "sleep 60 & echo $! >pid; echo up $NODE_ID";
         let variables = vec![("NODE_ID", "7".to_owned())];
         let began = std::time::Instant::now();
@@ -194,9 +180,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_command_that_fails_reports_only_its_own_output() {
-        let dir = tempfile::tempdir().expect("temp dir");
-        let shell = shell(dir.path(), Duration::from_secs(10));
-        let log = dir.path().join("log");
+        let (_dir, shell, log) = shell(Duration::from_secs(10));
         std::fs::write(&log, "of an earlier one\n").expect("written");
         let none = Vec::new();
         let failed = shell.act("echo no such unit; exit 4", &none, &log);
@@ -211,14 +195,12 @@ mod tests {
 
     #[tokio::test]
     async fn a_command_that_does_not_end_is_ended_with_all_that_it_began() {
-        let dir = tempfile::tempdir().expect("temp dir");
-        let shell = shell(dir.path(), Duration::from_millis(300));
-        let log = dir.path().join("log");
+        let (_dir, shell, log) = shell(Duration::from_millis(300));
         let none = Vec::new();
         let failed = shell.act("sleep 60 & echo $! >pid; wait", &none, &log);
         let why = failed.await.expect_err("it takes too long");
         assert!(why.contains("`&`"), "{why}");
-        let pid = std::fs::read_to_string(dir.path().join("pid")).expect("a process");
+        let pid = std::fs::read_to_string(shell.dir.join("pid")).expect("a process");
         let pid: i32 = pid.trim().parse().expect("a number");
         // The process that adopts it reaps it, so poll until it is no longer running.
         let stat = format!("/proc/{pid}/stat");
