@@ -150,31 +150,27 @@ impl BenchArgs {
 }
 
 #[cfg(test)]
-mod tests {
-    use clap::Parser as _;
+pub(super) mod tests {
+    use clap::FromArgMatches as _;
 
     use super::*;
 
-    #[derive(clap::Parser)]
-    struct Standalone {
-        #[command(flatten)]
-        bench: BenchArgs,
-    }
-
-    fn args(line: &[&str]) -> anyhow::Result<RunArgs> {
-        let line = std::iter::once("bench").chain(line.iter().copied());
-        Standalone::try_parse_from(line)?.bench.as_run_args()
+    pub fn parse(line: &str) -> BenchArgs {
+        let clap = BenchArgs::augment_args(clap::Command::new("bench")).no_binary_name(true);
+        let matches = clap.try_get_matches_from(line.split_whitespace());
+        BenchArgs::from_arg_matches(&matches.expect("parses")).expect("parses")
     }
 
     #[test]
     fn both_targets_are_measured_in_the_same_runtime() {
-        let pair = args(&["--target", "broker,kafka"]).expect("possible");
+        let args = |line| parse(line).as_run_args();
+        let pair = args("--target broker,kafka").expect("possible");
         assert_eq!(pair.runtime, RuntimeName::Docker);
         assert_eq!(pair.target.target, Target::Broker);
-        let kafka = args(&["--target", "kafka", "--image", "k:1"]).expect("possible");
+        let kafka = args("--target kafka --image k:1").expect("possible");
         assert_eq!(kafka.target.image.as_deref(), Some("k:1"));
-        assert!(args(&["--target", "kafka", "--runtime", "namespaces"]).is_err());
-        assert!(args(&["--target", "broker,kafka", "--broker-config", "a=1"]).is_err());
-        assert!(args(&["--image", "k:1"]).is_err());
+        assert!(args("--target kafka --runtime namespaces").is_err());
+        assert!(args("--target broker,kafka --broker-config a=1").is_err());
+        assert!(args("--image k:1").is_err());
     }
 }

@@ -1,7 +1,5 @@
 //! The cluster to benchmark: one that the harness starts, or an external one.
 
-use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -33,7 +31,7 @@ pub struct BenchCluster {
     pub folder: Folder,
     /// Human-readable description of the cluster.
     pub named: String,
-    journal: Option<Arc<Journal>>,
+    journal: Option<Journal>,
     /// `None` for an external cluster.
     spec: Option<ClusterSpec>,
     replicas: i16,
@@ -55,7 +53,14 @@ impl BenchCluster {
             .with_context(|| format!("no folder can be made in {}", out.display()))?;
         let (testbed, journal, named, spec) = match (own, &args.bootstrap) {
             (Some(own), _) => {
-                let journal = Arc::new(open_journal(own, &args.out, &folder)?);
+                let owner = Owner {
+                    run: format!("bench-{}", folder.name().to_lowercase()),
+                    runtime: own.kind.name().to_owned(),
+                    dir: std::path::absolute(folder.path())?,
+                    pid: std::process::id(),
+                };
+                let journal = Journal::open(&journal_dir(&args.out), &owner)
+                    .context("the journal cannot be written")?;
                 let durability = durability.unwrap_or(DurabilityName::Fsync);
                 let word = durability.name();
                 let brand = if target == Target::Kafka {
@@ -66,7 +71,7 @@ impl BenchCluster {
                 let mut broker_args = durability_args(target, durability);
                 broker_args.extend(flags.broker_settings());
                 let spec = ClusterSpec {
-                    run_id: format!("bench-{}", folder.name().to_lowercase()),
+                    run_id: owner.run,
                     nodes: args.brokers,
                     dir: folder.path().to_owned(),
                     journal: journal.path().to_owned(),
@@ -208,14 +213,4 @@ impl BenchCluster {
         }
         Ok(())
     }
-}
-
-fn open_journal(own: &ManagedRuntime, out: &Path, folder: &Folder) -> anyhow::Result<Journal> {
-    let owner = Owner {
-        run: format!("bench-{}", folder.name().to_lowercase()),
-        runtime: own.kind.name().to_owned(),
-        dir: std::path::absolute(folder.path())?,
-        pid: std::process::id(),
-    };
-    Journal::open(&journal_dir(out), &owner).context("the journal cannot be written")
 }

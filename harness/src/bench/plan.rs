@@ -123,46 +123,28 @@ fn all(args: &BenchArgs) -> Vec<Case> {
         consumers: 0,
         load: Load::Full,
     };
-    let named = |name: String| Case {
-        name,
-        ..base.clone()
-    };
     let mut cases = vec![base.clone()];
-    cases.push(Case {
-        load: Load::ShareOfBase(0.5),
-        ..named("half the load".to_owned())
-    });
+    let mut vary = |name: &str, change: &dyn Fn(&mut Case)| {
+        let mut case = base.clone();
+        name.clone_into(&mut case.name);
+        change(&mut case);
+        cases.push(case);
+    };
+    vary("half the load", &|it| it.load = Load::ShareOfBase(0.5));
     for &rate in &args.rates {
-        cases.push(Case {
-            load: Load::Rate(rate.into()),
-            ..named(format!("{rate} a second"))
-        });
+        let load = Load::Rate(rate.into());
+        vary(&format!("{rate} a second"), &|it| it.load = load);
     }
-    cases.push(Case {
-        consumers: 3,
-        ..named("3 consumers at the tail".to_owned())
-    });
-    cases.push(Case {
-        acks: Acks::One.to_string(),
-        ..named("acks=1".to_owned())
-    });
-    for &size in args.sizes.iter().filter(|size| **size != base.size) {
-        cases.push(Case {
-            size,
-            ..named(format!("{size} bytes"))
-        });
+    vary("3 consumers at the tail", &|it| it.consumers = 3);
+    vary("acks=1", &|it| it.acks = Acks::One.to_string());
+    for &n in args.sizes.iter().filter(|n| **n != base.size) {
+        vary(&format!("{n} bytes"), &|it| it.size = n);
     }
-    for &partitions in args.partitions.iter().filter(|n| **n != base.partitions) {
-        cases.push(Case {
-            partitions,
-            ..named(format!("{partitions} partitions"))
-        });
+    for &n in args.partitions.iter().filter(|n| **n != base.partitions) {
+        vary(&format!("{n} partitions"), &|it| it.partitions = n);
     }
-    for &producers in args.producers.iter().filter(|n| **n != base.producers) {
-        cases.push(Case {
-            producers,
-            ..named(format!("{producers} producers"))
-        });
+    for &n in args.producers.iter().filter(|n| **n != base.producers) {
+        vary(&format!("{n} producers"), &|it| it.producers = n);
     }
     cases
 }
@@ -171,24 +153,12 @@ fn all(args: &BenchArgs) -> Vec<Case> {
 mod tests {
     use std::collections::BTreeSet;
 
-    use clap::Parser as _;
-
     use super::*;
-
-    #[derive(clap::Parser)]
-    struct Standalone {
-        #[command(flatten)]
-        bench: BenchArgs,
-    }
-
-    fn args(line: &[&str]) -> BenchArgs {
-        let line = std::iter::once("bench").chain(line.iter().copied());
-        Standalone::try_parse_from(line).expect("parses").bench
-    }
+    use crate::bench::args::tests::parse;
 
     #[test]
     fn one_thing_is_changed_at_a_time_and_every_case_has_its_own_name() {
-        let cases = cases(&args(&[])).expect("all of them");
+        let cases = cases(&parse("")).expect("all of them");
         assert!(cases[0].is_base());
         let names: BTreeSet<&str> = cases.iter().map(|case| case.name.as_str()).collect();
         assert_eq!(names.len(), cases.len());
@@ -208,21 +178,21 @@ mod tests {
 
     #[test]
     fn cases_are_chosen_by_a_part_of_their_name() {
-        let chosen = |line: &[&str]| {
-            let cases = cases(&args(line))?;
+        let chosen = |line| {
+            let cases = cases(&parse(line))?;
             Ok::<Vec<String>, String>(cases.into_iter().map(|case| case.name).collect())
         };
-        let bytes = chosen(&["--only", "bytes", "--sizes", "100,1000,5000"]);
+        let bytes = chosen("--only bytes --sizes 100,1000,5000");
         assert_eq!(bytes.unwrap(), ["100 bytes", "5000 bytes"]);
-        let half = chosen(&["--only", "half,acks"]);
+        let half = chosen("--only half,acks");
         assert_eq!(half.unwrap(), ["base", "half the load", "acks=1"]);
-        let line = ["--only", "rebalance", "--members", "7"];
-        assert!(chosen(&line).unwrap().is_empty());
+        let line = "--only rebalance --members 7";
+        assert!(chosen(line).unwrap().is_empty());
         assert_eq!(
-            of_groups(&args(&line)),
+            of_groups(&parse(line)),
             [GroupCase::Rebalance { members: 7 }]
         );
-        let unknown = chosen(&["--only", "half,volcano"]).unwrap_err();
+        let unknown = chosen("--only half,volcano").unwrap_err();
         assert!(
             unknown.contains("volcano") && unknown.contains("acks=1"),
             "{unknown}"

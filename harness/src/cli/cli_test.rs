@@ -8,8 +8,13 @@ use super::*;
 use crate::args::NemesisList;
 use harness_workload::clients::Acks;
 
-fn parse(arguments: &[&str]) -> Result<RunArgs, clap::Error> {
-    let cli = Cli::try_parse_from(std::iter::once(&"harness").chain(arguments))?;
+fn words(line: &str) -> Vec<OsString> {
+    let words = std::iter::once("harness").chain(line.split_whitespace());
+    words.map(OsString::from).collect()
+}
+
+fn try_parse(line: &str) -> Result<RunArgs, clap::Error> {
+    let cli = Cli::try_parse_from(words(line))?;
     match cli.command {
         None => Ok(cli.run),
         Some(Command::Run(args)) => Ok(*args),
@@ -17,9 +22,14 @@ fn parse(arguments: &[&str]) -> Result<RunArgs, clap::Error> {
     }
 }
 
-fn exit(arguments: &[&str]) -> Exit {
-    let arguments = std::iter::once("harness").chain(arguments.iter().copied());
-    main(arguments.map(std::ffi::OsString::from))
+fn parse(line: &str) -> RunArgs {
+    try_parse(line).expect("parses")
+}
+
+/// Asserts that validation rejects the flags, with `text` in its message.
+fn assert_refused(args: &RunArgs, text: &str) {
+    let why = args.validate().expect_err("refused");
+    assert!(why.contains(text), "{why}");
 }
 
 #[test]
@@ -29,8 +39,8 @@ fn the_definition_is_consistent() {
 
 #[test]
 fn run_is_the_default_command_with_the_default_workload() {
-    let bare = parse(&["--nemesis", "partition"]).expect("parses");
-    let named = parse(&["run", "--nemesis", "partition"]).expect("parses");
+    let bare = parse("--nemesis partition");
+    let named = parse("run --nemesis partition");
     for args in [bare, named] {
         assert_eq!(args.workload, Workload::Batch);
         assert_eq!((args.producers, args.consumers, args.brokers), (4, 2, 3));
@@ -51,49 +61,50 @@ fn run_is_the_default_command_with_the_default_workload() {
 
 #[test]
 fn large_batch_has_the_storys_own_defaults() {
-    let args = parse(&["--workload", "large-batch"]).expect("parses");
+    let args = parse("--workload large-batch");
     assert_eq!((args.messages(), args.partitions()), (5000, 3));
     assert_eq!(args.nemesis(), NemesisList::default());
 }
 
 #[test]
 fn usage_errors_are_64_and_help_is_0() {
-    assert_eq!(exit(&["--no-such-flag"]), Exit::Usage);
-    assert_eq!(exit(&["--nemesis", "volcano"]), Exit::Usage);
-    assert_eq!(exit(&["--messages", "0"]), Exit::Usage);
-    assert_eq!(exit(&["--size", "9..1"]), Exit::Usage);
-    assert_eq!(exit(&["no-such-command"]), Exit::Usage);
-    assert_eq!(exit(&["--runtime", "external"]), Exit::Usage);
+    let exit = |line| main(words(line));
+    assert_eq!(exit("--no-such-flag"), Exit::Usage);
+    assert_eq!(exit("--nemesis volcano"), Exit::Usage);
+    assert_eq!(exit("--messages 0"), Exit::Usage);
+    assert_eq!(exit("--size 9..1"), Exit::Usage);
+    assert_eq!(exit("no-such-command"), Exit::Usage);
+    assert_eq!(exit("--runtime external"), Exit::Usage);
     assert_eq!(
-        exit(&["--min-insync-replicas", "3", "--replication-factor", "2"]),
+        exit("--min-insync-replicas 3 --replication-factor 2"),
         Exit::Usage
     );
-    assert_eq!(exit(&["--help"]), Exit::Valid);
-    assert_eq!(exit(&["--version"]), Exit::Valid);
-    assert_eq!(exit(&["check", "/no/such/folder"]), Exit::BadInput);
+    assert_eq!(exit("--help"), Exit::Valid);
+    assert_eq!(exit("--version"), Exit::Valid);
+    assert_eq!(exit("check /no/such/folder"), Exit::BadInput);
 }
 
 #[test]
 fn typos_are_answered_with_what_was_meant() {
-    let says = |arguments: &[&str]| parse(arguments).expect_err("a typo").to_string();
-    assert!(says(&["--nemesis", "partiton"]).contains("did you mean `partition`?"));
-    assert!(says(&["--nemesis", "kill,puase"]).contains("did you mean `pause`?"));
-    assert!(says(&["--seeded-bug", "hw-is-loe"]).contains("did you mean `hw-is-leo`?"));
-    assert!(says(&["--nemsis", "kill"]).contains("--nemesis"));
-    assert!(says(&["--workload", "bach"]).contains("batch"));
+    let says = |line| try_parse(line).expect_err("a typo").to_string();
+    assert!(says("--nemesis partiton").contains("did you mean `partition`?"));
+    assert!(says("--nemesis kill,puase").contains("did you mean `pause`?"));
+    assert!(says("--seeded-bug hw-is-loe").contains("did you mean `hw-is-leo`?"));
+    assert!(says("--nemsis kill").contains("--nemesis"));
+    assert!(says("--workload bach").contains("batch"));
 }
 
 #[test]
 fn lists_of_faults_are_read_and_repeated_ones_count_once() {
-    let args = parse(&["--nemesis", "partition,kill,partition"]).expect("parses");
+    let args = parse("--nemesis partition,kill,partition");
     assert_eq!(args.nemesis().to_string(), "partition,kill");
-    let none = parse(&["--nemesis", "none"]).expect("parses");
+    let none = parse("--nemesis none");
     assert_eq!(none.nemesis().to_string(), "none");
 }
 
 #[test]
 fn sizes_are_read() {
-    let size = |text| parse(&["--size", text]).map(|args| args.size);
+    let size = |text| try_parse(&format!("--size {text}")).map(|args| args.size);
     assert_eq!(size("1K..2K").expect("parses"), 1024..=2048);
     assert_eq!(size("100..=200").expect("parses"), 100..=200);
     assert_eq!(size("512").expect("parses"), 512..=512);
@@ -103,93 +114,73 @@ fn sizes_are_read() {
 
 #[test]
 fn a_cluster_of_somebody_else_takes_no_faults() {
-    let external = parse(&["--bootstrap", "h:9092", "--nemesis", "none"]).expect("parses");
+    let external = parse("--bootstrap h:9092 --nemesis none");
     assert_eq!(external.runtime(), RuntimeName::External);
     assert!(external.validate().is_ok());
-    let faults = parse(&["--bootstrap", "h:9092", "--nemesis", "kill"]).expect("parses");
-    assert!(
-        faults
-            .validate()
-            .expect_err("refused")
-            .contains("--nemesis none")
-    );
+    let faults = parse("--bootstrap h:9092 --nemesis kill");
+    assert_refused(&faults, "--nemesis none");
     // Client faults remain possible, because the harness runs the clients.
-    let all = parse(&["--bootstrap", "h:9092", "--nemesis", "all"]).expect("parses");
+    let all = parse("--bootstrap h:9092 --nemesis all");
     let kinds = [FaultKind::ClientCrash, FaultKind::ZombieClient];
     assert_eq!(all.nemesis().0, kinds);
     assert_eq!(all.validate(), Ok(()));
-    let large = ["--workload", "large-batch", "--nemesis", "client-crash"];
-    let why = parse(&large).expect("parses").validate();
-    assert!(why.expect_err("one client").contains("not large-batch"));
+    let large = parse("--workload large-batch --nemesis client-crash");
+    assert_refused(&large, "not large-batch");
 }
 
 #[test]
 fn what_apache_kafka_does_not_have_is_refused_by_name() {
-    let refused = |more: &[&str]| {
-        let arguments: Vec<&str> = ["--target", "kafka"].iter().chain(more).copied().collect();
-        let args = parse(&arguments).expect("parses");
-        args.validate().expect_err("refused")
-    };
-    assert!(refused(&["--runtime", "sim"]).contains("--runtime docker"));
-    assert!(refused(&["--runtime", "namespaces"]).contains("--runtime docker"));
-    assert!(refused(&["--seeded-bug", "M05"]).contains("--target kafka"));
-    let image = parse(&["--image", "mine:1"]).expect("parses");
-    assert!(
-        image
-            .validate()
-            .expect_err("refused")
-            .contains("--target kafka")
-    );
-    let kafka = parse(&["--target", "kafka"]).expect("parses");
+    for (line, text) in [
+        ("--target kafka --runtime sim", "--runtime docker"),
+        ("--target kafka --runtime namespaces", "--runtime docker"),
+        ("--target kafka --seeded-bug M05", "--target kafka"),
+        ("--image mine:1", "--target kafka"),
+    ] {
+        assert_refused(&parse(line), text);
+    }
+    let kafka = parse("--target kafka");
     assert_eq!(kafka.validate(), Ok(()));
     assert_eq!(kafka.durability(), DurabilityName::Replicated);
 }
 
 #[test]
 fn groups_are_for_brokers_that_have_them() {
-    let sized = |flags: &[&str]| parse(flags).expect("parses").sized();
-    assert_eq!(sized(&[]).members(), 2);
-    assert!(sized(&[]).coordinators().is_empty());
+    let sized = |line: &str| parse(line).sized();
+    assert_eq!(sized("").members(), 2);
+    assert!(sized("").coordinators().is_empty());
     assert_eq!(
-        sized(&["--members", "2"]).coordinators(),
+        sized("--members 2").coordinators(),
         [nemesis::Target::GroupCoordinator]
     );
     for flags in [
-        ["--members", "0"],
-        ["--target", "kafka"],
-        ["--bootstrap", "127.0.0.1:1"],
-        ["--workload", "large-batch"],
-        ["--broker-binary", "/bin/true"],
+        "--members 0",
+        "--target kafka",
+        "--bootstrap 127.0.0.1:1",
+        "--workload large-batch",
+        "--broker-binary /bin/true",
     ] {
-        assert!(!sized(&flags).has_group(), "{flags:?}");
+        assert!(!sized(flags).has_group(), "{flags:?}");
     }
-    assert_eq!(sized(&["--sub-via", "subscribe"]).validate(), Ok(()));
+    assert_eq!(sized("--sub-via subscribe").validate(), Ok(()));
     for [flag, value] in [["--broker-binary", "/bin/true"], ["--members", "1"]] {
-        let why = sized(&["--sub-via", "subscribe", flag, value])
-            .validate()
-            .expect_err("impossible");
-        assert!(why.contains(flag), "{why}");
+        assert_refused(&sized(&format!("--sub-via subscribe {flag} {value}")), flag);
     }
-    let kafka = ["--sub-via", "subscribe", "--target", "kafka"];
-    assert_eq!(parse(&kafka).expect("parses").validate(), Ok(()));
+    let kafka = parse("--sub-via subscribe --target kafka");
+    assert_eq!(kafka.validate(), Ok(()));
 }
 
 #[test]
 fn a_workload_sets_what_nobody_else_set() {
     let around = settings::Surroundings::default();
-    let understood = |words: &[&str]| {
-        let words = std::iter::once(&"harness").chain(words);
-        let words = words.map(std::ffi::OsString::from).collect();
-        match understand(words, &around) {
-            Ok(Command::Run(args)) => *args,
-            other => panic!("{other:?}"),
-        }
+    let understood = |line| match understand(words(line), &around) {
+        Ok(Command::Run(args)) => *args,
+        other => panic!("{other:?}"),
     };
-    let slow = understood(&["--workload", "slow-consumers"]);
+    let slow = understood("--workload slow-consumers");
     assert_eq!((slow.consumers, slow.slow_consumers), (4, 2));
-    let own = understood(&["run", "--workload", "slow-consumers", "--consumers", "8"]);
+    let own = understood("run --workload slow-consumers --consumers 8");
     assert_eq!((own.consumers, own.slow_consumers), (8, 2));
-    let usual = understood(&["--dry-run"]);
+    let usual = understood("--dry-run");
     assert_eq!((usual.consumers, usual.slow_consumers), (2, 0));
 }
 

@@ -33,13 +33,10 @@ pub use args::MatrixArgs;
 
 #[must_use]
 pub fn main(args: &MatrixArgs) -> Exit {
-    match made(args) {
-        Ok(exit) => exit,
-        Err(error) => {
-            to_stderr!("error: {error:#}");
-            Exit::Infrastructure
-        }
-    }
+    made(args).unwrap_or_else(|error| {
+        to_stderr!("error: {error:#}");
+        Exit::Infrastructure
+    })
 }
 
 fn made(args: &MatrixArgs) -> anyhow::Result<Exit> {

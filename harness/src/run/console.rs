@@ -16,7 +16,7 @@ use crate::args::RunArgs;
 
 /// Prints only alarms and interrupts, for runs of many seeds.
 pub fn brief() -> Observer {
-    Arc::new(|event| print_brief(event))
+    Arc::new(print_brief)
 }
 
 fn print_brief(event: Event<'_>) {

@@ -72,18 +72,15 @@ pub fn doctor(json: bool) -> Exit {
         Health::Needed => "needed",
     };
     if json {
-        let list: Vec<_> = findings
-            .iter()
-            .map(|finding| {
-                serde_json::json!({
-                    "what": finding.what,
-                    "health": word(finding.health),
-                    "detail": finding.detail,
-                    "for": finding.for_what,
-                })
+        let list = findings.iter().map(|finding| {
+            serde_json::json!({
+                "what": finding.what,
+                "health": word(finding.health),
+                "detail": finding.detail,
+                "for": finding.for_what,
             })
-            .collect();
-        to_stdout!("{}", serde_json::json!(list));
+        });
+        to_stdout!("{}", serde_json::Value::from_iter(list));
     } else {
         for finding in &findings {
             let (what, for_what) = (finding.what, finding.for_what);

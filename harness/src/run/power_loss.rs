@@ -14,7 +14,7 @@ use nemesis::{Action, NodeId, Schedule};
 use rand::seq::SliceRandom;
 use serde_json::json;
 
-use super::seeds::{Finished, Job, Runner};
+use super::seeds::{Job, Runner};
 use crate::args::{DurabilityName, RunArgs, schedule_spec};
 use crate::run::power_loss_args::PowerLossArgs;
 use harness_base::exit::Exit;
@@ -154,34 +154,29 @@ fn simulate_case(args: &PowerLossArgs, case: Case) -> anyhow::Result<Row> {
         let (args, schedule) = (&run, schedule(&run, seed, case.dark)?);
         Ok(Job { args, schedule })
     });
-    Runner::new(1, true).run_all(
-        jobs,
-        |_,
-         Finished {
-             schedule, outcome, ..
-         }| {
-            let (seed, verdict, summary) = (schedule.seed, outcome.verdict, outcome.summary);
-            row.seeds.push(seed);
-            row.power_losses += schedule.faults.len();
-            row.acknowledged += summary.acknowledged;
-            row.panics.extend(summary.panics);
-            for (name, count) in &verdict.totals {
-                *row.anomalies.entry(name.clone()).or_default() += count;
-            }
-            let count = |name: &str| verdict.totals.get(name).copied().unwrap_or(0);
-            let (lost, vanished) = (count("lost-write") + count("lost-tail"), count("vanished"));
-            row.lost += lost;
-            row.vanished += vanished;
-            if lost + vanished > 0 {
-                row.seeds_with_loss.push(seed);
-            }
-            // A run that acknowledged almost nothing proves nothing.
-            if verdict.verdict != Conclusion::Valid || summary.acknowledged < 1000 {
-                row.bad_seeds.push(seed);
-            }
-            Ok(true)
-        },
-    )?;
+    Runner::new(1, true).run_all(jobs, |_, finished| {
+        let (schedule, outcome) = (finished.schedule, finished.outcome);
+        let (seed, verdict, summary) = (schedule.seed, outcome.verdict, outcome.summary);
+        row.seeds.push(seed);
+        row.power_losses += schedule.faults.len();
+        row.acknowledged += summary.acknowledged;
+        row.panics.extend(summary.panics);
+        for (name, count) in &verdict.totals {
+            *row.anomalies.entry(name.clone()).or_default() += count;
+        }
+        let count = |name: &str| verdict.totals.get(name).copied().unwrap_or(0);
+        let (lost, vanished) = (count("lost-write") + count("lost-tail"), count("vanished"));
+        row.lost += lost;
+        row.vanished += vanished;
+        if lost + vanished > 0 {
+            row.seeds_with_loss.push(seed);
+        }
+        // A run that acknowledged almost nothing proves nothing.
+        if verdict.verdict != Conclusion::Valid || summary.acknowledged < 1000 {
+            row.bad_seeds.push(seed);
+        }
+        Ok(true)
+    })?;
     Ok(row)
 }
 

@@ -34,10 +34,9 @@ fn again(args: &ReplayArgs) -> anyhow::Result<RunArgs> {
     let path = args.dir.join("schedule.toml");
     let file = ScheduleFile::read(&path)?;
     // A run that ended before its faults has no `schedule.json`.
-    let schedule = match args.dir.join("schedule.json").exists() {
-        true => read_json(&args.dir.join("schedule.json"))?,
-        false => Json::Null,
-    };
+    let path = args.dir.join("schedule.json");
+    let schedule = path.exists().then(|| read_json(&path)).transpose()?;
+    let schedule = schedule.unwrap_or_default();
     let executed = schedule.get("executed").cloned().unwrap_or_default();
     let executed: Vec<ExecutedFault> = serde_json::from_value(executed).unwrap_or_default();
     let mut faults = file.faults();

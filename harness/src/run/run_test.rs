@@ -4,63 +4,38 @@ use super::*;
 use crate::args::Workload;
 use crate::run::replay_command;
 
-fn args(arguments: &[&str]) -> RunArgs {
-    let words = arguments.iter().map(ToString::to_string);
-    RunArgs::parsed(words).expect("parses")
+fn args(line: &str) -> RunArgs {
+    RunArgs::parsed(line.split_whitespace().map(str::to_owned)).expect("parses")
 }
 
-fn dry_run(arguments: &[&str], seed: u64) -> [String; 2] {
-    let args = args(arguments);
+fn dry_run(line: &str, seed: u64) -> [String; 2] {
+    let args = args(line);
     let schedule = schedule_of(&args, seed).expect("a schedule");
     [Form::Text, Form::Json].map(|form| shown(&args, &schedule, form))
 }
 
 #[test]
 fn the_schedule_is_the_same_bytes_with_and_without_a_seeded_bug() {
-    let faults = ["--nemesis", "partition,kill,pause,delay-watermark"];
-    let mut with_bug = faults.to_vec();
-    with_bug.extend(["--seeded-bug", "hw-is-leo"]);
+    let faults = "--nemesis partition,kill,pause,delay-watermark";
+    let with_bug = format!("{faults} --seeded-bug hw-is-leo");
     for seed in 0..50 {
-        assert_eq!(dry_run(&faults, seed), dry_run(&with_bug, seed));
-        assert_ne!(dry_run(&faults, seed), dry_run(&faults, seed + 1));
+        assert_eq!(dry_run(faults, seed), dry_run(&with_bug, seed));
+        assert_ne!(dry_run(faults, seed), dry_run(faults, seed + 1));
     }
 }
 
 #[test]
 fn the_replay_command_gives_the_same_run() {
-    let original = args(&[
-        "--nemesis",
-        "kill,pause",
-        "--messages",
-        "2000",
-        "--acks",
-        "1",
-        "--size",
-        "1K..2K",
-        "--rate",
-        "500",
-        "--seeded-bug",
-        "M05",
-        "--runtime",
-        "namespaces",
-        "--cut-clients",
-        "--overlap",
-    ]);
+    let original = args(
+        "--nemesis kill,pause --messages 2000 --acks 1 --size 1K..2K --rate 500 \
+         --seeded-bug M05 --runtime namespaces --cut-clients --overlap",
+    );
     repeats(&original);
-    let kafka = args(&[
-        "--nemesis",
-        "kill",
-        "--target",
-        "kafka",
-        "--image",
-        "registry.example/kafka:4.3.1",
-        "--broker-config",
-        "unclean.leader.election.enable=true",
-        "--topic-config",
-        "retention.ms=600000",
-        "--durability",
-        "fsync",
-    ]);
+    let kafka = args(
+        "--nemesis kill --target kafka --image registry.example/kafka:4.3.1 \
+         --broker-config unclean.leader.election.enable=true --topic-config retention.ms=600000 \
+         --durability fsync",
+    );
     kafka.validate().expect("possible");
     repeats(&kafka);
 }
@@ -68,40 +43,23 @@ fn the_replay_command_gives_the_same_run() {
 fn repeats(original: &RunArgs) {
     let command = replay_command(original, 77, "results/x/");
     let words: Vec<&str> = command.split(' ').skip(5).collect();
-    let mut replayed = args(&words);
+    let mut replayed = args(&words.join(" "));
     assert_eq!(replayed.seed.take(), Some(77));
     let fields = |args: &RunArgs| {
-        let given = Vec::new();
-        format!(
-            "{:?}",
-            RunArgs {
-                given,
-                ..args.clone()
-            }
-        )
+        let mut args = args.clone();
+        args.given.clear();
+        format!("{args:?}")
     };
     assert_eq!(fields(original), fields(&replayed));
 }
 
 #[test]
 fn a_schedule_with_its_settings_is_the_same_run_again() {
-    let flags = [
-        "--nemesis",
-        "partition,kill",
-        "--overlap",
-        "--messages",
-        "2000",
-        "--size",
-        "1K..2K",
-        "--no-idempotence",
-        "--topic-config",
-        "retention.ms=600000",
-        "--topic-config",
-        "segment.bytes=1000000",
-        "--time",
-        "50",
-    ];
-    let drawn = args(&flags);
+    let drawn = args(
+        "--nemesis partition,kill --overlap --messages 2000 --size 1K..2K \
+         --no-idempotence --topic-config retention.ms=600000 --topic-config segment.bytes=1000000 \
+         --time 50",
+    );
     let schedule = schedule_of(&drawn, 7).expect("a schedule");
     let dir = tempfile::tempdir().expect("temp dir");
     let file = dir.path().join("s.toml");
@@ -127,15 +85,10 @@ fn a_schedule_with_its_settings_is_the_same_run_again() {
 #[test]
 fn what_is_sent_and_when_is_a_function_of_the_seed_in_every_workload() {
     let sent = |args: &RunArgs, seed: u64| {
-        let writers = args
-            .resolve(seed)
-            .workload
-            .producer_plans(seed, args.partitions())
-            .into_iter();
-        let three = writers.map(|(mut plan, pace)| {
-            let batches: Vec<_> = (0..3).map(|n| (pace.due(n), plan.next_batch())).collect();
-            batches
-        });
+        let workload = args.resolve(seed).workload;
+        let writers = workload.producer_plans(seed, args.partitions()).into_iter();
+        let three =
+            writers.map(|(mut plan, pace)| [0, 1, 2].map(|n| (pace.due(n), plan.next_batch())));
         three.collect::<Vec<_>>()
     };
     for workload in Workload::every() {
@@ -150,7 +103,7 @@ fn what_is_sent_and_when_is_a_function_of_the_seed_in_every_workload() {
 
 #[test]
 fn the_default_configuration_is_that_of_the_default_flags() {
-    let (resolved, default) = (json!(args(&[]).resolve(0)), json!(Config::default()));
+    let (resolved, default) = (json!(args("").resolve(0)), json!(Config::default()));
     for part in ["cluster", "topic", "workload"] {
         assert_eq!(resolved[part], default[part]);
     }

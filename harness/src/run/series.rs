@@ -50,11 +50,8 @@ pub fn run(args: &RunArgs, first: u64, shard: Shard) -> anyhow::Result<Exit> {
     let mut last_folder = None;
     Runner::new(1, false).run_all(jobs, |_, mut finished| {
         let run = if simulated_broker.is_some() {
-            finished
-                .outcome
-                .summary
-                .broker
-                .clone_from(&simulated_broker);
+            let summary = &mut finished.outcome.summary;
+            summary.broker.clone_from(&simulated_broker);
             tally.add_simulated(args, &finished)?
         } else {
             tally.add(finished.exit, finished.schedule.seed);
@@ -200,10 +197,8 @@ impl Tally {
 
     fn sentence(&self) -> String {
         let (runs, counted) = (self.runs(), self.counted);
-        let (simulated, took) = (
-            self.simulated.as_secs_f64(),
-            self.began.elapsed().as_secs_f64(),
-        );
+        let simulated = self.simulated.as_secs_f64();
+        let took = self.began.elapsed().as_secs_f64();
         let rate = simulated / took.max(1e-9);
         let failed = match self.failed.as_slice() {
             [] => "none failed".to_owned(),

@@ -39,6 +39,11 @@ fn message(text: &str) -> (usize, String) {
     (mistake.line, mistake.what)
 }
 
+#[track_caller]
+fn assert_error((line, what): (usize, String), at: usize, text: &str) {
+    assert!(line == at && what.contains(text), "{line}: {what}");
+}
+
 #[test]
 fn every_schedule_that_is_drawn_is_read_back_as_it_was() {
     for kind in FaultKind::every() {
@@ -109,12 +114,10 @@ fn names_that_are_nearly_right_are_corrected() {
         let text = format!("[[fault]]\nat-ms = 1\nfor-ms = 5\nkind = \"kill\"\ntarget = {target}");
         message(&text)
     };
-    let (line, what) = target("{ role = \"leadr\", partition = 0 }");
-    assert_eq!(line, 5);
-    assert!(what.contains("did you mean `leader`?"), "{what}");
-    let (line, what) = target("{ role = \"leader\", partiton = 0 }");
-    assert_eq!(line, 5);
-    assert!(what.contains("did you mean `partition`?"), "{what}");
+    let error = target("{ role = \"leadr\", partition = 0 }");
+    assert_error(error, 5, "did you mean `leader`?");
+    let error = target("{ role = \"leader\", partiton = 0 }");
+    assert_error(error, 5, "did you mean `partition`?");
     let (_, what) = target("{ role = \"leader\", partition = 6 }");
     assert!(what.contains("they are 0 to 5"), "{what}");
     let (_, what) = target("{ role = \"node\", node = 4 }");
@@ -122,15 +125,12 @@ fn names_that_are_nearly_right_are_corrected() {
     let (line, what) = target("{ role = \"group-coordinator\" }");
     assert_eq!(line, 5);
     assert_eq!(what, "the broker under test has no groups");
-    let (line, what) = message("[[fault]]\nat-ms = 1\nfor-ms = 5\nkind = \"kil\"");
-    assert_eq!(line, 4);
-    assert!(what.contains("did you mean `kill`?"), "{what}");
-    let (line, what) = message("[[fault]]\nat-ms = 1\nfor-ms = 5\nkind = \"one-way\"");
-    assert_eq!(line, 4);
-    assert!(what.contains("--dry-run=toml"), "{what}");
-    let (line, what) = message("\n[[falt]]\n");
-    assert_eq!(line, 2);
-    assert!(what.contains("did you mean `fault`?"), "{what}");
+    let error = message("[[fault]]\nat-ms = 1\nfor-ms = 5\nkind = \"kil\"");
+    assert_error(error, 4, "did you mean `kill`?");
+    let error = message("[[fault]]\nat-ms = 1\nfor-ms = 5\nkind = \"one-way\"");
+    assert_error(error, 4, "--dry-run=toml");
+    let error = message("\n[[falt]]\n");
+    assert_error(error, 2, "did you mean `fault`?");
 }
 
 #[test]
@@ -140,18 +140,15 @@ fn missing_fields_and_bad_times_are_reported() {
     assert_eq!((line, what.as_str()), (1, "this fault lacks `for-ms`"));
     let (_, what) = message("[[fault]]\nat-ms = 1\nfor-ms = 5\nkind = \"kill\"");
     assert_eq!(what, "this fault lacks `target`");
-    let (line, what) = message(&format!("[[fault]]\nat-ms = 1\nfor-ms = 90_000\n{kill}"));
-    assert_eq!(line, 3);
-    assert!(what.contains("after the main phase of 90 s"), "{what}");
-    let (line, what) = message(&format!(
+    let error = message(&format!("[[fault]]\nat-ms = 1\nfor-ms = 90_000\n{kill}"));
+    assert_error(error, 3, "after the main phase of 90 s");
+    let error = message(&format!(
         "[[fault]]\nat-ms = 1\nfor-ms = 5_000\n{kill}\n[[fault]]\nat-ms = 3_000\nfor-ms = \
          5_000\n{kill}"
     ));
-    assert_eq!(line, 9);
-    assert!(what.contains("fault 1 (line 1)"), "{what}");
-    let (line, what) = message(&format!("[[fault]]\nat-ms = -1\nfor-ms = 5\n{kill}"));
-    assert_eq!(line, 2);
-    assert!(what.contains("whole number of milliseconds"), "{what}");
+    assert_error(error, 9, "fault 1 (line 1)");
+    let error = message(&format!("[[fault]]\nat-ms = -1\nfor-ms = 5\n{kill}"));
+    assert_error(error, 2, "whole number of milliseconds");
 }
 
 #[test]
@@ -162,10 +159,8 @@ fn a_zero_or_absurd_skew_is_reported() {
              }}\njump-ms = {jump}\ndrift-ppm = {drift}"
         ))
     };
-    let (line, what) = clock("0", "0");
-    assert!(line == 6 && what.contains("is right"), "{line}: {what}");
-    let (line, what) = clock("-3_600_000", "50");
-    assert!(line == 7 && what.contains("10_000"), "{line}: {what}");
+    assert_error(clock("0", "0"), 6, "is right");
+    assert_error(clock("-3_600_000", "50"), 7, "10_000");
 }
 
 #[test]

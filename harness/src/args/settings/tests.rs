@@ -1,6 +1,7 @@
 //! Tests of the precedence of settings, and of their error messages.
 
 use clap::CommandFactory as _;
+use harness_base::exit::Exit;
 
 use super::*;
 use crate::cli::Cli;
@@ -141,18 +142,8 @@ fn a_setting_of_a_file_that_is_wrong_is_a_usage_error() {
     let place = Fixture::new(&[], "mesages = 5\n", "");
     let exit =
         |words: &[&str]| crate::cli::main_in(words.iter().map(OsString::from), &place.around);
-    assert_eq!(
-        exit(&["harness", "--dry-run"]),
-        harness_base::exit::Exit::Usage
-    );
-    assert_eq!(
-        exit(&["harness", "config"]),
-        harness_base::exit::Exit::Usage
-    );
+    assert_eq!(exit(&["harness", "--dry-run"]), Exit::Usage);
+    assert_eq!(exit(&["harness", "config"]), Exit::Usage);
     let lists = ["harness", "list", "workloads"];
-    assert_eq!(
-        exit(&lists),
-        harness_base::exit::Exit::Valid,
-        "it sets nothing up"
-    );
+    assert_eq!(exit(&lists), Exit::Valid, "it sets nothing up");
 }
