@@ -30,12 +30,8 @@ fn run(args: &RunArgs, seed: u64) -> Outcome {
 fn seeds_of_every_fault_are_valid_and_repeat_themselves_byte_by_byte() {
     let args = arguments("--nemesis partition,kill,pause,delay-watermark");
     let history = |seed| {
-        let Outcome {
-            verdict,
-            history,
-            summary,
-            ..
-        } = run(&args, seed);
+        let outcome = run(&args, seed);
+        let (verdict, summary) = (outcome.verdict, outcome.summary);
         let failures = [&summary.panics, &summary.exits, &summary.testbed_failures];
         assert_eq!(failures, [&[""; 0]; 3], "seed {seed}");
         let sentence = &verdict.sentence;
@@ -45,7 +41,7 @@ fn seeds_of_every_fault_are_valid_and_repeat_themselves_byte_by_byte() {
             "seed {seed}: {sentence}"
         );
         assert!(summary.is_substantial(), "seed {seed} did too little");
-        history.expect("it is in memory").lines
+        outcome.history.expect("it is in memory").lines
     };
     let all = std::env::var("ALL_FAULTS").is_ok_and(|value| value == "1");
     let (seeds, repeated) = if all { (6, 6) } else { (2, 1) };
@@ -91,20 +87,12 @@ fn bugs_of_topics_are_caught_by_the_history() {
 fn a_run_that_was_stored_without_members_is_replayed_without() {
     let out = tempfile::tempdir().expect("temp dir");
     let out = out.path().to_str().expect("UTF-8");
-    let stored = |words: &[&str]| {
-        let (_, said) = run_for_json(&[words, &["--out", out, "--json"]].concat());
-        said["stored"][0]["folder"]
-            .as_str()
-            .expect("a folder")
-            .to_owned()
+    let stored = |line: &str| {
+        let (_, said) = run_for_json(&format!("{line} --out {out}"));
+        let folder = said["stored"][0]["folder"].as_str();
+        folder.expect("a folder").to_owned()
     };
-    let first = stored(&[
-        "--runtime=sim",
-        "--nemesis=none",
-        "--time=2",
-        "--messages=50",
-        "--members=0",
-    ]);
+    let first = stored("--runtime=sim --nemesis=none --time=2 --messages=50 --members=0");
     let read = |folder: &str, name| {
         std::fs::read_to_string(format!("{folder}/{name}")).expect("it is stored")
     };
@@ -112,7 +100,7 @@ fn a_run_that_was_stored_without_members_is_replayed_without() {
     // Imitate a run stored by a harness without that flag.
     let older = summary.replace("--members=0", "--consumers=2");
     std::fs::write(format!("{first}/run.json"), older).expect("writable");
-    assert!(history == read(&stored(&["replay", &first]), "history.jsonl"));
+    assert!(history == read(&stored(&format!("replay {first}")), "history.jsonl"));
 }
 
 #[test]
@@ -143,9 +131,7 @@ fn fail_fast_ends_a_run_at_its_first_violation() {
 fn brokers_that_are_odd_and_keep_their_promises_are_not_accused() {
     let out = tempfile::tempdir().expect("temp dir");
     let out = out.path().to_str().expect("UTF-8");
-    let (code, said) = run_for_json(&[
-        "matrix", "--odd", "all", "--seeds", "1", "--out", out, "--json",
-    ]);
+    let (code, said) = run_for_json(&format!("matrix --odd all --seeds 1 --out {out}"));
     let rows = said["odd"].as_array().expect("rows");
     assert!(
         rows.len() > 9 && said["bugs"] == serde_json::json!([]),
@@ -162,14 +148,15 @@ fn brokers_that_are_odd_and_keep_their_promises_are_not_accused() {
     assert_eq!(code, Some(0));
 }
 
-/// Runs the harness, whose standard output must be exactly one JSON object.
-fn run_for_json(arguments: &[&str]) -> (Option<i32>, serde_json::Value) {
+/// Runs the harness with `--json`. Its standard output must be exactly one JSON object.
+fn run_for_json(line: &str) -> (Option<i32>, serde_json::Value) {
     let mut harness = std::process::Command::new(env!("CARGO_BIN_EXE_harness"));
     // Otherwise `heal` would report what other tests leave in the container engine.
     harness.env("DOCKER_HOST", "unix:///dev/null/absent");
-    let output = harness.args(arguments).output().expect("the binary runs");
+    harness.args(line.split_whitespace()).arg("--json");
+    let output = harness.output().expect("the binary runs");
     let said = serde_json::from_slice(&output.stdout);
-    let said = said.unwrap_or_else(|error| panic!("{arguments:?}: {error}: {output:?}"));
+    let said = said.unwrap_or_else(|error| panic!("{line}: {error}: {output:?}"));
     (output.status.code(), said)
 }
 
@@ -177,29 +164,23 @@ fn run_for_json(arguments: &[&str]) -> (Option<i32>, serde_json::Value) {
 fn every_result_can_be_had_as_json() {
     let out = tempfile::tempdir().expect("temp dir");
     let out = out.path().to_str().expect("UTF-8");
-    let series = |more: &[&str]| {
-        let flags = ["--runtime", "sim", "--members", "0", "--seed", "3"];
-        run_for_json(&[&flags[..], &["--out", out, "--json"], more].concat())
-    };
-    let (code, said) = series(&["--nemesis=kill", "--messages=1000", "--seeds=2"]);
+    let flags = format!("--runtime sim --members 0 --seed 3 --out {out}");
+    let series = |more| run_for_json(&format!("{flags} {more}"));
+    let (code, said) = series("--nemesis=kill --messages=1000 --seeds=2");
     assert_eq!(code, Some(0));
     assert_eq!(said["seeds"], 2);
     assert_eq!(said["failed"], serde_json::json!([]));
-    assert!(
-        said["failure-probability-below"]
-            .as_f64()
-            .expect("it counts")
-            < 1.0
-    );
-    let (code, said) = series(&["--nemesis=none", "--messages=100", "--time=2"]);
+    let bound = said["failure-probability-below"].as_f64();
+    assert!(bound.expect("it counts") < 1.0);
+    let (code, said) = series("--nemesis=none --messages=100 --time=2");
     let stored = &said["stored"][0];
     assert_eq!((code, &stored["seed"]), (Some(0), &serde_json::json!(3)));
     assert_eq!(stored["verdict"]["verdict"], "valid");
     let folder = stored["folder"].as_str().expect("a folder");
-    let (code, said) = run_for_json(&["report", folder, "--json"]);
+    let (code, said) = run_for_json(&format!("report {folder}"));
     let page = said["report"].as_str().expect("a page");
     assert!(code == Some(0) && std::path::Path::new(page).is_file());
-    let (code, said) = run_for_json(&["heal", "--out", out, "--json"]);
+    let (code, said) = run_for_json(&format!("heal --out {out}"));
     assert_eq!(code, Some(0));
     assert_eq!(said["removed"], serde_json::json!([]));
 }

@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::sync::atomic::{AtomicU8, Ordering};
 
-use harness_cluster::artifacts::{self, Artifacts, Executable, Wanted};
+use harness_cluster::artifacts::{self, Executable, Wanted};
 
-use crate::support::{LIGHT, assert_exit, harness, healed_faults, run, stored, until};
+use crate::support::{HARNESS, LIGHT, assert_exit, harness, healed_faults, run, stored, until};
 
 /// Brokers that are started, killed and paused by commands of a file.
 struct Cluster {
@@ -26,7 +26,13 @@ impl Cluster {
     /// Writes a `driver.toml`, and starts nothing. `more` holds extra flags for every broker.
     fn new(more: &str) -> Self {
         let dir = tempfile::tempdir().expect("temp dir");
-        let broker = artifacts().broker;
+        let harness = Executable::open(Path::new(HARNESS)).expect("it is built");
+        let wanted = Wanted {
+            seeded_bugs: true,
+            ..Wanted::default()
+        };
+        let found = artifacts::find(&harness, wanted);
+        let broker = found.expect("the harness is a broker").broker;
         // Loopback is 127/8: each node has an address, so that all have the same ports. The process
         // id keeps concurrent tests apart.
         let id = std::process::id();
@@ -102,15 +108,6 @@ fn sh(dir: &Path, command: &str) -> Command {
     let mut sh = Command::new("sh");
     sh.args(["-c", command]).current_dir(dir);
     sh
-}
-
-fn artifacts() -> Artifacts {
-    let harness = Executable::open(Path::new(env!("CARGO_BIN_EXE_harness")));
-    let wanted = Wanted {
-        seeded_bugs: true,
-        ..Wanted::default()
-    };
-    artifacts::find(&harness.expect("it is built"), wanted).expect("the harness is a broker")
 }
 
 #[test]

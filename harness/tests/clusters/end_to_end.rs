@@ -89,10 +89,8 @@ fn a_partition_is_survived_and_everything_is_left_behind_but_the_cluster() {
         "report.html",
         "brokers/1.log",
     ] {
-        assert!(
-            out.path().join("latest").join(file).is_file(),
-            "{file} is missing"
-        );
+        let path = out.path().join("latest").join(file);
+        assert!(path.is_file(), "{file} is missing");
     }
     assert_names_its_broker(&output, out.path());
     let printed = String::from_utf8_lossy(&output.stdout);

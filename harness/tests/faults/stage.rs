@@ -128,17 +128,13 @@ fn succeeds(command: &mut Command) -> Result<(), String> {
     }
 }
 
-/// Whether to run the slow, low-yield cases too: `ALL_FAULTS=1`, as in the nightly job.
-pub fn all_faults() -> bool {
-    std::env::var("ALL_FAULTS").is_ok_and(|value| value == "1")
-}
-
-/// The faults with these names, or all of them with [`all_faults`].
+/// The faults with these names, or all of them with `ALL_FAULTS=1`, as in the nightly job.
 pub fn sample(mut all: Vec<(&'static str, Action)>, names: &[&str]) -> Vec<(&'static str, Action)> {
     let known = [every_action(RuntimeKind::Docker), every_disk_action()].concat();
     let is_known = |name: &&str| known.iter().any(|it| it.0 == *name);
     assert!(names.iter().all(is_known));
-    all.retain(|(name, _)| all_faults() || names.contains(name));
+    let all_faults = std::env::var("ALL_FAULTS").is_ok_and(|value| value == "1");
+    all.retain(|(name, _)| all_faults || names.contains(name));
     all
 }
 

@@ -44,13 +44,11 @@ fn rows() -> Vec<String> {
 /// Runs a row, and returns the verdict on which all three agree.
 fn agreed(row: &str) -> Json {
     let dir = tempfile::tempdir().expect("temp dir");
-    let out = format!("--out={}", dir.path().display());
-    let mut words = vec!["--runtime=sim", "--seed=1", "--json", &out];
-    words.extend(row.split_whitespace());
-    let (_, said) = run_for_json(&words);
+    let out = dir.path().display();
+    let (_, said) = run_for_json(&format!("--runtime=sim --seed=1 --out={out} {row}"));
     let of_the_run = &said["stored"][0]["verdict"];
     let folder = said["stored"][0]["folder"].as_str().expect("a folder");
-    let (_, of_harness_check) = run_for_json(&["check", folder, "--json"]);
+    let (_, of_harness_check) = run_for_json(&format!("check {folder}"));
     // What `checker check` does, given nothing but the history.
     let history = Path::new(folder).join("history.jsonl");
     let alone = checker::check_path(&history, &checker::Options::default()).expect("a history");

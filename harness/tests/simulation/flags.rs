@@ -32,16 +32,8 @@ fn simulated(more: &str) -> Json {
 fn a_simulation_applies_flags_that_have_their_default_values() {
     let run = simulated("--batch 5000 --trickles 6 --size 100..10240 --producers 1 --rate 1");
     let config = &run["config"];
-    let applied = [
-        &config["batch"],
-        &config["trickles"],
-        &config["size"],
-        &config["passes"],
-    ];
-    assert_eq!(
-        applied,
-        [&json!(5000), &json!(6), &json!([100, 10240]), &json!(2)]
-    );
+    let applied = ["batch", "trickles", "size", "passes"].map(|name| &config[name]);
+    assert_eq!(json!(applied), json!([5000, 6, [100, 10240], 2]));
 }
 
 #[test]

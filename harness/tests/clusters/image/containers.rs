@@ -1,7 +1,9 @@
 //! Containers of the broker's image, by testcontainers, which removes them whatever happens.
 
 use std::collections::HashMap;
+use std::fs::Permissions;
 use std::net::TcpListener;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -79,7 +81,8 @@ impl Brokers {
         for number in 1..=count {
             let path = data.path().join(number.to_string());
             std::fs::create_dir(&path).expect("a directory");
-            open_to_all(&path);
+            // The image's user has no rights on this machine.
+            std::fs::set_permissions(&path, Permissions::from_mode(0o777)).expect("it is ours");
         }
         let ports = (0..count).map(|_| Ports {
             client: free_port(),
@@ -210,11 +213,4 @@ pub fn free_port() -> u16 {
             return port;
         }
     }
-}
-
-/// The image's user has no rights on this machine.
-fn open_to_all(path: &Path) {
-    use std::os::unix::fs::PermissionsExt;
-    let everybody = std::fs::Permissions::from_mode(0o777);
-    std::fs::set_permissions(path, everybody).expect("it is ours");
 }
