@@ -20,6 +20,8 @@ const CREATE_TOPICS_VERSION_MAX: i16 = 7;
 /// The last version that takes a plain list of topic names.
 const DELETE_TOPICS_VERSION_MAX: i16 = 5;
 const DELETE_GROUPS_VERSION_MAX: i16 = 2;
+/// The codes that leave no doubt whether a topic exists.
+const DEFINITE: [&str; 2] = ["NONE", "UNKNOWN_TOPIC_OR_PARTITION"];
 
 /// A broker as another broker advertises it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,7 +76,7 @@ pub(super) async fn describe_topic(
         .topics
         .first()
         .map(|topic| name_of(topic.error_code));
-    let definite = code.is_none_or(|code| ["NONE", "UNKNOWN_TOPIC_OR_PARTITION"].contains(&&*code));
+    let definite = code.is_none_or(|code| DEFINITE.contains(&&*code));
     let listed = response.topics.iter().flat_map(|topic| &topic.partitions);
     let listed = listed.filter(|one| name_of(one.error_code) != "UNKNOWN_TOPIC_OR_PARTITION");
     let listed: BTreeSet<i32> = listed.map(|one| one.partition_index).collect();
@@ -172,46 +174,46 @@ pub async fn create_topic(
     topic: &CreateTopic<'_>,
     within: Duration,
 ) -> Result<(), RequestError> {
-    let version = conn.version_of::<CreateTopicsRequest>(CREATE_TOPICS_VERSION_MAX)?;
-    let configs = topic
-        .min_insync_replicas
-        .map(|n| {
-            CreatableTopicConfig::default()
-                .with_name(StrBytes::from_static_str("min.insync.replicas"))
-                .with_value(Some(StrBytes::from_string(n.to_string())))
-        })
-        .into_iter()
-        .chain(topic.settings.iter().map(|(name, value)| {
-            CreatableTopicConfig::default()
-                .with_name(StrBytes::from_string(name.clone()))
-                .with_value(Some(StrBytes::from_string(value.clone())))
-        }))
-        .collect();
+    let min_isr = topic.min_insync_replicas;
+    let min_isr = min_isr.map(|n| topic_config("min.insync.replicas", &n.to_string()));
+    let settings = topic.settings.iter();
+    let settings = settings.map(|(name, value)| topic_config(name, value));
     let creatable = CreatableTopic::default()
         .with_name(TopicName(StrBytes::from_string(topic.name.to_owned())))
         .with_num_partitions(topic.partitions)
         .with_replication_factor(topic.replication_factor)
-        .with_configs(configs);
-    let timeout_ms = i32::try_from(within.as_millis()).unwrap_or(i32::MAX);
+        .with_configs(min_isr.into_iter().chain(settings).collect());
+    create(conn, creatable, &["NONE"], within).await
+}
+
+pub(super) fn topic_config(name: &str, value: &str) -> CreatableTopicConfig {
+    CreatableTopicConfig::default()
+        .with_name(name.to_owned().into())
+        .with_value(Some(value.to_owned().into()))
+}
+
+/// Creates `topic`. The error codes in `good` count as success.
+pub(super) async fn create(
+    conn: &mut Conn,
+    topic: CreatableTopic,
+    good: &[&str],
+    within: Duration,
+) -> Result<(), RequestError> {
+    let version = conn.version_of::<CreateTopicsRequest>(CREATE_TOPICS_VERSION_MAX)?;
     let request = CreateTopicsRequest::default()
-        .with_topics(vec![creatable])
-        .with_timeout_ms(timeout_ms);
-    let response = conn
-        .request("CreateTopics", &request, version, within)
-        .await?;
-    match response.topics.iter().find(|result| result.error_code != 0) {
+        .with_topics(vec![topic])
+        .with_timeout_ms(millis(within));
+    let what = "CreateTopics";
+    let response = conn.request(what, &request, version, within).await?;
+    let mut results = response.topics.into_iter();
+    match results.find(|one| !good.contains(&&*name_of(one.error_code))) {
         None => Ok(()),
-        Some(result) => Err(RequestError::Refused {
-            address: conn.address().to_owned(),
-            what: "CreateTopics",
-            code: name_of(result.error_code),
-            message: result
-                .error_message
-                .as_ref()
-                .map(|message| message.to_string())
-                .unwrap_or_default(),
-        }),
+        Some(one) => Err(conn.refused(what, one.error_code, one.error_message)),
     }
+}
+
+pub(super) fn millis(time: Duration) -> i32 {
+    i32::try_from(time.as_millis()).unwrap_or(i32::MAX)
 }
 
 /// Deletes topics through a broker, which forwards to the controller if necessary. An unknown topic
@@ -221,13 +223,7 @@ pub async fn delete_topics(
     topics: &[String],
     within: Duration,
 ) -> Result<(), RequestError> {
-    delete(
-        conn,
-        topics,
-        &["NONE", "UNKNOWN_TOPIC_OR_PARTITION"],
-        within,
-    )
-    .await
+    delete(conn, topics, &DEFINITE, within).await
 }
 
 /// Deletes one topic. An unknown topic is an error: the broker's metadata may be stale.
@@ -247,30 +243,15 @@ async fn delete(
 ) -> Result<(), RequestError> {
     let version = conn.version_of::<DeleteTopicsRequest>(DELETE_TOPICS_VERSION_MAX)?;
     let names = topics.iter().cloned().map(StrBytes::from_string);
-    let timeout_ms = i32::try_from(within.as_millis()).unwrap_or(i32::MAX);
     let request = DeleteTopicsRequest::default()
         .with_topic_names(names.map(TopicName).collect())
-        .with_timeout_ms(timeout_ms);
-    let response = conn
-        .request("DeleteTopics", &request, version, within)
-        .await?;
-    let refused = |code: i16| !good.contains(&name_of(code).as_str());
-    match response
-        .responses
-        .iter()
-        .find(|one| refused(one.error_code))
-    {
+        .with_timeout_ms(millis(within));
+    let what = "DeleteTopics";
+    let response = conn.request(what, &request, version, within).await?;
+    let mut results = response.responses.into_iter();
+    match results.find(|one| !good.contains(&&*name_of(one.error_code))) {
         None => Ok(()),
-        Some(result) => Err(RequestError::Refused {
-            address: conn.address().to_owned(),
-            what: "DeleteTopics",
-            code: name_of(result.error_code),
-            message: result
-                .error_message
-                .as_ref()
-                .map(|message| message.to_string())
-                .unwrap_or_default(),
-        }),
+        Some(one) => Err(conn.refused(what, one.error_code, one.error_message)),
     }
 }
 
@@ -284,25 +265,14 @@ pub(super) async fn delete_groups(
     let names = groups.iter().map(|name| GroupId(name.clone().into()));
     let request = DeleteGroupsRequest::default().with_groups_names(names.collect());
     let mut refusals = Vec::new();
-    for result in conn
-        .request("DeleteGroups", &request, version, within)
-        .await?
-        .results
-    {
+    let what = "DeleteGroups";
+    for result in conn.request(what, &request, version, within).await?.results {
         match name_of(result.error_code).as_str() {
             "NONE" | "GROUP_ID_NOT_FOUND" => groups.retain(|name| name != result.group_id.as_str()),
-            code => refusals.push(code.to_owned()),
+            _ => refusals.push(conn.refused(what, result.error_code, None)),
         }
     }
-    let most_relevant = refusals
-        .into_iter()
-        .max_by_key(|code| code != "NOT_COORDINATOR");
-    most_relevant.map_or(Ok(()), |code| {
-        Err(RequestError::Refused {
-            address: conn.address().to_owned(),
-            what: "DeleteGroups",
-            code,
-            message: String::new(),
-        })
-    })
+    let relevant = |error: &RequestError| error.code() != "NOT_COORDINATOR";
+    let most_relevant = refusals.into_iter().max_by_key(relevant);
+    most_relevant.map_or(Ok(()), Err)
 }

@@ -6,18 +6,16 @@
 
 use std::time::Duration;
 
-use kafka_protocol::messages::create_topics_request::{
-    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
-};
+use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{BrokerId, CreateTopicsRequest, ProduceRequest, TopicName};
+use kafka_protocol::messages::{BrokerId, ProduceRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
+use super::admin::{create, millis, topic_config};
 use super::record::batch_of;
-use super::{Conn, RequestError, name_of};
+use super::{Conn, RequestError};
 
 const TOPIC: &str = "harness-clocks";
-const CREATE_VERSION_MAX: i16 = 7;
 const PRODUCE_VERSION_MAX: i16 = 9;
 /// The leader's acknowledgement is enough.
 const ACKS: i16 = 1;
@@ -28,16 +26,10 @@ pub async fn create_clocks(
     brokers: &[i32],
     within: Duration,
 ) -> Result<(), RequestError> {
-    let version = conn.version_of::<CreateTopicsRequest>(CREATE_VERSION_MAX)?;
     let on = |broker: &i32| {
         CreatableReplicaAssignment::default()
             .with_partition_index(partition_of(brokers, *broker))
             .with_broker_ids(vec![BrokerId(*broker)])
-    };
-    let config = |name, value| {
-        CreatableTopicConfig::default()
-            .with_name(StrBytes::from_static_str(name))
-            .with_value(Some(StrBytes::from_static_str(value)))
     };
     let topic = CreatableTopic::default()
         .with_name(topic())
@@ -45,22 +37,10 @@ pub async fn create_clocks(
         .with_replication_factor(-1)
         .with_assignments(brokers.iter().map(on).collect())
         .with_configs(vec![
-            config("message.timestamp.type", "LogAppendTime"),
-            config("min.insync.replicas", "1"),
+            topic_config("message.timestamp.type", "LogAppendTime"),
+            topic_config("min.insync.replicas", "1"),
         ]);
-    let request = CreateTopicsRequest::default()
-        .with_topics(vec![topic])
-        .with_timeout_ms(millis(within));
-    let response = conn
-        .request("CreateTopics", &request, version, within)
-        .await?;
-    let result = response.topics.into_iter().next().unwrap_or_default();
-    let message = result.error_message.unwrap_or_default();
-    match name_of(result.error_code) {
-        _ if result.error_code == 0 => Ok(()),
-        code if code == "TOPIC_ALREADY_EXISTS" => Ok(()),
-        code => Err(refused(conn, "CreateTopics", code, &message)),
-    }
+    create(conn, topic, &["NONE", "TOPIC_ALREADY_EXISTS"], within).await
 }
 
 /// Returns the Unix time in milliseconds of `broker`, to which `conn` is connected. Fails until the
@@ -88,15 +68,7 @@ pub async fn time_of_day(
     let result = result.unwrap_or_default();
     match result.log_append_time_ms {
         time if result.error_code == 0 && time >= 0 => Ok(time),
-        _ => {
-            let message = result.error_message.unwrap_or_default();
-            Err(refused(
-                conn,
-                "Produce",
-                name_of(result.error_code),
-                &message,
-            ))
-        }
+        _ => Err(conn.refused("Produce", result.error_code, result.error_message)),
     }
 }
 
@@ -107,17 +79,4 @@ fn topic() -> TopicName {
 fn partition_of(brokers: &[i32], broker: i32) -> i32 {
     let at = brokers.iter().position(|one| *one == broker);
     at.and_then(|at| i32::try_from(at).ok()).unwrap_or(-1)
-}
-
-fn millis(within: Duration) -> i32 {
-    i32::try_from(within.as_millis()).unwrap_or(i32::MAX)
-}
-
-fn refused(conn: &Conn, what: &'static str, code: String, message: &str) -> RequestError {
-    RequestError::Refused {
-        address: conn.address().to_owned(),
-        what,
-        code,
-        message: message.to_owned(),
-    }
 }

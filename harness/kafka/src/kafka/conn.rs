@@ -79,7 +79,7 @@ fn explain(message: &str) -> String {
 }
 
 impl RequestError {
-    fn of(failure: Failure, address: &str, within: Duration) -> Self {
+    pub(super) fn of(failure: Failure, address: &str, within: Duration) -> Self {
         let address = address.to_owned();
         match failure {
             Failure::Refused(why) => Self::Denied { address, why },
@@ -244,19 +244,10 @@ impl Conn {
         self.broken = true;
         self.correlation = self.correlation.wrapping_add(1);
         let frame = self.frame(request, version)?;
-        let address = self.address.clone();
-        match timeout(within, self.send(&frame)).await {
-            Ok(Ok(())) => {
-                self.broken = false;
-                Ok(())
-            }
-            Ok(Err(error)) => Err(error),
-            Err(_) => Err(RequestError::Timeout {
-                address,
-                what,
-                within,
-            }),
-        }
+        let sent = timeout(within, self.send(&frame)).await;
+        sent.map_err(|_| self.timed_out(what, within))??;
+        self.broken = false;
+        Ok(())
     }
 
     /// Pipelines requests and waits for their responses, which must arrive in order. The result
@@ -290,11 +281,7 @@ impl Conn {
         match timeout(within, pipeline).await {
             Ok(Ok(())) => self.broken = false,
             Ok(Err(error)) => responses.push(Err(error)),
-            Err(_) => responses.push(Err(RequestError::Timeout {
-                address: self.address.clone(),
-                what,
-                within,
-            })),
+            Err(_) => responses.push(Err(self.timed_out(what, within))),
         }
         responses
     }
@@ -309,16 +296,8 @@ impl Conn {
         self.broken = true;
         self.correlation = self.correlation.wrapping_add(1);
         let frame = self.frame(request, version)?;
-        let response = match timeout(within, self.round_trip(&frame)).await {
-            Ok(response) => response?,
-            Err(_) => {
-                return Err(RequestError::Timeout {
-                    address: self.address.clone(),
-                    what,
-                    within,
-                });
-            }
-        };
+        let response = timeout(within, self.round_trip(&frame)).await;
+        let response = response.map_err(|_| self.timed_out(what, within))??;
         let response = self.decode::<R>(response, version, self.correlation)?;
         self.broken = false;
         Ok(response)
@@ -401,6 +380,25 @@ impl Conn {
         Ok(response)
     }
 
+    fn timed_out(&self, what: &'static str, within: Duration) -> RequestError {
+        RequestError::of(Failure::Silent(what), &self.address, within)
+    }
+
+    /// The error for a response to `what` that carries the error `code`.
+    pub(super) fn refused(
+        &self,
+        what: &'static str,
+        code: i16,
+        message: Option<StrBytes>,
+    ) -> RequestError {
+        RequestError::Refused {
+            address: self.address.clone(),
+            what,
+            code: super::name_of(code),
+            message: message.unwrap_or_default().to_string(),
+        }
+    }
+
     fn protocol(&self, why: String) -> RequestError {
         RequestError::Protocol {
             address: self.address.clone(),
@@ -408,7 +406,7 @@ impl Conn {
         }
     }
 
-    fn malformed(&self, why: String) -> RequestError {
+    pub(super) fn malformed(&self, why: String) -> RequestError {
         RequestError::Malformed {
             address: self.address.clone(),
             why,
@@ -416,10 +414,7 @@ impl Conn {
     }
 
     fn broke(&self, why: String) -> RequestError {
-        RequestError::Broken {
-            address: self.address.clone(),
-            why,
-        }
+        RequestError::of(Failure::Broken(why), &self.address, Duration::ZERO)
     }
 }
 

@@ -46,12 +46,8 @@ pub(super) async fn locate(
     let response = conn
         .request("FindCoordinator", &request, version, within)
         .await?;
-    let id = named(&response).map_err(|code| RequestError::Refused {
-        address: conn.address().to_owned(),
-        what: "FindCoordinator",
-        code,
-        message: String::new(),
-    })?;
+    let refused = |_| conn.refused("FindCoordinator", response.error_code, None);
+    let id = named(&response).map_err(refused)?;
     let address = format!("{}:{}", response.host, response.port);
     Ok(id.map(|id| BrokerView { id, address }))
 }

@@ -47,7 +47,7 @@ impl Coordinator {
         let protocol = JoinGroupRequestProtocol::default()
             .with_name("rotating".into())
             .with_metadata(embedded(&subscription));
-        let session_ms = i32::try_from(session.as_millis()).unwrap_or(i32::MAX);
+        let session_ms = super::admin::millis(session);
         let mut request = JoinGroupRequest::default()
             .with_group_id(self.group.clone())
             .with_member_id(membership.member.clone())

@@ -37,11 +37,8 @@ pub use record::batch_of;
 pub use settings::{alter_setting, setting_of};
 
 #[doc(hidden)]
-#[deprecated = "renamed to `Assignment`"]
-pub type Share = Assignment;
-#[doc(hidden)]
 #[deprecated = "renamed to the name that it stands for"]
 pub use {
-    CoordinatorKey as Coordinated, DescribeQuorumUnsupported as QuestionUnknown,
-    OffsetSpec as Sought, most_common as most,
+    Assignment as Share, CoordinatorKey as Coordinated,
+    DescribeQuorumUnsupported as QuestionUnknown, OffsetSpec as Sought, most_common as most,
 };

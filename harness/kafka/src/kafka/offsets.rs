@@ -121,21 +121,9 @@ pub async fn offset_at(
     let response = conn
         .request("ListOffsets", &request, version, within)
         .await?;
-    let result = response
-        .topics
-        .into_iter()
-        .flat_map(|topic| topic.partitions);
-    let result = result.into_iter().next();
-    match result {
-        Some(result) if result.error_code != 0 => Err(RequestError::Refused {
-            address: conn.address().to_owned(),
-            what: "ListOffsets",
-            code: name_of(result.error_code),
-            message: String::new(),
-        }),
-        result => Ok(result
-            .map(|result| result.offset)
-            .filter(|offset| *offset >= 0)),
+    match response.topics.iter().flat_map(|t| &t.partitions).next() {
+        Some(one) if one.error_code != 0 => Err(conn.refused("ListOffsets", one.error_code, None)),
+        result => Ok(result.map(|one| one.offset).filter(|offset| *offset >= 0)),
     }
 }
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use harness_security::Connector;
-use tokio::sync::Mutex;
+use harness_security::{Connector, Failure};
+use tokio::sync::{MappedMutexGuard, Mutex, MutexGuard};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -129,8 +129,7 @@ impl Brokers {
         within: Duration,
     ) -> Result<ClusterView, RequestError> {
         let slot = self.slot(id)?;
-        let mut guard = slot.conn.lock().await;
-        let conn = self.opened(slot, &mut guard, within).await?;
+        let conn = &mut *self.opened(slot, within).await?;
         describe_cluster(conn, topic, within).await
     }
 
@@ -153,8 +152,7 @@ impl Brokers {
         within: Duration,
     ) -> (BTreeMap<i32, ClusterView>, BTreeSet<i32>) {
         let queries = self.slots.iter().map(|(id, slot)| async move {
-            let mut guard = slot.conn.lock().await;
-            let conn = self.opened(slot, &mut guard, within).await.ok()?;
+            let conn = &mut *self.opened(slot, within).await.ok()?;
             let described = describe_topic(conn, topic, partitions, within).await;
             Some((*id, described.ok()?))
         });
@@ -178,8 +176,7 @@ impl Brokers {
         within: Duration,
     ) -> Result<Option<QuorumLeader>, DescribeQuorumUnsupported> {
         let queries = self.slots.values().map(|slot| async move {
-            let mut guard = slot.conn.lock().await;
-            let conn = self.opened(slot, &mut guard, within).await?;
+            let conn = &mut *self.opened(slot, within).await?;
             quorum_leader(conn, within).await
         });
         quorum::newest_leader(futures_util::future::join_all(queries).await)
@@ -192,8 +189,7 @@ impl Brokers {
         within: Duration,
     ) -> Option<i32> {
         let queries = self.slots.values().map(|slot| async move {
-            let mut guard = slot.conn.lock().await;
-            let conn = self.opened(slot, &mut guard, within).await.ok()?;
+            let conn = &mut *self.opened(slot, within).await.ok()?;
             find_coordinator(conn, coordinator_key, within).await.ok()?
         });
         let responses = futures_util::future::join_all(queries).await;
@@ -209,8 +205,7 @@ impl Brokers {
         within: Duration,
     ) -> Result<BTreeMap<i32, PartitionOffsets>, RequestError> {
         let slot = self.slot(id)?;
-        let mut guard = slot.conn.lock().await;
-        let conn = self.opened(slot, &mut guard, within).await?;
+        let conn = &mut *self.opened(slot, within).await?;
         if slot.omits_epochs.load(Ordering::Relaxed) {
             return list_offsets_in_epoch(conn, id, topic, partitions, within).await;
         }
@@ -229,9 +224,8 @@ impl Brokers {
         within: Duration,
     ) -> BTreeMap<String, String> {
         for slot in self.slots.values() {
-            let mut guard = slot.conn.lock().await;
-            if let Ok(conn) = self.opened(slot, &mut guard, within).await
-                && let Ok(settings) = settings_of(conn, topic, names, within).await
+            if let Ok(mut conn) = self.opened(slot, within).await
+                && let Ok(settings) = settings_of(&mut conn, topic, names, within).await
                 && !settings.is_empty()
             {
                 return settings;
@@ -248,17 +242,14 @@ impl Brokers {
     ) -> Result<(), RequestError> {
         let mut last = None;
         for slot in self.slots.values() {
-            let mut guard = slot.conn.lock().await;
-            let result = match self.opened(slot, &mut guard, within).await {
-                Ok(conn) => create_topic(conn, topic, within).await,
+            let result = match self.opened(slot, within).await {
+                Ok(mut conn) => create_topic(&mut conn, topic, within).await,
                 Err(error) => Err(error),
             };
             match result {
                 // An attempt whose response was lost may have created it: only this run uses the
                 // name.
-                Err(RequestError::Refused { ref code, .. }) if code == "TOPIC_ALREADY_EXISTS" => {
-                    return Ok(());
-                }
+                Err(error) if error.code() == "TOPIC_ALREADY_EXISTS" => return Ok(()),
                 Ok(()) => return Ok(()),
                 // This must not hide the controller's own error.
                 Err(error) if error.code() == "NOT_CONTROLLER" => last = last.or(Some(error)),
@@ -276,9 +267,8 @@ impl Brokers {
     ) -> Result<(), RequestError> {
         let mut last = None;
         for slot in self.slots.values() {
-            let mut guard = slot.conn.lock().await;
-            let result = match self.opened(slot, &mut guard, within).await {
-                Ok(conn) => delete_topics(conn, topics, within).await,
+            let result = match self.opened(slot, within).await {
+                Ok(mut conn) => delete_topics(&mut conn, topics, within).await,
                 Err(error) => Err(error),
             };
             match result {
@@ -301,9 +291,8 @@ impl Brokers {
             if left.is_empty() {
                 break;
             }
-            let mut guard = slot.conn.lock().await;
-            let result = match self.opened(slot, &mut guard, within).await {
-                Ok(conn) => delete_groups(conn, &mut left, within).await,
+            let result = match self.opened(slot, within).await {
+                Ok(mut conn) => delete_groups(&mut conn, &mut left, within).await,
                 Err(error) => Err(error),
             };
             why = why
@@ -319,9 +308,8 @@ impl Brokers {
     /// Requests a topic's metadata, so that brokers with auto-creation create it.
     pub async fn touch_topic(&self, topic: &str, within: Duration) {
         for slot in self.slots.values() {
-            let mut guard = slot.conn.lock().await;
-            if let Ok(conn) = self.opened(slot, &mut guard, within).await
-                && touch_topic(conn, topic, within).await.is_ok()
+            if let Ok(mut conn) = self.opened(slot, within).await
+                && touch_topic(&mut conn, topic, within).await.is_ok()
             {
                 return;
             }
@@ -339,12 +327,13 @@ impl Brokers {
         }
     }
 
+    /// Locks the connection of `slot`, and opens it unless it is usable.
     async fn opened<'a>(
         &self,
-        slot: &Slot,
-        conn: &'a mut Option<Conn>,
+        slot: &'a Slot,
         within: Duration,
-    ) -> Result<&'a mut Conn, RequestError> {
+    ) -> Result<MappedMutexGuard<'a, Conn>, RequestError> {
+        let mut conn = slot.conn.lock().await;
         if !conn.as_ref().is_some_and(Conn::usable) {
             *conn = None;
             *conn = Some(match &self.connector {
@@ -352,7 +341,8 @@ impl Brokers {
                 None => Conn::open(&slot.address, within).await?,
             });
         }
-        Ok(conn.as_mut().expect("it was just opened"))
+        let open = MutexGuard::try_map(conn, Option::as_mut).ok();
+        Ok(open.expect("it was just opened"))
     }
 }
 
@@ -377,16 +367,10 @@ impl Slot {
                 Conn::secured(&address, Some(&connector), within.max(LOGIN_STEP)).await
             });
         }
-        match timeout(within, login.join_next()).await {
-            Ok(ended) => ended
-                .and_then(Result::ok)
-                .expect("a login was begun, and does not panic"),
-            Err(_) => Err(RequestError::Timeout {
-                address: self.address.clone(),
-                what: "the login",
-                within,
-            }),
-        }
+        let silent = |_| RequestError::of(Failure::Silent("the login"), &self.address, within);
+        let ended = timeout(within, login.join_next()).await.map_err(silent)?;
+        let ended = ended.and_then(Result::ok);
+        ended.expect("a login was begun, and does not panic")
     }
 }
 

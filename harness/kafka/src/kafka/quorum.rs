@@ -9,7 +9,7 @@ use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData
 use kafka_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
-use super::{Conn, RequestError, name_of};
+use super::{Conn, RequestError};
 
 const DESCRIBE_QUORUM_VERSION_MAX: i16 = 2;
 /// The topic of the metadata log.
@@ -36,12 +36,7 @@ pub async fn quorum_leader(
     let response = conn
         .request("DescribeQuorum", &request, version, within)
         .await?;
-    leader_of(&response).map_err(|code| RequestError::Refused {
-        address: conn.address().to_owned(),
-        what: "DescribeQuorum",
-        code: name_of(code),
-        message: String::new(),
-    })
+    leader_of(&response).map_err(|code| conn.refused("DescribeQuorum", code, None))
 }
 
 fn leader_of(response: &DescribeQuorumResponse) -> Result<Option<QuorumLeader>, i16> {

@@ -10,7 +10,6 @@ use kafka_protocol::messages::incremental_alter_configs_request::{
 use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 
 use super::conn::{Conn, RequestError};
-use super::errors::name_of;
 
 const ALTER_VERSION_MAX: i16 = 1;
 const DESCRIBE_VERSION_MAX: i16 = 4;
@@ -35,23 +34,10 @@ pub async fn alter_setting(
         .with_configs(vec![setting]);
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
     let response = conn.request(what, &request, version, within).await?;
-    let address = conn.address().to_owned();
-    match response.responses.first() {
+    match response.responses.into_iter().next() {
         Some(result) if result.error_code == 0 => Ok(()),
-        Some(result) => Err(RequestError::Refused {
-            address,
-            what,
-            code: name_of(result.error_code),
-            message: result
-                .error_message
-                .as_deref()
-                .unwrap_or_default()
-                .to_owned(),
-        }),
-        None => Err(RequestError::Malformed {
-            address,
-            why: format!("nothing about topic {topic}"),
-        }),
+        Some(result) => Err(conn.refused(what, result.error_code, result.error_message)),
+        None => Err(conn.malformed(format!("nothing about topic {topic}"))),
     }
 }
 
@@ -84,18 +70,10 @@ pub(super) async fn settings_of(
     let response = conn
         .request("DescribeConfigs", &request, version, within)
         .await?;
-    let results = response
-        .results
-        .iter()
-        .filter(|result| result.error_code == 0);
-    let settings = results.flat_map(|result| &result.configs);
-    let reported = settings
-        .filter(|setting| names.contains(&&*setting.name))
-        .filter_map(|setting| {
-            Some((
-                setting.name.to_string(),
-                setting.value.as_ref()?.to_string(),
-            ))
-        });
+    let results = response.results.iter().filter(|one| one.error_code == 0);
+    let reported = results
+        .flat_map(|result| &result.configs)
+        .filter(|one| names.contains(&&*one.name))
+        .filter_map(|one| Some((one.name.to_string(), one.value.as_ref()?.to_string())));
     Ok(reported.collect())
 }
