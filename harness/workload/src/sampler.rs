@@ -85,7 +85,6 @@ impl Sampler {
         within: Duration,
     ) -> Option<BTreeMap<i32, PartitionOffsets>> {
         let event = |kind, value| Event::new(Process::Sampler, kind, "list-offsets", value);
-        let asked = json!({"asked": id});
         let _turn = self.brokers.turn.lock().await;
         self.recorder
             .record(event(Kind::Invoke, Value::Json(Json::Null)));
@@ -97,7 +96,7 @@ impl Sampler {
             Ok(offsets) => {
                 let value = self.response_value(id, &offsets);
                 let mut ok = event(Kind::Ok, Value::Json(value));
-                ok.beside.insert("asked".to_owned(), asked["asked"].clone());
+                ok.beside.insert("asked".to_owned(), json!(id));
                 let refused = refusals(&offsets);
                 if !refused.is_empty() {
                     ok.beside.insert("refused".to_owned(), json!(refused));
@@ -140,21 +139,17 @@ impl Sampler {
             let Some(high_watermark) = response.high_watermark else {
                 continue;
             };
-            let mut entry = Map::new();
-            entry.insert("high-watermark".to_owned(), json!(high_watermark));
-            if let Some(log_start) = response.log_start {
-                entry.insert("log-start".to_owned(), json!(log_start));
-            }
-            if let Some(lso) = response.lso {
-                entry.insert("lso".to_owned(), json!(lso));
-            }
-            if let Some(epoch) = response.epoch {
-                entry.insert("epoch".to_owned(), json!(epoch));
-            }
-            // Only a broker that believes it leads a partition returns offsets for it.
-            entry.insert("leader".to_owned(), json!(id));
-            entry.insert("asked".to_owned(), json!(id));
-            value.insert(format!("{}-{partition}", self.topic), Json::Object(entry));
+            let fields = [
+                ("high-watermark", Some(high_watermark)),
+                ("log-start", response.log_start),
+                ("lso", response.lso),
+                ("epoch", response.epoch.map(i64::from)),
+                // Only a broker that believes it leads a partition returns offsets for it.
+                ("leader", Some(id.into())),
+                ("asked", Some(id.into())),
+            ];
+            let known = fields.into_iter().filter_map(|(name, n)| Some((name, n?)));
+            value.insert(format!("{}-{partition}", self.topic), known.collect());
         }
         Json::Object(value)
     }

@@ -91,26 +91,35 @@ pub fn assign(clients: &Clients, process: Process, from: &[(i32, i64)]) -> Optio
         event.beside.extend([seek]);
         event
     };
-    clients.recorder.record(event(Kind::Invoke));
-    match Reader::start(&clients.settings, &clients.topic, clients.run, from) {
-        Ok(reader) => {
-            clients.recorder.record(event(Kind::Ok));
-            Some(reader)
-        }
-        Err(error) => {
-            let why = json!({"code": "_INVALID_CLIENT", "message": error});
-            clients
-                .recorder
-                .record(event(Kind::Fail).with_error(Some(why)));
-            None
-        }
-    }
+    let start = || Reader::start(&clients.settings, &clients.topic, clients.run, from);
+    record_start(clients, event, start)
 }
 
-pub(super) fn note_corrupt(clients: &Clients, received: &Received) {
+/// Starts a consumer, and records the invocation and its completion as `event`.
+pub(super) fn record_start<T>(
+    clients: &Clients,
+    event: impl Fn(Kind) -> Event,
+    start: impl FnOnce() -> Result<T, String>,
+) -> Option<T> {
+    clients.recorder.record(event(Kind::Invoke));
+    let started = start();
+    let kind = started.as_ref().map_or(Kind::Fail, |_| Kind::Ok);
+    let error = started.as_ref().err();
+    let error = error.map(|why| json!({"code": "_INVALID_CLIENT", "message": why}));
+    clients.recorder.record(event(kind).with_error(error));
+    started.ok()
+}
+
+/// Counts the corrupt records of a poll, and returns the event that completes it.
+pub(super) fn polled(clients: &Clients, process: Process, received: &Received) -> Event {
     let corrupt = received.records.iter().filter(|r| r.value.is_err()).count();
     let counter = &clients.stats.corrupt;
     counter.fetch_add(corrupt as u64, Ordering::Relaxed);
+    let failed = received.records.is_empty() && !received.problems.is_empty();
+    let kind = if failed { Kind::Fail } else { Kind::Ok };
+    let value = Value::Polled(clients.topic.clone(), received.records.clone());
+    let error = received.problem().map(ReadProblem::to_json);
+    Event::new(process, kind, "poll", value).with_error(error)
 }
 
 /// One poll as one recorded operation.
@@ -122,15 +131,7 @@ pub async fn poll(
 ) -> Received {
     clients.record(process, Kind::Invoke, "poll", Value::Polling);
     let received = reader.poll(within).await;
-    note_corrupt(clients, &received);
-    let kind = if received.records.is_empty() && !received.problems.is_empty() {
-        Kind::Fail
-    } else {
-        Kind::Ok
-    };
-    let error = received.problem().map(ReadProblem::to_json);
-    let value = Value::Polled(clients.topic.clone(), received.records.clone());
-    let mut event = Event::new(process, kind, "poll", value).with_error(error);
+    let mut event = polled(clients, process, &received);
     if !received.ends.is_empty() {
         let ends: serde_json::Map<String, Json> = received
             .ends

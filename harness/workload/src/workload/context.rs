@@ -1,7 +1,7 @@
 //! The state that all clients of a run share.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use nemesis::Client;
@@ -85,6 +85,18 @@ struct Control {
     stopped: Condvar,
     /// Like `stopped`, for asynchronous waiters.
     notified: Notify,
+}
+
+impl Control {
+    fn lock(&self) -> MutexGuard<'_, ()> {
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Raises the end offset of `partition` past `offset`, and returns its previous value.
+fn advance(ends: &[AtomicI64], partition: i32, offset: i64) -> Option<i64> {
+    let end = ends.get(usize::try_from(partition).ok()?)?;
+    Some(end.fetch_max(offset.saturating_add(1), Ordering::Relaxed))
 }
 
 fn from_zero(partitions: i32) -> Arc<Vec<AtomicI64>> {
@@ -200,11 +212,7 @@ impl Clients {
 
     /// Lets operations in flight complete, and starts no further ones.
     pub fn stop(&self) {
-        let _guard = self
-            .control
-            .waiting
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.control.lock();
         self.control.stop.store(true, Ordering::Release);
         self.control.stopped.notify_all();
         self.control.notified.notify_waiters();
@@ -243,11 +251,7 @@ impl Clients {
     }
 
     fn block(&self, pause: Duration) -> bool {
-        let guard = self
-            .control
-            .waiting
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let guard = self.control.lock();
         if !self.stopping() && !pause.is_zero() {
             let waited = self
                 .control
@@ -260,12 +264,7 @@ impl Clients {
 
     /// Notes that `offset` of `partition` was acknowledged.
     pub fn note_acknowledged(&self, partition: i32, offset: i64) {
-        let slot = usize::try_from(partition)
-            .ok()
-            .and_then(|p| self.acknowledged_to.get(p));
-        if let Some(to) = slot {
-            to.fetch_max(offset.saturating_add(1), Ordering::Relaxed);
-        }
+        advance(&self.acknowledged_to, partition, offset);
     }
 
     /// By partition, the highest acknowledged offset plus one: no high watermark may be lower.
@@ -284,13 +283,7 @@ impl Clients {
 
     /// Notes that `offset` of `partition` was read; counts it if it is new.
     pub fn note_polled(&self, partition: i32, offset: i64) {
-        let slot = usize::try_from(partition)
-            .ok()
-            .and_then(|p| self.seen_to.get(p));
-        let is_new = slot.is_some_and(|seen_to| {
-            seen_to.fetch_max(offset.saturating_add(1), Ordering::Relaxed) <= offset
-        });
-        if is_new {
+        if advance(&self.seen_to, partition, offset).is_some_and(|seen_to| seen_to <= offset) {
             self.stats.polled.fetch_add(1, Ordering::Relaxed);
         }
     }

@@ -74,12 +74,8 @@ pub async fn drain(clients: &Clients, ranges: &Ranges, consumers: u32, waits: Wa
     let clients = &clients;
     clients.stats.drained.store(0, Ordering::Relaxed);
     let shares = (0..consumers).map(|number| {
-        let mine = |partition: &i32| *partition as u32 % consumers == number;
-        let share: Ranges = ranges
-            .iter()
-            .filter(|(partition, _)| mine(partition))
-            .map(|(partition, range)| (*partition, *range))
-            .collect();
+        let mut share = ranges.clone();
+        share.retain(|partition, _| *partition as u32 % consumers == number);
         share
     });
     let workers = shares.filter(|share| !share.is_empty()).map(|share| {
@@ -340,11 +336,6 @@ fn record_end(
         let code = if throttled { THROTTLED_CODE } else { "_SHORT" };
         json!({"code": code, "message": message})
     });
-    let event = Event::new(
-        process,
-        Kind::Ok,
-        "drain",
-        Value::Json(Json::Object(ranges)),
-    );
+    let event = Event::new(process, Kind::Ok, "drain", Value::Json(ranges.into()));
     clients.recorder.record(event.with_error(error));
 }

@@ -17,10 +17,10 @@ use tokio::time::Instant;
 
 use super::committed;
 pub use super::committed::group_of;
-use super::consumers::POLL;
+use super::consumers::{POLL, polled, record_start};
 use super::{Clients, threads};
 use crate::clients::own::SESSION;
-use crate::clients::{AssignmentChange, Member, ReadProblem, code_name, code_text, expect_ready};
+use crate::clients::{AssignmentChange, Member, code_name, code_text, expect_ready};
 use harness_base::history::{Event, Kind, Process, Value};
 use harness_kafka::kafka::Membership;
 
@@ -126,32 +126,13 @@ async fn run_one(clients: &Clients, pause: Duration, churn: &mut Option<MemberCh
 fn subscribe(clients: &Clients, process: Process) -> Option<Member> {
     let keys: Vec<String> = (0..clients.partitions).map(|p| clients.key(p)).collect();
     let event = |kind| {
-        in_group(
-            clients,
-            None,
-            Event::new(process, kind, "subscribe", Value::Json(json!(keys))),
-        )
+        let event = Event::new(process, kind, "subscribe", Value::Json(json!(keys)));
+        in_group(clients, None, event)
     };
-    clients.recorder.record(event(Kind::Invoke));
-    let name = group_of(&clients.topic);
-    match Member::join(
-        &clients.settings,
-        &name,
-        &clients.topic,
-        clients.partitions,
-        clients.run,
-    ) {
-        Ok(reader) => {
-            clients.recorder.record(event(Kind::Ok));
-            Some(reader)
-        }
-        Err(error) => {
-            let why = json!({"code": "_INVALID_CLIENT", "message": error});
-            let event = event(Kind::Fail).with_error(Some(why));
-            clients.recorder.record(event);
-            None
-        }
-    }
+    let (topic, group) = (&clients.topic, group_of(&clients.topic));
+    let (partitions, run) = (clients.partitions, clients.run);
+    let join = || Member::join(&clients.settings, &group, topic, partitions, run);
+    record_start(clients, event, join)
 }
 
 /// Adds the group to an event, and the member id and generation if they are known.
@@ -175,19 +156,11 @@ async fn poll(clients: &Clients, process: Process, reader: &mut Member) -> (Vec<
         clients.note_polled(record.partition, record.offset);
         next.insert(record.partition, record.offset + 1);
     }
-    super::consumers::note_corrupt(clients, &received);
-    let kind = if received.records.is_empty() && !received.problems.is_empty() {
-        Kind::Fail
-    } else {
-        Kind::Ok
-    };
-    let error = received.problem().map(ReadProblem::to_json);
+    let event = polled(clients, process, &received);
     let ends = received.problems.iter().any(|problem| problem.ends);
-    let value = Value::Polled(clients.topic.clone(), received.records);
     if ends || !next.is_empty() {
         clients.stats.served.fetch_add(1, Ordering::Relaxed);
     }
-    let event = Event::new(process, kind, "poll", value).with_error(error);
     let mut event = in_group(clients, reader.membership(), event);
     if !moved.is_empty() {
         let log = moved.iter().map(|moved| rebalance_json(clients, moved));
@@ -210,16 +183,11 @@ async fn commit(
     reader: &mut Member,
     next: &[(i32, i64)],
 ) -> Kind {
-    let (value, membership) = (
-        committed::value(clients, next),
-        reader.membership().cloned(),
-    );
+    let value = committed::value(clients, next);
+    let membership = reader.membership().cloned();
     let event = |kind| {
-        in_group(
-            clients,
-            membership.as_ref(),
-            Event::new(process, kind, "commit-offsets", value.clone()),
-        )
+        let event = Event::new(process, kind, "commit-offsets", value.clone());
+        in_group(clients, membership.as_ref(), event)
     };
     clients.recorder.record(event(Kind::Invoke));
     let (kind, error) = match reader.commit(next).await {
@@ -230,10 +198,8 @@ async fn commit(
         Err(why) => {
             let kind = if why.refused { Kind::Fail } else { Kind::Info };
             let code = why.code();
-            (
-                kind,
-                Some(json!({"code": code_name(code), "message": code_text(code)})),
-            )
+            let error = json!({"code": code_name(code), "message": code_text(code)});
+            (kind, Some(error))
         }
     };
     clients.recorder.record(event(kind).with_error(error));

@@ -135,40 +135,34 @@ pub async fn send(
 pub fn invoked(clients: &Clients, batch: &[Outgoing]) -> Vec<Sent> {
     let messages = batch.len() as u64;
     clients.stats.invoked.fetch_add(messages, Ordering::Relaxed);
-    batch.iter().map(|message| sent(message, None)).collect()
+    offsets(batch, &[])
 }
 
-pub(super) fn sent(message: &Outgoing, offset: Option<i64>) -> Sent {
-    Sent {
+/// The messages of `batch`, each with the offset at which it was acknowledged, if any.
+pub(super) fn offsets(batch: &[Outgoing], fates: &[DeliveryOutcome]) -> Vec<Sent> {
+    let sent = |(at, message): (usize, &Outgoing)| Sent {
         partition: message.partition,
         value: message.value,
-        offset,
-    }
+        offset: match fates.get(at) {
+            Some(DeliveryOutcome::Acknowledged(offset)) => *offset,
+            _ => None,
+        },
+    };
+    batch.iter().enumerate().map(sent).collect()
 }
 
 /// Converts a batch for its completion event, and counts its messages by outcome.
 pub fn concluded(clients: &Clients, batch: &[Outgoing], outcome: &BatchOutcome) -> Vec<Sent> {
     let (mut acknowledged, mut failed, mut unknown) = (0, 0, 0);
-    let mut completed = Vec::with_capacity(batch.len());
     for (message, delivery) in batch.iter().zip(&outcome.fates) {
-        let offset = match delivery {
-            DeliveryOutcome::Acknowledged(offset) => {
-                acknowledged += 1;
-                if let Some(offset) = offset {
-                    clients.note_acknowledged(message.partition, *offset);
-                }
-                *offset
-            }
-            DeliveryOutcome::NotPersisted(_) => {
-                failed += 1;
-                None
-            }
-            DeliveryOutcome::Unknown(_) => {
-                unknown += 1;
-                None
-            }
-        };
-        completed.push(sent(message, offset));
+        match delivery {
+            DeliveryOutcome::Acknowledged(_) => acknowledged += 1,
+            DeliveryOutcome::NotPersisted(_) => failed += 1,
+            DeliveryOutcome::Unknown(_) => unknown += 1,
+        }
+        if let DeliveryOutcome::Acknowledged(Some(offset)) = delivery {
+            clients.note_acknowledged(message.partition, *offset);
+        }
     }
     let stats = &clients.stats;
     stats
@@ -176,7 +170,7 @@ pub fn concluded(clients: &Clients, batch: &[Outgoing], outcome: &BatchOutcome) 
         .fetch_add(acknowledged, Ordering::Relaxed);
     stats.failed.fetch_add(failed, Ordering::Relaxed);
     stats.unknown.fetch_add(unknown, Ordering::Relaxed);
-    completed
+    offsets(batch, &outcome.fates)
 }
 
 fn conclude(clients: &Clients, process: Process, batch: &[Outgoing], outcome: &BatchOutcome) {
@@ -208,8 +202,7 @@ fn ack_times(recorder: &Recorder, heard: &[Option<Instant>]) -> Json {
 }
 
 fn never_sent(clients: &Clients, process: Process, batch: &[Outgoing], why: &str) -> Kind {
-    let completed = batch.iter().map(|message| sent(message, None)).collect();
-    let value = Value::Sent(clients.topic.clone(), completed);
+    let value = Value::Sent(clients.topic.clone(), offsets(batch, &[]));
     let error = serde_json::json!({"code": "_INVALID_CLIENT", "message": why});
     let event = Event::new(process, Kind::Fail, "send", value);
     clients.recorder.record(event.with_error(Some(error)));

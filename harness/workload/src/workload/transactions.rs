@@ -17,11 +17,11 @@ use tokio::time::Instant;
 
 use super::pace::Pace;
 use super::plan::Plan;
-use super::producers::{invoked, sent};
+use super::producers::{invoked, offsets};
 use super::throttling::Api;
 use super::{Clients, threads};
 use crate::clients::{DeliveryOutcome, Outgoing, Producer, expect_ready};
-use harness_base::history::{Event, Kind, Process, Sent, Value};
+use harness_base::history::{Event, Kind, Process, Value};
 use harness_base::seed::{self, Use};
 
 /// Backoff after a transaction that left its producer unusable.
@@ -209,16 +209,4 @@ fn event(process: Process, kind: Kind, id: &str, value: Value) -> Event {
         .beside
         .insert("transactional-id".to_owned(), json!(id));
     event
-}
-
-/// Each message with its offset, if known.
-fn offsets(batch: &[Outgoing], fates: &[DeliveryOutcome]) -> Vec<Sent> {
-    let fates = fates.iter().map(Some).chain(std::iter::repeat(None));
-    let pairs = batch.iter().zip(fates);
-    pairs
-        .map(|(message, delivery)| match delivery {
-            Some(DeliveryOutcome::Acknowledged(offset)) => sent(message, *offset),
-            _ => sent(message, None),
-        })
-        .collect()
 }

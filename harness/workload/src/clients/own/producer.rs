@@ -459,18 +459,12 @@ impl Sending {
 
     /// Handles responses, and returns whether anything has to be retried.
     fn take(&mut self, completed: Completed, metadata: &mut ClusterMetadata) -> bool {
-        let Completed {
-            broker,
-            layers,
-            conn,
-            responses,
-        } = completed;
-        self.busy.retain(|busy| *busy != broker);
-        metadata.give_back(broker, conn);
+        self.busy.retain(|busy| *busy != completed.broker);
+        metadata.give_back(completed.broker, completed.conn);
         // By partition, the number of chunks from earlier requests that await a retry.
         let mut kept: BTreeMap<i32, usize> = BTreeMap::new();
         let mut again = false;
-        for (partitions, response) in layers.into_iter().zip(responses) {
+        for (partitions, response) in completed.layers.into_iter().zip(completed.responses) {
             let results = response.map(offsets_by_partition);
             for partition in partitions {
                 let at = kept.entry(partition).or_default();

@@ -23,7 +23,6 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::classify;
 use super::metadata::ClusterMetadata;
-use crate::clients::outcome::{code_name, code_text};
 use crate::clients::{ClientOptions, ClientSettings, OffsetReset, ReadProblem, Received};
 use harness_base::history::Polled;
 use harness_base::payload;
@@ -123,10 +122,7 @@ impl OwnReader {
             self.send_fetches();
             match self.flights.next().await {
                 Some(completed) => self.take(completed, received),
-                None => {
-                    self.metadata.mark_stale();
-                    self.not_before = Instant::now() + BACKOFF;
-                }
+                None => self.back_off(),
             }
             let something = !received.records.is_empty()
                 || !received.ends.is_empty()
@@ -229,16 +225,11 @@ impl OwnReader {
     }
 
     fn take(&mut self, completed: Completed, received: &mut Received) {
-        let Completed {
-            broker,
-            partitions,
-            conn,
-            response,
-        } = completed;
-        self.busy.remove(&broker);
-        self.metadata.give_back(broker, conn);
+        let partitions = completed.partitions;
+        self.busy.remove(&completed.broker);
+        self.metadata.give_back(completed.broker, completed.conn);
         self.clear_in_flight(&partitions);
-        let response = match response {
+        let response = match completed.response {
             Ok(response) => response,
             Err(error) => {
                 if let RequestError::Protocol { .. } = &error {
@@ -326,10 +317,8 @@ impl OwnReader {
             position.ended = true;
         }
         received.problems.push(ReadProblem {
-            partition: Some(partition),
-            code: code_name(code).into(),
-            message: code_text(code),
             ends: true,
+            ..ReadProblem::of(Some(partition), code)
         });
     }
 }
