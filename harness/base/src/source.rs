@@ -155,11 +155,8 @@ pub fn type_name(value: &Spanned<DeValue<'_>>) -> &'static str {
 }
 
 #[doc(hidden)]
-#[deprecated = "renamed to `SourceError`"]
-pub type Mistake = SourceError;
-#[doc(hidden)]
-#[deprecated = "renamed to `type_name`"]
-pub use type_name as sort;
+#[deprecated = "renamed to the name that it stands for"]
+pub use {SourceError as Mistake, type_name as sort};
 impl Text<'_> {
     #[doc(hidden)]
     #[deprecated = "renamed to `error_at`"]

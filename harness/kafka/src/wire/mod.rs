@@ -278,11 +278,8 @@ fn share(fault: WireFault, api: ApiKey) -> Option<u32> {
 }
 
 #[doc(hidden)]
-#[deprecated = "renamed to `KafkaProxy`"]
-pub type Front = KafkaProxy;
-#[doc(hidden)]
-#[deprecated = "renamed to `KafkaProxies`"]
-pub type Fronts = KafkaProxies;
+#[deprecated = "renamed to the name that it stands for"]
+pub use {KafkaProxies as Fronts, KafkaProxy as Front};
 
 #[cfg(test)]
 #[path = "wire_test.rs"]

@@ -36,23 +36,10 @@ pub use settings::{Acks, ClientIdentity, ClientSettings, Library};
 pub use subprocess::{ClientSlot, ClientSlots};
 
 #[doc(hidden)]
-#[deprecated = "renamed to `ProtocolViolation`"]
-pub type Breach = ProtocolViolation;
-#[doc(hidden)]
-#[deprecated = "renamed to `ProtocolViolations`"]
-pub type Breaches = ProtocolViolations;
-#[doc(hidden)]
-#[deprecated = "renamed to `ClientOptions`"]
-pub type Manners = ClientOptions;
-#[doc(hidden)]
-#[deprecated = "renamed to `AssignmentChange`"]
-pub type Moved = AssignmentChange;
-#[doc(hidden)]
-#[deprecated = "renamed to `ClientIdentity`"]
-pub type Who = ClientIdentity;
-#[doc(hidden)]
 #[deprecated = "renamed to the name that it stands for"]
 pub use {
-    ClientSlot as Place, ClientSlots as Places, DeliveryOutcome as Fate, WriteKind as Asked,
+    AssignmentChange as Moved, ClientIdentity as Who, ClientOptions as Manners,
+    ClientSlot as Place, ClientSlots as Places, DeliveryOutcome as Fate,
+    ProtocolViolation as Breach, ProtocolViolations as Breaches, WriteKind as Asked,
     expect_ready as finished, run_concurrently as beside, subprocess as apart,
 };

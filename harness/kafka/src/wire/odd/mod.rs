@@ -231,11 +231,8 @@ impl Odd {
 }
 
 #[doc(hidden)]
-#[deprecated = "renamed to `Delivery`"]
-pub type Telling = Delivery;
-#[doc(hidden)]
-#[deprecated = "renamed to `RequestInfo`"]
-pub use RequestInfo as Asked;
+#[deprecated = "renamed to the name that it stands for"]
+pub use {Delivery as Telling, RequestInfo as Asked};
 impl Odd {
     #[doc(hidden)]
     #[deprecated = "renamed to `on_request`"]

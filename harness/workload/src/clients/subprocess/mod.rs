@@ -18,14 +18,7 @@ pub use parent::SubprocessClient;
 pub use slot::{ClientSlot, ClientSlots, SlotOccupant};
 
 #[doc(hidden)]
-#[deprecated = "renamed to `SubprocessClient`"]
-pub type Apart = SubprocessClient;
-#[doc(hidden)]
-#[deprecated = "renamed to `ClientSlot`"]
-pub type Place = ClientSlot;
-#[doc(hidden)]
-#[deprecated = "renamed to `ClientSlots`"]
-pub type Places = ClientSlots;
-#[doc(hidden)]
-#[deprecated = "renamed to `SlotOccupant`"]
-pub type Tenant = SlotOccupant;
+#[deprecated = "renamed to the name that it stands for"]
+pub use {
+    ClientSlot as Place, ClientSlots as Places, SlotOccupant as Tenant, SubprocessClient as Apart,
+};
